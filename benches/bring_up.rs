@@ -36,7 +36,11 @@ struct Goals {
     by_hand: f64,
 }
 
-const PROCESS: Goals = Goals { against: "copies and start", limit: 1.25, by_hand: 0.25 };
+const PROCESS: Goals = Goals {
+    against: "copies and start",
+    limit: 1.25,
+    by_hand: 0.25,
+};
 
 pub fn run() -> ExitCode {
     crate::common::run("bring_up", bring_up, docker::sweep)
@@ -53,9 +57,16 @@ async fn bring_up(bench: &mut Bench) -> Run<()> {
     for (standbys, rounds, limit) in SIZES {
         let case = format!("docker 1+{standbys}");
         if bench.has_time_budget() && standbys > STEADY {
-            bench.report(&case, "left out, because one round can take minutes; name the case to run it");
+            bench.report(
+                &case,
+                "left out, because one round can take minutes; name the case to run it",
+            );
         } else if bench.wants(&case) {
-            let goals = Goals { against: "bare containers", limit, by_hand: 0.4 };
+            let goals = Goals {
+                against: "bare containers",
+                limit,
+                by_hand: 0.4,
+            };
             in_docker(bench, &case, standbys, rounds, &goals).await?;
         }
     }
@@ -87,7 +98,13 @@ async fn mesh(bench: &mut Bench, case: &str, count: usize) -> Run<()> {
             Ok(took)
         })
         .await?;
-    bench.compare(case, "ms", ("bare servers and the same SQL", &bare), &ours, Goal::AtMost(MESH_LIMIT));
+    bench.compare(
+        case,
+        "ms",
+        ("bare servers and the same SQL", &bare),
+        &ours,
+        Goal::AtMost(MESH_LIMIT),
+    );
     Ok(())
 }
 
@@ -113,7 +130,13 @@ async fn as_processes(bench: &mut Bench, case: &str, standbys: u32, rounds: usiz
     })
     .await?;
     evaluate(bench, case, &PROCESS, &values, standbys == STEADY);
-    bench.report(case, &format!("the first sample of every node took {:.0} ms more", Spread::of(&samples)));
+    bench.report(
+        case,
+        &format!(
+            "the first sample of every node took {:.0} ms more",
+            Spread::of(&samples)
+        ),
+    );
     Ok(())
 }
 
@@ -137,7 +160,13 @@ async fn in_docker(bench: &mut Bench, case: &str, standbys: u32, rounds: usize, 
     })
     .await?;
     evaluate(bench, case, goals, &values, standbys == STEADY);
-    bench.report(case, &format!("the first sample of every node took {:.0} ms more", Spread::of(&samples)));
+    bench.report(
+        case,
+        &format!(
+            "the first sample of every node took {:.0} ms more",
+            Spread::of(&samples)
+        ),
+    );
     Ok(())
 }
 
@@ -170,14 +199,36 @@ async fn measured(
 fn evaluate(bench: &mut Bench, case: &str, goals: &Goals, values: &[Vec<f64>; 3], steady: bool) {
     let [limit, ours, by_hand] = values;
     let case_of = |what: &str| format!("{case} / {what}");
-    bench.compare(&case_of(goals.against), "ms", (goals.against, limit), ours, Goal::AtMost(goals.limit));
-    bench.compare(&case_of("by hand"), "ms", ("by hand", by_hand), ours, Goal::AtMost(goals.by_hand));
+    bench.compare(
+        &case_of(goals.against),
+        "ms",
+        (goals.against, limit),
+        ours,
+        Goal::AtMost(goals.limit),
+    );
+    bench.compare(
+        &case_of("by hand"),
+        "ms",
+        ("by hand", by_hand),
+        ours,
+        Goal::AtMost(goals.by_hand),
+    );
     if steady && ours.len() > 1 {
         let calm = undisturbed(limit, ours);
         let (all, kept) = (Spread::of(ours), Spread::of(&calm));
-        bench.report(case, &format!("in {} of {} rounds the machine itself was calm", calm.len(), ours.len()));
+        bench.report(
+            case,
+            &format!("in {} of {} rounds the machine itself was calm", calm.len(), ours.len()),
+        );
         bench.goal(&case_of("slowest to fastest"), kept.max / kept.min, Goal::AtMost(1.5));
-        bench.report(case, &format!("slowest to fastest of all {} rounds: {:.2}", ours.len(), all.max / all.min));
+        bench.report(
+            case,
+            &format!(
+                "slowest to fastest of all {} rounds: {:.2}",
+                ours.len(),
+                all.max / all.min
+            ),
+        );
     }
 }
 
@@ -185,7 +236,11 @@ fn evaluate(bench: &mut Bench, case: &str, goals: &Goals, values: &[Vec<f64>; 3]
 /// rounds are kept.
 fn undisturbed(limit: &[f64], ours: &[f64]) -> Vec<f64> {
     let usual = 1.25 * Spread::of(limit).median;
-    ours.iter().zip(limit).filter(|(_, limit)| **limit <= usual).map(|(ours, _)| *ours).collect()
+    ours.iter()
+        .zip(limit)
+        .filter(|(_, limit)| **limit <= usual)
+        .map(|(ours, _)| *ours)
+        .collect()
 }
 
 /// What startups as processes share.
@@ -200,11 +255,21 @@ impl Processes {
     /// Makes the template by a first startup.
     async fn new(dir: &Path) -> Run<Self> {
         let programs = Programs::find(None, None)?;
-        let dirs = Dirs { cache: dir.join("cache"), state: dir.join("state") };
+        let dirs = Dirs {
+            cache: dir.join("cache"),
+            state: dir.join("state"),
+        };
         let key = TemplateKey::load_or_create(&dirs.cache)?;
-        let mut backend = Self { programs, dirs, key, template: PathBuf::new() };
+        let mut backend = Self {
+            programs,
+            dirs,
+            key,
+            template: PathBuf::new(),
+        };
         backend.ours(1).await?;
-        let template = clean::list_leftovers(&backend.dirs).into_iter().find(|one| one.kind == "template");
+        let template = clean::list_leftovers(&backend.dirs)
+            .into_iter()
+            .find(|one| one.kind == "template");
         backend.template =
             Path::new(&template.ok_or_else(|| BenchError::from("no template was made"))?.id).join("data");
         Ok(backend)
@@ -212,8 +277,11 @@ impl Processes {
 
     /// One startup; its servers are killed, its files stay.
     async fn ours(&self, standbys: u32) -> Run<StartupTimes> {
-        let runtime =
-            ProcessRuntime::new(owner::this_process_as_owner(owner::new_lab_id()), &self.dirs, self.programs.clone())?;
+        let runtime = ProcessRuntime::new(
+            owner::this_process_as_owner(owner::new_lab_id()),
+            &self.dirs,
+            self.programs.clone(),
+        )?;
         let topology = Topology::primary_with_standbys(standbys);
         let (took, lab) = drive(runtime, &self.key, &topology).await?;
         lab.shutdown.cancel();
@@ -239,7 +307,12 @@ impl Containers {
             Ok(dirs) => TemplateKey::load_or_create(&dirs.cache)?,
             Err(_) => TemplateKey::load_or_create(dir)?,
         };
-        let mut backend = Self { engine, image, key, template: String::new() };
+        let mut backend = Self {
+            engine,
+            image,
+            key,
+            template: String::new(),
+        };
         backend.template = backend.ours(0).await?.1;
         docker::sweep().await;
         Ok(backend)
@@ -254,8 +327,13 @@ impl Containers {
         let owner = owner::this_process_as_owner(owner::new_lab_id());
         let runtime = DockerRuntime::new(owner, self.engine.clone(), self.image.clone());
         let (took, lab) = drive(runtime, &self.key, topology).await?;
-        let template = lab.runtime.template_image_id().ok_or_else(|| BenchError::from("no template was made"))?;
-        replab::drive::tear_down_lab(&lab).await.map_err(|why| BenchError::from(why.to_string()))?;
+        let template = lab
+            .runtime
+            .template_image_id()
+            .ok_or_else(|| BenchError::from("no template was made"))?;
+        replab::drive::tear_down_lab(&lab)
+            .await
+            .map_err(|why| BenchError::from(why.to_string()))?;
         Ok((took, template))
     }
 }

@@ -50,7 +50,11 @@ async fn diff(bench: &mut Bench) -> Run<()> {
         topology: Topology::with_primaries(2, 0),
         script: None,
         read_only: false,
-        writer: WriterPlan { paused: true, rate: Rate::PerSecond(RATE), ..WriterPlan::default() },
+        writer: WriterPlan {
+            paused: true,
+            rate: Rate::PerSecond(RATE),
+            ..WriterPlan::default()
+        },
         disk_floor: 0,
     };
     let key = TemplateKey::load_or_create(dir.path())?;
@@ -58,7 +62,9 @@ async fn diff(bench: &mut Bench) -> Run<()> {
     until(&mut lab, "the lab to live", |m| m.shared.stage == LabStage::Live).await?;
     let clients = try_join_all(["a", "b"].map(|node| client(&lab, node))).await?;
     try_join_all(clients.iter().map(fill)).await?;
-    clients[1].batch_execute("UPDATE big SET note = 'other' WHERE id IN (7, 500000, 999999)").await?;
+    clients[1]
+        .batch_execute("UPDATE big SET note = 'other' WHERE id IN (7, 500000, 999999)")
+        .await?;
     let peer = Comparator::new(&lab, dir.path(), &clients).await?;
     let rounds = bench.rounds(ROUNDS);
     let [bare, ours, theirs] = bench
@@ -124,7 +130,13 @@ impl Comparator {
         std::fs::create_dir_all(&dir)?;
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/pg_comparator.sh");
         let containers = ["a", "b"].map(|node| format!("replab-{}-{node}", lab.lab.shared.lab));
-        call(tokio::process::Command::new("sh").arg(script).arg(&dir).args(containers)).await?;
+        call(
+            tokio::process::Command::new("sh")
+                .arg(script)
+                .arg(&dir)
+                .args(containers),
+        )
+        .await?;
         for client in clients {
             client.batch_execute("CREATE EXTENSION pgcmp").await?;
         }
@@ -132,30 +144,50 @@ impl Comparator {
         for node in ["a", "b"] {
             let address = lab.context.runtime.control_address(&node.parse()?).await?;
             let (host, port) = (address.ip(), address.port());
-            sides.push(format!("pgsql://{CONTROL_ROLE}@{host}:{port}/{DATABASE}/replab.big?id:note,at"));
+            sides.push(format!(
+                "pgsql://{CONTROL_ROLE}@{host}:{port}/{DATABASE}/replab.big?id:note,at"
+            ));
         }
         let sides = sides.try_into().map_err(|_| "two sides")?;
         let password = lab.context.passwords.control.reveal().to_owned();
-        Ok(Self { program: dir.join("usr/bin/pg_comparator"), sides, password })
+        Ok(Self {
+            program: dir.join("usr/bin/pg_comparator"),
+            sides,
+            password,
+        })
     }
 
     /// With its own defaults; it must find the three rows.
     async fn compare(&self) -> Run<()> {
         let mut command = tokio::process::Command::new(&self.program);
-        call(command.args(["--expect", "3"]).args(&self.sides).env("PGPASSWORD", &self.password)).await
+        call(
+            command
+                .args(["--expect", "3"])
+                .args(&self.sides)
+                .env("PGPASSWORD", &self.password),
+        )
+        .await
     }
 }
 
 async fn call(command: &mut tokio::process::Command) -> Run<()> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await?;
-    let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    if output.status.success() { Ok(()) } else { Err(format!("{}: {printed}", output.status).into()) }
+    let printed = [output.stdout, output.stderr]
+        .map(|text| String::from_utf8_lossy(&text).into_owned())
+        .concat();
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("{}: {printed}", output.status).into())
+    }
 }
 
 /// Drains pending messages first, because the lab's state is stale otherwise.
 async fn command(lab: &mut Lab, text: &str) -> Run<()> {
-    until(lab, "both sides to be heard", |m| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy()))
-        .await?;
+    until(lab, "both sides to be heard", |m| {
+        m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy())
+    })
+    .await?;
     let command: Command = text.parse().map_err(|_| "no command")?;
     lab.submit(command, CommandOrigin::User);
     until(lab, text, |m| m.shared.ops.is_empty()).await
@@ -164,7 +196,11 @@ async fn command(lab: &mut Lab, text: &str) -> Run<()> {
 async fn client(lab: &Lab, node: &str) -> Run<Client> {
     let address = lab.context.runtime.control_address(&node.parse()?).await?;
     let mut config = tokio_postgres::Config::new();
-    config.host(address.ip().to_string()).port(address.port()).user(CONTROL_ROLE).dbname(DATABASE);
+    config
+        .host(address.ip().to_string())
+        .port(address.port())
+        .user(CONTROL_ROLE)
+        .dbname(DATABASE);
     config.password(lab.context.passwords.control.reveal());
     let (client, connection) = config.connect(NoTls).await?;
     tokio::spawn(connection);
@@ -185,8 +221,20 @@ async fn fill(client: &Client) -> Run<()> {
 /// Our own, and what it must find.
 async fn compare(lab: &mut Lab) -> Run<()> {
     command(lab, "diff a b big").await?;
-    let found = lab.lab.shared.copies.as_ref().map(|(_, copies)| (copies.identical, copies.differing));
-    let printed = || lab.lab.shared.journal.entries().last().map_or(String::new(), |entry| entry.text.clone());
+    let found = lab
+        .lab
+        .shared
+        .copies
+        .as_ref()
+        .map(|(_, copies)| (copies.identical, copies.differing));
+    let printed = || {
+        lab.lab
+            .shared
+            .journal
+            .entries()
+            .last()
+            .map_or(String::new(), |entry| entry.text.clone())
+    };
     if found == Some((u64::from(ROWS) - 3, 3)) {
         Ok(())
     } else {

@@ -10,7 +10,11 @@ static RUN_DIR: OnceLock<PathBuf> = OnceLock::new();
 /// A directory for this run, which the servers' user can pass through.
 pub fn run_dir() -> PathBuf {
     let create = || {
-        let dir = tempfile::Builder::new().prefix("replab-bench-").tempdir().expect("a temporary directory").keep();
+        let dir = tempfile::Builder::new()
+            .prefix("replab-bench-")
+            .tempdir()
+            .expect("a temporary directory")
+            .keep();
         fs::set_permissions(&dir, Permissions::from_mode(0o755)).expect("our own directory");
         dir
     };

@@ -47,27 +47,54 @@ async fn failover(bench: &mut Bench) -> Run<()> {
         let [script, ours] = bench
             .alternate::<2>(rounds, async |side| {
                 turn += 1;
-                let (acked, all) =
-                    if side == 0 { backend.script(turn).await? } else { backend.ours(&["kill p"]).await? };
+                let (acked, all) = if side == 0 {
+                    backend.script(turn).await?
+                } else {
+                    backend.ours(&["kill p"]).await?
+                };
                 repointed[side].push(all);
                 Ok(acked)
             })
             .await?;
-        bench.compare("kill / first acked write", "ms", ("script", &script), &ours, Goal::AtMost(1.2));
+        bench.compare(
+            "kill / first acked write",
+            "ms",
+            ("script", &script),
+            &ours,
+            Goal::AtMost(1.2),
+        );
         bench.report("kill / parts", &backend.parts());
         let [script, ours] = repointed;
-        bench.compare("kill / all repointed", "ms", ("script", &script), &ours, Goal::AtMost(1.2));
+        bench.compare(
+            "kill / all repointed",
+            "ms",
+            ("script", &script),
+            &ours,
+            Goal::AtMost(1.2),
+        );
     }
     for (case, faults) in [("frozen", &["freeze p"][..]), ("cut off", &["cut p s1", "cut p s2"])] {
         if !bench.wants(case) {
             continue;
         }
         let rounds = bench.rounds(3);
-        let [ours] = bench.alternate::<1>(rounds, async |_| Ok(backend.ours(faults).await?.0)).await?;
+        let [ours] = bench
+            .alternate::<1>(rounds, async |_| Ok(backend.ours(faults).await?.0))
+            .await?;
         let values = ours.iter().map(|n| format!("{n:.0}")).collect::<Vec<_>>().join(" ");
-        bench.report(case, &format!("first acked write after {values} ms, timeout {} ms", TIMEOUT.as_millis()));
+        bench.report(
+            case,
+            &format!(
+                "first acked write after {values} ms, timeout {} ms",
+                TIMEOUT.as_millis()
+            ),
+        );
         let above = crate::common::Spread::of(&ours).median - TIMEOUT.as_secs_f64() * 1e3;
-        bench.goal(&format!("{case} / ms above the timeout"), above, Goal::AtMost(ABOVE_TIMEOUT_MS));
+        bench.goal(
+            &format!("{case} / ms above the timeout"),
+            above,
+            Goal::AtMost(ABOVE_TIMEOUT_MS),
+        );
     }
     Ok(())
 }
@@ -91,7 +118,14 @@ async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()>
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
     while !so(lab.lab.first_group()) {
         if Instant::now() >= end {
-            let last = lab.lab.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default();
+            let last = lab
+                .lab
+                .shared
+                .journal
+                .entries()
+                .next_back()
+                .map(|e| e.text.clone())
+                .unwrap_or_default();
             return Err(format!("timed out waiting for {what}; last: {last}").into());
         }
         tokio::select! {
@@ -108,7 +142,10 @@ async fn close(lab: Lab) -> Run<()> {
 
 impl Fixture {
     fn new(dir: &Path) -> Run<Self> {
-        let dirs = Dirs { cache: dir.join("cache"), state: dir.join("state") };
+        let dirs = Dirs {
+            cache: dir.join("cache"),
+            state: dir.join("state"),
+        };
         Ok(Self {
             splits: RefCell::default(),
             programs: Programs::find(None, None)?,
@@ -120,8 +157,11 @@ impl Fixture {
     /// A primary with two standbys that stream, and writes that continue.
     async fn lab(&self) -> Run<Lab> {
         let lab = owner::new_lab_id();
-        let runtime =
-            ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &self.dirs, self.programs.clone())?;
+        let runtime = ProcessRuntime::new(
+            owner::this_process_as_owner(lab.clone()),
+            &self.dirs,
+            self.programs.clone(),
+        )?;
         let opening = LabConfig {
             runtime: "process".to_owned(),
             lab,
@@ -130,11 +170,18 @@ impl Fixture {
             script: None,
             read_only: false,
             disk_floor: 0,
-            writer: WriterPlan { clients: 4, rate: Rate::PerSecond(400), ..WriterPlan::default() },
+            writer: WriterPlan {
+                clients: 4,
+                rate: Rate::PerSecond(400),
+                ..WriterPlan::default()
+            },
         };
         let mut lab = LabSession::open(runtime, self.key.clone(), opening, None)
             .map_err(|why| BenchError::from(why.to_string()))?;
-        until(&mut lab, "the lab", |m| m.shared.stage == LabStage::Live && m.ledger.counts().acked >= 100).await?;
+        until(&mut lab, "the lab", |m| {
+            m.shared.stage == LabStage::Live && m.ledger.counts().acked >= 100
+        })
+        .await?;
         Ok(lab)
     }
 
@@ -142,16 +189,25 @@ impl Fixture {
     async fn ours(&self, faults: &[&str]) -> Run<(f64, f64)> {
         let mut lab = self.lab().await?;
         let command = |text: &str| text.parse::<Command>().map_err(|why| BenchError::from(why.to_string()));
-        lab.submit(command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?, CommandOrigin::User);
+        lab.submit(
+            command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?,
+            CommandOrigin::User,
+        );
         let probed = |m: Model| m.nodes.iter().all(|n| m.detector.last_answered_at(&n.name).is_some());
         until(&mut lab, "the first probes", probed).await?;
         let began = Instant::now();
         for fault in faults {
             lab.submit(command(fault)?, CommandOrigin::User);
         }
-        until(&mut lab, "the first write", |m| m.handovers.last().is_some_and(|h| h.acked.is_some())).await?;
+        until(&mut lab, "the first write", |m| {
+            m.handovers.last().is_some_and(|h| h.acked.is_some())
+        })
+        .await?;
         let acked = ms(began);
-        until(&mut lab, "all to follow", |m| m.handovers.last().is_some_and(|h| h.repointed.is_some())).await?;
+        until(&mut lab, "all to follow", |m| {
+            m.handovers.last().is_some_and(|h| h.repointed.is_some())
+        })
+        .await?;
         let all = ms(began).max(acked);
         let all = lab
             .lab
@@ -191,8 +247,12 @@ impl Fixture {
         lab.submit(LabCommand::Heartbeat(false).into(), CommandOrigin::User);
         until(&mut lab, "no write in flight", |m| m.ledger.counts().pending == 0).await?;
         let (s1, s2) = (Standby::of(&lab, "s1").await?, Standby::of(&lab, "s2").await?);
-        s1.client.execute("SELECT pg_create_physical_replication_slot('s2', true)", &[]).await?;
-        s2.client.execute("SELECT pg_create_physical_replication_slot('s1', true)", &[]).await?;
+        s1.client
+            .execute("SELECT pg_create_physical_replication_slot('s2', true)", &[])
+            .await?;
+        s2.client
+            .execute("SELECT pg_create_physical_replication_slot('s1', true)", &[])
+            .await?;
         let began = Instant::now();
         let killer = {
             let lab = std::sync::Arc::clone(&lab.context);
@@ -224,11 +284,23 @@ impl Standby {
     async fn of(lab: &Lab, node: &'static str) -> Run<Self> {
         let address = lab.context.runtime.control_address(&name(node)).await?;
         let mut config = tokio_postgres::Config::new();
-        config.host("127.0.0.1").port(address.port()).user(CONTROL_ROLE).dbname(DATABASE);
-        let (client, connection) = config.password(lab.context.passwords.control.reveal()).connect(NoTls).await?;
+        config
+            .host("127.0.0.1")
+            .port(address.port())
+            .user(CONTROL_ROLE)
+            .dbname(DATABASE);
+        let (client, connection) = config
+            .password(lab.context.passwords.control.reveal())
+            .connect(NoTls)
+            .await?;
         tokio::spawn(connection);
         let insert = client.prepare(INSERT).await?;
-        Ok(Self { name: node, port: address.port(), client, insert })
+        Ok(Self {
+            name: node,
+            port: address.port(),
+            client,
+            insert,
+        })
     }
 
     async fn end_of_stream(&self) -> Run<()> {
@@ -241,7 +313,12 @@ impl Standby {
 
     async fn position(&self) -> Run<u64> {
         let sql = "SELECT (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint";
-        Ok(self.client.query_one(sql, &[]).await?.try_get::<_, i64>(0)?.cast_unsigned())
+        Ok(self
+            .client
+            .query_one(sql, &[])
+            .await?
+            .try_get::<_, i64>(0)?
+            .cast_unsigned())
     }
 
     async fn first_commit(&self, began: Instant, client: i32) -> Run<f64> {
@@ -263,13 +340,20 @@ impl Standby {
 
     async fn follow(&self, new: &Self) -> Run<()> {
         let now: String = self.client.query_one("SHOW primary_conninfo", &[]).await?.try_get(0)?;
-        let words =
-            now.split(' ').map(|w| if w.starts_with("port=") { format!("port={}", new.port) } else { w.to_owned() });
+        let words = now.split(' ').map(|w| {
+            if w.starts_with("port=") {
+                format!("port={}", new.port)
+            } else {
+                w.to_owned()
+            }
+        });
         let conninfo = words.collect::<Vec<_>>().join(" ").replace('\'', "''");
         if !conninfo.contains(self.name) {
             return Err(format!("{} has a strange primary_conninfo: {now}", self.name).into());
         }
-        self.client.batch_execute(&format!("ALTER SYSTEM SET primary_conninfo = '{conninfo}'")).await?;
+        self.client
+            .batch_execute(&format!("ALTER SYSTEM SET primary_conninfo = '{conninfo}'"))
+            .await?;
         self.client.batch_execute("SELECT pg_reload_conf()").await?;
         Ok(())
     }

@@ -19,7 +19,10 @@ const FIRST: f64 = 25.0;
 const SECOND: f64 = 1.5;
 
 /// Clients, and the PATH on which they are the first that is found.
-const CLIENTS: [(&str, &str); 2] = [("micromamba", "/usr/local/bin:/usr/bin:/bin"), ("apt-get", "/usr/bin:/bin")];
+const CLIENTS: [(&str, &str); 2] = [
+    ("micromamba", "/usr/local/bin:/usr/bin:/bin"),
+    ("apt-get", "/usr/bin:/bin"),
+];
 
 pub fn run() -> ExitCode {
     crate::common::run("first_start", first_start, async || {})
@@ -40,7 +43,11 @@ async fn first_start(bench: &mut Bench) -> Run<()> {
             }
         }
         for (case, values, limit) in [("first, s", first, FIRST), ("second, s", second, SECOND)] {
-            bench.goal(&format!("{client} / {case}"), Spread::of(&values).median, Goal::AtMost(limit));
+            bench.goal(
+                &format!("{client} / {case}"),
+                Spread::of(&values).median,
+                Goal::AtMost(limit),
+            );
         }
         if client == "micromamba" {
             bench.report(client, &format!("alone it takes {:.1} s", alone(path).await? / 1e3));
@@ -61,8 +68,15 @@ async fn start(dir: &Path, path: &str) -> Run<f64> {
     let program = program()?;
     let words = bare(dir, &[&program.to_string_lossy(), "up", "--headless"]);
     let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).env("PATH", path).env_remove("DOCKER_HOST").stdin(Stdio::null()).stdout(Stdio::piped());
-    command.env("XDG_CACHE_HOME", dir.join("cache")).env("XDG_STATE_HOME", dir.join("state"));
+    command
+        .args(&words[1..])
+        .env("PATH", path)
+        .env_remove("DOCKER_HOST")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped());
+    command
+        .env("XDG_CACHE_HOME", dir.join("cache"))
+        .env("XDG_STATE_HOME", dir.join("state"));
     let began = Instant::now();
     let mut child = command.spawn()?;
     let mut lines = BufReader::new(child.stdout.take().ok_or("no output")?).lines();
@@ -86,9 +100,25 @@ async fn alone(path: &str) -> Run<f64> {
     let dir = on_disk()?;
     let [packages, root, pg] = ["packages", "root", "pg"].map(|name| dir.path().join(name));
     let mut command = Command::new("micromamba");
-    command.args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "postgresql=18", "--prefix"]);
-    command.arg(pg).env("PATH", path).env("CONDA_PKGS_DIRS", packages).env("MAMBA_ROOT_PREFIX", root);
+    command.args([
+        "create",
+        "--yes",
+        "--override-channels",
+        "--channel",
+        "conda-forge",
+        "postgresql=18",
+        "--prefix",
+    ]);
+    command
+        .arg(pg)
+        .env("PATH", path)
+        .env("CONDA_PKGS_DIRS", packages)
+        .env("MAMBA_ROOT_PREFIX", root);
     let began = Instant::now();
     let ended = command.stdin(Stdio::null()).output().await?;
-    if ended.status.success() { Ok(ms(began)) } else { Err("micromamba failed".into()) }
+    if ended.status.success() {
+        Ok(ms(began))
+    } else {
+        Err("micromamba failed".into())
+    }
 }

@@ -40,7 +40,10 @@ async fn frames(bench: &mut Bench) -> Run<()> {
         let [updates, draws] = measure(bench, model, focus, expected)?;
         let all: Vec<f64> = updates.iter().zip(&draws).map(|(a, b)| a + b).collect();
         let (update, draw, all) = (Spread::of(&updates), Spread::of(&draws), Spread::of(&all));
-        bench.report(&case, &format!("update {update:.3} ms, draw {draw:.3} ms, both {all:.3} ms"));
+        bench.report(
+            &case,
+            &format!("update {update:.3} ms, draw {draw:.3} ms, both {all:.3} ms"),
+        );
         bench.goal(&case, all.median, Goal::AtMost(1.0));
     }
     Ok(())
@@ -62,7 +65,9 @@ fn after_incident() -> Lab {
     for step in 0..20_usize {
         let at = model.shared.now.plus_ms(1_000);
         for (standby, state) in [(step, NodeState::Frozen), (step.saturating_sub(4), NodeState::Running)] {
-            let Some(node) = model.groups[0].nodes.get(standby).filter(|_| standby > 0) else { continue };
+            let Some(node) = model.groups[0].nodes.get(standby).filter(|_| standby > 0) else {
+                continue;
+            };
             let msg = Msg::Observed(Observation::Node(node.name.clone(), NodeObservation::State(state)));
             update(&mut model, at, msg);
         }
@@ -75,7 +80,10 @@ fn after_incident() -> Lab {
 /// Milliseconds of each update and each drawing. It is an error if the last frame lacks the `expected` text.
 fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[Vec<f64>; 2]> {
     let mut terminal = Terminal::new(TestBackend::new(SIZE.0, SIZE.1))?;
-    let mut view = View { size: SIZE, ..View::new(ColourMode::Full, Shade::Dark) };
+    let mut view = View {
+        size: SIZE,
+        ..View::new(ColourMode::Full, Shade::Dark)
+    };
     view.focus_on(focus);
     let mut values = [Vec::new(), Vec::new()];
     for frame in 0..WARM + bench.rounds(FRAMES) {
@@ -93,8 +101,18 @@ fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[
             values[1].push(ms(began));
         }
     }
-    let drawn: String = terminal.backend().buffer().content.iter().map(ratatui::buffer::Cell::symbol).collect();
-    if drawn.contains(expected) { Ok(values) } else { Err(format!("the frame has no `{expected}`").into()) }
+    let drawn: String = terminal
+        .backend()
+        .buffer()
+        .content
+        .iter()
+        .map(ratatui::buffer::Cell::symbol)
+        .collect();
+    if drawn.contains(expected) {
+        Ok(values)
+    } else {
+        Err(format!("the frame has no `{expected}`").into())
+    }
 }
 
 /// What comes in before a frame: more than a real one, where a node is sampled four times a second.
@@ -105,11 +123,24 @@ fn messages(model: Model, frame: u64) -> Vec<Msg> {
         for sender in &mut sample.senders {
             sender.replay = sender.replay.map(|lsn| Lsn(lsn.0 + 4_000));
         }
-        Some(Msg::Observed(Observation::Node(node.name.clone(), NodeObservation::Sample(Box::new(sample)))))
+        Some(Msg::Observed(Observation::Node(
+            node.name.clone(),
+            NodeObservation::Sample(Box::new(sample)),
+        )))
     });
-    let ranges: Vec<IdRange> =
-        (11..19).map(|client| IdRange { client, first: 1 + frame * 40, last: 40 + frame * 40 }).collect();
+    let ranges: Vec<IdRange> = (11..19)
+        .map(|client| IdRange {
+            client,
+            first: 1 + frame * 40,
+            last: 40 + frame * 40,
+        })
+        .collect();
     let wrote = ranges.iter().map(|range| (*range, Ack::Acked)).collect();
-    let news = [Msg::Tried(ranges), Msg::Wrote(wrote), Msg::Pulse(model.writer.pulse.clone()), Msg::Tick];
+    let news = [
+        Msg::Tried(ranges),
+        Msg::Wrote(wrote),
+        Msg::Pulse(model.writer.pulse.clone()),
+        Msg::Tick,
+    ];
     samples.chain(news).collect()
 }

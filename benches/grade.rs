@@ -28,7 +28,12 @@ struct Case {
 }
 
 /// The lesson of `replab new`, at its stated length.
-const CASE: Case = Case { name: "3 minutes, 2 nodes", standbys: 1, rate: 20, seconds: 180 };
+const CASE: Case = Case {
+    name: "3 minutes, 2 nodes",
+    standbys: 1,
+    rate: 20,
+    seconds: 180,
+};
 
 impl Case {
     fn lesson(&self, steps: &str) -> String {
@@ -52,31 +57,53 @@ pub fn run() -> ExitCode {
 }
 
 async fn grade(bench: &mut Bench) -> Run<()> {
-    if bench.wants(CASE.name) { grade_class(bench, &CASE).await } else { Ok(()) }
+    if bench.wants(CASE.name) {
+        grade_class(bench, &CASE).await
+    } else {
+        Ok(())
+    }
 }
 
 async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
     let dir = processes::work_dir()?;
     // The hand-ins may not fit where the lab runs, which is in memory.
     let class = tempfile::tempdir()?;
-    let (lesson, folder, output) = (dir.path().join("hw.toml"), class.path().to_owned(), dir.path().join("out.json"));
+    let (lesson, folder, output) = (
+        dir.path().join("hw.toml"),
+        class.path().to_owned(),
+        dir.path().join("out.json"),
+    );
     let text = case.homework();
     fs::write(&lesson, &text)?;
     let copy = StudentCopy::of_text("hw.toml", &text, None)?;
     let played = student_messages(case, dir.path(), &copy.text)?;
     let (count, mut bytes) = (bench.rounds(HAND_INS), 0);
     for number in 0..count {
-        let hand_in = HandIn { name: format!("Student {number}"), fingerprint: copy.fingerprint.clone() };
+        let hand_in = HandIn {
+            name: format!("Student {number}"),
+            fingerprint: copy.fingerprint.clone(),
+        };
         let file = encode_hand_in(&hand_in, &format!("{number:08x}"), "2026-01-01T00:00:00Z", &played);
         let own = folder.join(&hand_in.name);
         fs::create_dir_all(&own)?;
         fs::write(own.join("hw.replab"), &file)?;
         bytes += file.len();
     }
-    bench.report(case.name, &format!("{count} of {} messages each, {:.0} MB in all", played.len(), bytes as f64 / 1e6));
+    bench.report(
+        case.name,
+        &format!(
+            "{count} of {} messages each, {:.0} MB in all",
+            played.len(),
+            bytes as f64 / 1e6
+        ),
+    );
     bench.quiet().await;
     let mut command = Command::new(program()?);
-    command.args(["grade", "--json"]).arg(&folder).arg("--lesson").arg(&lesson);
+    command
+        .args(["grade", "--json"])
+        .arg(&folder)
+        .arg("--lesson")
+        .arg(&lesson);
     let began = Instant::now();
     let mut child = command.stdin(Stdio::null()).stdout(File::create(&output)?).spawn()?;
     let mut peak_kb: u64 = 0;
@@ -89,22 +116,35 @@ async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
     let is_right = |student: &&serde_json::Value| {
         student["points"].as_u64() == Some(2) && student["hand_ins"][0]["flags"].as_array().is_some_and(Vec::is_empty)
     };
-    let right = grades["students"].as_array().map_or(0, |students| students.iter().filter(is_right).count());
+    let right = grades["students"]
+        .as_array()
+        .map_or(0, |students| students.iter().filter(is_right).count());
     if right != count || peak_kb == 0 {
         return Err(format!("{right} of {count} students have their 2 points; peak memory {peak_kb} kB").into());
     }
     bench.goal(&format!("{}, s", case.name), took_ms / 1e3, Goal::AtMost(30.0));
-    bench.goal(&format!("{}, peak MB", case.name), peak_kb as f64 / 1e3, Goal::AtMost(200.0));
+    bench.goal(
+        &format!("{}, peak MB", case.name),
+        peak_kb as f64 / 1e3,
+        Goal::AtMost(200.0),
+    );
     Ok(())
 }
 
 /// A real lab's messages with this lesson, and the keys of a student who answers, reads the answer and takes a hint.
 fn student_messages(case: &Case, dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Msg)>> {
     let (idle, recording) = (dir.join("idle.toml"), dir.join("idle.replab"));
-    fs::write(&idle, case.lesson("[[step]]\npause = '20s'\n[[step]]\nexpect = 'acked > 300'\n"))?;
+    fs::write(
+        &idle,
+        case.lesson("[[step]]\npause = '20s'\n[[step]]\nexpect = 'acked > 300'\n"),
+    )?;
     let mut command = Command::new(program()?);
-    command.args(["play", "--headless", "--runtime", "process", "--record"]).args([&recording, &idle]);
-    command.env("XDG_CACHE_HOME", dir.join("cache")).env("XDG_STATE_HOME", dir.join("state"));
+    command
+        .args(["play", "--headless", "--runtime", "process", "--record"])
+        .args([&recording, &idle]);
+    command
+        .env("XDG_CACHE_HOME", dir.join("cache"))
+        .env("XDG_STATE_HOME", dir.join("state"));
     let output = command.stdin(Stdio::null()).output()?;
     if !output.status.success() {
         return Err(format!("the lab failed: {}", String::from_utf8_lossy(&output.stderr)).into());
@@ -114,7 +154,9 @@ fn student_messages(case: &Case, dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Ms
     let mut all: Vec<(Stamp, Msg)> = looped.until(case.seconds * 1_000_000).collect();
     let mut script = parse("hw.toml", lesson)?.script;
     script.interactive = true;
-    let Some((_, Msg::Open(config))) = all.first_mut() else { return Err("the recording has no start".into()) };
+    let Some((_, Msg::Open(config))) = all.first_mut() else {
+        return Err("the recording has no start".into());
+    };
     config.script = Some(script);
     let position = all.len() / 10;
     let at = all[position].0;

@@ -62,6 +62,9 @@ fn main() -> ExitCode {
         return code;
     }
     let names: Vec<&str> = BENCHES.iter().map(|(name, _)| *name).collect();
-    eprintln!("cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]; NAME is one of {}", names.join(", "));
+    eprintln!(
+        "cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]; NAME is one of {}",
+        names.join(", ")
+    );
     ExitCode::from(2)
 }

@@ -50,21 +50,35 @@ async fn readers(bench: &mut Bench) -> Run<()> {
             .alternate::<2>(rounds, async |side| {
                 if side == 0 {
                     let (clients, span) = (clients.to_string(), SPAN.as_secs().to_string());
-                    let printed =
-                        pgbench(&p, &["-S", "-n", "-M", "prepared", "-j", "1", "-c", &clients, "-T", &span]).await?;
-                    let rate =
-                        printed.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
+                    let printed = pgbench(
+                        &p,
+                        &["-S", "-n", "-M", "prepared", "-j", "1", "-c", &clients, "-T", &span],
+                    )
+                    .await?;
+                    let rate = printed
+                        .lines()
+                        .find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
                     return rate.ok_or_else(|| BenchError::from(format!("pgbench: {printed}")));
                 }
                 let (values, _) = spawn_read_metrics_forwarder(out.clone(), 0);
                 let readers = ReaderPool::spawn(lab.passwords.writer.clone(), writers.acked_writes(), values)?;
-                readers.set_plan(ReadPlan { clients, servers: vec![("p".parse()?, p.address)], ..ReadPlan::default() });
+                readers.set_plan(ReadPlan {
+                    clients,
+                    servers: vec![("p".parse()?, p.address)],
+                    ..ReadPlan::default()
+                });
                 let rate = counted(&mut inbox).await;
                 readers.stop().await;
                 rate
             })
             .await?;
-        bench.compare(&case, "reads/s", ("pgbench -S", &theirs), &ours, Goal::AtLeast(MIN_RATIO));
+        bench.compare(
+            &case,
+            "reads/s",
+            ("pgbench -S", &theirs),
+            &ours,
+            Goal::AtLeast(MIN_RATIO),
+        );
     }
     writers.stop().await;
     Ok(())
@@ -72,8 +86,15 @@ async fn readers(bench: &mut Bench) -> Run<()> {
 
 async fn pgbench(p: &TestServer, args: &[&str]) -> Run<String> {
     let mut pgbench = p.program("pgbench");
-    pgbench.args(args).args(["-U", "replab", "-h", "127.0.0.1", "-p"]).arg(p.address.port().to_string()).arg("lab");
-    let output = tokio::process::Command::from(pgbench).kill_on_drop(true).output().await?;
+    pgbench
+        .args(args)
+        .args(["-U", "replab", "-h", "127.0.0.1", "-p"])
+        .arg(p.address.port().to_string())
+        .arg("lab");
+    let output = tokio::process::Command::from(pgbench)
+        .kill_on_drop(true)
+        .output()
+        .await?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
@@ -95,7 +116,11 @@ async fn counted(inbox: &mut mpsc::Receiver<Msg>) -> Run<f64> {
                 stale += pulse.nodes.iter().map(|(_, tally)| tally.stale).sum::<u64>();
                 if since.elapsed() >= SPAN {
                     let rate = reads as f64 / since.elapsed().as_secs_f64();
-                    return if stale == 0 { Ok(rate) } else { Err("a primary gave stale reads".into()) };
+                    return if stale == 0 {
+                        Ok(rate)
+                    } else {
+                        Err("a primary gave stale reads".into())
+                    };
                 }
             }
         }

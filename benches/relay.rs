@@ -52,7 +52,10 @@ async fn relay(bench: &mut Bench) -> Run<()> {
     bench.share_time_among(5 * CLIENTS.len() + 2);
     let topology = Topology::primary_with_standbys(3);
     let dir = processes::work_dir()?;
-    let dirs = Dirs { cache: dir.path().join("cache"), state: dir.path().join("state") };
+    let dirs = Dirs {
+        cache: dir.path().join("cache"),
+        state: dir.path().join("state"),
+    };
     if wanted(bench, "process") {
         let key = TemplateKey::load_or_create(&dirs.cache)?;
         let programs = Programs::find(None, None)?;
@@ -117,10 +120,20 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
     if bench.wants("sidecar stream volume") {
         let rounds = bench.rounds(ROUNDS);
         let turns = bench.alternate::<2>(rounds, async |side| {
-            if side == 0 { echo.throughput().await } else { sidecar::result_throughput(lab, port).await }
+            if side == 0 {
+                echo.throughput().await
+            } else {
+                sidecar::result_throughput(lab, port).await
+            }
         });
         let [bare, ours] = turns.await?;
-        bench.compare("sidecar stream volume", "MB/s", ("echo", &bare), &ours, Goal::AtLeast(STREAM_LIMIT));
+        bench.compare(
+            "sidecar stream volume",
+            "MB/s",
+            ("echo", &bare),
+            &ours,
+            Goal::AtLeast(STREAM_LIMIT),
+        );
     }
     Ok(())
 }
@@ -138,10 +151,21 @@ async fn up(bench: &mut Bench, engine: &Engine, image: &Image, key: &TemplateKey
             Ok(took)
         })
         .await?;
-    let longer: Vec<f64> = in_sidecar.iter().zip(&on_host).map(|(in_sidecar, on_host)| in_sidecar - on_host).collect();
+    let longer: Vec<f64> = in_sidecar
+        .iter()
+        .zip(&on_host)
+        .map(|(in_sidecar, on_host)| in_sidecar - on_host)
+        .collect();
     let each = |times: &[f64]| times.iter().map(|ms| format!("{ms:.0}")).collect::<Vec<_>>().join(" ");
-    bench.report("sidecar up", &format!("in turn: sidecar {} ms | host {} ms", each(&in_sidecar), each(&on_host)));
-    bench.goal("sidecar up, ms longer", Spread::of(&longer).median, Goal::AtMost(UP_LIMIT));
+    bench.report(
+        "sidecar up",
+        &format!("in turn: sidecar {} ms | host {} ms", each(&in_sidecar), each(&on_host)),
+    );
+    bench.goal(
+        "sidecar up, ms longer",
+        Spread::of(&longer).median,
+        Goal::AtMost(UP_LIMIT),
+    );
     Ok(())
 }
 
@@ -156,7 +180,10 @@ fn wanted(bench: &Bench, backend: &str) -> bool {
         _ => backend,
     };
     let volume = backend == "sidecar" && bench.wants("sidecar stream volume");
-    volume || CLIENTS.iter().any(|clients| bench.wants(&case(backend, *clients)) || bench.wants(&case(more, *clients)))
+    volume
+        || CLIENTS
+            .iter()
+            .any(|clients| bench.wants(&case(backend, *clients)) || bench.wants(&case(more, *clients)))
 }
 
 fn name(text: &str) -> NodeName {
@@ -180,23 +207,44 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
             continue;
         }
         let rounds = bench.rounds(ROUNDS);
-        let (_, over_direct, over_bare) = LIMITS.into_iter().find(|(of, ..)| *of == backend).expect("a known backend");
+        let (_, over_direct, over_bare) = LIMITS
+            .into_iter()
+            .find(|(of, ..)| *of == backend)
+            .expect("a known backend");
         let [direct, relayed, forwarded] = bench
             .alternate::<3>(rounds, async |side| {
                 if side == 2 && !bare {
                     return Ok(f64::NAN);
                 }
-                control.set_sync_standby_names(["FIRST 1 (s1)", "FIRST 1 (s2)", "FIRST 1 (s3)"][side]).await?;
+                control
+                    .set_sync_standby_names(["FIRST 1 (s1)", "FIRST 1 (s2)", "FIRST 1 (s3)"][side])
+                    .await?;
                 control.checkpoint().await?;
                 first_client += 100;
-                let plan = WriterConfig { target: Some(target), clients, ..WriterConfig::default() };
+                let plan = WriterConfig {
+                    target: Some(target),
+                    clients,
+                    ..WriterConfig::default()
+                };
                 commit_time(&lab, plan, first_client).await
             })
             .await?;
-        bench.compare(&case, "us a commit", ("direct", &direct), &relayed, Goal::AtMost(over_direct));
+        bench.compare(
+            &case,
+            "us a commit",
+            ("direct", &direct),
+            &relayed,
+            Goal::AtMost(over_direct),
+        );
         if bare {
             let case = format!("{case} / bare forwarder");
-            bench.compare(&case, "us a commit", ("bare", &forwarded), &relayed, Goal::AtMost(over_bare));
+            bench.compare(
+                &case,
+                "us a commit",
+                ("bare", &forwarded),
+                &relayed,
+                Goal::AtMost(over_bare),
+            );
         }
     }
     // As processes a local commit takes less than a millisecond, and any hop shows: containers are what the goal is about.
@@ -208,9 +256,15 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
 
 /// The same for programs that aren't the lab's own: by the address that follows the primary, against the server's own address.
 async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: SocketAddr) -> Run<()> {
-    let parts = RoleHolders { primary: Some(name("p")), standby: None };
+    let parts = RoleHolders {
+        primary: Some(name("p")),
+        standby: None,
+    };
     let all = lab.ensure_endpoint_addresses(&parts).await?;
-    let (_, follows) = all.iter().find(|(endpoint, _)| *endpoint == Endpoint::Primary).expect("the primary's address");
+    let (_, follows) = all
+        .iter()
+        .find(|(endpoint, _)| *endpoint == Endpoint::Primary)
+        .expect("the primary's address");
     let control = lab.control_connection(&name("p"))?;
     control.set_sync_standby_names("").await?;
     let mut first_client = 1_000_000;
@@ -224,11 +278,21 @@ async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: Sock
             .alternate::<2>(rounds, async |side| {
                 control.checkpoint().await?;
                 first_client += 100;
-                let plan = WriterConfig { target: Some([target, *follows][side]), clients, ..WriterConfig::default() };
+                let plan = WriterConfig {
+                    target: Some([target, *follows][side]),
+                    clients,
+                    ..WriterConfig::default()
+                };
                 commit_time(lab, plan, first_client).await
             })
             .await?;
-        bench.compare(&case, "us a commit", ("direct", &direct), &relayed, Goal::AtMost(ENDPOINT_LIMIT));
+        bench.compare(
+            &case,
+            "us a commit",
+            ("direct", &direct),
+            &relayed,
+            Goal::AtMost(ENDPOINT_LIMIT),
+        );
     }
     Ok(())
 }
@@ -263,7 +327,9 @@ fn forward(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
 
 /// Makes a standby bypass its relay and stream from this address.
 async fn bypass_relay<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, port): &(String, u16)) -> Run<()> {
-    let passfile = lab.runtime.server_side_path(standby, &NodePath::Private(PASSFILE.to_owned()));
+    let passfile = lab
+        .runtime
+        .server_side_path(standby, &NodePath::Private(PASSFILE.to_owned()));
     let from = Upstream::with_slot(host.clone(), *port, standby);
     let conninfo = conf::primary_conninfo(standby, &from, &passfile);
     let control = lab.control_connection(standby)?;
@@ -271,11 +337,16 @@ async fn bypass_relay<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, p
     let (wanted, end) = (format!("{host}:{port}"), Instant::now() + RESTREAM_TIMEOUT);
     loop {
         let receiver = control.sample().await?.receiver;
-        if receiver.as_ref().is_some_and(|r| r.status == Stream::Streaming && r.sender == wanted) {
+        if receiver
+            .as_ref()
+            .is_some_and(|r| r.status == Stream::Streaming && r.sender == wanted)
+        {
             return Ok(());
         }
         if Instant::now() >= end {
-            return Err(BenchError::from(format!("{standby} should stream from {wanted}: {receiver:?}")));
+            return Err(BenchError::from(format!(
+                "{standby} should stream from {wanted}: {receiver:?}"
+            )));
         }
         sleep(Duration::from_millis(20)).await;
     }
@@ -304,7 +375,11 @@ async fn commit_time<R: Runtime>(lab: &Context<R>, plan: WriterConfig, first_cli
 async fn count(mut events: mpsc::Receiver<WriterEvent>, total: watch::Sender<u64>) {
     while let Some(event) = events.recv().await {
         if let WriterEvent::PendingWrites { completed, .. } = event {
-            let new: u64 = completed.iter().filter(|(_, ack)| *ack == Ack::Acked).map(|(range, _)| range.count()).sum();
+            let new: u64 = completed
+                .iter()
+                .filter(|(_, ack)| *ack == Ack::Acked)
+                .map(|(range, _)| range.count())
+                .sum();
             total.send_modify(|count| *count += new);
         }
     }

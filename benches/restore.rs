@@ -57,18 +57,29 @@ async fn restore(bench: &mut Bench) -> Run<()> {
 }
 
 fn open_lab(dir: &Path, programs: &Programs) -> Run<Lab> {
-    let dirs = Dirs { cache: dir.join("cache"), state: dir.join("state") };
+    let dirs = Dirs {
+        cache: dir.join("cache"),
+        state: dir.join("state"),
+    };
     let (key, lab) = (TemplateKey::load_or_create(&dirs.cache)?, owner::new_lab_id());
     let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &dirs, programs.clone())?;
     let config = LabConfig {
         runtime: "process".to_owned(),
         lab,
         source: String::new(),
-        topology: Topology { archive: ArchiveMode::On, ..Topology::primary_with_standbys(1) },
+        topology: Topology {
+            archive: ArchiveMode::On,
+            ..Topology::primary_with_standbys(1)
+        },
         script: None,
         read_only: false,
         disk_floor: 0,
-        writer: WriterPlan { clients: 2, rate: Rate::PerSecond(400), paused: true, ..WriterPlan::default() },
+        writer: WriterPlan {
+            clients: 2,
+            rate: Rate::PerSecond(400),
+            paused: true,
+            ..WriterPlan::default()
+        },
     };
     LabSession::open(runtime, key, config, None).map_err(|why| BenchError::from(why.to_string()))
 }
@@ -88,9 +99,15 @@ async fn measure(
         .alternate::<2>(rounds, async |side| {
             turn += 1;
             let data = dir.join(format!("script-{segments}-{turn}"));
-            let (took, rows) = if side == 0 { script(programs.dir(), &store, &data).await? } else { ours(lab).await? };
+            let (took, rows) = if side == 0 {
+                script(programs.dir(), &store, &data).await?
+            } else {
+                ours(lab).await?
+            };
             if rows != acked {
-                return Err(BenchError::from(format!("side {side} restored {rows} of {acked} writes")));
+                return Err(BenchError::from(format!(
+                    "side {side} restored {rows} of {acked} writes"
+                )));
             }
             Ok(took)
         })
@@ -111,15 +128,25 @@ async fn fill_archive(lab: &mut Lab, segments: u64) -> Run<u64> {
     execute(lab, &format!("write {WRITES}")).await?;
     until(lab, "the writes", |model| model.ledger.counts().acked >= WRITES).await?;
     execute(lab, "archive switch").await?;
-    until(lab, "the archive", |model| model.archive.store.segment_count() >= segments).await?;
+    until(lab, "the archive", |model| {
+        model.archive.store.segment_count() >= segments
+    })
+    .await?;
     Ok(lab.lab.first_group().ledger.counts().acked)
 }
 
 async fn connect_to_primary(lab: &Lab) -> Run<Client> {
     let address = lab.context.runtime.control_address(&name("p")).await?;
     let mut config = tokio_postgres::Config::new();
-    config.host("127.0.0.1").port(address.port()).user(CONTROL_ROLE).dbname(DATABASE);
-    let (client, connection) = config.password(lab.context.passwords.control.reveal()).connect(NoTls).await?;
+    config
+        .host("127.0.0.1")
+        .port(address.port())
+        .user(CONTROL_ROLE)
+        .dbname(DATABASE);
+    let (client, connection) = config
+        .password(lab.context.passwords.control.reveal())
+        .connect(NoTls)
+        .await?;
     tokio::spawn(connection);
     Ok(client)
 }
@@ -131,7 +158,10 @@ async fn ours(lab: &mut Lab) -> Run<(f64, u64)> {
     execute(lab, "restore r").await?;
     let took = ms(began);
     let model = lab.lab.first_group();
-    let present = model.node(&name("r")).and_then(|node| model.restored_writes(node)).map(|writes| writes.present);
+    let present = model
+        .node(&name("r"))
+        .and_then(|node| model.restored_writes(node))
+        .map(|writes| writes.present);
     let present = present.ok_or_else(|| format!("restore has no counts; last: {}", last_entry(lab)))?;
     execute(lab, "remove r").await?;
     Ok((took, present))
@@ -142,13 +172,20 @@ async fn script(bin: &Path, store: &str, data: &Path) -> Run<(f64, u64)> {
     let began = Instant::now();
     let server = processes::start_recovery(bin, Path::new(store), "b1", data).await?;
     let client = processes::session_in(server.port(), CONTROL_ROLE, DATABASE).await?;
-    while client.query_one("SELECT pg_is_in_recovery()", &[]).await?.try_get::<_, bool>(0)? {
+    while client
+        .query_one("SELECT pg_is_in_recovery()", &[])
+        .await?
+        .try_get::<_, bool>(0)?
+    {
         if began.elapsed() > LIMIT {
             return Err("the script's recovery doesn't end".into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let rows: i64 = client.query_one("SELECT count(*) FROM replab.writes", &[]).await?.try_get(0)?;
+    let rows: i64 = client
+        .query_one("SELECT count(*) FROM replab.writes", &[])
+        .await?
+        .try_get(0)?;
     let took = ms(began);
     drop(server);
     std::fs::remove_dir_all(data)?;
@@ -157,7 +194,9 @@ async fn script(bin: &Path, store: &str, data: &Path) -> Run<(f64, u64)> {
 
 /// Gives a command, and waits until it has ended, well or not.
 async fn execute(lab: &mut Lab, text: &str) -> Run<()> {
-    let command = text.parse::<Command>().map_err(|why| BenchError::from(why.to_string()))?;
+    let command = text
+        .parse::<Command>()
+        .map_err(|why| BenchError::from(why.to_string()))?;
     lab.submit(command, CommandOrigin::User);
     until(lab, text, |model| model.shared.ops.is_empty()).await
 }
@@ -170,7 +209,13 @@ async fn until(lab: &mut Lab, what: &str, holds: impl Fn(Model) -> bool) -> Run<
 }
 
 fn last_entry(lab: &Lab) -> String {
-    lab.lab.shared.journal.entries().next_back().map(|entry| entry.text.clone()).unwrap_or_default()
+    lab.lab
+        .shared
+        .journal
+        .entries()
+        .next_back()
+        .map(|entry| entry.text.clone())
+        .unwrap_or_default()
 }
 
 fn name(text: &str) -> NodeName {

@@ -26,14 +26,21 @@ pub fn run() -> ExitCode {
 
 async fn scrub(bench: &mut Bench) -> Run<()> {
     let dir = processes::work_dir()?;
-    let [size, jump, day] = ["an hour on disk, MB", "a jump in an hour, ms, slowest", "a day in memory, MB"];
+    let [size, jump, day] = [
+        "an hour on disk, MB",
+        "a jump in an hour, ms, slowest",
+        "a day in memory, MB",
+    ];
     if [size, jump].iter().any(|case| bench.wants(case)) {
         let long = real(bench, dir.path(), "1000")?;
         let (recorder, took) = record(&long, HOUR_US, &dir.path().join("hour.replab"))?;
         let bytes = fs::metadata(&recorder.path)?.len();
         bench.report(
             size,
-            &format!("made in {took:.0} ms, keyframes {:.1} MB", recorder.index.keyframe_bytes() as f64 / MB),
+            &format!(
+                "made in {took:.0} ms, keyframes {:.1} MB",
+                recorder.index.keyframe_bytes() as f64 / MB
+            ),
         );
         bench.goal(size, bytes as f64 / MB, Goal::AtMost(20.0));
         let slowest = jumps(bench, jump, &recorder)?;
@@ -48,7 +55,11 @@ async fn scrub(bench: &mut Bench) -> Run<()> {
         let file = fs::metadata(&recorder.path)?.len();
         bench.report(
             day,
-            &format!("keyframes {:.1} MB, file {:.1} MB, made in {took:.0} ms", kept as f64 / MB, file as f64 / MB),
+            &format!(
+                "keyframes {:.1} MB, file {:.1} MB, made in {took:.0} ms",
+                kept as f64 / MB,
+                file as f64 / MB
+            ),
         );
         bench.goal(day, grown as f64 / MB, Goal::AtMost(100.0));
         jumps(bench, "a jump in a day", &recorder)?;
@@ -75,7 +86,11 @@ fn jumps(bench: &Bench, case: &str, recorder: &Recorder) -> Run<f64> {
 /// Records a looped lab up to `until_us`, as a running lab would.
 fn record(long: &LoopedRecording, until_us: u64, path: &Path) -> Run<(Recorder, f64)> {
     let began = Instant::now();
-    let header = Header { replab_recording: 1, lab: "long".into(), ..Header::default() };
+    let header = Header {
+        replab_recording: 1,
+        lab: "long".into(),
+        ..Header::default()
+    };
     let mut recorder = Recorder::start(&RecordingTarget::File(path.to_owned()), header)?;
     let mut model = Lab::default();
     for (at, msg) in long.until(until_us) {
@@ -100,14 +115,21 @@ fn real(bench: &Bench, dir: &Path, rate: &str) -> Run<LoopedRecording> {
     );
     fs::write(&lesson, text)?;
     let mut command = Command::new(program()?);
-    command.args(["play", "--headless", "--runtime", "process", "--record"]).args([&recording, &lesson]);
-    command.env("XDG_CACHE_HOME", dir.join("cache")).env("XDG_STATE_HOME", dir.join("state"));
+    command
+        .args(["play", "--headless", "--runtime", "process", "--record"])
+        .args([&recording, &lesson]);
+    command
+        .env("XDG_CACHE_HOME", dir.join("cache"))
+        .env("XDG_STATE_HOME", dir.join("state"));
     let output = command.stdin(Stdio::null()).output()?;
     if !output.status.success() {
         return Err(format!("the lab failed: {}", String::from_utf8_lossy(&output.stderr)).into());
     }
     let bytes = fs::read(&recording)?;
-    bench.report(&format!("{rate} writes/s"), &format!("{seconds} s recorded, {} bytes", bytes.len()));
+    bench.report(
+        &format!("{rate} writes/s"),
+        &format!("{seconds} s recorded, {} bytes", bytes.len()),
+    );
     LoopedRecording::of(messages(&bytes).collect())
 }
 

@@ -30,7 +30,11 @@ fn replab(dir: &Path, words: &[&str]) -> Run<Command> {
 
 async fn ask(dir: &Path, words: &[&str]) -> Run<String> {
     let out = replab(dir, words)?.output().await?;
-    if out.status.success() { Ok(String::from_utf8(out.stdout)?) } else { Err(String::from_utf8(out.stderr)?.into()) }
+    if out.status.success() {
+        Ok(String::from_utf8(out.stdout)?)
+    } else {
+        Err(String::from_utf8(out.stderr)?.into())
+    }
 }
 
 async fn share(bench: &mut Bench) -> Run<()> {
@@ -41,7 +45,9 @@ async fn share(bench: &mut Bench) -> Run<()> {
         sleep(Duration::from_millis(100)).await;
     }
     let measured = turns(bench, dir.path(), pid).await;
-    Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, Signal::TERM)).transpose()?;
+    Pid::from_raw(pid.cast_signed())
+        .map(|pid| kill_process(pid, Signal::TERM))
+        .transpose()?;
     lab.wait().await?;
     measured
 }
@@ -65,17 +71,33 @@ async fn turns(bench: &mut Bench, dir: &Path, pid: u32) -> Run<()> {
         }
         ask(dir, &["share", "off"]).await?;
     }
-    bench.goal("200 viewers, frames a second for each", Spread::of(&frames).median, Goal::AtLeast(4.5));
-    bench.goal("200 viewers, more percent of a core", Spread::of(&cost).median, Goal::AtMost(20.0));
+    bench.goal(
+        "200 viewers, frames a second for each",
+        Spread::of(&frames).median,
+        Goal::AtLeast(4.5),
+    );
+    bench.goal(
+        "200 viewers, more percent of a core",
+        Spread::of(&cost).median,
+        Goal::AtMost(20.0),
+    );
     bench.goal("200 viewers, more MB", peak_mb(pid)? - before, Goal::AtMost(60.0));
-    bench.compare("writers flat out", "commits/s", ("not shared", &alone), &watched, Goal::AtLeast(0.95));
+    bench.compare(
+        "writers flat out",
+        "commits/s",
+        ("not shared", &alone),
+        &watched,
+        Goal::AtLeast(0.95),
+    );
     Ok(())
 }
 
 async fn view(url: String, events: Arc<AtomicUsize>) -> Run<()> {
     let (host, word) = url.split_once('/').ok_or("no word")?;
     let mut stream = TcpStream::connect(host).await?;
-    stream.write_all(format!("GET /{word}/events/0 HTTP/1.1\r\nHost: {host}\r\n\r\n").as_bytes()).await?;
+    stream
+        .write_all(format!("GET /{word}/events/0 HTTP/1.1\r\nHost: {host}\r\n\r\n").as_bytes())
+        .await?;
     let mut lines = BufReader::new(stream).lines();
     while let Some(line) = lines.next_line().await? {
         events.fetch_add(line.starts_with("id: ").into(), Ordering::Relaxed);
@@ -106,6 +128,9 @@ async fn commits(dir: &Path) -> Run<f64> {
 
 fn peak_mb(pid: u32) -> Run<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).ok_or("no VmHWM")?;
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:"))
+        .ok_or("no VmHWM")?;
     Ok(line.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)
 }

@@ -18,7 +18,8 @@ async fn compare(bench: &mut Bench) -> Run<()> {
     let dir = crate::env::run_dir();
     let mut ours = Command::new(program()?);
     ours.args(["testdb", "--runtime", "process", "--", "true"]);
-    ours.env("XDG_CACHE_HOME", dir.join("cache")).env("XDG_STATE_HOME", dir.join("state"));
+    ours.env("XDG_CACHE_HOME", dir.join("cache"))
+        .env("XDG_STATE_HOME", dir.join("state"));
     let mut theirs = Command::new("pg_virtualenv");
     theirs.args(["-t", "true"]);
     let mut sides = [ours, theirs];
@@ -27,7 +28,9 @@ async fn compare(bench: &mut Bench) -> Run<()> {
         time(side).await?;
     }
     let rounds = bench.rounds(ROUNDS);
-    let [ours, theirs] = bench.alternate(rounds, async |side| time(&mut sides[side]).await).await?;
+    let [ours, theirs] = bench
+        .alternate(rounds, async |side| time(&mut sides[side]).await)
+        .await?;
     bench.compare("1+1 as processes, warm", "ms", ("pg_virtualenv", &theirs), &ours, GOAL);
     Ok(())
 }
@@ -36,7 +39,11 @@ async fn compare(bench: &mut Bench) -> Run<()> {
 async fn time(command: &mut Command) -> Run<f64> {
     let name = command.as_std().get_program().to_string_lossy().into_owned();
     let began = Instant::now();
-    let output = command.stdin(Stdio::null()).output().await.map_err(|why| format!("can't run {name}: {why}"))?;
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .await
+        .map_err(|why| format!("can't run {name}: {why}"))?;
     let took = ms(began);
     if output.status.success() {
         Ok(took)

@@ -41,7 +41,10 @@ async fn watch(bench: &mut Bench) -> Run<()> {
         if bench.wants(case) {
             let lab = Lab::new().ok_or("no PostgreSQL programs")?;
             let p = lab.primary("p", &[]).await;
-            let (s1, s2) = (lab.standby("s1", p.address.port()).await, lab.standby("s2", p.address.port()).await);
+            let (s1, s2) = (
+                lab.standby("s1", p.address.port()).await,
+                lab.standby("s2", p.address.port()).await,
+            );
             match what {
                 0 => sampling_cpu(bench, case, &p).await?,
                 _ => throughput(bench, case, &lab, &[p, s1, s2]).await?,
@@ -63,8 +66,12 @@ async fn watch(bench: &mut Bench) -> Run<()> {
 
 async fn sampling_cpu(bench: &mut Bench, case: &str, p: &TestServer) -> Run<()> {
     let rounds = bench.rounds(WATCH_ROUNDS);
-    let [theirs, ours] =
-        bench.alternate::<2>(rounds, async |side| if side == 0 { psql(p).await } else { sample(p).await }).await?;
+    let [theirs, ours] = bench
+        .alternate::<2>(
+            rounds,
+            async |side| if side == 0 { psql(p).await } else { sample(p).await },
+        )
+        .await?;
     bench.compare(case, "us of CPU a second", ("psql", &theirs), &ours, Goal::AtMost(0.45));
     Ok(())
 }
@@ -82,7 +89,8 @@ impl Drop for KillOnDrop {
 
 async fn psql(p: &TestServer) -> Run<f64> {
     let mut psql = p.program("psql");
-    psql.args(["-X", "-U", "replab", "-d", "lab", "-h", "127.0.0.1", "-p"]).arg(p.address.port().to_string());
+    psql.args(["-X", "-U", "replab", "-d", "lab", "-h", "127.0.0.1", "-p"])
+        .arg(p.address.port().to_string());
     psql.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut psql = KillOnDrop(psql.spawn()?);
     let mut input = psql.0.stdin.take().ok_or("psql takes no input")?;
@@ -154,13 +162,20 @@ async fn keep_sampling(control: Control, stop: CancellationToken, samples: Arc<A
 async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[TestServer; 3]) -> Run<()> {
     let (tx, mut events) = mpsc::channel(16);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tx)?;
-    writers.set_plan(WriterConfig { target: Some(nodes[0].address), clients: WRITERS, ..WriterConfig::default() });
+    writers.set_plan(WriterConfig {
+        target: Some(nodes[0].address),
+        clients: WRITERS,
+        ..WriterConfig::default()
+    });
     let acked = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&acked);
     let counting = tokio::spawn(async move {
         while let Some(event) = events.recv().await {
             if let WriterEvent::PendingWrites { completed, .. } = event {
-                counted.fetch_add(completed.iter().map(|(range, _)| range.count()).sum(), Ordering::Relaxed);
+                counted.fetch_add(
+                    completed.iter().map(|(range, _)| range.count()).sum(),
+                    Ordering::Relaxed,
+                );
             }
         }
     });
@@ -209,7 +224,12 @@ async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run
     bench.quiet().await;
     let mut values = Vec::new();
     for _ in 0..bench.rounds(3) {
-        let used = || program.pid().and_then(cpu::of_all_threads).ok_or_else(|| BenchError::from("the lab has ended"));
+        let used = || {
+            program
+                .pid()
+                .and_then(cpu::of_all_threads)
+                .ok_or_else(|| BenchError::from("the lab has ended"))
+        };
         let (began, before) = (Instant::now(), used()?);
         sleep(IDLE_SPAN).await;
         let used = used()?.saturating_sub(before);
@@ -235,8 +255,14 @@ impl Program {
     fn start(dir: &Path, lesson: &Path, runtime: &str, screen: bool) -> Run<Self> {
         let pid = dir.join("pid");
         let mut command = Command::new("script");
-        command.args(["-qefc", IN_TERMINAL, "/dev/null"]).env("TERM", "xterm-256color");
-        command.env("PID", &pid).env("REPLAB", program()?).env("LESSON", lesson).env("RUNTIME", runtime);
+        command
+            .args(["-qefc", IN_TERMINAL, "/dev/null"])
+            .env("TERM", "xterm-256color");
+        command
+            .env("PID", &pid)
+            .env("REPLAB", program()?)
+            .env("LESSON", lesson)
+            .env("RUNTIME", runtime);
         command.env("HEADLESS", if screen { "" } else { "--headless" });
         // Its templates and labs go with the bench's directory; containers' templates stay on the engine, under the user's key.
         if runtime == "process" {
@@ -251,10 +277,17 @@ impl Program {
         std::thread::spawn(move || {
             let mut bytes = vec![0; 64 * 1024];
             while let Ok(count @ 1..) = output.read(&mut bytes) {
-                taking.lock().unwrap_or_else(PoisonError::into_inner).process(&bytes[..count]);
+                taking
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .process(&bytes[..count]);
             }
         });
-        Ok(Self { pid, child, screen: parser })
+        Ok(Self {
+            pid,
+            child,
+            screen: parser,
+        })
     }
 
     fn pid(&self) -> Option<u32> {
@@ -262,7 +295,11 @@ impl Program {
     }
 
     fn text(&self) -> String {
-        self.screen.lock().unwrap_or_else(PoisonError::into_inner).screen().contents()
+        self.screen
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .screen()
+            .contents()
     }
 
     /// Waits until the lab says that it is up.

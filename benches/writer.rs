@@ -41,7 +41,10 @@ async fn writer(bench: &mut Bench) -> Run<()> {
     bench.share_time_among(LEVELS.len() * CLIENTS.len());
     let lab = Lab::new().ok_or("no PostgreSQL programs")?;
     let p = lab.primary("p", &[]).await;
-    let (_s1, _s2) = (lab.standby("s1", p.address.port()).await, lab.standby("s2", p.address.port()).await);
+    let (_s1, _s2) = (
+        lab.standby("s1", p.address.port()).await,
+        lab.standby("s2", p.address.port()).await,
+    );
     let mut first_client = 1;
     for (label, rule, level) in LEVELS {
         p.control.set_sync_standby_names(rule).await?;
@@ -77,13 +80,39 @@ async fn pgbench(p: &TestServer, clients: u32, level: &str) -> Run<f64> {
     fs::write(script.path(), text)?;
     fs::set_permissions(script.path(), fs::Permissions::from_mode(0o644))?;
     let mut pgbench = p.program("pgbench");
-    pgbench.args(["-n", "-M", "prepared", "-j", "1", "-D", "seq=0", "-U", "replab", "-h", "127.0.0.1", "-p"]);
-    pgbench.arg(p.address.port().to_string()).arg("-c").arg(clients.to_string());
-    pgbench.arg("-T").arg(SPAN.as_secs().to_string()).arg("-f").arg(script.path()).arg("lab");
+    pgbench.args([
+        "-n",
+        "-M",
+        "prepared",
+        "-j",
+        "1",
+        "-D",
+        "seq=0",
+        "-U",
+        "replab",
+        "-h",
+        "127.0.0.1",
+        "-p",
+    ]);
+    pgbench
+        .arg(p.address.port().to_string())
+        .arg("-c")
+        .arg(clients.to_string());
+    pgbench
+        .arg("-T")
+        .arg(SPAN.as_secs().to_string())
+        .arg("-f")
+        .arg(script.path())
+        .arg("lab");
     pgbench.env("PGOPTIONS", format!("-c synchronous_commit={level}"));
-    let output = tokio::process::Command::from(pgbench).kill_on_drop(true).output().await?;
+    let output = tokio::process::Command::from(pgbench)
+        .kill_on_drop(true)
+        .output()
+        .await?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let rate = text.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
+    let rate = text
+        .lines()
+        .find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
     rate.ok_or_else(|| BenchError::from(format!("pgbench: {}", String::from_utf8_lossy(&output.stderr))))
 }
 
@@ -96,7 +125,13 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, events)?;
     let payload_bytes = PAYLOAD_BYTES;
     let (target, level) = (Some(p.address), level.parse().map_err(|()| "no commit level")?);
-    writers.set_plan(WriterConfig { target, clients, level, payload_bytes, ..WriterConfig::default() });
+    writers.set_plan(WriterConfig {
+        target,
+        clients,
+        level,
+        payload_bytes,
+        ..WriterConfig::default()
+    });
     acked.wait_for(|count| *count > 0).await?;
     let (began, before) = (Instant::now(), *acked.borrow());
     tokio::time::sleep(SPAN).await;
@@ -129,7 +164,11 @@ async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u
     };
     update(&mut model, Stamp(0), Msg::Open(Box::new(opening)));
     while let Some(msg) = inbox.recv().await {
-        update(&mut model, Stamp(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX)), msg);
+        update(
+            &mut model,
+            Stamp(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX)),
+            msg,
+        );
         let acked = model.first_group().ledger.counts().acked;
         acked_tx.send_if_modified(|text| std::mem::replace(text, acked) != acked);
     }

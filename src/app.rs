@@ -67,7 +67,9 @@ pub fn main() -> ExitCode {
     };
     if matches!(cli.command, Some(CliCommand::Relay)) {
         // The lab's journal gets the error, which explains why the sidecar relays exited.
-        return helper::main().map_or_else(|error| print_failure(&error.into()), |()| exit::OK).into();
+        return helper::main()
+            .map_or_else(|error| print_failure(&error.into()), |()| exit::OK)
+            .into();
     }
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
@@ -108,7 +110,11 @@ fn print_failure(error: &color_eyre::Report) -> u8 {
         return exit::SCENARIO;
     }
     drop(print::print_message(&format!("{error:#}")));
-    if error.is::<UsageError>() || error.is::<LoadError>() { exit::USAGE } else { exit::ENGINE }
+    if error.is::<UsageError>() || error.is::<LoadError>() {
+        exit::USAGE
+    } else {
+        exit::ENGINE
+    }
 }
 
 async fn run(cli: Cli) -> Result<u8> {
@@ -122,26 +128,82 @@ async fn run(cli: Cli) -> Result<u8> {
         }
     };
     match verb {
-        CliCommand::Up { standbys, masters, standbys_each, topology, archive, headless, reports, keep } => {
+        CliCommand::Up {
+            standbys,
+            masters,
+            standbys_each,
+            topology,
+            archive,
+            headless,
+            reports,
+            keep,
+        } => {
             let topology = match masters {
                 Some(masters) => Topology::with_primaries(masters.into(), standbys_each.into()),
                 None => resolve_topology(topology.as_deref(), standbys)?,
             };
             let spec = LabSpec::sandbox(apply_archive_flag(topology, archive.as_deref())?);
-            open_lab_then_start_screen(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) })
-                .await
+            open_lab_then_start_screen(
+                common,
+                spec,
+                &RunMode {
+                    reports,
+                    keep,
+                    ..RunMode::from_args(common, headless)
+                },
+            )
+            .await
         }
-        CliCommand::Play { lesson, solution, headless, reports, keep, homework } => {
-            let mode = RunMode { reports, keep, ..RunMode::from_args(common, headless) };
-            cmd::homework::play(common, &common.open_course()?.resolve(&lesson)?, solution, &mode, homework).await
+        CliCommand::Play {
+            lesson,
+            solution,
+            headless,
+            reports,
+            keep,
+            homework,
+        } => {
+            let mode = RunMode {
+                reports,
+                keep,
+                ..RunMode::from_args(common, headless)
+            };
+            cmd::homework::play(
+                common,
+                &common.open_course()?.resolve(&lesson)?,
+                solution,
+                &mode,
+                homework,
+            )
+            .await
         }
-        CliCommand::Class { lessons, length, headless } => class::run(common, &lessons, length, headless).await,
+        CliCommand::Class {
+            lessons,
+            length,
+            headless,
+        } => class::run(common, &lessons, length, headless).await,
         CliCommand::Course { dir, lessons, from } => course::run(common, &dir, &lessons, from.as_deref()).await,
         CliCommand::Share { address, lab } => {
-            send::run(common, lab.as_deref(), format!("{} {}", keys::SHARE, address.unwrap_or_default())).await
+            send::run(
+                common,
+                lab.as_deref(),
+                format!("{} {}", keys::SHARE, address.unwrap_or_default()),
+            )
+            .await
         }
-        CliCommand::Replay { recording, headless, reports } => {
-            replay::run(common, recording, &RunMode { reports, ..RunMode::from_args(common, headless) }).await
+        CliCommand::Replay {
+            recording,
+            headless,
+            reports,
+        } => {
+            replay::run(
+                common,
+                recording,
+                &RunMode {
+                    reports,
+                    ..RunMode::from_args(common, headless)
+                },
+            )
+            .await
         }
         CliCommand::StudentCopy(args) => cmd::homework::write_student_copy(common, &args),
         CliCommand::Grade(args) => cmd::grade::run(common, &args),
@@ -149,7 +211,13 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Price { standbys, topology } => {
             price::run(common, resolve_topology(topology.as_deref(), standbys)?).await
         }
-        CliCommand::Eject { dir, standbys, topology, sync, archive } => {
+        CliCommand::Eject {
+            dir,
+            standbys,
+            topology,
+            sync,
+            archive,
+        } => {
             let topology = apply_archive_flag(resolve_topology(topology.as_deref(), standbys)?, archive.as_deref())?;
             eject::run(common, &dir, topology, &sync)
         }
@@ -161,8 +229,17 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Do { argv: words, lab } => send::run(common, lab.as_deref(), words.join(" ")).await,
         CliCommand::Env { lab } => run::print_env_exports(common, lab.as_deref()).await,
         CliCommand::Testdb(args) => testdb::run(common, args).await,
-        CliCommand::Run { fresh: true, standbys, topology, argv: words, .. } => {
-            let spec = LabSpec::for_program(resolve_topology(topology.as_deref(), standbys)?, Purpose::Program(words));
+        CliCommand::Run {
+            fresh: true,
+            standbys,
+            topology,
+            argv: words,
+            ..
+        } => {
+            let spec = LabSpec::for_program(
+                resolve_topology(topology.as_deref(), standbys)?,
+                Purpose::Program(words),
+            );
             open_lab_then_start_screen(common, spec, &RunMode::silent()).await
         }
         CliCommand::Run { lab, argv: words, .. } => run::run(common, lab.as_deref(), &words).await,
@@ -176,8 +253,12 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::List { progress, .. } => list::list_lessons(common, progress).await,
         CliCommand::Doctor => doctor::run(common).await,
         CliCommand::Clean(args) => clean::run(common, &args).await,
-        CliCommand::Image { command: ImageCommand::Build } => doctor::build_image(common).await,
-        CliCommand::Image { command: ImageCommand::List } => doctor::list_images(common).await,
+        CliCommand::Image {
+            command: ImageCommand::Build,
+        } => doctor::build_image(common).await,
+        CliCommand::Image {
+            command: ImageCommand::List,
+        } => doctor::list_images(common).await,
         CliCommand::Completions { shell } => man::print_completions(shell),
         CliCommand::Man => man::print_man_page(),
         CliCommand::Relay => Ok(exit::OK),
@@ -186,12 +267,17 @@ async fn run(cli: Cli) -> Result<u8> {
 
 /// Loads the topology from `file`, or defaults to one primary with `standbys` standbys.
 fn resolve_topology(file: Option<&Path>, standbys: u32) -> Result<Topology, LoadError> {
-    file.map_or_else(|| Ok(Topology::primary_with_standbys(standbys)), scenario::load_topology)
+    file.map_or_else(
+        || Ok(Topology::primary_with_standbys(standbys)),
+        scenario::load_topology,
+    )
 }
 
 fn apply_archive_flag(topology: Topology, mode: Option<&str>) -> Result<Topology, UsageError> {
     let mode = mode.and_then(|word| word.parse().ok()).unwrap_or(topology.archive);
-    topology.with_archive(mode).map_err(|why| UsageError(format!("--archive: {why}")))
+    topology
+        .with_archive(mode)
+        .map_err(|why| UsageError(format!("--archive: {why}")))
 }
 
 fn is_interactive_terminal() -> bool {
@@ -201,7 +287,10 @@ fn is_interactive_terminal() -> bool {
 
 /// Opens what is chosen on the start screen until the user leaves it. Errors are shown there.
 async fn run_start_screen(common: &GlobalOptions, classroom: &Classroom) -> Result<u8> {
-    let mode = RunMode { classroom: classroom.clone(), ..RunMode::from_args(common, false) };
+    let mode = RunMode {
+        classroom: classroom.clone(),
+        ..RunMode::from_args(common, false)
+    };
     let mut notices = Vec::new();
     loop {
         let menu = list::build_start_menu(common, std::mem::take(&mut notices)).await?;
@@ -214,7 +303,11 @@ async fn run_start_screen(common: &GlobalOptions, classroom: &Classroom) -> Resu
             Ok((_, NextScreen::Start)) => {}
             Ok((code, _)) => return Ok(code),
             Err(why) if why.is::<EarlyExit>() => return Err(why),
-            Err(why) => notices.extend(format!("{why:#}").lines().map(|line| (Tone::Warn, line.trim().to_owned()))),
+            Err(why) => notices.extend(
+                format!("{why:#}")
+                    .lines()
+                    .map(|line| (Tone::Warn, line.trim().to_owned())),
+            ),
         }
     }
 }
@@ -232,19 +325,35 @@ async fn open_menu_target(
         }
         MenuTarget::Lesson(name) => open_labs_in_sequence(common, LabSpec::lesson(common, &name)?, mode).await,
         MenuTarget::CoreLesson(name) => {
-            let mode = RunMode { on_core_path: true, ..mode.clone() };
+            let mode = RunMode {
+                on_core_path: true,
+                ..mode.clone()
+            };
             open_labs_in_sequence(common, LabSpec::lesson(common, &name)?, &mode).await
         }
         MenuTarget::Recording(path) => {
             let code = replay::run(common, Some(path), mode).await?;
-            Ok((code, if code == exit::OK { NextScreen::Start } else { NextScreen::Nothing }))
+            Ok((
+                code,
+                if code == exit::OK {
+                    NextScreen::Start
+                } else {
+                    NextScreen::Nothing
+                },
+            ))
         }
         MenuTarget::Leftovers => {
             common.refuse_if_read_only("removing leftovers deletes their data")?;
-            let quiet = GlobalOptions { quiet: true, ..common.clone() };
+            let quiet = GlobalOptions {
+                quiet: true,
+                ..common.clone()
+            };
             notices.push(match clean::run(&quiet, &CleanArgs::default()).await {
                 Ok(exit::OK) => (Tone::Good, "Removed the leftovers of earlier labs.".to_owned()),
-                _ => (Tone::Warn, "Some leftovers could not be removed. `replab clean` says why.".to_owned()),
+                _ => (
+                    Tone::Warn,
+                    "Some leftovers could not be removed. `replab clean` says why.".to_owned(),
+                ),
             });
             Ok((exit::OK, NextScreen::Start))
         }
@@ -273,14 +382,19 @@ async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: 
         let (code, after) = open_and_run_lab(common, spec, mode).await?;
         let (next, command) = match &after {
             NextScreen::Nothing => return Ok((code, after)),
-            NextScreen::Lesson(next) => (Some(next), format!("replab {}", common.open_course()?.play_arguments(next))),
+            NextScreen::Lesson(next) => (
+                Some(next),
+                format!("replab {}", common.open_course()?.play_arguments(next)),
+            ),
             NextScreen::Start => (None, "replab".to_owned()),
         };
         if common.record.is_some() || !mode.reports.is_empty() {
             print::print_message(&format!("another lab would overwrite this lab's files: {command}"))?;
             return Ok((code, NextScreen::Nothing));
         }
-        let Some(next) = next else { return Ok((code, NextScreen::Start)) };
+        let Some(next) = next else {
+            return Ok((code, NextScreen::Start));
+        };
         spec = LabSpec::lesson(common, next)?;
     }
 }
@@ -289,10 +403,19 @@ async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: 
 async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
     spec.topology.settings.extend(common.settings.iter().cloned());
     setup::validate_settings(&spec.topology)?;
-    if let Some(address) = mode.classroom.apply_share_and_join_options(common).await.map_err(UsageError)? {
+    if let Some(address) = mode
+        .classroom
+        .apply_share_and_join_options(common)
+        .await
+        .map_err(UsageError)?
+    {
         print::print_message(&address)?;
     }
-    let notice = if mode.quiet { None } else { clean::describe_abandoned_servers().await };
+    let notice = if mode.quiet {
+        None
+    } else {
+        clean::describe_abandoned_servers().await
+    };
     if let Some(notice) = &notice {
         print::print_message(notice)?;
     }
@@ -303,10 +426,23 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
         let lesson = spec.script.as_ref().map(|script| script.name.as_str());
         let (runtime, info) = found.map_err(|why| setup::offer_recording(why, lesson))?;
         // Boxed: the futures of a lab are nested too deeply for the compiler.
-        Box::pin(Launch { common, mode, spec, info, notice, ended }.run_on(runtime)).await
+        Box::pin(
+            Launch {
+                common,
+                mode,
+                spec,
+                info,
+                notice,
+                ended,
+            }
+            .run_on(runtime),
+        )
+        .await
     };
     // A signal, a lost terminal or a closed pipe ends the lab with its own exit code, and is no error.
-    shown.await.or_else(|why| why.downcast().map(|EarlyExit(code)| (code, NextScreen::Nothing)))
+    shown
+        .await
+        .or_else(|why| why.downcast().map(|EarlyExit(code)| (code, NextScreen::Nothing)))
 }
 
 /// A lab that is about to open.
@@ -322,13 +458,28 @@ struct Launch<'a> {
 
 impl Launch<'_> {
     async fn run_on(self, runtime: impl Runtime) -> Result<LabOutcome> {
-        let Self { common, mode, spec, info, notice, mut ended } = self;
+        let Self {
+            common,
+            mode,
+            spec,
+            info,
+            notice,
+            mut ended,
+        } = self;
         let major = versions::major_of(&runtime.postgres_version()).unwrap_or(POSTGRES);
         let opening = spec.to_lab_config(common, &info, major, !mode.headless);
-        let seed = if let Purpose::Chaos(options) = &spec.purpose { Some(options.chaos.seed) } else { None };
+        let seed = if let Purpose::Chaos(options) = &spec.purpose {
+            Some(options.chaos.seed)
+        } else {
+            None
+        };
         // Test runs are frequent, and would displace the recordings of lessons.
         let is_recorded = common.record.is_some() || !spec.topology.test_database;
-        let recorder = match if is_recorded { Recorder::for_lab(common, &opening, seed) } else { Ok(None) } {
+        let recorder = match if is_recorded {
+            Recorder::for_lab(common, &opening, seed)
+        } else {
+            Ok(None)
+        } {
             Ok(recorder) => recorder,
             Err(why) => {
                 // The engine check may have created the lab's network.
@@ -349,7 +500,10 @@ impl Launch<'_> {
         let shown = async {
             match (spec.purpose, spec.topology.primary()) {
                 (Purpose::Chaos(options), _) => {
-                    return Ok((chaos::play(session, &options, mode, &mut ended).await?, NextScreen::Nothing));
+                    return Ok((
+                        chaos::play(session, &options, mode, &mut ended).await?,
+                        NextScreen::Nothing,
+                    ));
                 }
                 (Purpose::Exam(exam), _) => ended = exam.spawn_trials(session.lab_handle(), ended),
                 (Purpose::Program(words), Some(primary)) => {
@@ -361,11 +515,18 @@ impl Launch<'_> {
                 _ => {}
             }
             if mode.headless {
-                return Ok((headless::run_lab_to_end(session, mode, &mut ended).await?, NextScreen::Nothing));
+                return Ok((
+                    headless::run_lab_to_end(session, mode, &mut ended).await?,
+                    NextScreen::Nothing,
+                ));
             }
             run_lab_on_screen(common, session, mode, notice, &mut ended).await
         };
-        print::with_queued_output(remove_lab_on_panic(&context, shown), signals::install_shutdown_handlers()).await
+        print::with_queued_output(
+            remove_lab_on_panic(&context, shown),
+            signals::install_shutdown_handlers(),
+        )
+        .await
     }
 }
 
@@ -414,17 +575,24 @@ async fn close_lab<R: Runtime>(
     report: &Report,
     mode: &RunMode,
 ) -> Result<()> {
-    let (lab, recording) = (session.lab.clone(), session.recorder.as_ref().map(|recorder| recorder.path.clone()));
+    let (lab, recording) = (
+        session.lab.clone(),
+        session.recorder.as_ref().map(|recorder| recorder.path.clone()),
+    );
     let recording_error = session.recorder.take().and_then(Recorder::finish);
     let closing = async {
         if !keep_servers || lab.shared.stage != LabStage::Live {
             return session.close().await;
         }
         let lines = session.close_keeping_servers(paths::kept_labs_dir()?).await?;
-        Ok(print::print(&lines.iter().map(|line| format!("{line}\n")).collect::<String>())?)
+        Ok(print::print(
+            &lines.iter().map(|line| format!("{line}\n")).collect::<String>(),
+        )?)
     };
     let closed = closing.await;
-    reports::write_lab_reports(&mode.reports, report, &lab, || files::read_regular_file(recording.as_ref()?).ok())?;
+    reports::write_lab_reports(&mode.reports, report, &lab, || {
+        files::read_regular_file(recording.as_ref()?).ok()
+    })?;
     closed?;
     recording_error.map_or(Ok(()), |why| Err(eyre!(why)))
 }

@@ -24,8 +24,11 @@ use rng::SeededRng;
 /// Commits at these levels wait for standbys, so they can violate a durability guarantee. They are chosen twice as often as the others.
 const WAITING_LEVELS: [CommitLevel; 3] = [CommitLevel::RemoteWrite, CommitLevel::On, CommitLevel::RemoteApply];
 /// Settings of every node, so that a silent connection is noticed within a round.
-const SETTINGS: [(&str, &str); 3] =
-    [("wal_sender_timeout", "2s"), ("wal_receiver_timeout", "2s"), ("wal_receiver_status_interval", "1s")];
+const SETTINGS: [(&str, &str); 3] = [
+    ("wal_sender_timeout", "2s"),
+    ("wal_receiver_timeout", "2s"),
+    ("wal_receiver_status_interval", "1s"),
+];
 const FAULTS_PER_ROUND: (u64, u64) = (1, 3);
 const FAULT_GAP_MS: (u64, u64) = (0, 800);
 const FIRST_FAULT_DELAY_MS: (u64, u64) = (200, 600);
@@ -34,13 +37,16 @@ const HOLD_MS: (u64, u64) = (200, 1_800);
 
 /// Adds the settings that chaos needs.
 pub fn with_chaos_settings(mut topology: Topology) -> Topology {
-    topology.settings.extend(SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    topology
+        .settings
+        .extend(SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     topology
 }
 
 /// Parses a generated command.
 fn parse_generated_command(text: &str) -> Command {
-    text.parse().unwrap_or_else(|e| unreachable!("`{text}` is a command: {e}"))
+    text.parse()
+        .unwrap_or_else(|e| unreachable!("`{text}` is a command: {e}"))
 }
 
 /// The nodes of a round, by their roles.
@@ -96,18 +102,29 @@ pub struct Chaos {
 impl Chaos {
     /// `kinds`: the faults to choose from; all if it is empty.
     pub fn new(seed: u64, kinds: Vec<&'static ChaosFaultKind>) -> Self {
-        let kinds = if kinds.is_empty() { kinds::KINDS.iter().collect() } else { kinds };
+        let kinds = if kinds.is_empty() {
+            kinds::KINDS.iter().collect()
+        } else {
+            kinds
+        };
         Self { seed, kinds }
     }
 
     /// A round, numbered from 1. Each has its own generator, so that no round depends on what happened in another.
     pub fn generate_round(&self, number: u32, roles: &NodeRoles) -> Round {
         let mut rng = SeededRng::new(self.seed, number);
-        let (rule, level) = (random_sync_rule(&mut rng, &roles.standbys), random_commit_level(&mut rng));
+        let (rule, level) = (
+            random_sync_rule(&mut rng, &roles.standbys),
+            random_commit_level(&mut rng),
+        );
         let kinds = self.pick_fault_kinds(&mut rng);
         let mut actions: Vec<ChaosAction> = Vec::new();
         for kind in &kinds {
-            let (low, high) = if actions.is_empty() { FIRST_FAULT_DELAY_MS } else { FAULT_GAP_MS };
+            let (low, high) = if actions.is_empty() {
+                FIRST_FAULT_DELAY_MS
+            } else {
+                FAULT_GAP_MS
+            };
             let mut more = (kind.plan)(&mut rng, roles);
             if let Some(first) = more.first_mut() {
                 first.after_ms += rng.between(low, high);
@@ -115,7 +132,13 @@ impl Chaos {
             actions.append(&mut more);
         }
         let hold_ms = rng.between(HOLD_MS.0, HOLD_MS.1);
-        Round { rule, level, kinds: kinds.iter().map(|k| k.name).collect(), actions, hold_ms }
+        Round {
+            rule,
+            level,
+            kinds: kinds.iter().map(|k| k.name).collect(),
+            actions,
+            hold_ms,
+        }
     }
 
     /// At most one of them changes the primary.
@@ -141,7 +164,11 @@ fn random_sync_rule(rng: &mut SeededRng, standbys: &[NodeName]) -> SyncRule {
     let listed = rng.between(1, standbys.len() as u64) as usize;
     let names: Vec<String> = rng.sample(standbys, listed).iter().map(ToString::to_string).collect();
     let needed = rng.between(1, names.len().min(2) as u64) as u32;
-    if rng.chance(50) { SyncRule::First(needed, names) } else { SyncRule::Any(needed, names) }
+    if rng.chance(50) {
+        SyncRule::First(needed, names)
+    } else {
+        SyncRule::Any(needed, names)
+    }
 }
 
 fn random_commit_level(rng: &mut SeededRng) -> CommitLevel {
@@ -158,7 +185,10 @@ mod tests {
         let nodes = (0..=standbys).map(|i| if i == 0 { "p".to_owned() } else { format!("s{i}") });
         let names: Vec<NodeName> = nodes.map(|n| n.parse().unwrap()).collect();
         let primary: NodeName = primary.parse().unwrap();
-        NodeRoles { standbys: names.into_iter().filter(|n| *n != primary).collect(), primary }
+        NodeRoles {
+            standbys: names.into_iter().filter(|n| *n != primary).collect(),
+            primary,
+        }
     }
 
     proptest! {
@@ -230,13 +260,20 @@ mod tests {
         let chaos = Chaos::new(1, Vec::new());
         let rounds: Vec<Round> = (1..400).map(|n| chaos.generate_round(n, &roles("p", 3))).collect();
         for kind in kinds::KINDS {
-            assert!(rounds.iter().any(|r| r.kinds.contains(&kind.name)), "{} was never chosen", kind.name);
+            assert!(
+                rounds.iter().any(|r| r.kinds.contains(&kind.name)),
+                "{} was never chosen",
+                kind.name
+            );
         }
         for level in CommitLevel::ALL {
             assert!(rounds.iter().any(|r| r.level == level), "{level} was never chosen");
         }
         for part in ["off", "first 1 (", "first 2 (", "any 1 (", "any 2 ("] {
-            assert!(rounds.iter().any(|r| r.rule.to_string().starts_with(part)), "{part} was never chosen");
+            assert!(
+                rounds.iter().any(|r| r.rule.to_string().starts_with(part)),
+                "{part} was never chosen"
+            );
         }
     }
 
@@ -244,7 +281,10 @@ mod tests {
     fn only_requested_faults_are_injected() {
         let chaos = Chaos::new(
             5,
-            vec![ChaosFaultKind::find_by_name("cut").unwrap(), ChaosFaultKind::find_by_name("slow").unwrap()],
+            vec![
+                ChaosFaultKind::find_by_name("cut").unwrap(),
+                ChaosFaultKind::find_by_name("slow").unwrap(),
+            ],
         );
         assert!(chaos.kinds.iter().map(|kind| kind.name).eq(["cut", "slow"]));
         let verbs: std::collections::BTreeSet<String> = (1..100)

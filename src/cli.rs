@@ -136,17 +136,27 @@ pub struct GlobalOptions {
 impl GlobalOptions {
     /// What `--allow-shell` says.
     pub fn consent(&self) -> Consent {
-        if self.allow_shell { Consent::Given } else { Consent::Withheld }
+        if self.allow_shell {
+            Consent::Given
+        } else {
+            Consent::Withheld
+        }
     }
 
     /// The course that `--course` names, else the built-in one.
     pub fn open_course(&self) -> Result<Course, LoadError> {
-        self.course.as_deref().map_or_else(|| Ok(course::BUILT_IN.clone()), Course::open)
+        self.course
+            .as_deref()
+            .map_or_else(|| Ok(course::BUILT_IN.clone()), Course::open)
     }
 
     /// Fails under `--read-only`. `change` says what would be changed, e.g. "price changes its lab".
     pub fn refuse_if_read_only(&self, change_description: &str) -> Result<(), UsageError> {
-        if self.read_only { Err(UsageError(format!("{change_description}: omit --read-only"))) } else { Ok(()) }
+        if self.read_only {
+            Err(UsageError(format!("{change_description}: omit --read-only")))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -370,13 +380,24 @@ pub enum CliCommand {
         #[arg(long, hide = true, value_name = "N", requires = "fresh", default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=16))]
         standbys: u32,
         /// The temporary cluster: a topology file, or abroad, regions or zones.
-        #[arg(long, hide = true, value_name = "FILE", requires = "fresh", conflicts_with = "standbys")]
+        #[arg(
+            long,
+            hide = true,
+            value_name = "FILE",
+            requires = "fresh",
+            conflicts_with = "standbys"
+        )]
         topology: Option<PathBuf>,
         /// The lab's ID, if several are running.
         #[arg(long, value_name = "ID")]
         lab: Option<String>,
         /// The program and its arguments, e.g. -- pgbench -T 10.
-        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "PROGRAM")]
+        #[arg(
+            required = true,
+            trailing_var_arg = true,
+            allow_hyphen_values = true,
+            value_name = "PROGRAM"
+        )]
         argv: Vec<String>,
     },
     /// Open psql on a node of the running lab.
@@ -546,7 +567,10 @@ mod tests {
             cli.map(|cli| cli.common.theme.shade_or(auto)).ok()
         };
         for auto in [Shade::Dark, Shade::Light] {
-            assert_eq!((shade(&[], auto), shade(&["--theme", "auto"], auto)), (Some(auto), Some(auto)));
+            assert_eq!(
+                (shade(&[], auto), shade(&["--theme", "auto"], auto)),
+                (Some(auto), Some(auto))
+            );
             assert_eq!(shade(&["--theme", "dark"], auto), Some(Shade::Dark));
             assert_eq!(shade(&["--theme", "light"], auto), Some(Shade::Light));
         }
@@ -559,6 +583,9 @@ mod tests {
             Ok(Some(CliCommand::Chaos(chaos))) => chaos.faults.iter().map(|k| k.name).collect(),
             _ => vec!["refused"],
         };
-        assert_eq!((faults("kill,cut"), faults("kill,fire")), (vec!["kill", "cut"], vec!["refused"]));
+        assert_eq!(
+            (faults("kill,cut"), faults("kill,fire")),
+            (vec!["kill", "cut"], vec!["refused"])
+        );
     }
 }

@@ -66,7 +66,14 @@ pub async fn execute_and_report_action<R: Runtime>(lab: Arc<Context<R>>, id: OpI
         done = execute(&op, &action) => done.map_err(|Failure(why)| why),
         () = lab.shutdown.cancelled() => Err("the lab is closing".to_owned()),
     };
-    lab.send_to_model(Msg::Done(id, OpOutcome { result, steps: op.steps.take_all() })).await;
+    lab.send_to_model(Msg::Done(
+        id,
+        OpOutcome {
+            result,
+            steps: op.steps.take_all(),
+        },
+    ))
+    .await;
 }
 
 /// Puts a large future on the heap. In a debug build each future that a function awaits takes room in its stack frame, even as the argument
@@ -92,21 +99,45 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::Shell { node, script } => shell::run_script(op, node, script).await,
 
         Action::Promote(node) => handover::promotion::promote_manually(op, node).await,
-        Action::PollStandbys { standbys, fence, after_ms, counts } => {
+        Action::PollStandbys {
+            standbys,
+            fence,
+            after_ms,
+            counts,
+        } => {
             sleep(Duration::from_millis(*after_ms)).await;
             handover::poll_standbys::fence_and_poll_positions(op, standbys, fence.as_ref(), *counts).await
         }
         Action::Failover { node, rule, standbys } => {
             handover::promote_and_repoint_standbys(op, node, rule.as_ref(), standbys).await
         }
-        Action::Switchover { old, node, rule, standbys } => {
-            handover::switch_over(op, old, node, rule.as_ref(), standbys).await
-        }
+        Action::Switchover {
+            old,
+            node,
+            rule,
+            standbys,
+        } => handover::switch_over(op, old, node, rule.as_ref(), standbys).await,
 
         Action::Follow { standby, upstream } => member::follow_upstream(op, standby, upstream).await,
         Action::FollowAll { standbys, upstream } => member::make_standbys_follow(op, standbys, upstream).await,
-        Action::Rejoin { node, source, method, histories, clients } => {
-            rejoin::rejoin(op, Rejoin { node, source, method: *method, histories, clients }).await
+        Action::Rejoin {
+            node,
+            source,
+            method,
+            histories,
+            clients,
+        } => {
+            rejoin::rejoin(
+                op,
+                Rejoin {
+                    node,
+                    source,
+                    method: *method,
+                    histories,
+                    clients,
+                },
+            )
+            .await
         }
         Action::Add { name, upstream } => member::add_standby(op, name, upstream).await,
         Action::AddFresh(name) => member::add_initdb_node(op, name).await,
@@ -121,27 +152,50 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::Conflict(kind, pair) => shared_rows::provoke_conflict(op, *kind, pair)
             .await
             .map(|outcome| OpOutput::ConflictMade(Box::new(outcome))),
-        Action::Contend(pair) => shared_rows::write_contending_updates(op, pair).await.map(OpOutput::Contended),
+        Action::Contend(pair) => shared_rows::write_contending_updates(op, pair)
+            .await
+            .map(OpOutput::Contended),
         Action::Rehearse { pair, nodes, policy } => shared_rows::rehearse_all_conflicts(op, pair, nodes, *policy).await,
         Action::Diff(pair, None) => shared_rows::diff_items(op, pair).await,
-        Action::Diff(pair, Some(tables)) => {
-            shared_rows::diff::diff_tables(op, &pair.nodes, tables).await.map(OpOutput::Diffed)
-        }
-        Action::Resolve { pair, keep, table: None } => shared_rows::resolve_items(op, pair, *keep).await,
-        Action::Resolve { pair, keep, table: Some(tables) } => {
-            shared_rows::resolve_tables(op, pair, *keep, tables).await
-        }
+        Action::Diff(pair, Some(tables)) => shared_rows::diff::diff_tables(op, &pair.nodes, tables)
+            .await
+            .map(OpOutput::Diffed),
+        Action::Resolve {
+            pair,
+            keep,
+            table: None,
+        } => shared_rows::resolve_items(op, pair, *keep).await,
+        Action::Resolve {
+            pair,
+            keep,
+            table: Some(tables),
+        } => shared_rows::resolve_tables(op, pair, *keep, tables).await,
 
         Action::Join(placed, policy) => subscriptions::subscribe_running_groups(op, placed, *policy).await,
         Action::Leave(placed) => subscriptions::drop_subscriptions(op, placed).await,
         Action::Reconnect { node, placed } => subscriptions::failover::reconnect_subscriptions(op, node, placed).await,
         Action::SetConflictPolicy { nodes, policy } => subscriptions::set_conflict_policy(op, nodes, *policy).await,
         Action::DisableOnError(placed, on) => subscriptions::set_disable_on_error(op, placed, *on).await,
-        Action::Skip { subscription, node, end } => {
-            subscriptions::skip_failing_transaction(op, subscription, node, *end).await
-        }
-        Action::Ddl { text, nodes, placed, lesson } => {
-            Ddl { op, text, nodes, placed, lesson: *lesson }.apply_to_all().await
+        Action::Skip {
+            subscription,
+            node,
+            end,
+        } => subscriptions::skip_failing_transaction(op, subscription, node, *end).await,
+        Action::Ddl {
+            text,
+            nodes,
+            placed,
+            lesson,
+        } => {
+            Ddl {
+                op,
+                text,
+                nodes,
+                placed,
+                lesson: *lesson,
+            }
+            .apply_to_all()
+            .await
         }
 
         Action::Trace(plan) => trace::trace_commit(op, plan).await,
@@ -150,7 +204,12 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::BringUp(topology) => lab::bring_up_cluster(op, topology).await,
         Action::Reset(topology) => lab::reset_cluster(op, topology).await,
         Action::Verify(nodes) => lab::read_rows_for_verification(op, nodes).await,
-        Action::Sql { sql, opens, reports_session_end, rights } => {
+        Action::Sql {
+            sql,
+            opens,
+            reports_session_end,
+            rights,
+        } => {
             if !reports_session_end {
                 lab::consoles::forget_session_end(&op.lab, sql);
             }

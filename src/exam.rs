@@ -21,7 +21,10 @@ mod stalled;
 pub fn plan_trials_with_pauses(seed: u64, only: &[Trial]) -> Vec<(Trial, u64)> {
     let mut rng = SeededRng::new(seed, 0);
     let (default, optional) = TRIALS.split_at(DEFAULT_TRIAL_COUNT);
-    let mut all: Vec<(Trial, u64)> = default.iter().map(|(trial, ..)| (*trial, rng.between(500, 1_500))).collect();
+    let mut all: Vec<(Trial, u64)> = default
+        .iter()
+        .map(|(trial, ..)| (*trial, rng.between(500, 1_500)))
+        .collect();
     all.sort_by_cached_key(|_| rng.below(u64::MAX));
     if !only.is_empty() {
         all.extend(optional.iter().map(|(trial, ..)| (*trial, rng.between(500, 1_500))));
@@ -51,7 +54,10 @@ pub struct Transaction {
 
 impl Transaction {
     fn tables(&self) -> impl Iterator<Item = &str> {
-        self.statements.iter().flat_map(|statement| &statement.tables).map(String::as_str)
+        self.statements
+            .iter()
+            .flat_map(|statement| &statement.tables)
+            .map(String::as_str)
     }
 }
 
@@ -130,7 +136,10 @@ struct Problem {
 
 impl Problem {
     fn new(why: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { why: why.into(), advice: advice.into() }
+        Self {
+            why: why.into(),
+            advice: advice.into(),
+        }
     }
 }
 
@@ -214,7 +223,9 @@ pub struct TrialMetrics {
 impl ExamReport {
     /// A sentence that names the file with the program's output.
     pub fn output_note(&self) -> Option<String> {
-        self.output.as_ref().map(|path| format!("the program's whole output is in {path}"))
+        self.output
+            .as_ref()
+            .map(|path| format!("the program's whole output is in {path}"))
     }
 
     /// How many trials have this grade.
@@ -236,7 +247,13 @@ impl ExamReport {
 impl TrialReport {
     /// A trial that was not run.
     pub fn skipped(trial: Trial, why: String) -> Self {
-        Self { trial, grade: Grade::Skipped, why, advice: String::new(), metrics: TrialMetrics::default() }
+        Self {
+            trial,
+            grade: Grade::Skipped,
+            why,
+            advice: String::new(),
+            metrics: TrialMetrics::default(),
+        }
     }
 
     /// Fails the trial. The explanation replaces that of a better grade.
@@ -264,7 +281,11 @@ impl TrialReport {
 
     fn append(&mut self, why: &str, advice: &str) {
         // After a list, such as the program's output, a sentence starts a new line.
-        let separator = if self.why.contains('\n') || why.contains('\n') { '\n' } else { ' ' };
+        let separator = if self.why.contains('\n') || why.contains('\n') {
+            '\n'
+        } else {
+            ' '
+        };
         format!("{}{separator}{why}", self.why).trim().clone_into(&mut self.why);
         format!("{} {advice}", self.advice).trim().clone_into(&mut self.advice);
     }

@@ -71,14 +71,26 @@ pub struct Student {
 impl Student {
     /// What a table calls them: the platform's name and number, if there are any, and the name that they typed, if that is another.
     pub fn label(&self) -> String {
-        let (Some(name), Some(id)) = (&self.platform_name, &self.platform_id) else { return self.name.clone() };
-        let is_same_person = self.name.to_lowercase().split(' ').all(|word| name.to_lowercase().contains(word));
-        if is_same_person { format!("{name} ({id})") } else { format!("{name} ({id}) as {}", self.name) }
+        let (Some(name), Some(id)) = (&self.platform_name, &self.platform_id) else {
+            return self.name.clone();
+        };
+        let is_same_person = self
+            .name
+            .to_lowercase()
+            .split(' ')
+            .all(|word| name.to_lowercase().contains(word));
+        if is_same_person {
+            format!("{name} ({id})")
+        } else {
+            format!("{name} ({id}) as {}", self.name)
+        }
     }
 
     /// The hand-in that counts for a lesson.
     pub fn result_for(&self, lesson: &str) -> Option<&GradedHandIn> {
-        self.hand_ins.iter().find(|one| one.counts && one.lesson.as_deref() == Some(lesson))
+        self.hand_ins
+            .iter()
+            .find(|one| one.counts && one.lesson.as_deref() == Some(lesson))
     }
 }
 

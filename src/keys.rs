@@ -26,7 +26,10 @@ pub fn parse_share_argument(text: &str) -> Option<&str> {
 }
 
 fn argument_after_verb<'a>(verb: &str, text: &'a str) -> Option<&'a str> {
-    text.trim().strip_prefix(verb).filter(|rest| rest.is_empty() || rest.starts_with(' ')).map(str::trim)
+    text.trim()
+        .strip_prefix(verb)
+        .filter(|rest| rest.is_empty() || rest.starts_with(' '))
+        .map(str::trim)
 }
 
 /// A terminal-independent key.
@@ -89,7 +92,11 @@ impl FromStr for Key {
     /// Reads what [`Key`] writes, but no key with Ctrl.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut letters = text.chars();
-        match (NAMED_KEYS.iter().find(|(_, name, _)| *name == text), letters.next(), letters.next()) {
+        match (
+            NAMED_KEYS.iter().find(|(_, name, _)| *name == text),
+            letters.next(),
+            letters.next(),
+        ) {
             (Some((key, ..)), ..) => Ok(*key),
             (None, Some(letter), None) if !letter.is_control() => Ok(Self::Char(letter)),
             _ => Err(format!("there is no key {text:?}")),

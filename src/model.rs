@@ -170,7 +170,10 @@ impl Group {
         let primary = self.primary.as_ref()?;
         let nodes_named = |name: &String| {
             let was_named = |node: &Node| self.seen_promotion.as_ref().is_some_and(|seen| seen.is_of(node, name));
-            let matching = self.nodes.iter().filter(|n| (n.is_standby() && n.connects_as(name)) || was_named(n));
+            let matching = self
+                .nodes
+                .iter()
+                .filter(|n| (n.is_standby() && n.connects_as(name)) || was_named(n));
             let names: Vec<String> = matching.map(|node| node.name.to_string()).collect();
             if names.is_empty() { vec![name.clone()] } else { names }
         };

@@ -52,14 +52,19 @@ pub fn sample_until_stopped(
         let (mut clock, mut turn) = (skipping_interval(SAMPLE_INTERVAL), 0_u32);
         while tick_unless_stopped(&mut clock, &stop).await {
             turn += 1;
-            let observations =
-                stop.run_until_cancelled(sample_node(&control, with_subscriptions, turn % LOCKS_EVERY == 0)).await;
+            let observations = stop
+                .run_until_cancelled(sample_node(&control, with_subscriptions, turn % LOCKS_EVERY == 0))
+                .await;
             for mut observation in observations.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
                 if let NodeObservation::Sample(sample) = &mut observation {
                     addresses.resolve(sample);
                     archives.fetch_or(sample.archiver.is_some(), Ordering::Relaxed);
                 }
-                if out.send(Msg::Observed(Observation::Node(node.clone(), observation))).await.is_err() {
+                if out
+                    .send(Msg::Observed(Observation::Node(node.clone(), observation)))
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }
@@ -73,7 +78,10 @@ async fn sample_node(control: &Control, with_subscriptions: bool, with_locks: bo
         Ok(Ok(sample)) => vec![NodeObservation::Sample(Box::new(sample))],
         Ok(Err(why)) => return vec![NodeObservation::Unreachable(why.to_string())],
         Err(_) => {
-            return vec![NodeObservation::Unreachable(format!("no answer within {} ms", SAMPLE_TIMEOUT.as_millis()))];
+            return vec![NodeObservation::Unreachable(format!(
+                "no answer within {} ms",
+                SAMPLE_TIMEOUT.as_millis()
+            ))];
         }
     };
     if with_subscriptions && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.sample_subscriptions()).await {

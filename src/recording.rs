@@ -66,18 +66,26 @@ pub struct ChainLink {
 impl ChainLink {
     /// The link of the member after the first.
     pub fn after_header(header_bytes: &[u8]) -> Self {
-        Self { member: 1, after: digest(header_bytes) }
+        Self {
+            member: 1,
+            after: digest(header_bytes),
+        }
     }
 
     /// Advances the chain past a member that was written.
     pub fn advance_past(&mut self, gzip_member: &[u8]) {
-        *self = Self { member: self.member + 1, after: digest(gzip_member) };
+        *self = Self {
+            member: self.member + 1,
+            after: digest(gzip_member),
+        };
     }
 
     fn verify_matches(&self, found: &Self) -> Result<(), String> {
         let (expected, chunk) = (self.member, found.member);
         if chunk != expected {
-            Err(format!("found part {chunk} where part {expected} belongs: one is missing, duplicated or out of order"))
+            Err(format!(
+                "found part {chunk} where part {expected} belongs: one is missing, duplicated or out of order"
+            ))
         } else if found.after != self.after {
             Err(format!("the data before part {chunk} is not what was written there"))
         } else {
@@ -102,7 +110,10 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 fn digest(gzip_member: &[u8]) -> String {
-    Sha256::digest(gzip_member)[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+    Sha256::digest(gzip_member)[..16]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// Where a chunk is in the file, and what time it covers.
@@ -129,7 +140,10 @@ pub struct RecordingChunk {
 impl RecordingChunk {
     /// An empty one, whose messages will have `~` in place of the home directory.
     pub fn hiding(home: Home) -> Self {
-        Self { home, ..Self::default() }
+        Self {
+            home,
+            ..Self::default()
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -147,7 +161,8 @@ impl RecordingChunk {
             }
             self.text.extend(serde_json::to_vec(&(at, Msg::Open(config)))?);
         } else {
-            self.text.extend(self.home.hide(&serde_json::to_string(&(at, msg))?).as_bytes());
+            self.text
+                .extend(self.home.hide(&serde_json::to_string(&(at, msg))?).as_bytes());
         }
         self.text.push(b'\n');
         let from = self.span.map_or(at, |(from, _)| from);
@@ -161,7 +176,15 @@ impl RecordingChunk {
         let mut text = json_line(chain);
         text.append(&mut self.text);
         let bytes = compress(&text, Compression::default());
-        Some((ChunkLocation { from, to, offset, len: bytes.len() }, bytes))
+        Some((
+            ChunkLocation {
+                from,
+                to,
+                offset,
+                len: bytes.len(),
+            },
+            bytes,
+        ))
     }
 }
 
@@ -206,7 +229,10 @@ pub fn read_chunk(bytes: &[u8]) -> Result<DecodedChunk, String> {
     let (text, len) = decompress(bytes).map_err(|error| error.to_string())?;
     let mut lines = lines(&text);
     let link = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(to_message)?;
-    let messages = lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(to_message)?;
+    let messages = lines
+        .map(serde_json::from_slice)
+        .collect::<Result<_, _>>()
+        .map_err(to_message)?;
     Ok(DecodedChunk { link, messages, len })
 }
 

@@ -99,18 +99,35 @@ impl Relay {
     pub fn listen_at(site: impl Into<RelaySite>, upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Self> {
         let _here = relay_runtime()?.enter();
         let (faults, answers, hung_up, counts, buckets, trace) = Default::default();
-        let link = Arc::new(LinkState { upstream, faults, answers, hung_up, counts, buckets, trace });
+        let link = Arc::new(LinkState {
+            upstream,
+            faults,
+            answers,
+            hung_up,
+            counts,
+            buckets,
+            trace,
+        });
         let (address, helper, work) = match site.into() {
             RelaySite::Host(listen_address) => {
                 let listener = Listener::bind(listen_address)?;
-                (listener.address(), None, tokio::spawn(serve(listener, Arc::clone(&link))))
+                (
+                    listener.address(),
+                    None,
+                    tokio::spawn(serve(listener, Arc::clone(&link))),
+                )
             }
             RelaySite::Sidecar(helper) => {
                 let (port, work) = helper.add_relay(&link)?;
                 (SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), Some(helper), work)
             }
         };
-        Ok(Self { address, link, helper, _work: AbortOnDropHandle::new(work) })
+        Ok(Self {
+            address,
+            link,
+            helper,
+            _work: AbortOnDropHandle::new(work),
+        })
     }
 
     pub fn port(&self) -> u16 {
@@ -128,7 +145,9 @@ impl Relay {
 
     /// Sets the faults of this link. Setting the same ones again changes nothing.
     pub fn set_faults(&self, faults: RelayFaults) {
-        self.link.faults.send_if_modified(|now| std::mem::replace(now, faults) != faults);
+        self.link
+            .faults
+            .send_if_modified(|now| std::mem::replace(now, faults) != faults);
     }
 
     /// Signals that the upstream has started and responds. Connections that it never answered are closed: Podman holds a published
@@ -178,7 +197,9 @@ fn relay_runtime() -> io::Result<&'static Handle> {
         std::thread::Builder::new().name("relays".to_owned()).spawn(live)?;
         Ok(handle)
     });
-    RELAYS.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))
+    RELAYS
+        .as_ref()
+        .map_err(|error| io::Error::new(error.kind(), error.to_string()))
 }
 
 /// Accepts connections. If so configured, the listener closes while the upstream is known to be down; open connections are unaffected.
@@ -242,7 +263,9 @@ impl LinkState {
         faults::simulate_handshake_delay(&self.faults).await;
         // From here on the connection belongs to this upstream.
         let hung_up = self.hung_up.subscribe();
-        let Some(reached) = dial::connect_upstream(self.upstream.clone()).await? else { return Ok(()) };
+        let Some(reached) = dial::connect_upstream(self.upstream.clone()).await? else {
+            return Ok(());
+        };
         pump::copy_bidirectional(downstream, upstream_stream.insert(reached), self, hung_up).await
     }
 }

@@ -233,9 +233,20 @@ pub struct WriteTotals {
 impl WriteTotals {
     /// All attempts and their results, as a sum that adds up even while commits wait.
     pub fn summary(&self) -> String {
-        let Self { tried, acked, acked_with_warning, failed, unknown, .. } = self;
+        let Self {
+            tried,
+            acked,
+            acked_with_warning,
+            failed,
+            unknown,
+            ..
+        } = self;
         let open = tried.saturating_sub(acked + acked_with_warning + failed + unknown);
-        let open = if open > 0 { format!(" + {open} in progress") } else { String::new() };
+        let open = if open > 0 {
+            format!(" + {open} in progress")
+        } else {
+            String::new()
+        };
         format!(
             "{tried} tried = {acked} acked + {acked_with_warning} acked with warning + {failed} failed + {unknown} unknown{open}"
         )
@@ -263,7 +274,11 @@ pub struct StepReport {
 impl Report {
     /// The reports of the groups; this one if there is only one group.
     pub fn group_reports(&self) -> &[Self] {
-        if self.groups.is_empty() { std::slice::from_ref(self) } else { &self.groups }
+        if self.groups.is_empty() {
+            std::slice::from_ref(self)
+        } else {
+            &self.groups
+        }
     }
 
     /// As pretty JSON with a newline at the end.
@@ -278,7 +293,11 @@ impl Report {
 
     /// The error as a sentence.
     pub fn error_message(&self) -> Option<String> {
-        let what = if self.bring_up_ms.is_some() { "the run was aborted" } else { "the lab did not start" };
+        let what = if self.bring_up_ms.is_some() {
+            "the run was aborted"
+        } else {
+            "the lab did not start"
+        };
         self.error.as_ref().map(|why| format!("{what}: {why}"))
     }
 
@@ -299,8 +318,16 @@ mod tests {
 
     #[test]
     fn write_totals_add_up() {
-        let writes = WriteTotals { tried: 9, acked: 5, unknown: 1, ..WriteTotals::default() };
-        assert_eq!(writes.summary(), "9 tried = 5 acked + 0 acked with warning + 0 failed + 1 unknown + 3 in progress");
+        let writes = WriteTotals {
+            tried: 9,
+            acked: 5,
+            unknown: 1,
+            ..WriteTotals::default()
+        };
+        assert_eq!(
+            writes.summary(),
+            "9 tried = 5 acked + 0 acked with warning + 0 failed + 1 unknown + 3 in progress"
+        );
         assert!(WriteTotals { acked: 8, ..writes }.summary().ends_with("1 unknown"));
     }
 }

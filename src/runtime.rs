@@ -54,13 +54,20 @@ pub struct RuntimeError {
 impl RuntimeError {
     /// An error without a next step.
     pub fn new(what: impl Into<String>, why: impl Into<String>) -> Self {
-        Self { what: what.into(), why: why.into(), hint: None }
+        Self {
+            what: what.into(),
+            why: why.into(),
+            hint: None,
+        }
     }
 
     /// Adds the next step.
     #[must_use]
     pub fn with_hint(self, hint: impl Into<String>) -> Self {
-        Self { hint: Some(hint.into()), ..self }
+        Self {
+            hint: Some(hint.into()),
+            ..self
+        }
     }
 }
 
@@ -73,7 +80,11 @@ pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
 
 /// The paths in a directory; none if it can't be read.
 fn dir_entry_paths(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+    fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
 }
 
 /// Whether this is a real directory that belongs to this user and that no other user may write to.
@@ -145,13 +156,22 @@ pub struct Leftover {
 impl Leftover {
     /// Something that all labs share, and that no lab owns.
     fn shared_cache_entry(kind: &str, id: String, name: String) -> Self {
-        Self { kind: kind.to_owned(), id, name, owner: None, alive: false }
+        Self {
+            kind: kind.to_owned(),
+            id,
+            name,
+            owner: None,
+            alive: false,
+        }
     }
 
     /// A directory of this user that no program uses any more.
     fn abandoned_dir(kind: &str, dir: &Path) -> Self {
         let path = dir.to_string_lossy().into_owned();
-        Self { owner: Some(Owner::of_user(geteuid().as_raw())), ..Self::shared_cache_entry(kind, path.clone(), path) }
+        Self {
+            owner: Some(Owner::of_user(geteuid().as_raw())),
+            ..Self::shared_cache_entry(kind, path.clone(), path)
+        }
     }
 }
 

@@ -230,7 +230,10 @@ const RENAMED: [(&str, &str); 1] = [("16-a-crash-commits-it", "16-a-crash-ends-t
 
 /// The current name of a lesson.
 pub fn resolve_renamed_lesson(name: &str) -> &str {
-    RENAMED.iter().find(|(former, _)| matches_name(former, name)).map_or(name, |(_, now)| now)
+    RENAMED
+        .iter()
+        .find(|(former, _)| matches_name(former, name))
+        .map_or(name, |(_, now)| now)
 }
 
 /// The name for messages, and the text.
@@ -243,11 +246,17 @@ fn find_lesson_name_and_text(name: &str) -> Result<(String, String), LoadError> 
     let meant_as_path = name.contains('/') || course::has_toml_extension(name);
     if !meant_as_path && !path.is_file() && !path.join(course::COURSE_FILE).is_file() {
         let near = closest_spelling(name, SHIPPED.iter().map(|(file, _)| &file[3..]));
-        return Err(LoadError::Unknown { name: name.chars().take(80).collect(), near: near.map(str::to_owned) });
+        return Err(LoadError::Unknown {
+            name: name.chars().take(80).collect(),
+            near: near.map(str::to_owned),
+        });
     }
     if course::is_course_file(path) || path.join(course::COURSE_FILE).is_file() {
         let why = format!("it is a course, not a lesson; open it with `replab --course {name}`");
-        return Err(LoadError::Unreadable { path: name.to_owned(), why });
+        return Err(LoadError::Unreadable {
+            path: name.to_owned(),
+            why,
+        });
     }
     Ok((name.to_owned(), read(path, "a lesson")?))
 }
@@ -275,21 +284,36 @@ fn read(path: &Path, what: &str) -> Result<String, LoadError> {
     let name = path.display().to_string();
     let mut bytes = Vec::new();
     let whole = regular_file::open(path).and_then(|file| file.take(SIZE_MAX + 1).read_to_end(&mut bytes));
-    whole.map_err(|e| LoadError::Unreadable { path: name.clone(), why: e.to_string() })?;
+    whole.map_err(|e| LoadError::Unreadable {
+        path: name.clone(),
+        why: e.to_string(),
+    })?;
     let invalid = |text: &str, span, why: String| {
         let shown = vec![Diagnostic::new(Severity::Error, &name, text, span, &why)];
         LoadError::Invalid(Diagnostics { shown, more: 0 })
     };
     if bytes.len() as u64 > SIZE_MAX {
-        return Err(invalid("", 0..0, format!("the file exceeds the size limit for {what} (1 MiB)")));
+        return Err(invalid(
+            "",
+            0..0,
+            format!("the file exceeds the size limit for {what} (1 MiB)"),
+        ));
     }
     if regular_file::is_utf16(&bytes) {
-        return Err(invalid("", 0..0, "the file is UTF-16, which Windows calls Unicode: save it as UTF-8".to_owned()));
+        return Err(invalid(
+            "",
+            0..0,
+            "the file is UTF-16, which Windows calls Unicode: save it as UTF-8".to_owned(),
+        ));
     }
     String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         let text = String::from_utf8_lossy(error.as_bytes());
-        invalid(&text, at..at + 1, format!("invalid UTF-8: {what} must be a UTF-8 text file"))
+        invalid(
+            &text,
+            at..at + 1,
+            format!("invalid UTF-8: {what} must be a UTF-8 text file"),
+        )
     })
 }
 
@@ -311,14 +335,27 @@ mod tests {
             assert_eq!(lesson.script.name, *name);
             // Typing real commands takes longer than pressing keys.
             let limit = if text.contains("'shell ") { 20 } else { 10 };
-            assert!(lesson.minutes.is_some_and(|minutes| minutes <= limit), "{name} is too long for a class");
+            assert!(
+                lesson.minutes.is_some_and(|minutes| minutes <= limit),
+                "{name} is too long for a class"
+            );
             assert!(load(&name[3..]).is_ok());
         }
         assert!(load("no-such").is_err());
-        assert!(load("/dev/zero").unwrap_err().to_string().contains("a device, not a regular file"));
+        assert!(
+            load("/dev/zero")
+                .unwrap_err()
+                .to_string()
+                .contains("a device, not a regular file")
+        );
         let missing = load("/no/such.toml").unwrap_err().to_string();
         assert!(missing.starts_with("/no/such.toml: No such file"), "{missing}");
-        assert!(load("sync-block").unwrap_err().to_string().contains("did you mean `sync-blocks`"));
+        assert!(
+            load("sync-block")
+                .unwrap_err()
+                .to_string()
+                .contains("did you mean `sync-blocks`")
+        );
     }
 
     #[test]
@@ -329,9 +366,17 @@ mod tests {
             )
         };
         let say = "[[step]]\nsay = \"All\"\n";
-        let text = ["title = \"T\"\nsummary = \"S\"\n", &ask("until = 18", 1), &ask("since = 19", 2), say].concat();
+        let text = [
+            "title = \"T\"\nsummary = \"S\"\n",
+            &ask("until = 18", 1),
+            &ask("since = 19", 2),
+            say,
+        ]
+        .concat();
         for (major, answer) in [(15, 0), (18, 0), (19, 1), (20, 1)] {
-            let lesson = file::parse_scenario("t", &text, Edition { major, solution: 1 }, Consent::Withheld).0.unwrap();
+            let lesson = file::parse_scenario("t", &text, Edition { major, solution: 1 }, Consent::Withheld)
+                .0
+                .unwrap();
             assert!(lesson.by_version.keys().eq(&[18, 19]));
             let kinds: Vec<_> = lesson.script.steps.into_iter().map(|step| step.kind).collect();
             let [StepKind::Ask(question), StepKind::Reveal(0), StepKind::Say(_)] = &kinds[..] else {
@@ -348,7 +393,10 @@ mod tests {
             .map(|e| e.unwrap().file_name().to_string_lossy().replace(".toml", ""))
             .collect();
         for file in here {
-            assert!(SHIPPED.iter().any(|(name, _)| *name == file), "scenarios/{file}.toml is not embedded");
+            assert!(
+                SHIPPED.iter().any(|(name, _)| *name == file),
+                "scenarios/{file}.toml is not embedded"
+            );
         }
     }
 }

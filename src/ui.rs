@@ -87,8 +87,10 @@ pub fn render_page_frame(lab: &Lab, view: &View) -> Buffer {
 
 fn render_at_size(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
     let whole = Rect::new(0, 0, width, height);
-    let mut buf =
-        Buffer::empty(Rect { height: whole.height + view.medium.hidden_bottom_rows(view.past.is_some()), ..whole });
+    let mut buf = Buffer::empty(Rect {
+        height: whole.height + view.medium.hidden_bottom_rows(view.past.is_some()),
+        ..whole
+    });
     draw_with_screen_setup(&mut buf, view, |buf| draw(buf, lab, view));
     buf.resize(whole);
     buf
@@ -98,7 +100,11 @@ fn render_at_size(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer
 fn draw_with_screen_setup(buf: &mut Buffer, view: &View, draw: impl FnOnce(&mut Buffer)) {
     let area = buf.area;
     buf.set_style(area, view.theme.base);
-    let least = if view.medium == view::Medium::Page { (NARROW_PAGE.0, MIN_SIZE.1) } else { MIN_SIZE };
+    let least = if view.medium == view::Medium::Page {
+        (NARROW_PAGE.0, MIN_SIZE.1)
+    } else {
+        MIN_SIZE
+    };
     if area.width >= least.0 && area.height >= least.1 {
         draw(buf);
     } else {
@@ -204,7 +210,9 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
 
 /// "Writes · 8 clients" is "Writes of a · 8 clients" in a lab of several groups.
 fn title_with_group_name(title: &str, model: Model) -> String {
-    let Some(group) = &model.group_name else { return title.to_owned() };
+    let Some(group) = &model.group_name else {
+        return title.to_owned();
+    };
     let (subject, rest) = title.split_at(title.find(" · ").unwrap_or(title.len()));
     format!("{subject} of {group}{rest}")
 }

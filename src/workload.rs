@@ -68,7 +68,17 @@ impl Default for WriterConfig {
     fn default() -> Self {
         let (name, level) = (String::new(), CommitLevel::On);
         let (paused, held, payload_bytes) = (false, false, 32);
-        Self { target: None, name, clients: 0, rate: None, level, paused, held, payload_bytes, mix: None }
+        Self {
+            target: None,
+            name,
+            clients: 0,
+            rate: None,
+            level,
+            paused,
+            held,
+            payload_bytes,
+            mix: None,
+        }
     }
 }
 
@@ -121,7 +131,10 @@ impl Writers {
     pub fn spawn(password: Secret, first_client: u32, events: mpsc::Sender<WriterEvent>) -> io::Result<Self> {
         let shared = Arc::new(WriterState::new(password, first_client));
         let run = |plan| writer_thread::run(Arc::clone(&shared), plan, first_client, events);
-        Ok(Self { thread: ClientThread::spawn("writers", run)?, shared })
+        Ok(Self {
+            thread: ClientThread::spawn("writers", run)?,
+            shared,
+        })
     }
 
     /// Changes the plan. Clients notice before their next write; another target ends their connections at once.

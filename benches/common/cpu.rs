@@ -6,7 +6,10 @@ use std::time::Duration;
 
 /// What all threads of a process that live now have run. Zero when it is gone.
 pub fn of_process(pid: u32) -> Duration {
-    let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let tasks = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
     tasks.map(|task| of_task(&task.path())).sum()
 }
 
@@ -33,6 +36,14 @@ fn run_time(file: &Path) -> Duration {
 pub fn idle_and_all() -> (f64, f64) {
     let text = fs::read_to_string("/proc/stat").unwrap_or_default();
     let first = text.lines().next().unwrap_or_default();
-    let ticks: Vec<f64> = first.split_whitespace().skip(1).take(8).filter_map(|n| n.parse().ok()).collect();
-    (ticks.get(3).copied().unwrap_or(0.0) + ticks.get(4).copied().unwrap_or(0.0), ticks.iter().sum())
+    let ticks: Vec<f64> = first
+        .split_whitespace()
+        .skip(1)
+        .take(8)
+        .filter_map(|n| n.parse().ok())
+        .collect();
+    (
+        ticks.get(3).copied().unwrap_or(0.0) + ticks.get(4).copied().unwrap_or(0.0),
+        ticks.iter().sum(),
+    )
 }

@@ -29,7 +29,9 @@ const DATA: &str = "/tmp/data";
 
 /// The engine and its image, built if it is missing.
 pub async fn engine_and_image() -> Run<(Engine, Image)> {
-    images::engine_or_skip(MAJOR).await.ok_or_else(|| BenchError::from("no Docker engine or no image"))
+    images::engine_or_skip(MAJOR)
+        .await
+        .ok_or_else(|| BenchError::from("no Docker engine or no image"))
 }
 
 /// Removes whatever this process has on the engine; templates stay.
@@ -37,11 +39,18 @@ pub async fn sweep() {
     let Ok(engine) = Engine::connect().await else { return };
     let me = owner::this_process_as_owner("00000000");
     let mine = |other: &Owner| (other.pid, other.pid_start) == (me.pid, me.pid_start);
-    let Ok(left) = docker::list_leftovers(&engine, mine).await else { return };
-    let (networks, containers): (Vec<_>, Vec<_>) =
-        left.into_iter().filter(|one| one.alive).partition(|one| one.kind != "container");
+    let Ok(left) = docker::list_leftovers(&engine, mine).await else {
+        return;
+    };
+    let (networks, containers): (Vec<_>, Vec<_>) = left
+        .into_iter()
+        .filter(|one| one.alive)
+        .partition(|one| one.kind != "container");
     for group in [containers, networks] {
-        for (one, gone) in group.iter().zip(join_all(group.iter().map(|one| docker::remove(&engine, one))).await) {
+        for (one, gone) in group
+            .iter()
+            .zip(join_all(group.iter().map(|one| docker::remove(&engine, one))).await)
+        {
             if let Err(why) = gone {
                 eprintln!("{} stays: {why}", one.name);
             }
@@ -64,18 +73,34 @@ impl ManualSetup {
         let docker = Docker::connect_with_unix(&engine.socket().to_string_lossy(), 60, bollard::API_DEFAULT_VERSION)?;
         let docker = docker.negotiate_version().await?;
         let lab = owner::new_lab_id();
-        let labels: HashMap<String, String> =
-            owner::to_labels(&owner::this_process_as_owner(lab.clone())).into_iter().collect();
+        let labels: HashMap<String, String> = owner::to_labels(&owner::this_process_as_owner(lab.clone()))
+            .into_iter()
+            .collect();
         let name = format!("replab-bench-{lab}");
-        let request = NetworkCreateRequest { name, labels: Some(labels.clone()), ..NetworkCreateRequest::default() };
+        let request = NetworkCreateRequest {
+            name,
+            labels: Some(labels.clone()),
+            ..NetworkCreateRequest::default()
+        };
         let network = docker.create_network(request).await?.id;
-        Ok(Self { docker, labels, network, image: image.to_owned() })
+        Ok(Self {
+            docker,
+            labels,
+            network,
+            image: image.to_owned(),
+        })
     }
 
     /// Creates and starts a container; its port 5432 is published on this one of 127.0.0.1.
     async fn run(&self, name: &str, port: u16, shell: &str) -> Run<()> {
-        let binding = PortBinding { host_ip: Some("127.0.0.1".to_owned()), host_port: Some(port.to_string()) };
-        let endpoint = EndpointSettings { aliases: Some(vec![name.to_owned()]), ..EndpointSettings::default() };
+        let binding = PortBinding {
+            host_ip: Some("127.0.0.1".to_owned()),
+            host_port: Some(port.to_string()),
+        };
+        let endpoint = EndpointSettings {
+            aliases: Some(vec![name.to_owned()]),
+            ..EndpointSettings::default()
+        };
         let body = ContainerCreateBody {
             hostname: Some(name.to_owned()),
             image: Some(self.image.clone()),
@@ -94,8 +119,13 @@ impl ManualSetup {
             }),
             ..ContainerCreateBody::default()
         };
-        let name = format!("{}-{name}", self.labels.get(owner::label::LAB).map_or("bench", String::as_str));
-        let options = CreateContainerOptionsBuilder::new().name(&format!("replab-bench-{name}")).build();
+        let name = format!(
+            "{}-{name}",
+            self.labels.get(owner::label::LAB).map_or("bench", String::as_str)
+        );
+        let options = CreateContainerOptionsBuilder::new()
+            .name(&format!("replab-bench-{name}"))
+            .build();
         let made = self.docker.create_container(Some(options), body).await?;
         Ok(self.docker.start_container(&made.id, None).await?)
     }
@@ -103,17 +133,30 @@ impl ManualSetup {
 
 /// This many free ports, each another one.
 fn free_ports(count: usize) -> Run<Vec<u16>> {
-    let held = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    Ok(held.iter().map(|one| one.local_addr().map(|address| address.port())).collect::<Result<_, _>>()?)
+    let held = (0..count)
+        .map(|_| TcpListener::bind("127.0.0.1:0"))
+        .collect::<Result<Vec<_>, _>>()?;
+    Ok(held
+        .iter()
+        .map(|one| one.local_addr().map(|address| address.port()))
+        .collect::<Result<_, _>>()?)
 }
 
 /// This many containers that only sleep, all at once, on a network of their own.
 pub async fn bare(engine: &Engine, image: &str, count: usize) -> Run<f64> {
     let began = Instant::now();
     let person = ManualSetup::start(engine, image).await?;
-    let nodes: Vec<(String, u16)> =
-        free_ports(count)?.into_iter().enumerate().map(|(n, port)| (format!("n{n}"), port)).collect();
-    try_join_all(nodes.iter().map(|(name, port)| person.run(name, *port, "exec sleep 3600"))).await?;
+    let nodes: Vec<(String, u16)> = free_ports(count)?
+        .into_iter()
+        .enumerate()
+        .map(|(n, port)| (format!("n{n}"), port))
+        .collect();
+    try_join_all(
+        nodes
+            .iter()
+            .map(|(name, port)| person.run(name, *port, "exec sleep 3600")),
+    )
+    .await?;
     Ok(ms(began))
 }
 
@@ -127,13 +170,22 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
                  -c 'listen_addresses=*' -c unix_socket_directories=/tmp -c track_commit_timestamp=on";
     try_join_all(nodes.iter().map(|(name, port)| person.run(name, *port, serve))).await?;
     let servers = try_join_all(nodes.iter().map(|(_, port)| session_in(*port, CONTROL_ROLE, DATABASE))).await?;
-    let subscriptions =
-        |to: usize| (0..count).filter(move |from| *from != to).map(move |from| (from, format!("n{from}_to_n{to}")));
+    let subscriptions = |to: usize| {
+        (0..count)
+            .filter(move |from| *from != to)
+            .map(move |from| (from, format!("n{from}_to_n{to}")))
+    };
     // Creating a slot waits for running transactions, so create all slots before the first subscription.
-    let slots = |from: usize| (0..count).filter(move |to| *to != from).map(move |to| format!("n{from}_to_n{to}"));
+    let slots = |from: usize| {
+        (0..count)
+            .filter(move |to| *to != from)
+            .map(move |to| format!("n{from}_to_n{to}"))
+    };
     try_join_all((0..count).map(async |from| {
         for slot in slots(from) {
-            servers[from].query(&sql::create_logical_slot(&slot, false), &[]).await?;
+            servers[from]
+                .query(&sql::create_logical_slot(&slot, false), &[])
+                .await?;
         }
         Ok::<_, BenchError>(())
     }))
@@ -142,7 +194,9 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
         for (from, name) in subscriptions(to) {
             let conninfo =
                 format!("host=n{from} user={CONTROL_ROLE} dbname={DATABASE} sslmode=disable gssencmode=disable");
-            servers[to].batch_execute(&sql::create_subscription(&name, &conninfo, "none", false)).await?;
+            servers[to]
+                .batch_execute(&sql::create_subscription(&name, &conninfo, "none", false))
+                .await?;
         }
         Ok::<_, BenchError>(())
     }))

@@ -55,6 +55,14 @@ pub async fn drive<R: Runtime>(
     let (ended, streaming, mut inbox) = ending.await?;
     // Samplers keep reporting until the lab ends.
     tokio::spawn(async move { while inbox.recv().await.is_some() {} });
-    ended.ok_or("bring-up reported no result")?.map_err(|why| BenchError::from(format!("bring-up failed: {why}")))?;
-    Ok((StartupTimes { streaming, total: whole }, lab))
+    ended
+        .ok_or("bring-up reported no result")?
+        .map_err(|why| BenchError::from(format!("bring-up failed: {why}")))?;
+    Ok((
+        StartupTimes {
+            streaming,
+            total: whole,
+        },
+        lab,
+    ))
 }

@@ -11,7 +11,9 @@ use super::Run;
 const START_US: u64 = 4_000_000;
 const END_US: u64 = 2_000_000;
 /// Fields of a sample that are positions in the WAL.
-const POSITIONS: &[&str] = &["wal", "flushed", "replayed", "sent", "write", "flush", "replay", "restart", "received"];
+const POSITIONS: &[&str] = &[
+    "wal", "flushed", "replayed", "sent", "write", "flush", "replay", "restart", "received",
+];
 
 /// A lab's messages: the prefix and the looped section.
 #[derive(Debug)]
@@ -27,24 +29,55 @@ pub struct LoopedRecording {
 impl LoopedRecording {
     /// Of a whole recording's messages.
     pub fn of(all: Vec<(Stamp, Msg)>) -> Run<Self> {
-        let live = all.iter().find(|(_, msg)| matches!(msg, Msg::Wrote(_))).ok_or("the recording has no writes")?.0.0
+        let live = all
+            .iter()
+            .find(|(_, msg)| matches!(msg, Msg::Wrote(_)))
+            .ok_or("the recording has no writes")?
+            .0
+            .0
             + START_US;
         let end = all.last().map_or(0, |(at, _)| at.0).saturating_sub(END_US);
-        let span = end.checked_sub(live).filter(|span| *span > 0).ok_or("the lab was too short")?;
+        let span = end
+            .checked_sub(live)
+            .filter(|span| *span > 0)
+            .ok_or("the lab was too short")?;
         let (mut before, mut middle) = (all, Vec::new());
         let split = before.partition_point(|(at, _)| at.0 < live);
-        middle.extend(before.drain(split..).filter(|(at, msg)| at.0 < end && msg.can_delay_redraw()));
-        let writes = middle.iter().flat_map(|(_, msg)| numbers(msg)).fold((u64::MAX, 0), widen);
-        let wal = middle.iter().filter_map(|(_, msg)| wal_of(msg)).fold((u64::MAX, 0), widen);
-        Ok(Self { before, middle, span, writes: writes.1 + 1 - writes.0, wal: wal.1 - wal.0 })
+        middle.extend(
+            before
+                .drain(split..)
+                .filter(|(at, msg)| at.0 < end && msg.can_delay_redraw()),
+        );
+        let writes = middle
+            .iter()
+            .flat_map(|(_, msg)| numbers(msg))
+            .fold((u64::MAX, 0), widen);
+        let wal = middle
+            .iter()
+            .filter_map(|(_, msg)| wal_of(msg))
+            .fold((u64::MAX, 0), widen);
+        Ok(Self {
+            before,
+            middle,
+            span,
+            writes: writes.1 + 1 - writes.0,
+            wal: wal.1 - wal.0,
+        })
     }
 
     /// So much of it.
     pub fn until(&self, end_us: u64) -> impl Iterator<Item = (Stamp, Msg)> {
-        let again =
-            (0..).flat_map(move |turn| self.middle.iter().map(move |(at, msg)| (turn, at.0 + turn * self.span, msg)));
+        let again = (0..).flat_map(move |turn| {
+            self.middle
+                .iter()
+                .map(move |(at, msg)| (turn, at.0 + turn * self.span, msg))
+        });
         let on = again.map(|(turn, at, msg)| (Stamp(at), shifted(msg, turn * self.writes, turn * self.wal)));
-        self.before.iter().cloned().chain(on).take_while(move |(at, _)| at.0 < end_us)
+        self.before
+            .iter()
+            .cloned()
+            .chain(on)
+            .take_while(move |(at, _)| at.0 < end_us)
     }
 }
 

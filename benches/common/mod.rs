@@ -76,8 +76,16 @@ pub struct Bench {
 
 impl Bench {
     fn from_args(name: &'static str) -> Self {
-        let mut bench =
-            Self { name, words: Vec::new(), rounds: None, goals: 0, failed: 0, begun: 0, busy: 0, budget: None };
+        let mut bench = Self {
+            name,
+            words: Vec::new(),
+            rounds: None,
+            goals: 0,
+            failed: 0,
+            begun: 0,
+            busy: 0,
+            budget: None,
+        };
         bench.rounds = std::env::var("REPLAB_BENCH_ROUNDS").ok().and_then(|n| n.parse().ok());
         let mut args = std::env::args().skip(1).skip_while(|arg| arg != name);
         while let Some(arg) = args.next() {
@@ -128,7 +136,11 @@ impl Bench {
         let good = goal.holds(value);
         self.goals += 1;
         self.failed += usize::from(!good);
-        println!("bench {} {case}: {value:.2} goal {goal} {}", self.name, if good { "pass" } else { "fail" });
+        println!(
+            "bench {} {case}: {value:.2} goal {goal} {}",
+            self.name,
+            if good { "pass" } else { "fail" }
+        );
     }
 
     /// Metrics of both sides, then the median of the paired ratios `ours / theirs` against the goal.
@@ -136,9 +148,18 @@ impl Bench {
         let ratios: Vec<f64> = ours.iter().zip(theirs.1).map(|(ours, theirs)| ours / theirs).collect();
         let ratio = Spread::of(&ratios);
         let each = |values: &[f64]| values.iter().map(|n| format!("{n:.0}")).collect::<Vec<_>>().join(" ");
-        self.report(case, &format!("in turn: ours {} | {} {}", each(ours), theirs.0, each(theirs.1)));
+        self.report(
+            case,
+            &format!("in turn: ours {} | {} {}", each(ours), theirs.0, each(theirs.1)),
+        );
         let (ours, other) = (Spread::of(ours), Spread::of(theirs.1));
-        self.report(case, &format!("ours {ours:.0} {unit}, {} {other:.0} {unit}, ratio {ratio:.2}", theirs.0));
+        self.report(
+            case,
+            &format!(
+                "ours {ours:.0} {unit}, {} {other:.0} {unit}, ratio {ratio:.2}",
+                theirs.0
+            ),
+        );
         self.goal(case, ratio.median, goal);
     }
 
@@ -148,7 +169,12 @@ impl Bench {
         if self.rounds != Some(1) {
             rustix::fs::sync();
         }
-        let end = Instant::now() + if self.rounds == Some(1) { Duration::ZERO } else { IDLE_TIMEOUT };
+        let end = Instant::now()
+            + if self.rounds == Some(1) {
+                Duration::ZERO
+            } else {
+                IDLE_TIMEOUT
+            };
         self.begun += 1;
         loop {
             let before = cpu::idle_and_all();
@@ -179,11 +205,18 @@ impl Bench {
         });
         for round in 0..rounds {
             if round > 0 && share.is_some_and(|share| began.elapsed() + began.elapsed() / round as u32 > share) {
-                self.report("next case", &format!("time for {round} of {rounds} rounds; name the case to run all"));
+                self.report(
+                    "next case",
+                    &format!("time for {round} of {rounds} rounds; name the case to run all"),
+                );
                 break;
             }
             for turn in 0..N {
-                let side = if round % 2 == 0 { (turn + round / 2) % N } else { (2 * N - 1 - turn + round / 2) % N };
+                let side = if round % 2 == 0 {
+                    (turn + round / 2) % N
+                } else {
+                    (2 * N - 1 - turn + round / 2) % N
+                };
                 self.quiet().await;
                 values[side].push(measure(side).await?);
             }
@@ -194,7 +227,10 @@ impl Bench {
     fn finish(self, done: Run<()>) -> ExitCode {
         println!("      {} load average now: {}", self.name, load());
         if self.busy > 0 {
-            println!("      {} {} of {} measurements began on a busy machine", self.name, self.busy, self.begun);
+            println!(
+                "      {} {} of {} measurements began on a busy machine",
+                self.name, self.busy, self.begun
+            );
         }
         let (name, failed, goals) = (self.name, self.failed, self.goals);
         match done {
@@ -213,7 +249,11 @@ impl Bench {
 /// The replab binary, built in the same target directory.
 pub fn program() -> Run<PathBuf> {
     let benches = std::env::current_exe()?;
-    let program = benches.ancestors().nth(2).map(|dir| dir.join("replab")).filter(|program| program.is_file());
+    let program = benches
+        .ancestors()
+        .nth(2)
+        .map(|dir| dir.join("replab"))
+        .filter(|program| program.is_file());
     program.ok_or_else(|| "build the program first: cargo build --release".into())
 }
 
@@ -269,14 +309,22 @@ impl Spread {
         let at = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);
         let count = sorted.len();
         let median = f64::midpoint(at(count.saturating_sub(1) / 2), at(count / 2));
-        Self { median, min: at(0), max: at(count.saturating_sub(1)) }
+        Self {
+            median,
+            min: at(0),
+            max: at(count.saturating_sub(1)),
+        }
     }
 }
 
 impl std::fmt::Display for Spread {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let digits = f.precision().unwrap_or(2);
-        write!(f, "{:.digits$} ({:.digits$} to {:.digits$})", self.median, self.min, self.max)
+        write!(
+            f,
+            "{:.digits$} ({:.digits$} to {:.digits$})",
+            self.median, self.min, self.max
+        )
     }
 }
 

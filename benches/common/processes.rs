@@ -32,7 +32,11 @@ pub fn work_dir() -> Run<TempDir> {
 /// A command as the user that servers run as: ours, or `postgres` when we are root.
 pub fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
-    command.env_clear().env("PATH", "/usr/bin:/bin").env("LC_ALL", "C").current_dir("/");
+    command
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin")
+        .env("LC_ALL", "C")
+        .current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     if let Some((uid, gid)) = user() {
         command.uid(uid).gid(gid);
@@ -74,8 +78,14 @@ fn free_port() -> Run<u16> {
 
 async fn call(mut command: Command) -> Run<()> {
     let text = format!("{command:?}");
-    let status = tokio::process::Command::from(std::mem::replace(&mut command, Command::new("true"))).status().await?;
-    if status.success() { Ok(()) } else { Err(format!("{text}: {status}").into()) }
+    let status = tokio::process::Command::from(std::mem::replace(&mut command, Command::new("true")))
+        .status()
+        .await?;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(format!("{text}: {status}").into())
+    }
 }
 
 /// A server that was started; killed with all its children when dropped.
@@ -92,7 +102,11 @@ impl ServerProcess {
         let mut postgres = command(&bin.join("postgres"));
         postgres.arg("-D").arg(data).args(options(data, port));
         let child = postgres.spawn()?;
-        Ok(Self { pid: child.id().cast_signed(), child: Some(child), port })
+        Ok(Self {
+            pid: child.id().cast_signed(),
+            child: Some(child),
+            port,
+        })
     }
 
     pub fn port(&self) -> u16 {
@@ -115,7 +129,10 @@ impl Drop for ServerProcess {
 fn options(data: &Path, port: u16) -> Vec<String> {
     let sockets = format!("unix_socket_directories={}", data.display());
     let settings = [format!("port={port}"), "listen_addresses=127.0.0.1".to_owned(), sockets];
-    settings.into_iter().flat_map(|setting| ["-c".to_owned(), setting]).collect()
+    settings
+        .into_iter()
+        .flat_map(|setting| ["-c".to_owned(), setting])
+        .collect()
 }
 
 /// A superuser session with trust authentication, once the server accepts connections.
@@ -170,7 +187,10 @@ pub async fn lower_bound(bin: &Path, template: &Path, dir: &Path, standbys: usiz
     let copying = ms(began);
     let ports = data.iter().map(|_| free_port()).collect::<Run<Vec<u16>>>()?;
     for (node, data) in data.iter().enumerate() {
-        write_owned_file(&data.join("pg_hba.conf"), "host all,replication all 127.0.0.1/32 trust\n")?;
+        write_owned_file(
+            &data.join("pg_hba.conf"),
+            "host all,replication all 127.0.0.1/32 trust\n",
+        )?;
         let from = format!(
             "primary_conninfo = 'host=127.0.0.1 port={} user=postgres application_name=n{node} sslmode=disable \
              gssencmode=disable'\nwal_retrieve_retry_interval = 20ms\n",
@@ -197,7 +217,10 @@ pub async fn start_recovery(bin: &Path, store: &Path, backup: &str, data: &Path)
     let mut cp = command(Path::new("/bin/cp"));
     cp.arg("-R").arg(store.join("backups").join(backup).join(".")).arg(data);
     call(cp).await?;
-    let settings = format!("restore_command = 'cp {}/wal/%f %p'\narchive_mode = off\nfsync = off\n", store.display());
+    let settings = format!(
+        "restore_command = 'cp {}/wal/%f %p'\narchive_mode = off\nfsync = off\n",
+        store.display()
+    );
     write_owned_file(&data.join("postgresql.auto.conf"), &settings)?;
     write_owned_file(&data.join("pg_hba.conf"), "host all all 127.0.0.1/32 trust\n")?;
     write_owned_file(&data.join("recovery.signal"), "")?;
@@ -211,7 +234,10 @@ pub async fn manual_setup(bin: &Path, dir: &Path, standbys: usize) -> Run<(f64, 
     let began = Instant::now();
     let data = dir.join("p");
     let mut initdb = command(&bin.join("initdb"));
-    initdb.arg("-D").arg(&data).args(["-U", "postgres", "-A", "trust", "--no-sync"]);
+    initdb
+        .arg("-D")
+        .arg(&data)
+        .args(["-U", "postgres", "-A", "trust", "--no-sync"]);
     call(initdb).await?;
     let mut servers = vec![pg_ctl(bin, &data).await?];
     let client = session(servers[0].port).await?;
@@ -219,7 +245,10 @@ pub async fn manual_setup(bin: &Path, dir: &Path, standbys: usize) -> Run<(f64, 
         let data = dir.join(format!("s{node}"));
         let mut copy = command(&bin.join("pg_basebackup"));
         copy.arg("-D").arg(&data).args(["-R", "-c", "fast", "--no-sync", "-d"]);
-        copy.arg(format!("host=127.0.0.1 port={} user=postgres application_name=s{node}", servers[0].port));
+        copy.arg(format!(
+            "host=127.0.0.1 port={} user=postgres application_name=s{node}",
+            servers[0].port
+        ));
         call(copy).await?;
         servers.push(pg_ctl(bin, &data).await?);
         streaming(&client, node).await?;
@@ -244,7 +273,10 @@ async fn pg_ctl(bin: &Path, data: &Path) -> Run<ServerProcess> {
     })
     .await?;
     let lock = fs::read_to_string(data.join("postmaster.pid"))?;
-    let pid =
-        lock.lines().next().and_then(|line| line.parse().ok()).ok_or_else(|| BenchError::from("no postmaster.pid"))?;
+    let pid = lock
+        .lines()
+        .next()
+        .and_then(|line| line.parse().ok())
+        .ok_or_else(|| BenchError::from("no postmaster.pid"))?;
     Ok(ServerProcess { pid, child: None, port })
 }

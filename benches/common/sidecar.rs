@@ -25,7 +25,11 @@ const LONG: &str = "COPY (SELECT repeat('x', 8000) FROM generate_series(1, 25000
 
 /// The runtime of a lab that has not started yet, with the given relay placement.
 pub async fn runtime(engine: &Engine, image: &Image, relays: RelayMode) -> Run<DockerRuntime> {
-    let runtime = DockerRuntime::new(owner::this_process_as_owner(owner::new_lab_id()), engine.clone(), image.clone());
+    let runtime = DockerRuntime::new(
+        owner::this_process_as_owner(owner::new_lab_id()),
+        engine.clone(),
+        image.clone(),
+    );
     let runtime = runtime.with_relay_mode(relays).with_relay_program(program()?);
     runtime.check_connectivity(true).await?;
     Ok(runtime)
@@ -41,7 +45,11 @@ impl Echo {
         let body = ContainerCreateBody {
             image: Some(image.id.clone()),
             entrypoint: Some(vec!["cat".to_owned()]),
-            labels: Some(owner::to_labels(&owner::this_process_as_owner(owner::new_lab_id())).into_iter().collect()),
+            labels: Some(
+                owner::to_labels(&owner::this_process_as_owner(owner::new_lab_id()))
+                    .into_iter()
+                    .collect(),
+            ),
             open_stdin: Some(true),
             stdin_once: Some(true),
             attach_stdin: Some(true),
@@ -49,7 +57,11 @@ impl Echo {
             ..ContainerCreateBody::default()
         };
         let id = docker.create_container(None::<CreateContainerOptions>, body).await?.id;
-        let options = AttachContainerOptionsBuilder::new().stdin(true).stdout(true).stream(true).build();
+        let options = AttachContainerOptionsBuilder::new()
+            .stdin(true)
+            .stdout(true)
+            .stream(true)
+            .build();
         let attached = docker.attach_container(&id, Some(options)).await?;
         docker.start_container(&id, None).await?;
         Ok(Self(attached))
@@ -76,7 +88,9 @@ impl Echo {
         // Drain messages in flight before the next round.
         let mut left = clients as usize * MESSAGE - back;
         while left > 0 {
-            let Some(Ok(part)) = self.0.output.next().await else { return Err(BenchError::from("the echo has ended")) };
+            let Some(Ok(part)) = self.0.output.next().await else {
+                return Err(BenchError::from("the echo has ended"));
+            };
             left = left.saturating_sub(part.as_ref().len());
         }
         Ok(began.elapsed().as_secs_f64() * 1e6 / f64::from(turns))
@@ -100,7 +114,9 @@ impl Echo {
         let receiving = async {
             let mut back = 0;
             while began.elapsed() < SPAN {
-                let Some(Ok(part)) = output.next().await else { return Err(BenchError::from("the echo has ended")) };
+                let Some(Ok(part)) = output.next().await else {
+                    return Err(BenchError::from("the echo has ended"));
+                };
                 back += part.as_ref().len();
             }
             Ok(back)
@@ -109,7 +125,9 @@ impl Echo {
         let volume = back as f64 / began.elapsed().as_secs_f64() / 1e6;
         // The rest comes before the next turn.
         while back < sent {
-            let Some(Ok(part)) = output.next().await else { return Err(BenchError::from("the echo has ended")) };
+            let Some(Ok(part)) = output.next().await else {
+                return Err(BenchError::from("the echo has ended"));
+            };
             back += part.as_ref().len();
         }
         Ok(volume)
@@ -129,7 +147,12 @@ pub async fn result_throughput<R: Runtime>(lab: &Context<R>, port: u16) -> Run<f
 
 async fn client<R: Runtime>(lab: &Context<R>, port: u16) -> Run<tokio_postgres::Client> {
     let mut config = tokio_postgres::Config::new();
-    config.host("127.0.0.1").port(port).user(CONTROL_ROLE).dbname(DATABASE).password(lab.passwords.control.reveal());
+    config
+        .host("127.0.0.1")
+        .port(port)
+        .user(CONTROL_ROLE)
+        .dbname(DATABASE)
+        .password(lab.passwords.control.reveal());
     let (client, connection) = config.connect(tokio_postgres::NoTls).await?;
     tokio::spawn(connection);
     Ok(client)

@@ -75,7 +75,9 @@ pub async fn run_all_trials(
         let (pause, mut remark) = (Duration::from_millis(*pause_ms), String::new());
         let (examiner, mut report) = 'tried: {
             // An earlier trial may have promoted the standby of a reader that keeps its connection.
-            if let Some(mut examiner) = running.take().filter(|before| *trial != Trial::Promotion || !before.has_reader)
+            if let Some(mut examiner) = running
+                .take()
+                .filter(|before| *trial != Trial::Promotion || !before.has_reader)
             {
                 examiner.repair_cluster().await?;
                 match examiner.run_trial(*trial, pause).await {
@@ -89,9 +91,16 @@ pub async fn run_all_trials(
             let mut addresses = ExamAddresses::open(cluster).await?;
             addresses.variables.extend(environment::user_options());
             prepare_grants_and_schema(cluster, options.schema.as_ref()).await?;
-            cluster.install_audit(&[sql::DATABASE, sql::audit::TEMPLATE_DATABASE]).await?;
-            let mut examiner =
-                Examiner::start(cluster, addresses, &options.args.argv, options.args.limits, Some(&options.output))?;
+            cluster
+                .install_audit(&[sql::DATABASE, sql::audit::TEMPLATE_DATABASE])
+                .await?;
+            let mut examiner = Examiner::start(
+                cluster,
+                addresses,
+                &options.args.argv,
+                options.args.limits,
+                Some(&options.output),
+            )?;
             examiner.check = options.check.as_deref();
             examiner.ignored_columns = &options.args.ignored_columns;
             let report = examiner.run_trial(*trial, pause).await?;
@@ -111,11 +120,15 @@ async fn prepare_grants_and_schema(cluster: &LabHandle, schema: Option<&Schema>)
     let lab = cluster.lab();
     let primaries: Vec<NodeName> = lab.groups.iter().filter_map(|group| group.primary.clone()).collect();
     if let Some(schema) = schema {
-        let loaded = schema.load_for_exam(&lab.shared.lab, &lab.shared.postgres, &primaries).await;
+        let loaded = schema
+            .load_for_exam(&lab.shared.lab, &lab.shared.postgres, &primaries)
+            .await;
         loaded.map_err(|why| ExamAbort(why.exit_code, why.message))?;
     }
     for primary in primaries {
-        cluster.execute(sql_command(&primary, &sql::OWN_CLUSTER.join("; "))).await?;
+        cluster
+            .execute(sql_command(&primary, &sql::OWN_CLUSTER.join("; ")))
+            .await?;
     }
     Ok(())
 }
@@ -143,7 +156,15 @@ impl<'a> Examiner<'a> {
     ) -> Result<Self, ExamAbort> {
         let program = ExaminedProgram::start(words, &addresses.variables, output);
         let program = program.map_err(|why| ExamAbort(exit::USAGE, format!("can't run {}: {why}", words[0])))?;
-        Ok(Self { cluster, program, addresses, limits, has_reader: false, check: None, ignored_columns: &[] })
+        Ok(Self {
+            cluster,
+            program,
+            addresses,
+            limits,
+            has_reader: false,
+            check: None,
+            ignored_columns: &[],
+        })
     }
 
     async fn run_trial(&mut self, trial: Trial, pause: Duration) -> Result<TrialReport, ExamAbort> {
@@ -177,7 +198,9 @@ impl<'a> Examiner<'a> {
             Ok(roles) => roles,
             Err(why) => return Ok(TrialReport::skipped(trial, why)),
         };
-        self.cluster.report_grade(trial, Grade::Running, trial.description()).await;
+        self.cluster
+            .report_grade(trial, Grade::Running, trial.description())
+            .await;
         let limit_ms = self.limits.recover.as_millis() as u64;
         taps.evidence().start_fault(taps.now_ms(), &roles.old, limit_ms);
         if !self.await_fault_point(trial, &roles.old).await {
@@ -186,19 +209,24 @@ impl<'a> Examiner<'a> {
             }
             let mut report = TrialReport::skipped(trial, String::new());
             report.mark_inconclusive(
-                &format!("The fault was not injected: the program had stopped writing to {}.", roles.old),
+                &format!(
+                    "The fault was not injected: the program had stopped writing to {}.",
+                    roles.old
+                ),
                 WRITE_MORE,
             );
             return Ok(report);
         }
         let injected = self.inject_trial_fault(trial, &roles).await?;
-        taps.evidence().record_cluster_writable(taps.now_ms(), &roles.new, roles.takeover);
+        taps.evidence()
+            .record_cluster_writable(taps.now_ms(), &roles.new, roles.takeover);
         let mut report = self.wait_for_recovery(trial, limit_ms).await?;
         if let Some((why, advice)) = injected.missed {
             report.mark_inconclusive(&format!("The fault never reached the program: {why}."), advice);
         }
         let seldom = taps.evidence().describe_seldom_statements();
-        self.evaluate_data((&roles.old, &roles.new), injected.saved_changes, &mut report).await?;
+        self.evaluate_data((&roles.old, &roles.new), injected.saved_changes, &mut report)
+            .await?;
         if let Some(sentence) = seldom {
             report.add_to_pass(&sentence);
         }
@@ -219,7 +247,9 @@ impl<'a> Examiner<'a> {
         let taps = &self.addresses.taps;
         loop {
             let ended = self.program.exit_summary().await;
-            let verdict = taps.evidence().verdict(trial, taps.now_ms(), limit_ms, ended.as_deref());
+            let verdict = taps
+                .evidence()
+                .verdict(trial, taps.now_ms(), limit_ms, ended.as_deref());
             match verdict {
                 // It may have done all its work: that says nothing of the trial.
                 Some(report) if report.metrics.recovered_ms.is_some() && self.program.has_succeeded() => {
@@ -253,7 +283,11 @@ impl<'a> Examiner<'a> {
             let is_late = taps.now_ms() >= since + limit_ms;
             if ended.is_none() {
                 let evidence = taps.evidence();
-                let migrated_at = if is_late { 0 } else { evidence.altered.map_or(0, |at| at + MIGRATION_MS) };
+                let migrated_at = if is_late {
+                    0
+                } else {
+                    evidence.altered.map_or(0, |at| at + MIGRATION_MS)
+                };
                 match &evidence.committed {
                     Some((at, node)) if *at >= since.max(migrated_at) => return Ok(node.clone()),
                     _ if !is_late => continue,
@@ -268,10 +302,16 @@ impl<'a> Examiner<'a> {
     async fn explain_missing_commit(&self, ended: Option<String>, elsewhere: Option<SocketAddr>) -> ExamAbort {
         let (opened, lacks_encryption) = {
             let evidence = self.addresses.taps.evidence();
-            (evidence.opened, evidence.committed.is_none() && evidence.needs_encryption == Some(true))
+            (
+                evidence.opened,
+                evidence.committed.is_none() && evidence.needs_encryption == Some(true),
+            )
         };
         let hint = "It must use DATABASE_URL, or PGHOST and PGPORT.";
-        let limit = format!("within {} (--start)", format_micros(self.limits.start.as_micros() as u64));
+        let limit = format!(
+            "within {} (--start)",
+            format_micros(self.limits.start.as_micros() as u64)
+        );
         let why = match (ended, elsewhere) {
             _ if lacks_encryption => {
                 "the program requires encryption. The exam can't inspect encrypted traffic, so the lab's \
@@ -297,7 +337,10 @@ impl<'a> Examiner<'a> {
         let logins = self.addresses.taps.evidence().logins.clone();
         let mut text = String::new();
         for (node, database) in logins.iter().take(NAMED_LOGINS) {
-            text += &format!(" It connected to the database {} on {node}", escape_control_chars(database));
+            text += &format!(
+                " It connected to the database {} on {node}",
+                escape_control_chars(database)
+            );
             text += if self.cluster.lacks_audit(node, database).await {
                 ", where the exam sees no writes: use the database lab, or one that is created from template1."
             } else {
@@ -315,16 +358,25 @@ impl<'a> Examiner<'a> {
 
     /// An address outside the lab that the program has a connection to.
     fn other_server(&self) -> Option<SocketAddr> {
-        self.program.tcp_peer_addresses().into_iter().find(|peer| !self.addresses.contains(*peer))
+        self.program
+            .tcp_peer_addresses()
+            .into_iter()
+            .find(|peer| !self.addresses.contains(*peer))
     }
 }
 
 fn early_exit_error(exit_summary: &str) -> ExamAbort {
-    ExamAbort(exit::USAGE, format!("a program must write until the exam stops it. This one {exit_summary}"))
+    ExamAbort(
+        exit::USAGE,
+        format!("a program must write until the exam stops it. This one {exit_summary}"),
+    )
 }
 
 /// A standby that the program has read from at or after `since`.
 fn standby_read_from_since(lab: &Lab, evidence: &Evidence, since: u64) -> Option<NodeName> {
     let standbys = all_nodes(lab).filter(|node| !node.is_primary_now());
-    standbys.map(|node| &node.name).find(|name| evidence.reads.get(*name).is_some_and(|at| *at >= since)).cloned()
+    standbys
+        .map(|node| &node.name)
+        .find(|name| evidence.reads.get(*name).is_some_and(|at| *at >= since))
+        .cloned()
 }

@@ -52,12 +52,21 @@ impl RunMode {
     /// Builds the mode from the command line. Without a terminal it is headless.
     pub fn from_args(common: &GlobalOptions, headless: bool) -> Self {
         let headless = headless || common.json || !super::is_interactive_terminal();
-        Self { quiet: common.quiet, json: common.json, headless, ..Self::default() }
+        Self {
+            quiet: common.quiet,
+            json: common.json,
+            headless,
+            ..Self::default()
+        }
     }
 
     /// Headless, with no output.
     pub fn silent() -> Self {
-        Self { quiet: true, headless: true, ..Self::default() }
+        Self {
+            quiet: true,
+            headless: true,
+            ..Self::default()
+        }
     }
 
     /// Whether progress lines are suppressed.
@@ -131,7 +140,10 @@ async fn verify_acknowledged_writes<R: Runtime>(
     let asked = session.now();
     let groups: Vec<_> = session.lab.iter().map(|model| model.group_name.clone()).collect();
     for group in groups {
-        session.submit(Command::from(WorkloadCommand::Pause).for_group(group.as_ref()), CommandOrigin::Lab);
+        session.submit(
+            Command::from(WorkloadCommand::Pause).for_group(group.as_ref()),
+            CommandOrigin::Lab,
+        );
     }
     if session.lab.iter().any(|model| !model.faults().is_empty()) {
         session.submit(Command::HEAL, CommandOrigin::Lab);
@@ -145,13 +157,25 @@ async fn verify_acknowledged_writes<R: Runtime>(
         })
         .await?;
     // Heartbeats continue, and on a high-latency link one is always in flight: wait only for the WAL written so far.
-    let written: Vec<_> = session.lab.iter().map(|group| Some(group.primary_node()?.sample.as_ref()?.wal)).collect();
-    let all_caught_up = |lab: &Lab| lab.iter().zip(&written).all(|(group, written)| is_caught_up(group, *written));
+    let written: Vec<_> = session
+        .lab
+        .iter()
+        .map(|group| Some(group.primary_node()?.sample.as_ref()?.wal))
+        .collect();
+    let all_caught_up = |lab: &Lab| {
+        lab.iter()
+            .zip(&written)
+            .all(|(group, written)| is_caught_up(group, *written))
+    };
     lines
-        .run_and_print_until(session, Some(CATCH_UP_TIMEOUT), |lab| lab.shared.ops.is_empty() && all_caught_up(lab))
+        .run_and_print_until(session, Some(CATCH_UP_TIMEOUT), |lab| {
+            lab.shared.ops.is_empty() && all_caught_up(lab)
+        })
         .await?;
     session.submit(Command::VERIFY, CommandOrigin::Lab);
-    lines.run_and_print_until(session, Some(CATCH_UP_TIMEOUT * 6), |lab| lab.shared.ops.is_empty()).await
+    lines
+        .run_and_print_until(session, Some(CATCH_UP_TIMEOUT * 6), |lab| lab.shared.ops.is_empty())
+        .await
 }
 
 /// Whether the primary was sampled at or after `since`. Also true if it doesn't respond, since no sample will come.
@@ -167,7 +191,9 @@ fn is_caught_up(model: Model, written: Option<Lsn>) -> bool {
         |status: &StandbyStatus| matches!(status.link, LinkStatus::Connected(_)) && status.stages[3] >= written;
     let is_held = |node: &Node| {
         node.is_at_recovery_target()
-            || node.apply_delay_ms().is_some_and(|ms| Duration::from_millis(ms) >= CATCH_UP_TIMEOUT)
+            || node
+                .apply_delay_ms()
+                .is_some_and(|ms| Duration::from_millis(ms) >= CATCH_UP_TIMEOUT)
     };
     let is_awaited =
         |status: &&StandbyStatus| status.upstream == model.primary && !model.node(&status.name).is_some_and(is_held);
@@ -188,7 +214,13 @@ pub(super) struct ProgressPrinter<'a> {
 
 impl<'a> ProgressPrinter<'a> {
     pub(super) fn new(mode: &'a RunMode) -> Self {
-        Self { mode, entries: 0, steps: 0, phase: String::new(), measured: Vec::new() }
+        Self {
+            mode,
+            entries: 0,
+            steps: 0,
+            phase: String::new(),
+            measured: Vec::new(),
+        }
     }
 
     /// Runs the lab and prints what happens, until `is_over` returns true or until the time limit.
@@ -213,7 +245,11 @@ impl<'a> ProgressPrinter<'a> {
             return Ok(());
         }
         if self.mode.table {
-            let text: String = self.take_new_comparison_tables(lab).iter().map(|line| format!("{line}\n")).collect();
+            let text: String = self
+                .take_new_comparison_tables(lab)
+                .iter()
+                .map(|line| format!("{line}\n"))
+                .collect();
             return Ok(print(&escape_keeping_newlines(&text))?);
         }
         let mut text = String::new();
@@ -232,9 +268,17 @@ impl<'a> ProgressPrinter<'a> {
         }
         self.steps = lab.script.as_ref().map_or(0, |script| script.results.len());
         self.append_journal_entries(lab, lab.journal.total_entries_written(), &mut text);
-        text.extend(self.take_new_comparison_tables(lab).iter().map(|line| format!("{INDENT}{line}\n")));
+        text.extend(
+            self.take_new_comparison_tables(lab)
+                .iter()
+                .map(|line| format!("{INDENT}{line}\n")),
+        );
         let text = escape_keeping_newlines(&text);
-        if lab.script.is_some() { print_or_exit(&text) } else { Ok(print(&text)?) }
+        if lab.script.is_some() {
+            print_or_exit(&text)
+        } else {
+            Ok(print(&text)?)
+        }
     }
 
     /// The new tables of `compare`, each once it is complete.
@@ -243,10 +287,17 @@ impl<'a> ProgressPrinter<'a> {
             let command = Some(CompareCommand(table.subject).into());
             lab.ops.values().any(|op| op.command == command)
         };
-        let complete: Vec<ComparisonTable> =
-            lab.comparisons.iter().filter(|table| !is_running(table)).cloned().collect();
-        let lines =
-            complete.iter().filter(|table| !self.measured.contains(table)).flat_map(ComparisonTable::lines).collect();
+        let complete: Vec<ComparisonTable> = lab
+            .comparisons
+            .iter()
+            .filter(|table| !is_running(table))
+            .cloned()
+            .collect();
+        let lines = complete
+            .iter()
+            .filter(|table| !self.measured.contains(table))
+            .flat_map(ComparisonTable::lines)
+            .collect();
         self.measured = complete;
         lines
     }
@@ -259,10 +310,17 @@ impl<'a> ProgressPrinter<'a> {
 
     pub(super) fn print_final_summary(&self, lab: &Lab, report: &Report) -> io::Result<()> {
         if self.mode.json {
-            return print(&if self.mode.table { report.comparison_tables_json() } else { report.json() });
+            return print(&if self.mode.table {
+                report.comparison_tables_json()
+            } else {
+                report.json()
+            });
         }
-        let mut text: String =
-            lab.iter().zip(report.group_reports()).map(|(model, report)| group_summary(model, report)).collect();
+        let mut text: String = lab
+            .iter()
+            .zip(report.group_reports())
+            .map(|(model, report)| group_summary(model, report))
+            .collect();
         if lab.shared.script.is_some() && lab.group_count() > 1 {
             text.push_str(&format!("\n{}", format_check_counts(report)));
         }
@@ -278,16 +336,26 @@ impl<'a> ProgressPrinter<'a> {
 
 /// The final summary of one group's writes.
 fn group_summary(model: Model, report: &Report) -> String {
-    let heading = report.group.as_ref().map_or(String::new(), |name| format!("Group {name}\n"));
+    let heading = report
+        .group
+        .as_ref()
+        .map_or(String::new(), |name| format!("Group {name}\n"));
     let mut text = format!("\n{heading}{}\n", report.writes.summary());
     if let Some(age) = &report.outdated {
-        text.push_str(&format!("{}. The following was true then; what is lost now is unknown\n", capitalize(age)));
+        text.push_str(&format!(
+            "{}. The following was true then; what is lost now is unknown\n",
+            capitalize(age)
+        ));
     }
     if !report.losses.is_empty() {
         text.push_str(&format!("{}\n", report.losses));
     }
-    let nodes: Vec<String> =
-        model.verification.iter().flat_map(Verification::describe_writes_per_node).map(|(_, text)| text).collect();
+    let nodes: Vec<String> = model
+        .verification
+        .iter()
+        .flat_map(Verification::describe_writes_per_node)
+        .map(|(_, text)| text)
+        .collect();
     if !nodes.is_empty() {
         text.push_str(&format!("acknowledged writes on each node: {}\n", nodes.join("; ")));
         for name in model.standbys_that_stay_behind() {
@@ -296,8 +364,10 @@ fn group_summary(model: Model, report: &Report) -> String {
             ));
         }
     }
-    if let Some(lost) =
-        model.verification.as_ref().and_then(|v| row_changes::describe_lost_changes(v.written.as_deref()?))
+    if let Some(lost) = model
+        .verification
+        .as_ref()
+        .and_then(|v| row_changes::describe_lost_changes(v.written.as_deref()?))
     {
         text.push_str(&format!("{}\n", capitalize(&lost)));
     }
@@ -316,7 +386,12 @@ fn group_summary(model: Model, report: &Report) -> String {
 
 fn format_check_counts(report: &Report) -> String {
     let e = &report.expectations;
-    format!("{} {} passed, {} failed\n", e.passed, pluralize(e.passed as u64, "check"), e.failed)
+    format!(
+        "{} {} passed, {} failed\n",
+        e.passed,
+        pluralize(e.passed as u64, "check"),
+        e.failed
+    )
 }
 
 fn format_step_result(script: &Script, step: &Step, result: &StepResult) -> String {
@@ -325,7 +400,11 @@ fn format_step_result(script: &Script, step: &Step, result: &StepResult) -> Stri
         StepKind::Say(text) | StepKind::Task(text) => format!("\n{text}\n\n"),
         StepKind::Observe(text) if result.ok => format!("\n{text}\n\n"),
         StepKind::Ask(question) => {
-            let choices = question.choices.iter().enumerate().map(|(n, choice)| format!("  {}. {choice}\n", n + 1));
+            let choices = question
+                .choices
+                .iter()
+                .enumerate()
+                .map(|(n, choice)| format!("  {}. {choice}\n", n + 1));
             format!("\n{}\n\n{}\n", question.text, choices.collect::<String>())
         }
         StepKind::Reveal(asked) if result.ok && script.hides_answer(*asked) => format!("\n  {}\n", result.detail),
@@ -337,8 +416,16 @@ fn format_step_result(script: &Script, step: &Step, result: &StepResult) -> Stri
         StepKind::Sql(query) if result.ok && query.background => String::new(),
         _ if result.ok => format!("  ok         {}\n", result.describe(step)),
         _ => {
-            let name = if result.detail.is_empty() || result.detail.starts_with(&step.name) { "" } else { &step.name };
-            let gap = if name.is_empty() || result.detail.is_empty() { "" } else { ": " };
+            let name = if result.detail.is_empty() || result.detail.starts_with(&step.name) {
+                ""
+            } else {
+                &step.name
+            };
+            let gap = if name.is_empty() || result.detail.is_empty() {
+                ""
+            } else {
+                ": "
+            };
             format!("  FAILED     {name}{gap}{}\n", result.detail)
         }
     }

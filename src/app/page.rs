@@ -46,12 +46,20 @@ pub fn render_recording_page(
     shades: [Shade; 2],
 ) -> Result<String> {
     let (player, lab) = render_player_fragment(index, bytes, size, shades, &Host::File)?;
-    Ok(html::page(&title(index), lab.shared.lesson().map_or("", |script| &script.summary), player))
+    Ok(html::page(
+        &title(index),
+        lab.shared.lesson().map_or("", |script| &script.summary),
+        player,
+    ))
 }
 
 /// The title of a page or an asciicast.
 pub(super) fn title(index: &RecordingIndex) -> String {
-    index.header.title.clone().unwrap_or_else(|| format!("replab, lab {}", index.header.lab))
+    index
+        .header
+        .title
+        .clone()
+        .unwrap_or_else(|| format!("replab, lab {}", index.header.lab))
 }
 
 /// Returns the player (animation, text and script) as a page fragment, and the lab's final state.

@@ -34,7 +34,10 @@ pub fn install_panic_hook_and_logger() {
     let dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     let plain = dumb || !std::io::stderr().is_terminal() || std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
     let theme = if plain { Theme::new() } else { Theme::dark() };
-    let (panic_hook, _) = HookBuilder::default().theme(theme).display_env_section(false).into_hooks();
+    let (panic_hook, _) = HookBuilder::default()
+        .theme(theme)
+        .display_env_section(false)
+        .into_hooks();
     let hook = panic_hook.into_panic_hook();
     std::panic::set_hook(Box::new(move |info| {
         if IS_CONTAINED.get() {
@@ -65,7 +68,10 @@ pub fn contain<T>(work: impl FnOnce() -> T) -> Option<T> {
 
 /// For tests of the cleanup: a debug build panics here if `REPLAB_PANIC_AT` names this site.
 pub fn inject_if_requested(site: &str) {
-    debug_assert!(std::env::var_os("REPLAB_PANIC_AT").is_none_or(|wanted| wanted != site), "injected at {site}");
+    debug_assert!(
+        std::env::var_os("REPLAB_PANIC_AT").is_none_or(|wanted| wanted != site),
+        "injected at {site}"
+    );
 }
 
 /// Waits for a panic.
@@ -75,10 +81,19 @@ pub async fn wait_for_panic() {
 
 /// `REPLAB_LOG=debug` writes a log into the state directory. It takes a level, or levels by module: `replab::drive=debug,warn`.
 fn init_logging() {
-    let Some(filter) = std::env::var("REPLAB_LOG").ok().and_then(|words| words.parse::<Targets>().ok()) else { return };
+    let Some(filter) = std::env::var("REPLAB_LOG")
+        .ok()
+        .and_then(|words| words.parse::<Targets>().ok())
+    else {
+        return;
+    };
     let Ok(dirs) = paths::xdg_base_dirs() else { return };
-    let opened = std::fs::create_dir_all(&dirs.state)
-        .and_then(|()| OpenOptions::new().create(true).append(true).open(dirs.state.join("replab.log")));
+    let opened = std::fs::create_dir_all(&dirs.state).and_then(|()| {
+        OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(dirs.state.join("replab.log"))
+    });
     match opened {
         Ok(file) => {
             let lines = fmt::layer().with_ansi(false).with_writer(Mutex::new(file));

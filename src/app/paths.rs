@@ -9,7 +9,11 @@ use crate::runtime::Dirs;
 
 /// This user's XDG base directories. No home directory is needed if both variables are set.
 pub fn xdg_base_dirs() -> Result<Dirs> {
-    let named = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let named = |name| {
+        std::env::var_os(name)
+            .map(PathBuf::from)
+            .filter(|path| path.is_absolute())
+    };
     let (cache, state) = match (named("XDG_CACHE_HOME"), named("XDG_STATE_HOME")) {
         (Some(cache), Some(state)) => (cache, state),
         _ => {
@@ -18,7 +22,10 @@ pub fn xdg_base_dirs() -> Result<Dirs> {
             (base.cache_dir(), base.state_dir().unwrap_or_else(|| base.data_dir()))
         }
     };
-    Ok(Dirs { cache: cache.join("replab"), state: state.join("replab") })
+    Ok(Dirs {
+        cache: cache.join("replab"),
+        state: state.join("replab"),
+    })
 }
 
 /// The directory for the passwords of kept labs.

@@ -25,7 +25,11 @@ impl Playhead {
     pub fn paused_at(index: &RecordingIndex, source: &impl RecordingSource, at: Stamp) -> Result<Self, String> {
         let mut player = RecordingPlayer::default();
         player.seek(index, source, at)?;
-        Ok(Self { player, playing: None, speed: NORMAL_SPEED })
+        Ok(Self {
+            player,
+            playing: None,
+            speed: NORMAL_SPEED,
+        })
     }
 
     /// The lab's state at the current position.
@@ -44,9 +48,12 @@ impl Playhead {
 
     /// Advances by the elapsed time, and pauses at the end.
     pub fn advance(&mut self, index: &RecordingIndex, source: &impl RecordingSource) -> Result<(), String> {
-        let Some((since, from)) = self.playing else { return Ok(()) };
+        let Some((since, from)) = self.playing else {
+            return Ok(());
+        };
         let elapsed_us = since.elapsed().as_secs_f64() * SPEEDS[self.speed] * 1e6;
-        self.player.seek(index, source, Stamp(from.0.saturating_add(elapsed_us as u64)))?;
+        self.player
+            .seek(index, source, Stamp(from.0.saturating_add(elapsed_us as u64)))?;
         if self.player.position() >= index.last_message_at() {
             self.playing = None;
         }
@@ -76,11 +83,19 @@ impl Playhead {
             }
             Seek::Mark { forward } => {
                 let target = index.adjacent_mark(here, forward).map(|mark| mark.at);
-                self.seek(index, source, target.unwrap_or(if forward { index.last_message_at() } else { Stamp(0) }))?;
+                self.seek(
+                    index,
+                    source,
+                    target.unwrap_or(if forward { index.last_message_at() } else { Stamp(0) }),
+                )?;
             }
             Seek::Pace { faster } => {
                 let last = SPEEDS.len() - 1;
-                self.speed = if faster { (self.speed + 1).min(last) } else { self.speed.saturating_sub(1) };
+                self.speed = if faster {
+                    (self.speed + 1).min(last)
+                } else {
+                    self.speed.saturating_sub(1)
+                };
                 self.playing = self.playing.map(|_| (Instant::now(), here));
             }
             Seek::Home => self.seek(index, source, Stamp(0))?,
@@ -100,18 +115,40 @@ impl Playhead {
 /// The playback status for the screen at position `at`.
 pub fn playback_status_at(index: &RecordingIndex, at: Stamp, playing: bool, speed: usize, live: bool) -> Past {
     let end = index.last_message_at();
-    let mut marks: Vec<u16> = index.marks.iter().map(|mark| position_per_mille(mark.at, end)).collect();
+    let mut marks: Vec<u16> = index
+        .marks
+        .iter()
+        .map(|mark| position_per_mille(mark.at, end))
+        .collect();
     marks.dedup();
-    let last =
-        index.adjacent_mark(Stamp(at.0.saturating_add(1)), false).map_or(String::new(), |mark| mark.text.clone());
-    Past { at, end, playing, speed, live, marks, last }
+    let last = index
+        .adjacent_mark(Stamp(at.0.saturating_add(1)), false)
+        .map_or(String::new(), |mark| mark.text.clone());
+    Past {
+        at,
+        end,
+        playing,
+        speed,
+        live,
+        marks,
+        last,
+    }
 }
 
 /// A view for exported frames, independent of this terminal's colours.
 pub(super) fn export_view(medium: Medium, size: (u16, u16), shade: Shade) -> View {
     // A page has no panel for the lesson, so that no frame is marked as focused.
-    let focus = if medium == Medium::Page { Panel::Lesson } else { Panel::Cluster };
-    View { medium, size, focus, ..View::new(ColourMode::Full, shade) }
+    let focus = if medium == Medium::Page {
+        Panel::Lesson
+    } else {
+        Panel::Cluster
+    };
+    View {
+        medium,
+        size,
+        focus,
+        ..View::new(ColourMode::Full, shade)
+    }
 }
 
 /// Renders a recorded lab with the replay clock, so that it can't be mistaken for a running lab.

@@ -25,7 +25,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs `work` with terminal output queued, so that a stalled terminal can't block the lab. Then drains the queue, unless a signal arrived.
 pub async fn with_queued_output<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
-    let tty = Some(io::stdout()).filter(IsTerminal::is_terminal).and_then(|_| Tty::open().ok());
+    let tty = Some(io::stdout())
+        .filter(IsTerminal::is_terminal)
+        .and_then(|_| Tty::open().ok());
     lock_ignoring_poison(&TERMINAL).clone_from(&tty);
     let done = work.await;
     if let Some(tty) = tty {
@@ -61,7 +63,11 @@ fn is_stdout_closed() -> bool {
     let stdout = io::stdout();
     // macOS reports nothing unless an event is asked for, and a closed pipe as a hangup.
     let mut fds = [PollFd::new(&stdout, PollFlags::OUT)];
-    let closed = if cfg!(target_os = "linux") { PollFlags::ERR } else { PollFlags::HUP };
+    let closed = if cfg!(target_os = "linux") {
+        PollFlags::ERR
+    } else {
+        PollFlags::HUP
+    };
     poll(&mut fds, Some(&Timespec::default())).is_ok() && fds[0].revents().contains(closed)
 }
 
@@ -82,12 +88,19 @@ pub fn print_message(text: &str) -> io::Result<()> {
 
 /// Prints on standard error without a prefix; `text` must include its newlines.
 pub fn print_error(text: &str) -> io::Result<()> {
-    ignore_error_kind(BrokenPipe, write_to(io::stderr().lock(), &escape_keeping_newlines(text)))
+    ignore_error_kind(
+        BrokenPipe,
+        write_to(io::stderr().lock(), &escape_keeping_newlines(text)),
+    )
 }
 
 /// Formats a journal entry as a line.
 pub fn journal_line(entry: &JournalEntry) -> String {
     let seconds = entry.at.0 as f64 / 1e6;
-    let source = if entry.actor == Actor::Script { "     " } else { entry.actor.word() };
+    let source = if entry.actor == Actor::Script {
+        "     "
+    } else {
+        entry.actor.word()
+    };
     format!("  {seconds:7.2}s  {source:<5} {}\n", entry.text)
 }

@@ -66,7 +66,10 @@ pub struct CourseProgress {
 
 impl Default for CourseProgress {
     fn default() -> Self {
-        Self { replab_progress: FORMAT, lessons: BTreeMap::new() }
+        Self {
+            replab_progress: FORMAT,
+            lessons: BTreeMap::new(),
+        }
     }
 }
 
@@ -81,13 +84,22 @@ impl CourseProgress {
 fn progress_dir(course: &Course) -> io::Result<PathBuf> {
     let state = paths::xdg_base_dirs().map_err(io::Error::other)?.state;
     let id = fnv(FNV_BASIS, course.title.as_bytes());
-    Ok(if course.dir.is_some() { state.join(format!("courses/{id:016x}")) } else { state })
+    Ok(if course.dir.is_some() {
+        state.join(format!("courses/{id:016x}"))
+    } else {
+        state
+    })
 }
 
 /// The saved progress, and a warning if the file is corrupt or unreadable.
 pub fn saved_progress_and_warning(course: &Course) -> (CourseProgress, Option<String>) {
     let found = progress_dir(course).and_then(|dir| load_progress_and_warning(&dir));
-    found.unwrap_or_else(|why| (CourseProgress::default(), Some(format!("your progress can't be read: {why}"))))
+    found.unwrap_or_else(|why| {
+        (
+            CourseProgress::default(),
+            Some(format!("your progress can't be read: {why}")),
+        )
+    })
 }
 
 /// Reads the progress file in a directory. A corrupt file is renamed, with a warning.
@@ -100,14 +112,26 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
     let version = serde_json::from_slice::<serde_json::Value>(&bytes).ok();
     let version = version.and_then(|value| value.get("replab_progress")?.as_u64());
     if version.is_some_and(|version| version > u64::from(FORMAT)) {
-        return Err(io::Error::other(format!("{} was written by a newer replab", path.display())));
+        return Err(io::Error::other(format!(
+            "{} was written by a newer replab",
+            path.display()
+        )));
     }
     match serde_json::from_slice(&bytes) {
-        Ok(CourseProgress { replab_progress, lessons }) => {
+        Ok(CourseProgress {
+            replab_progress,
+            lessons,
+        }) => {
             let renamed = |(name, lesson): (String, LessonCompletion)| {
                 (scenario::resolve_renamed_lesson(&name).to_owned(), lesson)
             };
-            Ok((CourseProgress { replab_progress, lessons: lessons.into_iter().map(renamed).collect() }, None))
+            Ok((
+                CourseProgress {
+                    replab_progress,
+                    lessons: lessons.into_iter().map(renamed).collect(),
+                },
+                None,
+            ))
         }
         Err(why) => {
             let backup = move_to_backup(&path)?;
@@ -119,7 +143,9 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
 }
 
 fn move_to_backup(path: &Path) -> io::Result<PathBuf> {
-    let free = (1..1_000).map(|n| path.with_extension(format!("damaged-{n}.json"))).find(|name| !name.exists());
+    let free = (1..1_000)
+        .map(|n| path.with_extension(format!("damaged-{n}.json")))
+        .find(|name| !name.exists());
     let backup = free.ok_or_else(|| io::Error::other(format!("too many damaged files next to {}", path.display())))?;
     fs::rename(path, &backup)?;
     Ok(backup)
@@ -131,8 +157,14 @@ pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<Strin
     let lock = File::options().create(true).append(true).open(dir.join(LOCK))?;
     lock.lock()?;
     let (mut progress, warning) = load_progress_and_warning(dir)?;
-    let lesson = progress.lessons.entry(scenario::resolve_renamed_lesson(script.file_stem()).to_owned()).or_default();
-    *lesson = LessonCompletion { times: lesson.times.saturating_add(1), ..completion_from_script(script) };
+    let lesson = progress
+        .lessons
+        .entry(scenario::resolve_renamed_lesson(script.file_stem()).to_owned())
+        .or_default();
+    *lesson = LessonCompletion {
+        times: lesson.times.saturating_add(1),
+        ..completion_from_script(script)
+    };
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     serde_json::to_writer_pretty(&mut file, &progress)?;
     file.write_all(b"\n")?;
@@ -143,9 +175,21 @@ pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<Strin
 
 fn completion_from_script(script: &Script) -> LessonCompletion {
     let ((passed, failed), (correct, _)) = (script.passed_and_failed_counts(), script.correct_and_total_answers());
-    let questions = script.steps.iter().filter(|step| matches!(step.kind, StepKind::Ask(_))).count();
+    let questions = script
+        .steps
+        .iter()
+        .filter(|step| matches!(step.kind, StepKind::Ask(_)))
+        .count();
     let (done, hints) = (jiff::Timestamp::now().to_string(), script.hints_taken);
-    LessonCompletion { done, times: 0, passed, failed, correct, questions, hints }
+    LessonCompletion {
+        done,
+        times: 0,
+        passed,
+        failed,
+        correct,
+        questions,
+        hints,
+    }
 }
 
 /// Records the lesson on the screen once, when it is over.
@@ -182,20 +226,41 @@ mod tests {
 
     fn script(name: &str) -> Script {
         let steps = vec![Step::new("say", StepKind::Say("Hello".into()))];
-        let result = StepResult { ok: true, ms: 1, detail: String::new(), wording: String::new(), after: 0 };
-        Script { at: 1, results: vec![result], interactive: true, ..Script::new(name, "T", "S", steps) }
+        let result = StepResult {
+            ok: true,
+            ms: 1,
+            detail: String::new(),
+            wording: String::new(),
+            after: 0,
+        };
+        Script {
+            at: 1,
+            results: vec![result],
+            interactive: true,
+            ..Script::new(name, "T", "S", steps)
+        }
     }
 
     #[test]
     fn completions_are_saved_and_counted() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(load_progress_and_warning(dir.path()).unwrap(), (CourseProgress::default(), None));
+        assert_eq!(
+            load_progress_and_warning(dir.path()).unwrap(),
+            (CourseProgress::default(), None)
+        );
         for name in ["01-first-steps", "08-sync-blocks", "01-first-steps"] {
             assert_eq!(record_completion(dir.path(), &script(name)).unwrap(), None);
         }
         let (progress, warning) = load_progress_and_warning(dir.path()).unwrap();
-        let times: Vec<_> = progress.lessons.iter().map(|(name, l)| (name.as_str(), l.times)).collect();
-        assert_eq!((times, warning), (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None));
+        let times: Vec<_> = progress
+            .lessons
+            .iter()
+            .map(|(name, l)| (name.as_str(), l.times))
+            .collect();
+        assert_eq!(
+            (times, warning),
+            (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None)
+        );
         assert!(progress.lessons["08-sync-blocks"].summary().starts_with("done 20"));
     }
 
@@ -205,11 +270,17 @@ mod tests {
         record_completion(dir.path(), &script("01-first-steps")).unwrap();
         let path = dir.path().join(FILE);
         let intact = fs::read(&path).unwrap();
-        for (n, damaged) in [&intact[..intact.len() / 2], b"{}", b"\xff\x00"].into_iter().enumerate() {
+        for (n, damaged) in [&intact[..intact.len() / 2], b"{}", b"\xff\x00"]
+            .into_iter()
+            .enumerate()
+        {
             fs::write(&path, damaged).unwrap();
             let (progress, warning) = load_progress_and_warning(dir.path()).unwrap();
             let backup = dir.path().join(format!("progress.damaged-{}.json", n + 1));
-            assert_eq!((progress, fs::read(&backup).unwrap().as_slice()), (CourseProgress::default(), damaged));
+            assert_eq!(
+                (progress, fs::read(&backup).unwrap().as_slice()),
+                (CourseProgress::default(), damaged)
+            );
             assert!(warning.unwrap().contains(&backup.display().to_string()));
             assert_eq!(
                 load_progress_and_warning(dir.path()).unwrap(),
@@ -226,7 +297,10 @@ mod tests {
         let newer = r#"{"replab_progress": 2, "more": []}"#;
         fs::write(&path, newer).unwrap();
         assert!(
-            record_completion(dir.path(), &script("01-first-steps")).unwrap_err().to_string().contains("newer replab")
+            record_completion(dir.path(), &script("01-first-steps"))
+                .unwrap_err()
+                .to_string()
+                .contains("newer replab")
         );
         assert_eq!(fs::read_to_string(&path).unwrap(), newer);
     }
@@ -234,8 +308,14 @@ mod tests {
     #[test]
     fn only_completed_course_lessons_count() {
         let own = script("mine.toml");
-        let broken = Script { results: Vec::new(), ..script("01-first-steps") };
-        let skipped = Script { skipped: true, ..script("01-first-steps") };
+        let broken = Script {
+            results: Vec::new(),
+            ..script("01-first-steps")
+        };
+        let skipped = Script {
+            skipped: true,
+            ..script("01-first-steps")
+        };
         let counts = |script: &Script| counts_as_completed(script, &scenario::course::BUILT_IN);
         assert_eq!([&own, &broken, &skipped].map(counts), [false, false, false]);
         assert!(counts(&script("01-first-steps")));

@@ -69,10 +69,14 @@ impl Recorder {
         };
         if let Some(path) = &common.record {
             let started = Self::start(&RecordingTarget::File(path.clone()), header);
-            return started.map(Some).wrap_err_with(|| format!("can't record into {}", path.display()));
+            return started
+                .map(Some)
+                .wrap_err_with(|| format!("can't record into {}", path.display()));
         }
         let started = paths::recordings_dir().and_then(|dir| Ok(Self::start(&RecordingTarget::Recent(dir), header)?));
-        Ok(started.inspect_err(|error| tracing::warn!(%error, "this lab is not recorded")).ok())
+        Ok(started
+            .inspect_err(|error| tracing::warn!(%error, "this lab is not recorded"))
+            .ok())
     }
 
     /// Creates the file and writes its header.
@@ -88,7 +92,13 @@ impl Recorder {
             }
         };
         // Only the owner may read it: the user's own SQL may be in it.
-        let mut file = File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&path)?;
+        let mut file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&path)?;
         // The lock keeps other labs from pruning this file. Some file systems don't support locks.
         if let Err(error) = file.try_lock() {
             tracing::debug!(%error, "the recording is not locked");
@@ -135,7 +145,9 @@ impl Recorder {
     }
 
     fn write_chunk(&mut self) -> io::Result<()> {
-        let Some((entry, bytes)) = self.chunk.take_compressed(self.written, &self.chain) else { return Ok(()) };
+        let Some((entry, bytes)) = self.chunk.take_compressed(self.written, &self.chain) else {
+            return Ok(());
+        };
         if self.written + bytes.len() as u64 > self.limit {
             self.full = true;
             return Err(io::Error::other(format!("it has reached {} MB", self.limit >> 20)));
@@ -195,9 +207,12 @@ impl RecordingSource for File {
 /// Recordings in a directory, newest first.
 pub fn list_recordings_newest_first(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let ours = entries.map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == EXTENSION));
-    let mut all: Vec<(std::time::SystemTime, PathBuf)> =
-        ours.filter_map(|p| Some((fs::metadata(&p).ok()?.modified().ok()?, p))).collect();
+    let ours = entries
+        .map(|e| e.path())
+        .filter(|p| p.extension().is_some_and(|e| e == EXTENSION));
+    let mut all: Vec<(std::time::SystemTime, PathBuf)> = ours
+        .filter_map(|p| Some((fs::metadata(&p).ok()?.modified().ok()?, p)))
+        .collect();
     all.sort();
     all.into_iter().rev().map(|(_, path)| path).collect()
 }
@@ -205,7 +220,9 @@ pub fn list_recordings_newest_first(dir: &Path) -> Vec<PathBuf> {
 /// Reads the header of a recording; the error says why it can't be read.
 pub fn read_file_header(path: &Path) -> Result<Header> {
     let mut first = Vec::new();
-    regular_file::open(path)?.take(MAX_HEADER_BYTES).read_to_end(&mut first)?;
+    regular_file::open(path)?
+        .take(MAX_HEADER_BYTES)
+        .read_to_end(&mut first)?;
     Ok(read_header(&first)?.0)
 }
 
@@ -216,8 +233,12 @@ fn prune_old_recordings(dir: &Path) -> io::Result<()> {
         total_bytes += fs::metadata(&path).map_or(0, |file| file.len());
         (n >= RETAINED_COUNT - 1 || total_bytes > RETAINED_BYTES).then_some(path)
     };
-    let old = list_recordings_newest_first(dir).into_iter().enumerate().filter_map(exceeds_limits);
-    old.filter(|path| !is_in_use(path)).try_for_each(|path| files::remove_if_exists(&path))
+    let old = list_recordings_newest_first(dir)
+        .into_iter()
+        .enumerate()
+        .filter_map(exceeds_limits);
+    old.filter(|path| !is_in_use(path))
+        .try_for_each(|path| files::remove_if_exists(&path))
 }
 
 /// A running lab holds a lock on its recording.
@@ -231,7 +252,11 @@ mod tests {
     use crate::recording::RecordingPlayer;
 
     fn header(lab: &str) -> Header {
-        Header { replab_recording: FORMAT, lab: lab.into(), ..Header::default() }
+        Header {
+            replab_recording: FORMAT,
+            lab: lab.into(),
+            ..Header::default()
+        }
     }
 
     #[test]
@@ -259,7 +284,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("other.txt"), "mine").unwrap();
         for lab in 0..RETAINED_COUNT + 3 {
-            drop(Recorder::start(&RecordingTarget::Recent(dir.path().to_owned()), header(&lab.to_string())).unwrap());
+            drop(
+                Recorder::start(
+                    &RecordingTarget::Recent(dir.path().to_owned()),
+                    header(&lab.to_string()),
+                )
+                .unwrap(),
+            );
         }
         assert_eq!(list_recordings_newest_first(dir.path()).len(), RETAINED_COUNT);
         assert!(dir.path().join("other.txt").exists());
@@ -267,7 +298,10 @@ mod tests {
         File::create(&large).unwrap().set_len(RETAINED_BYTES).unwrap();
         drop(Recorder::start(&RecordingTarget::Recent(dir.path().to_owned()), header("new")).unwrap());
         let left = list_recordings_newest_first(dir.path());
-        assert!(left.len() == 2 && left.contains(&large), "recordings older than a large one are pruned: {left:?}");
+        assert!(
+            left.len() == 2 && left.contains(&large),
+            "recordings older than a large one are pruned: {left:?}"
+        );
     }
 
     #[test]
@@ -289,7 +323,12 @@ mod tests {
         recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
         recorder.flush();
         assert!(
-            RecordingIndex::load(&fs::read(&path).unwrap()).unwrap().0.damage.unwrap().contains("the lab still runs")
+            RecordingIndex::load(&fs::read(&path).unwrap())
+                .unwrap()
+                .0
+                .damage
+                .unwrap()
+                .contains("the lab still runs")
         );
         drop(recorder);
         assert_eq!(RecordingIndex::load(&fs::read(&path).unwrap()).unwrap().0.damage, None);
@@ -306,12 +345,20 @@ mod tests {
         recorder.limit = recorder.written;
         recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
         recorder.record(&Lab::default(), Stamp(3_000_000), &Msg::Tick);
-        assert!(recorder.ended.as_ref().is_some_and(|why| why.contains("reached")), "{:?}", recorder.ended);
+        assert!(
+            recorder.ended.as_ref().is_some_and(|why| why.contains("reached")),
+            "{:?}",
+            recorder.ended
+        );
         recorder.record(&Lab::default(), Stamp(6_000_000), &Msg::Tick);
         recorder.flush();
         let path = recorder.path.clone();
         assert_eq!(recorder.finish(), None, "--record was not given");
-        assert_eq!(RecordingIndex::load(&fs::read(path).unwrap()).unwrap().0.damage, None, "it ends cleanly");
+        assert_eq!(
+            RecordingIndex::load(&fs::read(path).unwrap()).unwrap().0.damage,
+            None,
+            "it ends cleanly"
+        );
     }
 
     #[test]
@@ -323,7 +370,10 @@ mod tests {
         recorder.file = File::open("/dev/full").unwrap();
         recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
         let message = recorder.finish().unwrap();
-        assert!(message.contains("ended early") && message.contains(&path.display().to_string()), "{message}");
+        assert!(
+            message.contains("ended early") && message.contains(&path.display().to_string()),
+            "{message}"
+        );
         let complete = Recorder::start(&RecordingTarget::File(path), header("a")).unwrap();
         assert_eq!(complete.finish(), None);
     }

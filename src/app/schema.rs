@@ -26,8 +26,12 @@ const RESTORE_INTO: &str =
     r#"{ pg_restore --format "$0" --file - || echo "pg_restore: error: exit code $?" >&2; } | "$@""#;
 const RESTORE_ERROR: &str = "pg_restore: error: ";
 /// What pg_restore says about a truncated archive.
-const ENDS_EARLY: [&str; 4] =
-    ["end of file", "incomplete tar header", "could not find header", "input file is too short"];
+const ENDS_EARLY: [&str; 4] = [
+    "end of file",
+    "incomplete tar header",
+    "could not find header",
+    "input file is too short",
+];
 
 /// A file that has been validated, and can be loaded into a running lab. It is read again for that, and never held in memory.
 #[derive(Debug)]
@@ -88,7 +92,10 @@ impl Schema {
                 Form::Archive(format)
             }
         };
-        Ok(Self { path: path.to_owned(), form })
+        Ok(Self {
+            path: path.to_owned(),
+            form,
+        })
     }
 
     /// Loads it as the superuser `postgres`, up to its first error. Roles that it names but doesn't create are created first.
@@ -96,9 +103,16 @@ impl Schema {
         let file = self.path.display();
         let (script, mut argv) = match &self.form {
             Form::Script(script) => (script.clone(), Vec::new()),
-            Form::Archive(format) => (self.scan_archive(target, format).await?, vec!["sh", "-c", RESTORE_INTO, format]),
+            Form::Archive(format) => (
+                self.scan_archive(target, format).await?,
+                vec!["sh", "-c", RESTORE_INTO, format],
+            ),
         };
-        let roles: String = script.roles.missing().map(|name| application::ensure_role(name)).collect();
+        let roles: String = script
+            .roles
+            .missing()
+            .map(|name| application::ensure_role(name))
+            .collect();
         if !roles.is_empty() {
             self.run_own_sql(target, &roles).await?;
         }
@@ -129,7 +143,10 @@ impl Schema {
                 } else {
                     ""
                 };
-                format!("{}: {message}{hint}", script.locate(line).unwrap_or_else(|| file.to_string()))
+                format!(
+                    "{}: {message}{hint}",
+                    script.locate(line).unwrap_or_else(|| file.to_string())
+                )
             }
             None => format!("{file}: {}", output.stderr.trim()),
         };
@@ -138,7 +155,14 @@ impl Schema {
 
     /// Loads it into the lab's database on each primary, for the exam's role. Several primaries replicate its tables to each other.
     pub async fn load_for_exam(&self, lab: &str, version: &str, primaries: &[NodeName]) -> Result<(), SchemaError> {
-        let targets = || primaries.iter().map(|node| Target { lab, version, node, database: DATABASE });
+        let targets = || {
+            primaries.iter().map(|node| Target {
+                lab,
+                version,
+                node,
+                database: DATABASE,
+            })
+        };
         for target in targets() {
             self.load(target).await?;
             self.run_own_sql(target, application::GRANT_OWNERS).await?;
@@ -161,13 +185,22 @@ impl Schema {
             return Err(self.explain_restore_error(target, &output.stderr));
         }
         // Lines count in the output of this command.
-        Ok(Script::of_archive(format!("`pg_restore --file - {}`", self.path.display()), &output.stdout))
+        Ok(Script::of_archive(
+            format!("`pg_restore --file - {}`", self.path.display()),
+            &output.stdout,
+        ))
     }
 
     fn explain_restore_error(&self, target: Target<'_>, stderr: &str) -> SchemaError {
-        let why = stderr.lines().find(|line| line.starts_with(RESTORE_ERROR)).unwrap_or(stderr.trim());
+        let why = stderr
+            .lines()
+            .find(|line| line.starts_with(RESTORE_ERROR))
+            .unwrap_or(stderr.trim());
         let hint = if why.contains("unsupported version") {
-            format!("\nThe server has PostgreSQL {}: choose a newer one with --postgres", target.version)
+            format!(
+                "\nThe server has PostgreSQL {}: choose a newer one with --postgres",
+                target.version
+            )
         } else if ENDS_EARLY.iter().any(|words| why.contains(words)) {
             "\nThe file ends early. Copy it again".to_owned()
         } else {
@@ -181,12 +214,19 @@ impl Schema {
         let ProgramOutput { succeeded, stderr, .. } =
             target.run(&target.psql_argv(), Stdin::Sql(sql.to_owned())).await?;
         let why = last_error(&stderr).map_or(stderr.trim(), |(_, message)| message.lines().next().unwrap_or_default());
-        if succeeded { Ok(()) } else { Err(invalid(format!("{}: {why}", self.path.display()))) }
+        if succeeded {
+            Ok(())
+        } else {
+            Err(invalid(format!("{}: {why}", self.path.display())))
+        }
     }
 }
 
 fn invalid(message: String) -> SchemaError {
-    SchemaError { exit_code: exit::USAGE, message }
+    SchemaError {
+        exit_code: exit::USAGE,
+        message,
+    }
 }
 
 /// The line number and the text of psql's last message about its input. Warnings may precede it.
@@ -236,7 +276,18 @@ fn send_file(path: &Path, version: &str, output: source::Output<'_>) -> Result<(
 impl<'a> Target<'a> {
     /// A psql that runs its standard input.
     fn psql_argv(self) -> [&'a str; 10] {
-        ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-o", "/dev/null", "-d", self.database, "-f", "-"]
+        [
+            "psql",
+            "-Xq",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-o",
+            "/dev/null",
+            "-d",
+            self.database,
+            "-f",
+            "-",
+        ]
     }
 
     /// Runs a program on the node, with this standard input.
@@ -248,10 +299,14 @@ impl<'a> Target<'a> {
         let request = ShellRequest {
             node: self.node.clone(),
             argv: argv.iter().map(ToString::to_string).collect(),
-            env: [("PGOPTIONS", LOAD_OPTIONS), ("LC_ALL", "C")].map(|(name, value)| (name.into(), value.into())).into(),
+            env: [("PGOPTIONS", LOAD_OPTIONS), ("LC_ALL", "C")]
+                .map(|(name, value)| (name.into(), value.into()))
+                .into(),
             terminal: None,
         };
-        let mut shell = open_shell(Some(self.lab), request).await.map_err(|why| failed(why.to_string()))?;
+        let mut shell = open_shell(Some(self.lab), request)
+            .await
+            .map_err(|why| failed(why.to_string()))?;
         let to_program = shell.input.clone();
         let version = self.version.to_owned();
         let feed = async {
@@ -270,7 +325,11 @@ impl<'a> Target<'a> {
                     ShellOutput::Lost(why) => return Err(failed(why)),
                     ShellOutput::Exit(code) => {
                         let stderr = String::from_utf8_lossy(&stderr).into_owned();
-                        return Ok(ProgramOutput { succeeded: code == 0, stdout, stderr });
+                        return Ok(ProgramOutput {
+                            succeeded: code == 0,
+                            stdout,
+                            stderr,
+                        });
                     }
                 }
             }

@@ -108,7 +108,9 @@ impl<R: Runtime> LabSession<R> {
         let (out, inbox) = mpsc::channel(INBOX_CAPACITY);
         let context =
             Context::new(runtime, lab_config.lab.clone(), key, out.clone()).wrap_err("can't generate passwords")?;
-        context.start_writers(lab_config.topology.groups().len()).wrap_err("can't start the writers")?;
+        context
+            .start_writers(lab_config.topology.groups().len())
+            .wrap_err("can't start the writers")?;
         let context = Arc::new(context);
         observe::runtime_events::forward_events(&context);
         observe::runtime_events::watch_disk_space(&context);
@@ -165,9 +167,17 @@ impl<R: Runtime> LabSession<R> {
         self.states.send_replace(Arc::new(self.lab.clone()));
         let context = Arc::downgrade(&self.context);
         let control = move |node: &NodeName| {
-            context.upgrade().ok_or("the lab has closed")?.control_connection(node).map_err(|why| why.to_string())
+            context
+                .upgrade()
+                .ok_or("the lab has closed")?
+                .control_connection(node)
+                .map_err(|why| why.to_string())
         };
-        LabHandle { states: self.states.subscribe(), inbox: self.context.out.clone(), control: Arc::new(control) }
+        LabHandle {
+            states: self.states.subscribe(),
+            inbox: self.context.out.clone(),
+            control: Arc::new(control),
+        }
     }
 
     /// The time since the lab started.
@@ -189,7 +199,8 @@ impl<R: Runtime> LabSession<R> {
                 self.states.send_replace(Arc::new(self.lab.clone()));
             }
             let marks = self.recorder.as_ref().map_or(&[][..], |recorder| &recorder.index.marks);
-            self.classroom.publish_lab_updates(&self.lab, marks, &self.context.secrets());
+            self.classroom
+                .publish_lab_updates(&self.lab, marks, &self.context.secrets());
         }
     }
 
@@ -202,7 +213,11 @@ impl<R: Runtime> LabSession<R> {
         for effect in update(&mut self.lab, at, msg) {
             self.execute_effect(0, effect);
         }
-        if self.targets.as_ref().is_some_and(|targets| *targets != routing_targets(&self.lab)) {
+        if self
+            .targets
+            .as_ref()
+            .is_some_and(|targets| *targets != routing_targets(&self.lab))
+        {
             self.update_endpoint_routing(None);
         }
         if let Some(socket) = self.socket.as_mut().filter(|_| !routine) {
@@ -225,9 +240,16 @@ impl<R: Runtime> LabSession<R> {
             notes.shows = projector.overlay.map(str::to_owned);
         }
         if let Some((notes, class)) = notes.as_mut().zip(self.classroom.class_status()) {
-            let vote = self.lab.shared.script.as_ref().and_then(|script| class.describe_votes(script, true));
-            notes.audience =
-                std::iter::once(class.attendance_summary()).chain(vote).chain(class.teacher_overview_lines()).collect();
+            let vote = self
+                .lab
+                .shared
+                .script
+                .as_ref()
+                .and_then(|script| class.describe_votes(script, true));
+            notes.audience = std::iter::once(class.attendance_summary())
+                .chain(vote)
+                .chain(class.teacher_overview_lines())
+                .collect();
         }
         socket.send_presenter_notes(notes);
     }
@@ -247,8 +269,13 @@ impl<R: Runtime> LabSession<R> {
         let before = self.lab.shared.journal.total_entries_written();
         let is_examiners = self.lab.shared.is_from_exam(origin);
         self.handle_message(Msg::Command(command.clone(), origin));
-        let is_refused =
-            self.lab.shared.journal.entries_since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
+        let is_refused = self
+            .lab
+            .shared
+            .journal
+            .entries_since(before)
+            .next()
+            .is_some_and(|entry| entry.tone == Tone::Bad);
         if origin != CommandOrigin::Lab && !is_examiners && !is_refused {
             self.classroom.record_command(&command);
         }
@@ -257,7 +284,11 @@ impl<R: Runtime> LabSession<R> {
     fn execute_effect(&mut self, group: usize, effect: Effect) {
         match effect {
             Effect::Run(id, action) => {
-                drop(tokio::spawn(drive::execute_and_report_action(Arc::clone(&self.context), id, action)));
+                drop(tokio::spawn(drive::execute_and_report_action(
+                    Arc::clone(&self.context),
+                    id,
+                    action,
+                )));
             }
             Effect::Writer(plan) => drop(self.workload_tx.send(WorkloadRequest::Plan(group, plan))),
             Effect::Readers(orders) => drop(self.workload_tx.send(WorkloadRequest::Reads(group, orders))),
@@ -266,14 +297,26 @@ impl<R: Runtime> LabSession<R> {
             Effect::Upstream(node, upstream) => drop(self.context.set_upstream(&node, upstream.as_ref())),
             Effect::Of(group, effect) => self.execute_effect(group, *effect),
             Effect::Exam(trial, conninfo) => {
-                drop(tokio::spawn(shop::run_trial_and_report_grade(self.lab_handle(), trial, conninfo)));
+                drop(tokio::spawn(shop::run_trial_and_report_grade(
+                    self.lab_handle(),
+                    trial,
+                    conninfo,
+                )));
             }
             Effect::Watch(watch) => self.watch = watch.map(|(id, query)| drive::spawn_watch(&self.context, id, query)),
             Effect::Query(run, query) => {
-                drop(tokio::spawn(drive::answer_goal_query(Arc::clone(&self.context), run, query)));
+                drop(tokio::spawn(drive::answer_goal_query(
+                    Arc::clone(&self.context),
+                    run,
+                    query,
+                )));
             }
             Effect::CheckConfigFiles(run, node) => {
-                drop(tokio::spawn(drive::check_config_files(Arc::clone(&self.context), run, node)));
+                drop(tokio::spawn(drive::check_config_files(
+                    Arc::clone(&self.context),
+                    run,
+                    node,
+                )));
             }
             Effect::StoreFull(is_full) => self.context.set_store_full(is_full),
             Effect::Verify => {
@@ -300,7 +343,11 @@ impl<R: Runtime> LabSession<R> {
         self.detector = None;
         if let Some(every) = self.probes.values().min().copied().map(Duration::from_millis) {
             let stop = self.context.shutdown.child_token();
-            tokio::spawn(drive::probe_nodes_periodically(Arc::clone(&self.context), every, stop.clone()));
+            tokio::spawn(drive::probe_nodes_periodically(
+                Arc::clone(&self.context),
+                every,
+                stop.clone(),
+            ));
             self.detector = Some(stop.drop_guard());
         }
     }
@@ -413,15 +460,25 @@ impl<R: Runtime> LabSession<R> {
     /// Closes the lab and removes all its resources.
     pub async fn close(self) -> Result<()> {
         let context = Arc::clone(&self.context);
-        self.drain_inbox_until(async move { drive::tear_down_lab(&context).await }).await
+        self.drain_inbox_until(async move { drive::tear_down_lab(&context).await })
+            .await
     }
 
     /// Closes the lab but leaves its servers running. Returns instructions for reaching and removing them.
     pub async fn close_keeping_servers(self, dir: PathBuf) -> Result<Vec<String>> {
         let context = Arc::clone(&self.context);
         let warn = |name| format!("{name} was made by hand: if it uses an address of the lab's links, it stops now");
-        let mut warnings: Vec<String> = self.lab.describe_unplanned_subscriptions().into_iter().map(warn).collect();
-        warnings.extend(self.lab.first_group().describe_kept_archive(&context.runtime.store_path()));
+        let mut warnings: Vec<String> = self
+            .lab
+            .describe_unplanned_subscriptions()
+            .into_iter()
+            .map(warn)
+            .collect();
+        warnings.extend(
+            self.lab
+                .first_group()
+                .describe_kept_archive(&context.runtime.store_path()),
+        );
         let closing = async move { drive::close_lab_keeping_servers(&context, &dir).await };
         Ok([warnings, self.drain_inbox_until(closing).await?].concat())
     }
@@ -447,8 +504,14 @@ impl<R: Runtime> LabSession<R> {
 fn routing_targets(lab: &Lab) -> RoleHolders {
     let group = lab.first_group();
     // A primary that is frozen or cut off keeps its clients waiting, as it would without a lab.
-    let standby = group.nodes.iter().find(|node| node.is_responding() && node.is_standby());
-    RoleHolders { primary: group.primary.clone(), standby: standby.map(|node| node.name.clone()) }
+    let standby = group
+        .nodes
+        .iter()
+        .find(|node| node.is_responding() && node.is_standby());
+    RoleHolders {
+        primary: group.primary.clone(),
+        standby: standby.map(|node| node.name.clone()),
+    }
 }
 
 /// Forwards requests to writers and readers, with the current address of their target.
@@ -470,7 +533,12 @@ async fn route_application_endpoints<R: Runtime>(
     mut routings: mpsc::UnboundedReceiver<Routing>,
 ) {
     while let Some((targets, request)) = routings.recv().await {
-        let Some(EnvRequest { open_request, passfile, journal }) = request else {
+        let Some(EnvRequest {
+            open_request,
+            passfile,
+            journal,
+        }) = request
+        else {
             context.route_endpoints(&targets).await;
             continue;
         };
@@ -481,7 +549,11 @@ async fn route_application_endpoints<R: Runtime>(
                 } else {
                     run::libpq_env_variables(&all, (LESSON_ROLE, DATABASE, &passfile))
                 };
-                Reply { journal, rows: rows.into_iter().map(Vec::from).collect(), ..Reply::empty_success() }
+                Reply {
+                    journal,
+                    rows: rows.into_iter().map(Vec::from).collect(),
+                    ..Reply::empty_success()
+                }
             }
             Err(why) => Reply::failed(why.to_string()),
         });

@@ -53,7 +53,11 @@ pub struct NoRuntimeError {
 
 impl NoRuntimeError {
     fn new(tried: Vec<String>) -> Self {
-        Self { tried, missing_major: None, recording: None }
+        Self {
+            tried,
+            missing_major: None,
+            recording: None,
+        }
     }
 }
 
@@ -66,7 +70,10 @@ impl fmt::Display for NoRuntimeError {
         f.write_str(&self.tried.join("\n"))?;
         match (self.recording, self.missing_major) {
             (Some(number), _) => {
-                write!(f, "\n  without either: `replab replay {number}` shows this lesson's recording")
+                write!(
+                    f,
+                    "\n  without either: `replab replay {number}` shows this lesson's recording"
+                )
             }
             (None, Some(_)) => f.write_str("\n  `replab list` shows which lessons can be played here"),
             (None, None) => f.write_str("\n  without either: `replab replay 01` shows a recorded lesson"),
@@ -95,7 +102,12 @@ pub async fn find_runtime(
         .map_err(|why| NoRuntimeError::new(vec![describe_runtime_error("directories", &why)]))?;
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
-    let info = |kind, source| RuntimeInfo { lab: lab.clone(), kind, source, key: key.clone() };
+    let info = |kind, source| RuntimeInfo {
+        lab: lab.clone(),
+        kind,
+        source,
+        key: key.clone(),
+    };
     if needs.prefers_processes
         && required.allows_process_runtime()
         && let Ok(LocalPrograms::Installed(programs)) = find_local_programs(&required, &dirs)
@@ -129,7 +141,9 @@ pub async fn find_runtime(
     }
     if required.allows_process_runtime() {
         let local = find_local_programs(&required, &dirs);
-        missing_major = needs.min_version.filter(|_| local.is_err() && common.postgres.is_none());
+        missing_major = needs
+            .min_version
+            .filter(|_| local.is_err() && common.postgres.is_none());
         match async { fetch_if_necessary(local?, &required, &dirs, &lab).await }.await {
             Ok(programs) => {
                 let dir = programs.dir().display().to_string();
@@ -154,7 +168,12 @@ pub async fn find_runtime(
     }
     let unmentioned_minimum = needs.min_version.filter(|_| missing_major.is_none());
     tried.extend(unmentioned_minimum.map(|least| format!("  the lesson needs PostgreSQL {least} or newer")));
-    Err(NoRuntimeError { tried, missing_major, recording: None }.into())
+    Err(NoRuntimeError {
+        tried,
+        missing_major,
+        recording: None,
+    }
+    .into())
 }
 
 /// PostgreSQL's programs of any version, for psql and pgbench.
@@ -166,7 +185,11 @@ pub fn client_programs() -> Option<Programs> {
 
 /// The variables that the programs in `dir` need. A program that only calls them gets no more than the path of their libraries.
 pub fn client_environment(dir: &Path, is_one_of_them: bool) -> Vec<(&'static str, OsString)> {
-    let mut variables = if is_one_of_them { program_environment(dir) } else { library_path_env(dir) };
+    let mut variables = if is_one_of_them {
+        program_environment(dir)
+    } else {
+        library_path_env(dir)
+    };
     for (name, value) in &mut variables {
         if let Some(own) = std::env::var_os(name).filter(|own| !own.is_empty()) {
             value.extend([":".into(), own]);
@@ -180,7 +203,10 @@ pub(super) enum LocalPrograms {
     /// Installed, or fetched earlier.
     Installed(Programs),
     /// This client can fetch them, or can try: then `doubt` says why it may lack the version.
-    Fetchable { client: PackageClient, doubt: Option<String> },
+    Fetchable {
+        client: PackageClient,
+        doubt: Option<String>,
+    },
 }
 
 /// Looks for suitable binaries without downloading anything.
@@ -194,7 +220,10 @@ pub(super) fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> R
         return Ok(LocalPrograms::Installed(programs));
     }
     let Some(client) = PackageClient::find().filter(|_| wanted.accepts_any_of(SUPPORTED)) else {
-        return Err(not_found.with_hint(format!("{}, or name the directory with --pg-bin", how_to_install(wanted))));
+        return Err(not_found.with_hint(format!(
+            "{}, or name the directory with --pg-bin",
+            how_to_install(wanted)
+        )));
     };
     match client.check_offer_with_doubt(wanted) {
         Ok(doubt) if !required.common.no_fetch => Ok(LocalPrograms::Fetchable { client, doubt }),
@@ -203,9 +232,11 @@ pub(super) fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> R
             let install = install.map_or(String::new(), |command| format!("{command}, "));
             Err(not_found.with_hint(format!("{install}omit --no-fetch, or name the directory with --pg-bin")))
         }
-        Err(lacking) => {
-            Err(RuntimeError { what: not_found.what, why: format!("{}; {}", not_found.why, lacking.why), ..lacking })
-        }
+        Err(lacking) => Err(RuntimeError {
+            what: not_found.what,
+            why: format!("{}; {}", not_found.why, lacking.why),
+            ..lacking
+        }),
     }
 }
 
@@ -223,21 +254,36 @@ async fn fetch_if_necessary(
     if client.installs_system_wide() {
         let question = format!("No {wanted} here. Let {} install it for this machine?", client.name);
         if confirm(question).await != Some(true) {
-            let refused = RuntimeError::new("find PostgreSQL", "none is installed, and installation was not confirmed");
-            return Err(RuntimeError { hint: install::postgres_install_command(None), ..refused });
+            let refused = RuntimeError::new(
+                "find PostgreSQL",
+                "none is installed, and installation was not confirmed",
+            );
+            return Err(RuntimeError {
+                hint: install::postgres_install_command(None),
+                ..refused
+            });
         }
     } else {
         let (name, dir, size) = (client.name, dirs.cache.display(), client.installed_size_mb());
-        print_notice(common, &format!("no {wanted} here: {name} fetches it into {dir} (once; about {size} MB stay)"));
+        print_notice(
+            common,
+            &format!("no {wanted} here: {name} fetches it into {dir} (once; about {size} MB stay)"),
+        );
     }
     let owner = owner::this_process_as_owner(lab.to_owned());
-    fetch::download_postgres(&client, dirs, &owner, wanted, &progress_printer(common)).await.map_err(|mut why| {
-        why.hint.get_or_insert_with(|| match install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
-            Some(command) => format!("try again, or: {command}"),
-            None => doubt.filter(|_| wanted.exact.is_some()).unwrap_or_else(|| "try again".to_owned()),
-        });
-        why
-    })
+    fetch::download_postgres(&client, dirs, &owner, wanted, &progress_printer(common))
+        .await
+        .map_err(|mut why| {
+            why.hint.get_or_insert_with(
+                || match install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
+                    Some(command) => format!("try again, or: {command}"),
+                    None => doubt
+                        .filter(|_| wanted.exact.is_some())
+                        .unwrap_or_else(|| "try again".to_owned()),
+                },
+            );
+            why
+        })
 }
 
 /// A Docker runtime that passed its checks, and its image's name. None: there is no local image, and `may_get` is false.
@@ -248,7 +294,9 @@ async fn try_docker(
     may_fetch: bool,
     probes: &TaskTracker,
 ) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
-    let Some(image) = obtain_image(required, engine, may_fetch, probes).await? else { return Ok(None) };
+    let Some(image) = obtain_image(required, engine, may_fetch, probes).await? else {
+        return Ok(None);
+    };
     let (source, links) = (image.name.clone(), required.needs.links);
     let runtime = Box::new(docker_runtime(required.common, lab.to_owned(), engine.clone(), image));
     let destroy = async |runtime: Box<DockerRuntime>| {
@@ -266,7 +314,10 @@ async fn try_docker(
             destroy(runtime).await;
         }
     });
-    Ok(Some((AnyRuntime::Docker(result.await.map_err(|_| aborted_check_error())??), source)))
+    Ok(Some((
+        AnyRuntime::Docker(result.await.map_err(|_| aborted_check_error())??),
+        source,
+    )))
 }
 
 pub(super) fn docker_runtime(common: &GlobalOptions, lab: String, engine: Engine, image: Image) -> DockerRuntime {
@@ -283,7 +334,11 @@ async fn process_runtime(
     dirs: &Dirs,
     lab: &str,
 ) -> Result<AnyRuntime, RuntimeError> {
-    for warning in programs.untested_version_warning().into_iter().chain(fetch::missing_time_zones_warning(&programs)) {
+    for warning in programs
+        .untested_version_warning()
+        .into_iter()
+        .chain(fetch::missing_time_zones_warning(&programs))
+    {
         print_notice(common, warning);
     }
     capacity::raise_and_check_rlimits(true)?;
@@ -397,7 +452,10 @@ async fn pull_or_build_image(
     let to_build = own.as_ref().unwrap_or(choice);
     if let Some(refusal) = docker::why_image_cannot_be_built(to_build) {
         let hint = why.hint.map_or(refusal.clone(), |hint| format!("{hint}; {refusal}"));
-        return Err(RuntimeError { hint: Some(hint), ..why });
+        return Err(RuntimeError {
+            hint: Some(hint),
+            ..why
+        });
     }
     print_notice(
         common,
@@ -414,7 +472,11 @@ async fn confirm(question: String) -> Option<bool> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return None;
     }
-    Some(tokio::task::spawn_blocking(move || prompt_yes_no(&question)).await.unwrap_or(false))
+    Some(
+        tokio::task::spawn_blocking(move || prompt_yes_no(&question))
+            .await
+            .unwrap_or(false),
+    )
 }
 
 fn prompt_yes_no(question: &str) -> bool {

@@ -51,7 +51,11 @@ impl Classroom {
             let pair = PairReporter::join(address).await?;
             lock_ignoring_poison(&self.0).pair = Some(pair);
         }
-        let message = common.share.as_ref().map(|address| self.set_sharing_address(address)).transpose()?;
+        let message = common
+            .share
+            .as_ref()
+            .map(|address| self.set_sharing_address(address))
+            .transpose()?;
         lock_ignoring_poison(&self.0).started = true;
         Ok(message)
     }
@@ -71,8 +75,12 @@ impl Classroom {
                 state.presenter = Some((server, Broadcast::new()));
             }
         }
-        let unshared =
-            || format!("the lab is not shared. Name an address of this machine: share {}", default_route_ip());
+        let unshared = || {
+            format!(
+                "the lab is not shared. Name an address of this machine: share {}",
+                default_route_ip()
+            )
+        };
         let message = state.presenter.as_ref().ok_or_else(unshared)?.0.describe();
         state.show_invite = true;
         Ok(message)
@@ -103,7 +111,10 @@ impl Classroom {
 
     /// The class status for the presenter; None while nothing is shared.
     pub fn class_status(&self) -> Option<ClassStatus> {
-        lock_ignoring_poison(&self.0).presenter.as_ref().map(|(server, _)| server.class_status())
+        lock_ignoring_poison(&self.0)
+            .presenter
+            .as_ref()
+            .map(|(server, _)| server.class_status())
     }
 
     /// Sets the lessons of the class, by their file names without directory and extension. Pairs follow them.
@@ -114,7 +125,10 @@ impl Classroom {
 
     /// The lesson that the teacher's plan has next for this pair. None unless it has joined a class with a plan.
     pub fn planned_lesson_after(&self, script: &Script, course: &Course) -> Option<NextLesson> {
-        lock_ignoring_poison(&self.0).pair.as_ref()?.planned_lesson_after(script, course)
+        lock_ignoring_poison(&self.0)
+            .pair
+            .as_ref()?
+            .planned_lesson_after(script, course)
     }
 
     /// The votes and the list of pairs, safe to print. Empty if nobody took part.

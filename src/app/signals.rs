@@ -106,6 +106,10 @@ mod tests {
         probes.reopen();
         probes.spawn(pending::<()>());
         assert!(!wait_for_probes(&probes, ready(exit::INTERRUPTED)).await);
-        assert!(!timeout(PROBE_TIMEOUT * 2, wait_for_probes(&probes, pending())).await.expect("it returns"));
+        assert!(
+            !timeout(PROBE_TIMEOUT * 2, wait_for_probes(&probes, pending()))
+                .await
+                .expect("it returns")
+        );
     }
 }

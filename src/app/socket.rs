@@ -95,7 +95,10 @@ pub struct Greeting {
 /// Each subsequent line from the lab.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[expect(clippy::large_enum_variant, reason = "each is written or read at once, and none is kept")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "each is written or read at once, and none is kept"
+)]
 pub enum SocketResponse {
     /// The request finished, successfully or not.
     Done(Reply),
@@ -125,18 +128,27 @@ pub struct Reply {
 impl Reply {
     /// A success with no output.
     pub fn empty_success() -> Self {
-        Self { ok: true, ..Self::default() }
+        Self {
+            ok: true,
+            ..Self::default()
+        }
     }
 
     pub fn failed(why: impl Into<String>) -> Self {
-        Self { error: Some(why.into()), ..Self::default() }
+        Self {
+            error: Some(why.into()),
+            ..Self::default()
+        }
     }
 }
 
 /// Converts a message for the journal, or an error.
 impl From<Result<String, String>> for Reply {
     fn from(result: Result<String, String>) -> Self {
-        result.map_or_else(Self::failed, |message| Self { journal: vec![message], ..Self::empty_success() })
+        result.map_or_else(Self::failed, |message| Self {
+            journal: vec![message],
+            ..Self::empty_success()
+        })
     }
 }
 
@@ -227,18 +239,38 @@ impl CommandSocket {
         let path = dir.join(format!("{lab}.{EXTENSION}"));
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-        fs::write(path.with_extension(OWNER_EXTENSION), json_line(&owner::this_process_as_owner(lab)))?;
+        fs::write(
+            path.with_extension(OWNER_EXTENSION),
+            json_line(&owner::this_process_as_owner(lab)),
+        )?;
         let started = jiff::Timestamp::now() - jiff::SignedDuration::from_micros(age.0.cast_signed());
         let replab = env!("CARGO_PKG_VERSION").to_owned();
-        let greeting =
-            Greeting { replab_socket: VERSION, replab, lab: lab.to_owned(), started: started.to_string(), description };
+        let greeting = Greeting {
+            replab_socket: VERSION,
+            replab,
+            lab: lab.to_owned(),
+            started: started.to_string(),
+            description,
+        };
         let greeting = json_line(&greeting).into();
         let (out, requests) = mpsc::channel(MAX_CLIENTS);
         let (notes, seen) = watch::channel(None);
         let stop = CancellationToken::new();
-        let service = SocketService { greeting, requests: out, notes: seen, stop: stop.clone() };
+        let service = SocketService {
+            greeting,
+            requests: out,
+            notes: seen,
+            stop: stop.clone(),
+        };
         tokio::spawn(accept_clients(listener, service));
-        Ok(Self { path, requests, waiting: BTreeMap::new(), next: 0, notes, stop })
+        Ok(Self {
+            path,
+            requests,
+            waiting: BTreeMap::new(),
+            next: 0,
+            notes,
+            stop,
+        })
     }
 
     /// Writes the password file for client applications, readable by this user only. It is removed with the socket.
@@ -262,14 +294,23 @@ impl CommandSocket {
     pub fn register_pending_command(&mut self, command: Command, request: PendingRequest, lab: &Shared) -> u64 {
         let number = self.next;
         self.next += 1;
-        self.waiting
-            .insert(number, PendingCommand { request, command, ops: None, from: lab.journal.total_entries_written() });
+        self.waiting.insert(
+            number,
+            PendingCommand {
+                request,
+                command,
+                ops: None,
+                from: lab.journal.total_entries_written(),
+            },
+        );
         number
     }
 
     /// The model accepted the command as these operations, or refused it.
     pub fn record_command_admission(&mut self, number: u64, answer: Result<Vec<OpId>, String>) {
-        let Entry::Occupied(mut waiting) = self.waiting.entry(number) else { return };
+        let Entry::Occupied(mut waiting) = self.waiting.entry(number) else {
+            return;
+        };
         match answer {
             Ok(ops) => waiting.get_mut().ops = Some(ops),
             Err(why) => waiting.remove().request.answer(Reply::failed(why)),
@@ -279,7 +320,9 @@ impl CommandSocket {
     /// Answers the clients whose commands have finished.
     pub fn reply_to_finished_commands(&mut self, lab: &Lab) {
         let is_finished = |w: &PendingCommand| {
-            w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)))
+            w.ops
+                .as_ref()
+                .is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)))
         };
         for (_, waiting) in self.waiting.extract_if(.., |_, waiting| is_finished(waiting)) {
             let reply = build_command_reply(lab, &waiting);
@@ -289,7 +332,8 @@ impl CommandSocket {
 
     /// Sends the notes to the clients that follow them, if they have changed.
     pub fn send_presenter_notes(&self, notes: Option<Notes>) {
-        self.notes.send_if_modified(|sent| std::mem::replace(sent, notes) != *sent);
+        self.notes
+            .send_if_modified(|sent| std::mem::replace(sent, notes) != *sent);
     }
 }
 
@@ -307,13 +351,21 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
         .journal
         .entries_since(waiting.from)
         .filter(|entry| matches!(entry.actor, Actor::Lab | Actor::External));
-    let journal = entries.map(|entry| print::journal_line(entry).trim_end().to_owned()).collect();
+    let journal = entries
+        .map(|entry| print::journal_line(entry).trim_end().to_owned())
+        .collect();
     let answers: Vec<_> = ops.iter().filter_map(|id| lab.shared.sql_results.get(id)).collect();
-    let failed = ops.iter().find_map(|id| lab.shared.finished_ops.get(id).cloned().flatten());
-    let refused =
-        answers.iter().find_map(|a| a.error.as_ref()).map(|(state, text)| format!("SQLSTATE {state}: {text}"));
-    let error =
-        failed.or(refused).or_else(|| lab.iter().find_map(|group| guarantee_violation(group, &waiting.command)));
+    let failed = ops
+        .iter()
+        .find_map(|id| lab.shared.finished_ops.get(id).cloned().flatten());
+    let refused = answers
+        .iter()
+        .find_map(|a| a.error.as_ref())
+        .map(|(state, text)| format!("SQLSTATE {state}: {text}"));
+    let error = failed.or(refused).or_else(|| {
+        lab.iter()
+            .find_map(|group| guarantee_violation(group, &waiting.command))
+    });
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
     let mut rows = Vec::new();
     for answer in answers.into_iter().filter(|a| !a.columns.is_empty()) {
@@ -321,8 +373,19 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
         rows.extend(answer.rows.iter().map(|row| row.iter().map(text).collect()));
     }
     let is_trace = error.is_none() && waiting.command.split_group().1.facts().traces;
-    let trace = lab.shared.traces.last().filter(|_| is_trace).map(|trace| Box::new(trace.report(lab.shared.now)));
-    Reply { ok: error.is_none(), journal, rows, error, trace }
+    let trace = lab
+        .shared
+        .traces
+        .last()
+        .filter(|_| is_trace)
+        .map(|trace| Box::new(trace.report(lab.shared.now)));
+    Reply {
+        ok: error.is_none(),
+        journal,
+        rows,
+        error,
+        trace,
+    }
 }
 
 /// A `verify` that finds a violated durability guarantee has failed.
@@ -340,7 +403,10 @@ fn create_private_dir(dir: &Path) -> io::Result<()> {
     files::ignore_error_kind(io::ErrorKind::AlreadyExists, DirBuilder::new().mode(0o700).create(dir))?;
     let meta = fs::symlink_metadata(dir)?;
     if !meta.is_dir() || meta.uid() != geteuid().as_raw() {
-        return Err(io::Error::other(format!("{} is not a directory owned by this user", dir.display())));
+        return Err(io::Error::other(format!(
+            "{} is not a directory owned by this user",
+            dir.display()
+        )));
     }
     fs::set_permissions(dir, Permissions::from_mode(0o700))
 }
@@ -398,19 +464,28 @@ async fn serve_client(stream: UnixStream, mut service: SocketService) -> io::Res
     let (reply, answer) = oneshot::channel();
     let sent = service.requests.send(PendingRequest { action, reply }).await;
     // If the lab has ended, the closed connection notifies the client.
-    let (Ok(()), Ok(reply)) = (sent, answer.await) else { return Ok(()) };
+    let (Ok(()), Ok(reply)) = (sent, answer.await) else {
+        return Ok(());
+    };
     write_with_timeout(&mut out, &json_line(&SocketResponse::Done(reply))).await?;
     if let Ok(shell) = shells.try_recv() {
         input.get_mut().set_limit(u64::MAX);
         // In its own task, so that open shells don't count as clients.
-        tokio::spawn(service.stop.run_until_cancelled_owned(shell::relay_shell(shell, input, out)));
+        tokio::spawn(
+            service
+                .stop
+                .run_until_cancelled_owned(shell::relay_shell(shell, input, out)),
+        );
     }
     Ok(())
 }
 
 fn parse_request(first_line: &[u8]) -> Result<RequestBody, String> {
     if first_line.len() as u64 == MAX_REQUEST_BYTES && !first_line.ends_with(b"\n") {
-        return Err(format!("the request is too long: the limit is {} KiB", MAX_REQUEST_BYTES >> 10));
+        return Err(format!(
+            "the request is too long: the limit is {} KiB",
+            MAX_REQUEST_BYTES >> 10
+        ));
     }
     let request = parse_versioned_line(first_line, "not a replab request")?;
     let request: SocketRequest =
@@ -448,17 +523,40 @@ mod tests {
 
     #[test]
     fn only_current_protocol_version_is_accepted() {
-        let request = |version: u64, ask| SocketRequest { replab_socket: version, replab: "9.9".into(), body: ask };
+        let request = |version: u64, ask| SocketRequest {
+            replab_socket: version,
+            replab: "9.9".into(),
+            body: ask,
+        };
         let parse = |request: &SocketRequest| parse_request(json_line(request).as_bytes());
         assert_eq!(parse(&request(VERSION, RequestBody::Notes)), Ok(RequestBody::Notes));
-        assert_eq!(parse(&request(VERSION, RequestBody::Do("kill p".into()))), Ok(RequestBody::Do("kill p".into())));
-        assert!(parse(&request(2, RequestBody::Notes)).unwrap_err().contains("use the replab that opened the lab"));
-        for garbage in
-            [&b"\xff\xfe\n"[..], b"{}\n", b"[1,2]\n", b"{\"replab_socket\":\"1\"}\n", b"GET / HTTP/1.1\r\n", b"\0"]
-        {
-            assert!(parse_request(garbage).unwrap_err().contains("not a replab request"), "{garbage:?}");
+        assert_eq!(
+            parse(&request(VERSION, RequestBody::Do("kill p".into()))),
+            Ok(RequestBody::Do("kill p".into()))
+        );
+        assert!(
+            parse(&request(2, RequestBody::Notes))
+                .unwrap_err()
+                .contains("use the replab that opened the lab")
+        );
+        for garbage in [
+            &b"\xff\xfe\n"[..],
+            b"{}\n",
+            b"[1,2]\n",
+            b"{\"replab_socket\":\"1\"}\n",
+            b"GET / HTTP/1.1\r\n",
+            b"\0",
+        ] {
+            assert!(
+                parse_request(garbage).unwrap_err().contains("not a replab request"),
+                "{garbage:?}"
+            );
         }
-        assert!(parse_request(&vec![b'x'; MAX_REQUEST_BYTES as usize]).unwrap_err().contains("64 KiB"));
+        assert!(
+            parse_request(&vec![b'x'; MAX_REQUEST_BYTES as usize])
+                .unwrap_err()
+                .contains("64 KiB")
+        );
         let odd = b"{\"replab_socket\":1,\"replab\":\"1\",\"ask\":{\"sing\":1}}\n";
         assert!(parse_request(odd).unwrap_err().contains("unsupported request"));
     }

@@ -44,11 +44,17 @@ impl LabConnection {
         let is_choice = lab_id.is_none() && running.len() > 1;
         let mut labs = Vec::new();
         for (lab, path) in running {
-            let probe = if is_choice { Self::connect(&lab, &path, RequestBody::Notes).await.ok() } else { None };
+            let probe = if is_choice {
+                Self::connect(&lab, &path, RequestBody::Notes).await.ok()
+            } else {
+                None
+            };
             labs.push((
                 lab,
                 path,
-                probe.map_or(String::new(), |connection| escape_control_chars(&connection.description)),
+                probe.map_or(String::new(), |connection| {
+                    escape_control_chars(&connection.description)
+                }),
             ));
         }
         let (lab, path) = choose_lab(lab_id, body == RequestBody::Notes, labs)?;
@@ -56,19 +62,34 @@ impl LabConnection {
     }
 
     async fn connect(lab: &str, path: &Path, body: RequestBody) -> Result<Self> {
-        let stream = UnixStream::connect(path).await.wrap_err_with(|| format!("can't reach lab {lab}"))?;
+        let stream = UnixStream::connect(path)
+            .await
+            .wrap_err_with(|| format!("can't reach lab {lab}"))?;
         let (input, mut out) = stream.into_split();
-        let request = SocketRequest { replab_socket: VERSION, replab: env!("CARGO_PKG_VERSION").to_owned(), body };
+        let request = SocketRequest {
+            replab_socket: VERSION,
+            replab: env!("CARGO_PKG_VERSION").to_owned(),
+            body,
+        };
         out.write_all(socket::json_line(&request).as_bytes())
             .await
             .wrap_err_with(|| format!("can't send a request to lab {lab}"))?;
         let mut lines = BufReader::new(input.take(MAX_RECEIVED_BYTES)).lines();
-        let first =
-            timeout(GREETING_TIMEOUT, lines.next_line()).await.wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
-        let first = first.wrap_err_with(|| format!("lab {lab} doesn't answer"))?.unwrap_or_default();
+        let first = timeout(GREETING_TIMEOUT, lines.next_line())
+            .await
+            .wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
+        let first = first
+            .wrap_err_with(|| format!("lab {lab} doesn't answer"))?
+            .unwrap_or_default();
         let greeting = parse_greeting(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
         let started = greeting.started.parse().wrap_err("invalid start time from the lab")?;
-        Ok(Self { lab: greeting.lab, description: greeting.description, started, lines, out: Some(out) })
+        Ok(Self {
+            lab: greeting.lab,
+            description: greeting.description,
+            started,
+            lines,
+            out: Some(out),
+        })
     }
 
     /// None when the lab has ended.
@@ -134,7 +155,11 @@ pub async fn open_shell(lab: Option<&str>, request: ShellRequest) -> Result<Shel
             && out.write_all(socket::json_line(&next).as_bytes()).await.is_ok()
         {}
     });
-    Ok(ShellConnection { connection, banner, input })
+    Ok(ShellConnection {
+        connection,
+        banner,
+        input,
+    })
 }
 
 /// Chooses among the running labs, each given with its description.
@@ -144,24 +169,37 @@ fn choose_lab<T>(
     mut running: Vec<(String, T, String)>,
 ) -> Result<(String, T), UsageError> {
     if running.is_empty() {
-        return Err(UsageError("no lab of yours is running; open one first: replab up".to_owned()));
+        return Err(UsageError(
+            "no lab of yours is running; open one first: replab up".to_owned(),
+        ));
     }
     let describe = |(lab, _, description): &(String, T, String)| match description.as_str() {
         "" => lab.clone(),
         description => format!("{lab} ({description})"),
     };
     let all = running.iter().map(describe).collect::<Vec<_>>().join(", ");
-    let mut lessons = running.iter().enumerate().filter(|(_, (.., description))| description.starts_with("lesson"));
+    let mut lessons = running
+        .iter()
+        .enumerate()
+        .filter(|(_, (.., description))| description.starts_with("lesson"));
     let at = match (wanted, running.len(), lessons.next(), lessons.next()) {
         (Some(wanted), ..) => {
             let at = running.iter().position(|(lab, ..)| lab == wanted);
             at.ok_or_else(|| {
-                UsageError(format!("no lab {} is running; running labs: {all}", escape_control_chars(wanted)))
+                UsageError(format!(
+                    "no lab {} is running; running labs: {all}",
+                    escape_control_chars(wanted)
+                ))
             })?
         }
         (None, 1, ..) => 0,
         (None, _, Some((at, _)), None) if for_presenter_notes => at,
-        _ => return Err(UsageError(format!("several labs are running: {all}; choose one: --lab {}", running[0].0))),
+        _ => {
+            return Err(UsageError(format!(
+                "several labs are running: {all}; choose one: --lab {}",
+                running[0].0
+            )));
+        }
     };
     let (lab, path, _) = running.swap_remove(at);
     Ok((lab, path))
@@ -204,9 +242,10 @@ mod tests {
     fn intended_lab_is_chosen() {
         let labs = |ids: &[&str]| {
             let lab = |id: &&str| {
-                id.split_once(' ').map_or((id.to_string(), (), String::new()), |(id, description)| {
-                    (id.into(), (), description.into())
-                })
+                id.split_once(' ')
+                    .map_or((id.to_string(), (), String::new()), |(id, description)| {
+                        (id.into(), (), description.into())
+                    })
             };
             ids.iter().map(lab).collect::<Vec<_>>()
         };
@@ -228,7 +267,11 @@ mod tests {
 
     #[test]
     fn other_protocol_version_is_rejected_with_hint() {
-        assert!(parse_greeting(r#"{"replab_socket":2}"#).unwrap_err().contains("use the replab that opened the lab"));
+        assert!(
+            parse_greeting(r#"{"replab_socket":2}"#)
+                .unwrap_err()
+                .contains("use the replab that opened the lab")
+        );
         assert!(parse_greeting("hello").is_err() && parse_greeting("").is_err());
     }
 }

@@ -70,7 +70,10 @@ pub async fn choose_from_start_menu(
             Some(StartIntent::Quit) => return Ok(None),
             Some(StartIntent::Redraw) => drop(screen.redraw()),
             Some(StartIntent::Suspend) => {
-                let why = suspend::suspend_process_group().ok().flatten().map(|why| (Tone::Warn, why.to_owned()));
+                let why = suspend::suspend_process_group()
+                    .ok()
+                    .flatten()
+                    .map(|why| (Tone::Warn, why.to_owned()));
                 menu.notes.retain(|note| Some(note) != why.as_ref());
                 menu.notes.extend(why);
             }
@@ -93,8 +96,15 @@ pub async fn show_lab_until_quit<R: Runtime>(
     if let Some(notice) = notice {
         screen.view.show_toast(Tone::Warn, notice);
     }
-    session.projector = Some(Projector { class: mode.class.clone(), ..Projector::default() });
-    let mut live = LiveScreen { screen, session, past: None };
+    session.projector = Some(Projector {
+        class: mode.class.clone(),
+        ..Projector::default()
+    });
+    let mut live = LiveScreen {
+        screen,
+        session,
+        past: None,
+    };
     let mut clock = interval(TICK);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut drawn = Instant::now();
@@ -114,7 +124,10 @@ pub async fn show_lab_until_quit<R: Runtime>(
             drawn = Instant::now();
             due = drawn + live.time_until_next_frame();
         }
-        let input = match live.session.sync_overlay_take_remote_key(live.screen.view.overlay_name()) {
+        let input = match live
+            .session
+            .sync_overlay_take_remote_key(live.screen.view.overlay_name())
+        {
             Some(input) => input,
             None => tokio::select! {
                 is_notable = live.session.handle_next_messages() => {
@@ -153,7 +166,8 @@ impl<R: Runtime> LiveScreen<'_, R> {
             view.windows.push(Box::new(ShareWindow::default()));
         }
         self.advance_playback();
-        self.screen.draw_lab(self.past.as_ref().map_or(&self.session.lab, Playhead::lab))
+        self.screen
+            .draw_lab(self.past.as_ref().map_or(&self.session.lab, Playhead::lab))
     }
 
     /// The time until the next frame, unless a notable message or a key arrives.
@@ -175,7 +189,9 @@ impl<R: Runtime> LiveScreen<'_, R> {
             Some(Intent::Seek(control)) => self.apply_playback_control(Some(control)),
             Some(Intent::Share(address)) => self.share_or_prompt_for_address(&address),
             Some(Intent::Shell(node)) => {
-                self.screen.shells.enter(&self.session.context.id, node, lab, &mut self.screen.view);
+                self.screen
+                    .shells
+                    .enter(&self.session.context.id, node, lab, &mut self.screen.view);
             }
             Some(Intent::Stuck) => self.session.classroom.toggle_stuck_flag(),
             Some(Intent::Quit(how)) => return Ok(Some(how)),
@@ -187,7 +203,9 @@ impl<R: Runtime> LiveScreen<'_, R> {
     /// Advances playback while the past is shown.
     fn advance_playback(&mut self) {
         self.screen.view.past = None;
-        let (Some(playhead), Some(recorder)) = (&mut self.past, &self.session.recorder) else { return };
+        let (Some(playhead), Some(recorder)) = (&mut self.past, &self.session.recorder) else {
+            return;
+        };
         match playhead.advance(&recorder.index, &recorder.file) {
             Ok(()) => self.screen.view.past = Some(playhead.playback_status(&recorder.index, true)),
             Err(why) => self.abort_playback(why),
@@ -197,7 +215,10 @@ impl<R: Runtime> LiveScreen<'_, R> {
     /// Enters the past (None), seeks in it, or returns to the present.
     fn apply_playback_control(&mut self, control: Option<Seek>) {
         let Some(recorder) = &mut self.session.recorder else {
-            return self.screen.view.show_toast(Tone::Warn, "not now: this lab is not recorded; the log says why");
+            return self
+                .screen
+                .view
+                .show_toast(Tone::Warn, "not now: this lab is not recorded; the log says why");
         };
         // Flush only when the latest position is requested: each flush writes a chunk, and keyframes are spaced by chunk count.
         if matches!(control, None | Some(Seek::End)) {
@@ -207,12 +228,16 @@ impl<R: Runtime> LiveScreen<'_, R> {
         let (index, source) = (&recorder.index, &recorder.file);
         let moved = match (control, self.past.take()) {
             (Some(Seek::Leave), _) => Ok(None),
-            (Some(control), Some(mut playhead)) => {
-                playhead.apply_playback_control(control, index, source).map(|()| Some(playhead))
-            }
+            (Some(control), Some(mut playhead)) => playhead
+                .apply_playback_control(control, index, source)
+                .map(|()| Some(playhead)),
             // Start slightly before the present, so that the user immediately sees that it is not live.
-            _ => Playhead::paused_at(index, source, Stamp(index.last_message_at().0.saturating_sub(STEP_BACK_US)))
-                .map(Some),
+            _ => Playhead::paused_at(
+                index,
+                source,
+                Stamp(index.last_message_at().0.saturating_sub(STEP_BACK_US)),
+            )
+            .map(Some),
         };
         match moved {
             Ok(past) => self.past = past,
@@ -223,7 +248,9 @@ impl<R: Runtime> LiveScreen<'_, R> {
 
     fn abort_playback(&mut self, why: String) {
         self.past = None;
-        self.screen.view.show_toast(Tone::Bad, unreadable_recording_error(why).to_string());
+        self.screen
+            .view
+            .show_toast(Tone::Bad, unreadable_recording_error(why).to_string());
     }
 
     /// Without an address the prompt suggests one: the user chooses where the lab listens.
@@ -256,7 +283,9 @@ pub async fn show_recording(
     let mut screen = Screen::enter(common)?;
     screen.view.keep_latest_incidents(end);
     let mut playhead = Playhead::paused_at(index, source, Stamp(0)).map_err(unreadable_recording_error)?;
-    playhead.apply_playback_control(Seek::Play, index, source).map_err(unreadable_recording_error)?;
+    playhead
+        .apply_playback_control(Seek::Play, index, source)
+        .map_err(unreadable_recording_error)?;
     if let Some(why) = &index.damage {
         screen.view.show_toast(Tone::Bad, why.clone());
     }
@@ -271,7 +300,9 @@ pub async fn show_recording(
         match screen.handle_key(playhead.lab(), input)? {
             Some(Intent::Seek(Seek::Leave) | Intent::Quit(_)) => return Ok(()),
             Some(Intent::Seek(control)) => {
-                playhead.apply_playback_control(control, index, source).map_err(unreadable_recording_error)?;
+                playhead
+                    .apply_playback_control(control, index, source)
+                    .map_err(unreadable_recording_error)?;
             }
             _ => {}
         }

@@ -26,14 +26,18 @@ pub fn violations(model: Model, since: Stamp) -> Vec<String> {
         found.push(format!("{} rows exist that no client tried to write", v.strays));
     }
     if v.pending > 0 {
-        found.push(format!("{} writes were still in flight when the nodes were read", v.pending));
+        found.push(format!(
+            "{} writes were still in flight when the nodes were read",
+            v.pending
+        ));
     }
     let primary = v.primary.as_ref().map_or("the primary", |p| p.as_str());
     found.extend(v.nodes.iter().filter_map(|(name, tally)| match &tally.unreadable {
         Some(why) => Some(format!("{name} could not be read: {why}")),
-        None if tally.differing > 0 => {
-            Some(format!("{name} streams, and differs from {primary} by {} rows", tally.differing))
-        }
+        None if tally.differing > 0 => Some(format!(
+            "{name} streams, and differs from {primary} by {} rows",
+            tally.differing
+        )),
         None => None,
     }));
     found
@@ -46,11 +50,20 @@ mod tests {
     use crate::model::work::verdict::{NodeTally, Verification};
 
     fn model(change: impl FnOnce(&mut Lab, &mut Verification)) -> Lab {
-        let tally = |present| NodeTally { rows: present, present, ..NodeTally::default() };
+        let tally = |present| NodeTally {
+            rows: present,
+            present,
+            ..NodeTally::default()
+        };
         let nodes = [("p", 9), ("s1", 9)].map(|(n, present)| (n.parse().unwrap(), tally(present)));
         let primary = Some("p".parse().unwrap());
-        let mut v =
-            Verification { at: Stamp(10), primary, evaluated: true, nodes: nodes.into(), ..Verification::default() };
+        let mut v = Verification {
+            at: Stamp(10),
+            primary,
+            evaluated: true,
+            nodes: nodes.into(),
+            ..Verification::default()
+        };
         let mut model = Lab::default();
         change(&mut model, &mut v);
         model.groups[0].verification = Some(v);
@@ -69,13 +82,23 @@ mod tests {
         let since = Stamp(5);
         assert_eq!(violations(model(|_, _| ()).first_group(), since), Vec::<String>::new());
         let defects: [(&str, Defect); 8] = [
-            ("guaranteed", |_, v| v.verdict = Verdict::Broken(vec!["3 lost writes were guaranteed".into()])),
-            ("unknown: no sample", |_, v| v.verdict = Verdict::Unknown("no sample".into())),
-            ("an election was unsafe", |m, _| m.groups[0].unsafe_election = Some("s2 was ahead".into())),
+            ("guaranteed", |_, v| {
+                v.verdict = Verdict::Broken(vec!["3 lost writes were guaranteed".into()])
+            }),
+            ("unknown: no sample", |_, v| {
+                v.verdict = Verdict::Unknown("no sample".into())
+            }),
+            ("an election was unsafe", |m, _| {
+                m.groups[0].unsafe_election = Some("s2 was ahead".into())
+            }),
             ("2 rows exist that no client tried", |_, v| v.strays = 2),
             ("4 writes were still in flight", |_, v| v.pending = 4),
-            ("s1 could not be read: down", |_, v| node(v, "s1").unreadable = Some("down".into())),
-            ("s1 streams, and differs from p by 7 rows", |_, v| node(v, "s1").differing = 7),
+            ("s1 could not be read: down", |_, v| {
+                node(v, "s1").unreadable = Some("down".into())
+            }),
+            ("s1 streams, and differs from p by 7 rows", |_, v| {
+                node(v, "s1").differing = 7
+            }),
             ("were not read", |_, v| v.at = Stamp(4)),
         ];
         for (part, defect) in defects {

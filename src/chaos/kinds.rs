@@ -60,7 +60,11 @@ fn immediate_action(command_text: String) -> ChaosAction {
 
 /// A command after a pause; it is retried for `retry_ms` while the lab refuses it.
 fn delayed_action(command_text: String, after_ms: u64, retry_ms: u64) -> ChaosAction {
-    ChaosAction { after_ms, retry_ms, command: parse_generated_command(&command_text) }
+    ChaosAction {
+        after_ms,
+        retry_ms,
+        command: parse_generated_command(&command_text),
+    }
 }
 
 fn random_standby<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
@@ -69,15 +73,27 @@ fn random_standby<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
 
 /// The primary with a probability of `percent` in 100, else a standby.
 fn random_node<'a>(rng: &mut SeededRng, roles: &'a NodeRoles, primary_percent: u64) -> &'a str {
-    if rng.chance(primary_percent) { roles.primary.as_str() } else { random_standby(rng, roles) }
+    if rng.chance(primary_percent) {
+        roles.primary.as_str()
+    } else {
+        random_standby(rng, roles)
+    }
 }
 
 fn random_node_or_clients<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
-    if rng.chance(15) { "client" } else { random_node(rng, roles, 30) }
+    if rng.chance(15) {
+        "client"
+    } else {
+        random_node(rng, roles, 30)
+    }
 }
 
 fn random_standby_or_clients<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
-    if rng.chance(20) { "client" } else { random_standby(rng, roles) }
+    if rng.chance(20) {
+        "client"
+    } else {
+        random_standby(rng, roles)
+    }
 }
 
 fn random_link_cut(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
@@ -102,7 +118,11 @@ fn join_names(names: &[NodeName]) -> String {
 fn random_link_delay(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
     let delay = 10 * rng.between(1, 15);
     let jitter = rng.below(delay / 2 + 1);
-    let jitter = if jitter > 0 { format!(" ±{jitter}ms") } else { String::new() };
+    let jitter = if jitter > 0 {
+        format!(" ±{jitter}ms")
+    } else {
+        String::new()
+    };
     vec![immediate_action(format!(
         "slow {} {} {delay}ms{jitter}",
         roles.primary,
@@ -130,5 +150,8 @@ fn auto_failover_actions(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAct
     let timeout = rng.pick(&["300ms", "500ms", "1s"]).copied().unwrap_or("1s");
     let watch = immediate_action(format!("auto-failover on timeout {timeout}"));
     // The detector must have seen the primary healthy once.
-    vec![watch, delayed_action(random_primary_fault_command(rng, roles), rng.between(400, 900), 0)]
+    vec![
+        watch,
+        delayed_action(random_primary_fault_command(rng, roles), rng.between(400, 900), 0),
+    ]
 }

@@ -34,11 +34,31 @@ const KINDS: [&str; 9] = [
 /// A scenario of about `length_ms`, with the given number of primaries and of standbys for each.
 pub fn generate_scenario_draft(seed: u64, (primaries, standbys_each): (usize, usize), length_ms: u64) -> Draft {
     let topology = with_chaos_settings(Topology::with_primaries(primaries, standbys_each));
-    let names: Vec<String> = topology.groups().into_iter().flatten().map(|group| group.to_string()).collect();
-    let mut entries: Vec<DraftStep> = names.iter().map(|name| await_peer_writes_step(name, names.len())).collect();
-    entries
-        .push(writer_step_for_each_group(&format!("mix {}", WriteMix { updates: 30, deletes: 5, rows: 50 }), &names));
-    for number in 1..=u32::try_from(length_ms.div_ceil(ROUND_MS)).unwrap_or(u32::MAX).clamp(1, 25) {
+    let names: Vec<String> = topology
+        .groups()
+        .into_iter()
+        .flatten()
+        .map(|group| group.to_string())
+        .collect();
+    let mut entries: Vec<DraftStep> = names
+        .iter()
+        .map(|name| await_peer_writes_step(name, names.len()))
+        .collect();
+    entries.push(writer_step_for_each_group(
+        &format!(
+            "mix {}",
+            WriteMix {
+                updates: 30,
+                deletes: 5,
+                rows: 50
+            }
+        ),
+        &names,
+    ));
+    for number in 1..=u32::try_from(length_ms.div_ceil(ROUND_MS))
+        .unwrap_or(u32::MAX)
+        .clamp(1, 25)
+    {
         append_round_steps(&mut entries, &mut SeededRng::new(seed, number), number, &names);
     }
     Draft {
@@ -56,12 +76,20 @@ fn append_round_steps(entries: &mut Vec<DraftStep>, rng: &mut SeededRng, number:
     let faults: Vec<String> = (0..rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1))
         .filter_map(|_| random_fault_command(rng, names))
         .collect();
-    entries
-        .push(DraftStep::Say(format!("# Round {number}\nConflict policy: {policy}. Faults: {}.", faults.join(", "))));
-    entries.push(must_succeed_step(vec![parse_generated_command(&format!("conflict-policy {policy}"))]));
+    entries.push(DraftStep::Say(format!(
+        "# Round {number}\nConflict policy: {policy}. Faults: {}.",
+        faults.join(", ")
+    )));
+    entries.push(must_succeed_step(vec![parse_generated_command(&format!(
+        "conflict-policy {policy}"
+    ))]));
     for fault in &faults {
         // A primary that is down already can't be killed: the round continues anyway.
-        entries.push(DraftStep::Do { commands: vec![parse_generated_command(fault)], together: false, may_fail: true });
+        entries.push(DraftStep::Do {
+            commands: vec![parse_generated_command(fault)],
+            together: false,
+            may_fail: true,
+        });
         entries.push(DraftStep::Pause(rng.between(HOLD_MS.0, HOLD_MS.1)));
     }
     entries.push(must_succeed_step(vec![Command::HEAL]));
@@ -69,10 +97,13 @@ fn append_round_steps(entries: &mut Vec<DraftStep>, rng: &mut SeededRng, number:
     entries.push(writer_step_for_each_group("pause", names));
     let first = &names[0];
     for other in &names[1..] {
-        entries.push(must_succeed_step(vec![parse_generated_command(&format!("diff {first} {other}"))]));
+        entries.push(must_succeed_step(vec![parse_generated_command(&format!(
+            "diff {first} {other}"
+        ))]));
         entries.push(DraftStep::Expect("copies != unknown".to_owned()));
-        entries
-            .push(must_succeed_step(vec![parse_generated_command(&format!("resolve {first} {other} keep {first}"))]));
+        entries.push(must_succeed_step(vec![parse_generated_command(&format!(
+            "resolve {first} {other} keep {first}"
+        ))]));
         entries.push(DraftStep::Expect("copies = converged".to_owned()));
     }
     entries.push(must_succeed_step(vec![Command::VERIFY]));
@@ -87,7 +118,11 @@ fn append_round_steps(entries: &mut Vec<DraftStep>, rng: &mut SeededRng, number:
 fn random_fault_command(rng: &mut SeededRng, names: &[String]) -> Option<String> {
     let kind = rng.pick(&KINDS)?;
     let [a, b] = <[String; 2]>::try_from(rng.sample(names, 2)).ok()?;
-    Some(kind.replace("{a}", &a).replace("{b}", &b).replace("{n}", &rng.between(2, 15).to_string()))
+    Some(
+        kind.replace("{a}", &a)
+            .replace("{b}", &b)
+            .replace("{n}", &rng.between(2, 15).to_string()),
+    )
 }
 
 /// Waits until the writes of all other groups reach this one.
@@ -99,12 +134,21 @@ fn await_peer_writes_step(name: &str, group_count: usize) -> DraftStep {
 }
 
 fn must_succeed_step(commands: Vec<Command>) -> DraftStep {
-    DraftStep::Do { commands, together: false, may_fail: false }
+    DraftStep::Do {
+        commands,
+        together: false,
+        may_fail: false,
+    }
 }
 
 /// A command for the writer of each group.
 fn writer_step_for_each_group(words: &str, groups: &[String]) -> DraftStep {
-    must_succeed_step(groups.iter().map(|group| parse_generated_command(&format!("{words} by {group}"))).collect())
+    must_succeed_step(
+        groups
+            .iter()
+            .map(|group| parse_generated_command(&format!("{words} by {group}")))
+            .collect(),
+    )
 }
 
 #[cfg(test)]

@@ -21,7 +21,10 @@ pub fn next_repair_command(model: Model, ms_since_last_command: u64) -> Option<C
         return Some(Command::HEAL);
     }
     let primary = model.primary_node().filter(|n| n.is_responding())?;
-    let mut others = model.nodes.iter().filter(|n| n.name != primary.name && model.pending_start_of(&n.name).is_none());
+    let mut others = model
+        .nodes
+        .iter()
+        .filter(|n| n.name != primary.name && model.pending_start_of(&n.name).is_none());
     others.find_map(|n| repair_command_for_node(model, n, &primary.name, ms_since_last_command))
 }
 
@@ -31,7 +34,9 @@ pub fn may_run_in_background(model: Model, op: &Op) -> bool {
     let rejoins = |command: &Command| {
         let facts = command.facts();
         facts.primary_effect == PrimaryEffect::Uncertain
-            && facts.process_effect.is_some_and(|(fate, node)| fate != ProcessEffect::Terminates && !own(&node))
+            && facts
+                .process_effect
+                .is_some_and(|(fate, node)| fate != ProcessEffect::Terminates && !own(&node))
     };
     !op.deferred && op.command.as_ref().is_some_and(rejoins)
 }
@@ -63,7 +68,15 @@ fn repair_command_for_node(
     primary: &NodeName,
     ms_since_last_command: u64,
 ) -> Option<Command> {
-    let rejoin = || Some(MemberCommand::Rejoin { node: node.name.clone(), method: None }.into());
+    let rejoin = || {
+        Some(
+            MemberCommand::Rejoin {
+                node: node.name.clone(),
+                method: None,
+            }
+            .into(),
+        )
+    };
     match &node.upstream {
         _ if model.rival_primaries().any(|rival| rival.name == node.name) => {
             Some(HandoverCommand::Fence(node.name.clone()).into())
@@ -73,7 +86,13 @@ fn repair_command_for_node(
         _ if !node.is_running() => rejoin(),
         Some(up) if up == primary && ms_since_last_command >= STUCK_MS && !is_streaming(model, node) => rejoin(),
         Some(up) if up == primary => None,
-        _ => Some(MemberCommand::Follow { standby: node.name.clone(), upstream: primary.clone() }.into()),
+        _ => Some(
+            MemberCommand::Follow {
+                standby: node.name.clone(),
+                upstream: primary.clone(),
+            }
+            .into(),
+        ),
     }
 }
 
@@ -84,7 +103,10 @@ fn is_streaming(model: Model, node: &Node) -> bool {
 /// An error unless the lab is healthy in samples started after `since`: no fault, and every node responds and streams on the primary's timeline.
 pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
     if let Some(op) = model.shared.ops.values().next() {
-        let what = op.command.as_ref().map_or_else(|| "bring-up".to_owned(), ToString::to_string);
+        let what = op
+            .command
+            .as_ref()
+            .map_or_else(|| "bring-up".to_owned(), ToString::to_string);
         return Err(format!("`{what}` has not finished"));
     }
     if !model.faults().is_empty() {
@@ -93,8 +115,11 @@ pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
     let primary = model.primary_node().ok_or("there is no primary")?;
     for node in &model.nodes {
         let name = &node.name;
-        let sample =
-            node.sample.as_ref().filter(|_| node.is_responding()).ok_or_else(|| format!("{name} doesn't answer"))?;
+        let sample = node
+            .sample
+            .as_ref()
+            .filter(|_| node.is_responding())
+            .ok_or_else(|| format!("{name} doesn't answer"))?;
         if node.sample_started_at().is_none_or(|started| started < since) {
             return Err(format!("{name} has not been sampled since"));
         }
@@ -106,10 +131,17 @@ pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
                 return Err(format!("{name} doesn't follow {}", primary.name));
             }
             (Role::Standby, false) if !is_streaming(model, node) => {
-                return Err(format!("{name} doesn't stream from {}: {}", primary.name, describe_link(model, node)));
+                return Err(format!(
+                    "{name} doesn't stream from {}: {}",
+                    primary.name,
+                    describe_link(model, node)
+                ));
             }
             (Role::Standby, false) if Some(sample.timeline) != timeline => {
-                return Err(format!("{name} is on timeline {}, and not on that of {}", sample.timeline, primary.name));
+                return Err(format!(
+                    "{name} is on timeline {}, and not on that of {}",
+                    sample.timeline, primary.name
+                ));
             }
             _ => {}
         }
@@ -135,9 +167,11 @@ pub fn check_caught_up(model: Model, since: Stamp) -> Result<(), String> {
         return Err(format!("{pending} writes are still in flight"));
     }
     match model.replication_status().into_iter().find(|r| r.behind != Some(0)) {
-        Some(r) => {
-            Err(format!("{} is {} bytes behind", r.name, r.behind.map_or("unknown".to_owned(), |b| b.to_string())))
-        }
+        Some(r) => Err(format!(
+            "{} is {} bytes behind",
+            r.name,
+            r.behind.map_or("unknown".to_owned(), |b| b.to_string())
+        )),
         None => Ok(()),
     }
 }

@@ -15,7 +15,9 @@ impl SeededRng {
     pub fn new(seed: u64, round: u32) -> Self {
         // Rounds must not share a stream: any odd number with well mixed bits works.
         const ROUND_MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
-        Self(XorShiftRng::seed_from_u64(seed ^ u64::from(round).wrapping_mul(ROUND_MULTIPLIER)))
+        Self(XorShiftRng::seed_from_u64(
+            seed ^ u64::from(round).wrapping_mul(ROUND_MULTIPLIER),
+        ))
     }
 
     /// A number below `n`; 0 if `n` is 0.
@@ -69,7 +71,10 @@ mod tests {
         let mut rng = SeededRng::new(1, 1);
         let drawn: Vec<u64> = (0..2_000).map(|_| rng.between(3, 9)).collect();
         assert_eq!((drawn.iter().min(), drawn.iter().max()), (Some(&3), Some(&9)));
-        assert!((3..=9).all(|n| drawn.iter().filter(|f| **f == n).count() > 200), "each about 285 times");
+        assert!(
+            (3..=9).all(|n| drawn.iter().filter(|f| **f == n).count() > 200),
+            "each about 285 times"
+        );
         assert_eq!((rng.below(0), rng.pick::<u8>(&[])), (0, None));
         let all = [1, 2, 3, 4, 5];
         for count in 0..7 {

@@ -32,7 +32,12 @@ pub struct CommandLog {
 
 impl CommandLog {
     pub fn new(seed: u64, settings: BTreeMap<String, String>, writer: WriterPlan) -> Self {
-        Self { seed, settings, writer, rounds: Vec::new() }
+        Self {
+            seed,
+            settings,
+            writer,
+            rounds: Vec::new(),
+        }
     }
 
     /// Starts a round, on a cluster without faults.
@@ -61,7 +66,11 @@ impl CommandLog {
     /// Adds a command that the lab accepted.
     pub fn add_command(&mut self, command: &Command) {
         // On replay the cluster may be in another state and refuse the command; the run continues anyway.
-        self.add_step(DraftStep::Do { commands: vec![command.clone()], together: false, may_fail: true });
+        self.add_step(DraftStep::Do {
+            commands: vec![command.clone()],
+            together: false,
+            may_fail: true,
+        });
     }
 
     /// Adds a command issued while other nodes were still rejoining. Consecutive rejoins become one step.
@@ -78,25 +87,41 @@ impl CommandLog {
 
     /// Expects that many standbys to stream, and writes to continue. Names no nodes, since a replay may elect another one.
     pub fn expect_healthy(&mut self, standby_count: usize, within_ms: u64) {
-        self.add_step(DraftStep::Wait { condition: format!("streaming = {standby_count}"), within_ms });
-        self.add_step(DraftStep::Wait { condition: "commits_per_s > 0".to_owned(), within_ms });
+        self.add_step(DraftStep::Wait {
+            condition: format!("streaming = {standby_count}"),
+            within_ms,
+        });
+        self.add_step(DraftStep::Wait {
+            condition: "commits_per_s > 0".to_owned(),
+            within_ms,
+        });
     }
 
     /// Expects that every standby catches up.
     pub fn expect_caught_up(&mut self, within_ms: u64) {
-        self.add_step(DraftStep::Wait { condition: "lagging = 0".to_owned(), within_ms });
+        self.add_step(DraftStep::Wait {
+            condition: "lagging = 0".to_owned(),
+            within_ms,
+        });
     }
 
     /// Expects a sound verdict from the preceding `verify`, and the other invariants (chaos/invariants.rs).
     pub fn expect_invariants_hold(&mut self) {
-        for condition in ["verdict = sound", "elections_safe = yes", "unexpected_rows = 0", "differing = 0"] {
+        for condition in [
+            "verdict = sound",
+            "elections_safe = yes",
+            "unexpected_rows = 0",
+            "differing = 0",
+        ] {
             self.add_step(DraftStep::Expect(condition.to_owned()));
         }
     }
 
     /// The text of the scenario's file. `why`: what went wrong at the end.
     pub fn to_scenario_text(&self, failure_reason: &str) -> String {
-        let Some(first) = self.rounds.first() else { return String::new() };
+        let Some(first) = self.rounds.first() else {
+            return String::new();
+        };
         let entries = self.rounds.iter().flat_map(|c| &c.entries);
         let draft = Draft {
             title: format!("Chaos, seed {}", self.seed),
@@ -117,8 +142,13 @@ impl CommandLog {
 impl NodeRoles {
     fn to_node_plans(&self) -> Vec<NodePlan> {
         let primary = NodePlan::new_primary(self.primary.clone());
-        let standby = |name| NodePlan { upstream: Some(self.primary.clone()), ..NodePlan::new_primary(name) };
-        std::iter::once(primary).chain(self.standbys.iter().cloned().map(standby)).collect()
+        let standby = |name| NodePlan {
+            upstream: Some(self.primary.clone()),
+            ..NodePlan::new_primary(name)
+        };
+        std::iter::once(primary)
+            .chain(self.standbys.iter().cloned().map(standby))
+            .collect()
     }
 }
 
@@ -131,7 +161,10 @@ mod tests {
     use proptest::prelude::*;
 
     fn roles() -> NodeRoles {
-        NodeRoles { primary: "s1".parse().unwrap(), standbys: ["p", "s2"].map(|n| n.parse().unwrap()).into() }
+        NodeRoles {
+            primary: "s1".parse().unwrap(),
+            standbys: ["p", "s2"].map(|n| n.parse().unwrap()).into(),
+        }
     }
 
     fn command_log(seed: u64, rounds: u32) -> CommandLog {
@@ -187,8 +220,16 @@ mod tests {
         let text = command_log.to_scenario_text("why");
         let steps: Vec<&str> = text.lines().filter(|line| line.starts_with("do = ")).collect();
         let one = |command: &str| format!("do = \"{command}\"\nmay_fail = true\nwithin = \"30000ms\"");
-        assert!(text.contains("do = [\"rejoin p\", \"rejoin s1\"]\ntogether = true\nmay_fail = true"), "{text}");
-        assert!(["heal", "follow s2 p", "rejoin s2"].iter().all(|c| text.contains(&one(c))), "{text}");
+        assert!(
+            text.contains("do = [\"rejoin p\", \"rejoin s1\"]\ntogether = true\nmay_fail = true"),
+            "{text}"
+        );
+        assert!(
+            ["heal", "follow s2 p", "rejoin s2"]
+                .iter()
+                .all(|c| text.contains(&one(c))),
+            "{text}"
+        );
         assert_eq!(steps.len(), 4, "{text}");
     }
 
@@ -197,9 +238,20 @@ mod tests {
         let command_log = command_log(3, 500);
         assert!(crate::scenario::parse("chaos", &command_log.to_scenario_text("why")).is_ok());
         let text = command_log.to_scenario_text("why");
-        assert!(text.contains("Round 500") && text.contains("Round 499") && !text.contains("Round 1\n"), "{text}");
-        let invariants = ["verdict = sound", "elections_safe = yes", "unexpected_rows = 0", "differing = 0"];
-        let wanted: String = invariants.iter().map(|c| format!("[[step]]\nexpect = \"{c}\"\n\n")).collect();
+        assert!(
+            text.contains("Round 500") && text.contains("Round 499") && !text.contains("Round 1\n"),
+            "{text}"
+        );
+        let invariants = [
+            "verdict = sound",
+            "elections_safe = yes",
+            "unexpected_rows = 0",
+            "differing = 0",
+        ];
+        let wanted: String = invariants
+            .iter()
+            .map(|c| format!("[[step]]\nexpect = \"{c}\"\n\n"))
+            .collect();
         assert!(text.ends_with(&wanted), "{text}");
     }
 }

@@ -23,7 +23,10 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     (
         "Learn",
         &[
-            ("play", &[SELECT, START, SCREEN, OUTPUT, SESSION, CONSENT, COURSE, &["read-only"]]),
+            (
+                "play",
+                &[SELECT, START, SCREEN, OUTPUT, SESSION, CONSENT, COURSE, &["read-only"]],
+            ),
             ("list", &[COURSE, SELECT, &["no-fetch", "json"]]),
             ("replay", &[SCREEN, OUTPUT]),
         ],
@@ -52,10 +55,30 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     (
         "Teach",
         &[
-            ("class", &[COURSE, CONSENT, SELECT, START, SCREEN, OUTPUT, &["share", "join", "read-only"]]),
+            (
+                "class",
+                &[
+                    COURSE,
+                    CONSENT,
+                    SELECT,
+                    START,
+                    SCREEN,
+                    OUTPUT,
+                    &["share", "join", "read-only"],
+                ],
+            ),
             ("notes", &[SCREEN, OUTPUT, &["read-only"]]),
             ("share", &[OUTPUT]),
-            ("course", &[COURSE, CONSENT, SELECT, START, &["quiet", "theme", "share", "join", "read-only"]]),
+            (
+                "course",
+                &[
+                    COURSE,
+                    CONSENT,
+                    SELECT,
+                    START,
+                    &["quiet", "theme", "share", "join", "read-only"],
+                ],
+            ),
             ("student-copy", &[&["quiet"]]),
             ("grade", &[COURSE, OUTPUT]),
             ("export", &[&["quiet", "theme"]]),
@@ -90,7 +113,10 @@ const REFUSED: [(&str, &str); 7] = [
 /// The subcommand as a warning names it, and the global options that affect it. Narrower than [`SECTIONS`] where the arguments matter.
 fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     let (name, args) = matches.subcommand()?;
-    let (_, listed) = SECTIONS.into_iter().flat_map(|(_, rows)| rows).find(|(known, _)| *known == name)?;
+    let (_, listed) = SECTIONS
+        .into_iter()
+        .flat_map(|(_, rows)| rows)
+        .find(|(known, _)| *known == name)?;
     let found: (&str, OptionSets) = match (name, args.subcommand_name()) {
         ("run", _) if args.get_flag("fresh") => ("run --fresh", &[SELECT, START, SESSION, &["quiet", "read-only"]]),
         ("list", _) if args.get_flag("recordings") => (name, &[&["json"]]),
@@ -132,9 +158,15 @@ pub fn build_clap_command() -> Command {
         for (name, option_sets) in subcommands {
             let about = root.find_subcommand(name).and_then(Command::get_about);
             overview += &format!("  {name:<12} {}\n", about.map(ToString::to_string).unwrap_or_default());
-            let applies = |arg: &Arg| option_sets.iter().any(|set| set.contains(&arg.get_long().unwrap_or_default()));
+            let applies = |arg: &Arg| {
+                option_sets
+                    .iter()
+                    .any(|set| set.contains(&arg.get_long().unwrap_or_default()))
+            };
             // clap propagates a global option only to subcommands that don't define it.
-            let options = globals.iter().map(|arg| arg.clone().hide(!applies(arg)).help_heading("Common options"));
+            let options = globals
+                .iter()
+                .map(|arg| arg.clone().hide(!applies(arg)).help_heading("Common options"));
             root = root.mut_subcommand(name, |subcommand| subcommand.args(options));
         }
         overview.push('\n');
@@ -149,7 +181,13 @@ pub fn build_clap_command() -> Command {
 /// What `replab do help` prints: each command of the lab, with its arguments and its description.
 pub fn lab_commands_help() -> String {
     all_command_specs()
-        .map(|row| format!("{}\n    {}\n", format!("{} {}", row.verb, row.usage).trim_end(), row.help))
+        .map(|row| {
+            format!(
+                "{}\n    {}\n",
+                format!("{} {}", row.verb, row.usage).trim_end(),
+                row.help
+            )
+        })
         .collect()
 }
 
@@ -160,15 +198,28 @@ mod tests {
     use super::*;
 
     fn help(args: &[&str]) -> String {
-        build_clap_command().try_get_matches_from([&["replab"], args].concat()).unwrap_err().to_string()
+        build_clap_command()
+            .try_get_matches_from([&["replab"], args].concat())
+            .unwrap_err()
+            .to_string()
     }
 
     #[test]
     fn overview_lists_every_subcommand_on_one_screen() {
         let text = help(&["--help"]);
-        assert!(text.lines().count() <= 45 && text.lines().all(|line| line.chars().count() <= 80), "{text}");
-        for subcommand in Cli::command().get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
-            assert!(text.contains(&format!("\n  {} ", subcommand.get_name())), "{}", subcommand.get_name());
+        assert!(
+            text.lines().count() <= 45 && text.lines().all(|line| line.chars().count() <= 80),
+            "{text}"
+        );
+        for subcommand in Cli::command()
+            .get_subcommands()
+            .filter(|subcommand| !subcommand.is_hide_set())
+        {
+            assert!(
+                text.contains(&format!("\n  {} ", subcommand.get_name())),
+                "{}",
+                subcommand.get_name()
+            );
         }
         assert_eq!(help(&["help"]), text);
     }
@@ -177,7 +228,10 @@ mod tests {
     fn subcommand_help_lists_only_options_that_affect_it() {
         assert_eq!(help(&["man", "--help"]).matches(" --").count(), 1, "only --help");
         let play = help(&["help", "play"]);
-        assert!(play.contains("--solution") && play.contains("--runtime") && play.contains("sidecar"), "{play}");
+        assert!(
+            play.contains("--solution") && play.contains("--runtime") && play.contains("sidecar"),
+            "{play}"
+        );
         assert!(!play.contains("--way") && !play.contains("beside"), "{play}");
         let check = help(&["help", "check"]);
         assert!(check.contains("--json") && !check.contains("--image"), "{check}");
@@ -188,8 +242,14 @@ mod tests {
         for (args, expected) in [
             ("--runtime auto check a", Some("--runtime has no effect on check")),
             ("list -q", Some("--quiet has no effect on list")),
-            ("run --postgres 15 --set a=b psql", Some("--postgres, --set have no effect on run")),
-            ("image list --postgres 17", Some("--postgres has no effect on image list")),
+            (
+                "run --postgres 15 --set a=b psql",
+                Some("--postgres, --set have no effect on run"),
+            ),
+            (
+                "image list --postgres 17",
+                Some("--postgres has no effect on image list"),
+            ),
             ("image --postgres 17 build", None),
             ("run --fresh --postgres 15 psql", None),
             ("run -- psql --json", None),
@@ -198,8 +258,14 @@ mod tests {
             ("man", None),
             ("--ascii", None),
         ] {
-            let matches = build_clap_command().try_get_matches_from(format!("replab {args}").split(' ')).unwrap();
-            assert_eq!(unused_options_warning(&matches), expected.map(|text| format!("warning: {text}")), "{args}");
+            let matches = build_clap_command()
+                .try_get_matches_from(format!("replab {args}").split(' '))
+                .unwrap();
+            assert_eq!(
+                unused_options_warning(&matches),
+                expected.map(|text| format!("warning: {text}")),
+                "{args}"
+            );
         }
     }
 
@@ -212,7 +278,11 @@ mod tests {
             ["replab", "-q", "man", "--postgres=17", "--set=a=b"],
         ] {
             let cli = Cli::from_arg_matches(&build_clap_command().try_get_matches_from(args).unwrap()).unwrap();
-            assert_eq!((cli.common.postgres, cli.common.settings.len()), (Some(17), 1), "{args:?}");
+            assert_eq!(
+                (cli.common.postgres, cli.common.settings.len()),
+                (Some(17), 1),
+                "{args:?}"
+            );
         }
     }
 }

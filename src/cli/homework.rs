@@ -63,7 +63,11 @@ pub enum GradesFormat {
 }
 
 fn parse_grades_path(text: &str) -> Result<(GradesFormat, PathBuf), String> {
-    let format = match Path::new(text).extension().map(|end| end.to_string_lossy().to_lowercase()).as_deref() {
+    let format = match Path::new(text)
+        .extension()
+        .map(|end| end.to_string_lossy().to_lowercase())
+        .as_deref()
+    {
         Some("csv") => GradesFormat::Csv,
         Some("json") => GradesFormat::Json,
         Some("html") => GradesFormat::Html,
@@ -82,7 +86,11 @@ fn attempt_rule_parser() -> impl TypedValueParser<Value = AttemptRule> {
 
 /// Invisible characters come with a name that was copied from a web page.
 fn parse_student_name(text: &str) -> Result<String, String> {
-    let name = text.split_whitespace().collect::<Vec<_>>().join(" ").replace(is_terminal_control_char, "");
+    let name = text
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .replace(is_terminal_control_char, "");
     if is_placeholder_name(&name) {
         Err("write your own name instead of this example".to_owned())
     } else if (1..=NAME_CHARS).contains(&name.trim().chars().count()) {

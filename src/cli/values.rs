@@ -22,7 +22,10 @@ pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), S
 }
 
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|d| Duration::try_from(d).ok());
+    let parsed = text
+        .parse::<jiff::SignedDuration>()
+        .ok()
+        .and_then(|d| Duration::try_from(d).ok());
     parsed
         .filter(|d| (Duration::from_secs(1)..=Duration::from_hours(24)).contains(d))
         .ok_or_else(|| "a time from 1s to 24h, for example 30s or 2m".to_owned())
@@ -36,7 +39,10 @@ pub(super) fn parse_report_path(text: &str) -> Result<PathBuf, String> {
 /// A file that can be written later: its directory exists and is writable by this user.
 pub(super) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(text);
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = path
+        .parent()
+        .filter(|dir| !dir.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     let file = if path.exists() { &path } else { dir };
     match access(file, Access::WRITE_OK) {
         Ok(()) if path.is_dir() => Err("this is a directory".to_owned()),
@@ -48,12 +54,19 @@ pub(super) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
 
 /// A position in a recording.
 pub(super) fn parse_recording_position(text: &str) -> Result<Stamp, String> {
-    let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|d| u64::try_from(d.as_micros()).ok());
-    parsed.map(Stamp).ok_or_else(|| "a time since the lab started, for example 12.5s or 1m3s".to_owned())
+    let parsed = text
+        .parse::<jiff::SignedDuration>()
+        .ok()
+        .and_then(|d| u64::try_from(d.as_micros()).ok());
+    parsed
+        .map(Stamp)
+        .ok_or_else(|| "a time since the lab started, for example 12.5s or 1m3s".to_owned())
 }
 
 pub(super) fn parse_columns_and_rows(text: &str) -> Result<(u16, u16), String> {
-    let parsed = text.split_once('x').and_then(|(columns, rows)| Some((columns.parse().ok()?, rows.parse().ok()?)));
+    let parsed = text
+        .split_once('x')
+        .and_then(|(columns, rows)| Some((columns.parse().ok()?, rows.parse().ok()?)));
     parsed
         .filter(|(columns, rows)| (50..=500).contains(columns) && (12..=200).contains(rows))
         .ok_or_else(|| "columns and rows from 50x12 to 500x200, for example 100x30".to_owned())
@@ -75,7 +88,10 @@ mod tests {
 
     #[test]
     fn settings_are_checked() {
-        assert_eq!(parse_setting_assignment("Work_Mem=8MB"), Ok(("work_mem".into(), "8MB".into())));
+        assert_eq!(
+            parse_setting_assignment("Work_Mem=8MB"),
+            Ok(("work_mem".into(), "8MB".into()))
+        );
         assert!(parse_setting_assignment("work_mem").is_err() && parse_setting_assignment("a b=1").is_err());
     }
 
@@ -96,7 +112,11 @@ mod tests {
         let at = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
         assert_eq!(parse_report_path(&at("r.json")), Ok(dir.path().join("r.json")));
         assert!(parse_report_path("r.md").is_ok() && parse_report_path(&at("r.exe")).is_err());
-        assert!(parse_report_path(&at("nowhere/r.json")).unwrap_err().contains("No such file"));
+        assert!(
+            parse_report_path(&at("nowhere/r.json"))
+                .unwrap_err()
+                .contains("No such file")
+        );
         std::fs::create_dir(dir.path().join("x.json")).expect("created");
         assert!(parse_report_path(&at("x.json")).is_err());
     }

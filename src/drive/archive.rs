@@ -33,7 +33,12 @@ pub async fn run_archive_action(op: &Operation<impl Runtime>, action: &ArchiveAc
     match action {
         ArchiveAction::Configure(mode, nodes) => {
             set_lab_mode(&op.lab, *mode)?;
-            try_join_all(nodes.iter().map(|(node, is_broken)| write_settings(op, node, *is_broken))).await?;
+            try_join_all(
+                nodes
+                    .iter()
+                    .map(|(node, is_broken)| write_settings(op, node, *is_broken)),
+            )
+            .await?;
             Ok(OpOutput::Plain)
         }
         ArchiveAction::SetBroken(node, is_broken) => set_broken(op, node, *is_broken).await,
@@ -64,7 +69,11 @@ fn settings_for(lab: &Context<impl Nodes>, mode: ArchiveMode, is_broken: bool) -
 /// Writes the lab's settings into a node, running or not. Returns its connection if it has reloaded them.
 async fn write_settings(op: &Operation<impl Runtime>, node: &NodeName, is_broken: bool) -> Result<Option<Control>> {
     let lab = &op.lab;
-    let file = [conf::overrides_file(&settings_for(lab, archive::mode_in(&lab.settings()), is_broken)?)];
+    let file = [conf::overrides_file(&settings_for(
+        lab,
+        archive::mode_in(&lab.settings()),
+        is_broken,
+    )?)];
     let is_up = lab.runtime.is_up(node).await?;
     // The user has emptied its data directory, and pg_basebackup needs it empty.
     if !is_up && lab.runtime.read(node, &file[0].path).await?.is_none() {
@@ -77,8 +86,10 @@ async fn write_settings(op: &Operation<impl Runtime>, node: &NodeName, is_broken
         op.steps.record_sql(node, sql::RELOAD);
         return Ok(Some(control));
     }
-    let (stop, end) =
-        (lab.nodes().get(node).map(|handle| handle.sampler_token.clone()), Instant::now() + LATE_RELOAD_TIMEOUT);
+    let (stop, end) = (
+        lab.nodes().get(node).map(|handle| handle.sampler_token.clone()),
+        Instant::now() + LATE_RELOAD_TIMEOUT,
+    );
     tokio::spawn(async move {
         let is_wanted = || Instant::now() < end && stop.as_ref().is_some_and(|stop| !stop.is_cancelled());
         while is_wanted() && control.execute(sql::RELOAD).await.is_err() {
@@ -90,9 +101,15 @@ async fn write_settings(op: &Operation<impl Runtime>, node: &NodeName, is_broken
 
 /// The reload also wakes an archiver that has given up for a minute.
 async fn set_broken(op: &Operation<impl Runtime>, node: &NodeName, is_broken: bool) -> ActionResult {
-    let Some(control) = write_settings(op, node, is_broken).await? else { return Ok(OpOutput::Plain) };
-    let shows_it =
-        |sample: &Sample| sample.archiver.as_ref().is_none_or(|a| (a.command == CommandKind::Broken) == is_broken);
+    let Some(control) = write_settings(op, node, is_broken).await? else {
+        return Ok(OpOutput::Plain);
+    };
+    let shows_it = |sample: &Sample| {
+        sample
+            .archiver
+            .as_ref()
+            .is_none_or(|a| (a.command == CommandKind::Broken) == is_broken)
+    };
     sample_until(&control, RELOAD_TIMEOUT, shows_it).await?;
     op.lab.sample_node(node).await;
     Ok(OpOutput::Plain)
@@ -112,14 +129,22 @@ async fn switch_segment(op: &Operation<impl Nodes>, primary: &NodeName) -> Actio
     };
     lab.sample_node(primary).await;
     store::refresh(lab).await?;
-    Ok(OpOutput::Segment(segment, why_not.map(|why| format!("{primary} has not archived it: {why}"))))
+    Ok(OpOutput::Segment(
+        segment,
+        why_not.map(|why| format!("{primary} has not archived it: {why}")),
+    ))
 }
 
 /// Returns why the segment isn't archived, if it isn't. `failed` is the earlier `failed_count`.
 async fn wait_until_archived(control: &Control, segment: Segment, failed: u64) -> Result<Option<String>> {
     let end = Instant::now() + ARCHIVE_TIMEOUT;
     while control.has_row(&sql::archive::is_waiting(segment)).await? {
-        if control.sample().await?.archiver.is_some_and(|now| now.failed > failed && now.failing_file.is_some()) {
+        if control
+            .sample()
+            .await?
+            .archiver
+            .is_some_and(|now| now.failed > failed && now.failing_file.is_some())
+        {
             return Ok(Some("its archive_command fails".to_owned()));
         }
         if Instant::now() >= end {
@@ -138,13 +163,22 @@ async fn set_restore_command(
     lost_slot_on: Option<&NodeName>,
 ) -> ActionResult {
     if let Some(upstream) = lost_slot_on {
-        op.run_and_show_sql(upstream, &sql::create_slots(&[standby.as_str()])).await?;
+        op.run_and_show_sql(upstream, &sql::create_slots(&[standby.as_str()]))
+            .await?;
     }
     let control = op.lab.control_connection(standby)?;
     let command = on.then(|| archive::restore_command(&op.lab.runtime.store_path()));
-    op.steps.record_setting_change(standby, archive::RESTORE_COMMAND, command.as_deref());
-    control.alter_system(archive::RESTORE_COMMAND, command.as_deref()).await?;
-    let shows_it = |sample: &Sample| sample.setup.as_ref().is_some_and(|setup| setup.has_restore_command == on);
+    op.steps
+        .record_setting_change(standby, archive::RESTORE_COMMAND, command.as_deref());
+    control
+        .alter_system(archive::RESTORE_COMMAND, command.as_deref())
+        .await?;
+    let shows_it = |sample: &Sample| {
+        sample
+            .setup
+            .as_ref()
+            .is_some_and(|setup| setup.has_restore_command == on)
+    };
     sample_until(&control, RELOAD_TIMEOUT, shows_it).await?;
     op.lab.sample_node(standby).await;
     Ok(OpOutput::Plain)
@@ -154,9 +188,15 @@ async fn lose_segment(op: &Operation<impl Nodes>, wanted: Option<Segment>) -> Ac
     let (_, listing) = store::refresh(&op.lab).await?;
     let newest = listing.ranges().last().map(|(_, last)| last);
     let segment = match (wanted, newest) {
-        (_, None) => return Err(Failure("the archive has no segment yet; `archive switch` completes one".to_owned())),
+        (_, None) => {
+            return Err(Failure(
+                "the archive has no segment yet; `archive switch` completes one".to_owned(),
+            ));
+        }
         (Some(segment), Some(newest)) if !listing.contains(segment) => {
-            return Err(Failure(format!("the archive has no segment {segment}; its newest is {newest}")));
+            return Err(Failure(format!(
+                "the archive has no segment {segment}; its newest is {newest}"
+            )));
         }
         (wanted, Some(newest)) => wanted.unwrap_or(newest),
     };
@@ -167,7 +207,13 @@ async fn lose_segment(op: &Operation<impl Nodes>, wanted: Option<Segment>) -> Ac
 /// Runs a line of `sh` on any node that answers, and lists the store again.
 async fn run_in_store(op: &Operation<impl Nodes>, script: &str) -> Result<()> {
     let (node, _) = store::refresh(&op.lab).await?;
-    op.steps.push(ExactStep::Program { node: node.clone(), argv: vec![script.to_owned()] });
-    op.lab.control_connection(&node)?.execute(&sql::archive::run_program(script)).await?;
+    op.steps.push(ExactStep::Program {
+        node: node.clone(),
+        argv: vec![script.to_owned()],
+    });
+    op.lab
+        .control_connection(&node)?
+        .execute(&sql::archive::run_program(script))
+        .await?;
     store::refresh(&op.lab).await.map(drop)
 }

@@ -60,7 +60,11 @@ impl<R: Power> ComparisonRun<'_, R> {
     ) -> Result<()> {
         metrics.retain(|(_, value)| value.is_finite());
         let name = name.parse().map_err(|error| Failure(format!("{name}: {error}")))?;
-        self.results.cases.push(ComparisonCase { name, label: label.to_owned(), values: metrics });
+        self.results.cases.push(ComparisonCase {
+            name,
+            label: label.to_owned(),
+            values: metrics,
+        });
         self.op.report_progress(Milestone::Compared(self.results.clone())).await;
         Ok(())
     }
@@ -103,7 +107,11 @@ impl<R: Power> ComparisonRun<'_, R> {
     /// Waits until the standbys have replayed what the primary has written by now.
     async fn wait_for_catch_up(&self) -> Result<()> {
         let end = Instant::now() + CATCH_UP_TIMEOUT;
-        let written = self.lab.control_connection(&self.bench.primary)?.wal_insert_lsn().await?;
+        let written = self
+            .lab
+            .control_connection(&self.bench.primary)?
+            .wal_insert_lsn()
+            .await?;
         for standby in &self.bench.standbys {
             let control = self.lab.control_connection(standby)?;
             while control.sample().await?.replayed < Some(written) && Instant::now() < end {
@@ -120,8 +128,20 @@ pub async fn run_comparison(
     subject: ComparisonSubject,
     bench: &BenchTarget,
 ) -> ActionResult {
-    let (lab, found) = (&op.lab, ComparisonTable { subject, cases: Vec::new(), notes: Vec::new() });
-    let mut comparing = ComparisonRun { op, lab, bench, results: found };
+    let (lab, found) = (
+        &op.lab,
+        ComparisonTable {
+            subject,
+            cases: Vec::new(),
+            notes: Vec::new(),
+        },
+    );
+    let mut comparing = ComparisonRun {
+        op,
+        lab,
+        bench,
+        results: found,
+    };
     if subject == ComparisonSubject::Rules && lab.runtime.sidecar_reason().is_some() {
         comparing.add_note("the relays run in a sidecar, which applies a cut slightly later: a few more writes may be lost than the table says");
     }
@@ -131,9 +151,15 @@ pub async fn run_comparison(
     op.steps.record_sql(&bench.primary, compare::DROP);
     let undone = cleanup::undo_pending_comparison(lab).await;
     if let (Err(why), Err(_)) = (&done, &undone) {
-        let left =
-            if subject == ComparisonSubject::Rules { ", and the rule that was tried stays until then" } else { "" };
-        return Err(Failure(format!("{why}; {} is cleaned up when it restarts{left}", bench.primary)));
+        let left = if subject == ComparisonSubject::Rules {
+            ", and the rule that was tried stays until then"
+        } else {
+            ""
+        };
+        return Err(Failure(format!(
+            "{why}; {} is cleaned up when it restarts{left}",
+            bench.primary
+        )));
     }
     done.and(undone)?;
     Ok(OpOutput::Compared(comparing.results))
@@ -141,8 +167,10 @@ pub async fn run_comparison(
 
 /// Runs each text in its own transaction, in a separate session whose commits wait for no standby. Returns the rows of the last result.
 async fn query_with_local_commit(lab: &Context<impl Nodes>, node: &NodeName, statements: &[&str]) -> Result<TextRows> {
-    let mut console =
-        lab.control_connection(node)?.open_console(Privileges::Owner, QueryLimits::default().time).await?;
+    let mut console = lab
+        .control_connection(node)?
+        .open_console(Privileges::Owner, QueryLimits::default().time)
+        .await?;
     let mut rows = TextRows::new();
     for text in [compare::LOCAL].iter().chain(statements) {
         let results = console.run(text, QueryLimits::default()).await?.results();

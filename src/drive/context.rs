@@ -119,7 +119,12 @@ impl<R: Nodes> Context<R> {
 
     /// All passwords of this lab.
     pub fn secrets(&self) -> [&Secret; 5] {
-        let Passwords { control, writer, replication, lesson } = &self.passwords;
+        let Passwords {
+            control,
+            writer,
+            replication,
+            lesson,
+        } = &self.passwords;
         [control, writer, replication, lesson, &self.key.secret]
     }
 
@@ -134,12 +139,17 @@ impl<R: Nodes> Context<R> {
     }
 
     pub(super) fn sql_privileges(&self, is_lesson: bool) -> Privileges<'_> {
-        if is_lesson { Privileges::Lesson(&self.passwords.lesson) } else { Privileges::Owner }
+        if is_lesson {
+            Privileges::Lesson(&self.passwords.lesson)
+        } else {
+            Privileges::Owner
+        }
     }
 
     /// The path of a node's password file, as its server sees it.
     pub(super) fn passfile_path(&self, node: &NodeName) -> String {
-        self.runtime.server_side_path(node, &NodePath::Private(PASSFILE.to_owned()))
+        self.runtime
+            .server_side_path(node, &NodePath::Private(PASSFILE.to_owned()))
     }
 
     /// Whether standbys keep copies of the slots of other groups' subscriptions: from 17 on (facts, "Logical replication").
@@ -186,18 +196,21 @@ impl<R: Nodes> Context<R> {
     }
 
     pub(super) async fn report_observation(&self, node: &NodeName, observation: NodeObservation) {
-        self.send_to_model(Msg::Observed(Observation::Node(node.clone(), observation))).await;
+        self.send_to_model(Msg::Observed(Observation::Node(node.clone(), observation)))
+            .await;
     }
 
     /// Shows what is being done to a node; an empty text: nothing.
     pub(super) async fn show_node_activity(&self, node: &NodeName, text: &str) {
-        self.send_to_model(Msg::Phase(Some(node.clone()), text.to_owned())).await;
+        self.send_to_model(Msg::Phase(Some(node.clone()), text.to_owned()))
+            .await;
     }
 
     /// Samples a node at once, so that the effect of an action is on the screen before the next sample is due.
     pub(super) async fn sample_node(&self, node: &NodeName) {
         if let Some(sample) = self.read_sample(node).await {
-            self.report_observation(node, NodeObservation::Sample(Box::new(sample))).await;
+            self.report_observation(node, NodeObservation::Sample(Box::new(sample)))
+                .await;
         }
     }
 

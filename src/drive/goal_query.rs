@@ -15,7 +15,11 @@ use crate::pg::console::{Privileges, QueryLimits};
 use crate::pg::sql;
 use crate::runtime::{Runtime, ShellInput, ShellSpec};
 
-const LIMITS: QueryLimits = QueryLimits { rows: 1, value: 2_000, time: Duration::from_secs(10) };
+const LIMITS: QueryLimits = QueryLimits {
+    rows: 1,
+    value: 2_000,
+    time: Duration::from_secs(10),
+};
 
 /// Runs the query once, and reports its value or why it has none.
 pub async fn answer_goal_query<R: Runtime>(lab: Arc<Context<R>>, run: QueryRun, query: GoalQuery) {
@@ -24,7 +28,12 @@ pub async fn answer_goal_query<R: Runtime>(lab: Arc<Context<R>>, run: QueryRun, 
 
 /// Reports why the node's configuration files aren't in force. Only a superuser may read them.
 pub async fn check_config_files<R: Runtime>(lab: Arc<Context<R>>, run: QueryRun, node: NodeName) {
-    report(&lab, run, select_value(&lab, &node, sql::files::FIRST_PROBLEM, Privileges::Owner)).await;
+    report(
+        &lab,
+        run,
+        select_value(&lab, &node, sql::files::FIRST_PROBLEM, Privileges::Owner),
+    )
+    .await;
 }
 
 async fn report<R: Runtime>(lab: &Context<R>, run: QueryRun, answer: impl Future<Output = Result<String>>) {
@@ -37,7 +46,15 @@ async fn report<R: Runtime>(lab: &Context<R>, run: QueryRun, answer: impl Future
 /// Whether a line of `sh` exits with 0; for feedback, what it prints if it does.
 async fn run_test<R: Runtime>(lab: &Context<R>, query: &GoalQuery) -> Result<String> {
     let argv = ["sh", "-c", &query.text].map(str::to_owned).to_vec();
-    let mut shell = open_shell(lab, &query.node, ShellSpec { argv, ..ShellSpec::default() }).await?;
+    let mut shell = open_shell(
+        lab,
+        &query.node,
+        ShellSpec {
+            argv,
+            ..ShellSpec::default()
+        },
+    )
+    .await?;
     drop(shell.input.send(ShellInput::End).await);
     let mut output = Vec::new();
     let has_succeeded = read_until_exit(&mut shell, &mut output).await.map_err(Failure)? == 0;
@@ -63,7 +80,10 @@ async fn select_value<R: Runtime>(
     query: &str,
     privileges: Privileges<'_>,
 ) -> Result<String> {
-    let response = lab.control_connection(node)?.run_sql_text(privileges, &sql::read_only(query), LIMITS).await;
+    let response = lab
+        .control_connection(node)?
+        .run_sql_text(privileges, &sql::read_only(query), LIMITS)
+        .await;
     let response = response.map_err(|_| Failure(format!("{node} doesn't answer")))?;
     let is_unfinished = response.unfinished;
     let result = to_sql_result(response);

@@ -40,8 +40,10 @@ pub async fn promote_and_repoint_standbys(
     rule: Option<&SyncRule>,
     standbys: &[NodeName],
 ) -> ActionResult {
-    let (routes, control) =
-        tokio::join!(prepare_standby_routes(&op.lab, standbys, node), promotion::promote(op, node, rule, standbys));
+    let (routes, control) = tokio::join!(
+        prepare_standby_routes(&op.lab, standbys, node),
+        promotion::promote(op, node, rule, standbys)
+    );
     let control = control?;
     let repointed = repoint_standbys(&op.lab, routes, node).await;
     finish_handover(op, node, &control, repointed).await
@@ -64,8 +66,10 @@ pub async fn switch_over(
     }
     op.report_progress(Milestone::Chosen(node.clone())).await;
     let all: Vec<NodeName> = standbys.iter().chain([old]).cloned().collect();
-    let (routes, control) =
-        tokio::join!(prepare_standby_routes(&op.lab, standbys, node), promotion::promote(op, node, rule, &all));
+    let (routes, control) = tokio::join!(
+        prepare_standby_routes(&op.lab, standbys, node),
+        promotion::promote(op, node, rule, &all)
+    );
     let control = match control {
         Ok(control) => control,
         Err(failure) => return Err(recover_from_failed_promotion(op, old, node, failure).await),
@@ -77,7 +81,8 @@ pub async fn switch_over(
     };
     let (mut repointed, back) = tokio::join!(repoint_standbys(&op.lab, routes, node), back);
     repointed.push((old.clone(), back.map(|()| Vec::new())));
-    op.steps.record_note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
+    op.steps
+        .record_note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
     failover::spawn_slot_sync(&op.lab, node);
     finish_handover(op, node, &control, repointed).await
 }
@@ -92,7 +97,13 @@ async fn require_prompt_replay(lab: &Context<impl Nodes>, node: &NodeName) -> Re
     let has_replayed = |now: &Sample| now.replayed >= Some(first.wal);
     if has_replayed(&first)
         || has_replayed(
-            &poll_until_accepted(CATCH_UP_TIMEOUT, CATCH_UP_POLL_INTERVAL, || control.sample(), has_replayed).await?,
+            &poll_until_accepted(
+                CATCH_UP_TIMEOUT,
+                CATCH_UP_POLL_INTERVAL,
+                || control.sample(),
+                has_replayed,
+            )
+            .await?,
         )
     {
         return Ok(());
@@ -109,7 +120,12 @@ async fn prepare_standby_routes<'a>(
     standbys: &'a [NodeName],
     primary: &NodeName,
 ) -> Vec<StandbyRoute<'a>> {
-    let links = join_all(standbys.iter().map(|standby| link::open_link_to_upstream(lab, standby, primary))).await;
+    let links = join_all(
+        standbys
+            .iter()
+            .map(|standby| link::open_link_to_upstream(lab, standby, primary)),
+    )
+    .await;
     standbys.iter().zip(links).collect()
 }
 
@@ -160,7 +176,13 @@ async fn finish_handover(
     op.lab.sample_node(node).await;
     promotion::report_unlogged_tables(op, node, control).await;
     let names = sample.settings.synchronous_standby_names;
-    Ok(OpOutput::HandedOver(HandoverResult { timeline: sample.timeline, fork, names, missed, followed }))
+    Ok(OpOutput::HandedOver(HandoverResult {
+        timeline: sample.timeline,
+        fork,
+        names,
+        missed,
+        followed,
+    }))
 }
 
 /// Waits until the standby has replayed the stopped primary's last record, which that one's control file names.
@@ -171,8 +193,9 @@ async fn wait_for_catch_up(op: &Operation<impl Runtime>, old_primary: &NodeName,
         Some((false, _)) => return Err(Failure(format!("{old_primary} was not shut down cleanly"))),
         None => return Err(Failure(format!("{old_primary}'s control file can't be read"))),
     };
-    op.steps
-        .record_note(format!("{old_primary}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"));
+    op.steps.record_note(format!(
+        "{old_primary}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"
+    ));
     let control = op.lab.control_connection(node)?;
     let sample = poll_until_accepted(
         CATCH_UP_TIMEOUT,
@@ -187,7 +210,8 @@ async fn wait_for_catch_up(op: &Operation<impl Runtime>, old_primary: &NodeName,
             "{node} has replayed up to {replayed} only; {old_primary}'s last record is at {end}"
         )));
     }
-    op.steps.record_note(format!("{node}: replayed up to {replayed} (self-reported)"));
+    op.steps
+        .record_note(format!("{node}: replayed up to {replayed} (self-reported)"));
     Ok(())
 }
 
@@ -209,14 +233,20 @@ async fn recover_from_failed_promotion(
 
 /// Waits a little, because the promotion may still be in progress.
 async fn has_left_recovery(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
-    let Ok(control) = lab.control_connection(node) else { return false };
+    let Ok(control) = lab.control_connection(node) else {
+        return false;
+    };
     let is_primary = || async { Ok::<_, Failure>(control.is_in_recovery().await == Ok(false)) };
-    poll_until_true(FAILED_PROMOTION_TIMEOUT, POLL_INTERVAL, is_primary).await.unwrap_or(false)
+    poll_until_true(FAILED_PROMOTION_TIMEOUT, POLL_INTERVAL, is_primary)
+        .await
+        .unwrap_or(false)
 }
 
 async fn restart_old_primary(op: &Operation<impl Power>, old_primary: &NodeName, why: Failure) -> Failure {
     match node::start(op, old_primary).await {
         Ok(()) => Failure(format!("{why}; {old_primary} is started again and stays the primary")),
-        Err(also) => Failure(format!("{why}; {old_primary} was stopped for it and failed to restart: {also}")),
+        Err(also) => Failure(format!(
+            "{why}; {old_primary} was stopped for it and failed to restart: {also}"
+        )),
     }
 }

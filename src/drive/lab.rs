@@ -51,14 +51,18 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Act
     let started = Instant::now();
     let startup = Startup::new(lab, topology)?;
     let standbys = startup.standbys.iter().map(|plan| startup.bring_up_standby(plan));
-    let primaries =
-        topology.nodes.iter().filter(|plan| plan.upstream.is_none()).map(|plan| startup.bring_up_primary(plan));
+    let primaries = topology
+        .nodes
+        .iter()
+        .filter(|plan| plan.upstream.is_none())
+        .map(|plan| startup.bring_up_primary(plan));
     let (identifiers, _) = try_join(try_join_all(primaries), try_join_all(standbys)).await?;
     let Some((first, others)) = identifiers.split_first() else {
         return Err(Failure("the topology has no primary".to_owned()));
     };
     for primary in topology.primaries() {
-        op.steps.record_container_command(primary, "run", "postgres on a copy of the template");
+        op.steps
+            .record_container_command(primary, "run", "postgres on a copy of the template");
     }
     for plan in &startup.standbys {
         op.steps.record_container_command(
@@ -68,14 +72,24 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Act
         );
     }
     subscriptions::create_all(op, topology).await?;
-    topology.primaries().for_each(|primary| failover::spawn_slot_sync(lab, primary));
+    topology
+        .primaries()
+        .for_each(|primary| failover::spawn_slot_sync(lab, primary));
     let ms = started.elapsed().as_millis() as u64;
-    startup.standbys.iter().for_each(|plan| reset_retry_interval(lab, plan.name.clone()));
+    startup
+        .standbys
+        .iter()
+        .for_each(|plan| reset_retry_interval(lab, plan.name.clone()));
     // The next command may name any node, and needs to know its role.
-    let reads =
-        topology.nodes.iter().map(|plan| async { Some((plan.name.clone(), lab.read_sample(&plan.name).await?)) });
+    let reads = topology
+        .nodes
+        .iter()
+        .map(|plan| async { Some((plan.name.clone(), lab.read_sample(&plan.name).await?)) });
     let samples = join_all(reads).await.into_iter().flatten().collect();
-    topology.nodes.iter().for_each(|plan| member::spawn_sampler(lab, &plan.name));
+    topology
+        .nodes
+        .iter()
+        .for_each(|plan| member::spawn_sampler(lab, &plan.name));
     link::clients::update_client_relays(op).await?;
     let direct_links = lab.no_relay_reason().clone();
     Ok(OpOutput::BroughtUp {
@@ -96,10 +110,14 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Act
 fn store_settings_and_regions(lab: &Context<impl Nodes>, topology: &Topology) -> Result<()> {
     // The lab reads the servers' logs, so the language that is set is for sessions only (`Startup`).
     let settings = topology.settings.iter().filter(|(name, _)| *name != conf::LANGUAGE);
-    let mut settings = settings.map(|(name, value)| Setting::new(name, value)).collect::<Result<Vec<_>, _>>()?;
+    let mut settings = settings
+        .map(|(name, value)| Setting::new(name, value))
+        .collect::<Result<Vec<_>, _>>()?;
     let several = topology.groups().len() > 1;
     lab.cluster.has_groups.store(several, Ordering::Relaxed);
-    lab.cluster.has_test_database.store(topology.test_database, Ordering::Relaxed);
+    lab.cluster
+        .has_test_database
+        .store(topology.test_database, Ordering::Relaxed);
     if several && !settings.iter().any(|s| s.name() == TRACK_COMMIT_TIMESTAMP) {
         // Without it PostgreSQL 18 doesn't see that another origin wrote a row last.
         settings.extend(Setting::new(TRACK_COMMIT_TIMESTAMP, "on"));
@@ -129,7 +147,9 @@ async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topolog
     let templates: Vec<TemplateSpec> = if topology.test_database {
         vec![conf::test_template_spec(&lab.key)]
     } else {
-        (0..topology.groups().len()).map(|group| conf::template_spec(&lab.key, group)).collect()
+        (0..topology.groups().len())
+            .map(|group| conf::template_spec(&lab.key, group))
+            .collect()
     };
     let done = lab.runtime.prepare_templates(&templates, &progress).await;
     showing.abort();
@@ -138,7 +158,9 @@ async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topolog
 
 /// Bring-up is over: the standby no longer needs to retry every 20 ms. Nothing waits for this change.
 fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
-    let Ok(control) = lab.control_connection(&name) else { return };
+    let Ok(control) = lab.control_connection(&name) else {
+        return;
+    };
     tokio::spawn(async move {
         if let Err(why) = control.alter_system(standby::RETRY_INTERVAL, None).await {
             tracing::warn!(%name, %why, "wal_retrieve_retry_interval stays short");
@@ -148,14 +170,19 @@ fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
 
 /// Waits until all other nodes have replayed what the primary has written so far. Fails after two minutes.
 pub async fn wait_for_standbys_to_replay(lab: &Context<impl Nodes>, primary: &NodeName) -> Result<()> {
-    let written: String =
-        lab.control_connection(primary)?.with_long_timeout().query_value(application::WAL_POSITION).await?;
+    let written: String = lab
+        .control_connection(primary)?
+        .with_long_timeout()
+        .query_value(application::WAL_POSITION)
+        .await?;
     let has_replayed = application::has_replayed(&written);
     for name in lab.node_names().iter().filter(|name| *name != primary) {
         let control = lab.control_connection(name)?.with_long_timeout();
         if !poll_until_true(REPLAY_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_replayed)).await? {
             let limit = REPLAY_TIMEOUT.as_secs();
-            return Err(Failure(format!("{name} has not replayed the WAL of {primary} within {limit} s")));
+            return Err(Failure(format!(
+                "{name} has not replayed the WAL of {primary} within {limit} s"
+            )));
         }
     }
     Ok(())
@@ -175,7 +202,8 @@ pub async fn reset_cluster(op: &Operation<impl Runtime>, topology: &Topology) ->
     gone.into_iter().collect::<Result<(), _>>()?;
     archive::store::empty(lab).await?;
     for name in &names {
-        op.steps.record_container_command(name, "rm -f -v", "stopped and its directory removed");
+        op.steps
+            .record_container_command(name, "rm -f -v", "stopped and its directory removed");
     }
     let done = bring_up_cluster(op, topology).await;
     lab.start_writers(topology.groups().len())?;
@@ -189,7 +217,10 @@ pub async fn read_rows_for_verification(op: &Operation<impl Nodes>, nodes: &[Nod
     );
     let read = join_all(nodes.iter().map(|node| async {
         let read = async { Ok::<_, Failure>(op.lab.control_connection(node)?.read_visible_writes().await?) };
-        (node.clone(), read.await.unwrap_or_else(|Failure(why)| NodeReading::Unreadable(why)))
+        (
+            node.clone(),
+            read.await.unwrap_or_else(|Failure(why)| NodeReading::Unreadable(why)),
+        )
     }));
     let read = read.await;
     let mut written = BTreeMap::new();
@@ -200,7 +231,10 @@ pub async fn read_rows_for_verification(op: &Operation<impl Nodes>, nodes: &[Nod
             written.insert(node.clone(), own);
         }
     }
-    Ok(OpOutput::Verified(ClusterReading { nodes: read.into_iter().collect(), written }))
+    Ok(OpOutput::Verified(ClusterReading {
+        nodes: read.into_iter().collect(),
+        written,
+    }))
 }
 
 /// Removes everything of the lab, when it closes.

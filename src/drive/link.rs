@@ -149,8 +149,15 @@ pub async fn move_relays_if_firewalled(
     if !probe.has_row(&sql::is_stuck_connecting_to(port)).await.unwrap_or(false) || link.relay.stats().opened > 0 {
         return Ok(false);
     }
-    let host = lab.runtime.relay_site_and_host().await.map_or_else(|why| why.to_string(), |(_, host)| host);
-    let allow = lab.runtime.firewall_allow_command().map_or(String::new(), |command| format!(" ({command})"));
+    let host = lab
+        .runtime
+        .relay_site_and_host()
+        .await
+        .map_or_else(|why| why.to_string(), |(_, host)| host);
+    let allow = lab
+        .runtime
+        .firewall_allow_command()
+        .map_or(String::new(), |command| format!(" ({command})"));
     let why = format!("no connection of {standby} reaches this host at {host} port {port}");
     if let Err(refusal) = lab.runtime.move_relays_to_sidecar(&why).await {
         *lab.no_relay_reason() = Some(format!(
@@ -174,7 +181,13 @@ pub fn connection_count(lab: &Context<impl Nodes>, standby: &NodeName, upstream:
     lab.runtime.firewall_allow_command()?;
     let (from, to) = replication_link_ends(standby, upstream);
     let has_fault = lab.network_conditions().faults.has_fault(&from, &to);
-    Some(find_link_between(lab, standby, upstream).filter(|_| !has_fault)?.relay.stats().opened)
+    Some(
+        find_link_between(lab, standby, upstream)
+            .filter(|_| !has_fault)?
+            .relay
+            .stats()
+            .opened,
+    )
 }
 
 /// Why a standby doesn't reach its relay; None if it has connected since `then`, an earlier result of [`connection_count`].
@@ -214,12 +227,17 @@ pub async fn point_relays_at_node(lab: &Context<impl Nodes>, upstream: &NodeName
 /// While it is down they get none, because an engine gives its address to the next container that starts.
 pub async fn refresh_relay_targets(lab: &Context<impl Nodes>, upstream: &NodeName) {
     // Startup is latency-sensitive, and engine calls are slow.
-    let is_dialled = lab.links().iter().any(|((_, to), link)| to.node() == Some(upstream) && link.has_target());
+    let is_dialled = lab
+        .links()
+        .iter()
+        .any(|((_, to), link)| to.node() == Some(upstream) && link.has_target());
     if !is_dialled && !lab.has_endpoints_to(upstream) {
         return;
     }
     let _guard = lab.network.dialling.lock().await;
-    let Some(address) = current_address(lab, upstream).await else { return };
+    let Some(address) = current_address(lab, upstream).await else {
+        return;
+    };
     if address == DialTarget::Down {
         // After `pg_ctl stop` a program in the node's shell, such as pg_rewind, may have connected already.
         let mut spared = lock_ignoring_poison(&lab.network.of_shells).clone();
@@ -276,7 +294,12 @@ pub async fn set_faults(op: &Operation<impl Nodes>, faults: &Links) -> ActionRes
         let before = std::mem::replace(&mut conditions.faults, faults.clone());
         for (pair, link) in op.lab.links().iter() {
             if link.apply_network_conditions(pair, &conditions) {
-                op.steps.record_note(format!("relay {} to {}: {}", pair.0, pair.1, describe_faults(pair, faults)));
+                op.steps.record_note(format!(
+                    "relay {} to {}: {}",
+                    pair.0,
+                    pair.1,
+                    describe_faults(pair, faults)
+                ));
                 for command in shell_commands::commands_for_fault_change(pair, &before, faults) {
                     op.steps.push(ExactStep::RealWorld(command));
                 }
@@ -297,10 +320,19 @@ pub async fn wait_until_applied(op: &Operation<impl Nodes>) -> ActionResult {
 /// Temporarily blocks all traffic between two nodes, or restores their configured faults.
 pub async fn set_traffic_blocked(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2], held: bool) {
     let cut = |lane| DirectionFaults { cut: true, ..lane };
-    for link in [restore_configured_faults(lab, a, b), restore_configured_faults(lab, b, a)].into_iter().flatten() {
+    for link in [
+        restore_configured_faults(lab, a, b),
+        restore_configured_faults(lab, b, a),
+    ]
+    .into_iter()
+    .flatten()
+    {
         if held {
             let faults = link.relay.faults();
-            link.relay.set_faults(RelayFaults { up: cut(faults.up), down: cut(faults.down) });
+            link.relay.set_faults(RelayFaults {
+                up: cut(faults.up),
+                down: cut(faults.down),
+            });
         }
         link.relay.wait_for_faults_applied().await;
     }
@@ -310,7 +342,13 @@ pub async fn set_traffic_blocked(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 
 pub fn set_link_severed(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName, severed: bool) {
     if let Some(link) = restore_configured_faults(lab, standby, upstream).filter(|_| severed) {
         let faults = link.relay.faults();
-        link.relay.set_faults(RelayFaults { up: DirectionFaults { refuse: true, ..faults.up }, ..faults });
+        link.relay.set_faults(RelayFaults {
+            up: DirectionFaults {
+                refuse: true,
+                ..faults.up
+            },
+            ..faults
+        });
     }
 }
 
@@ -329,12 +367,19 @@ pub fn bytes_transferred(lab: &Context<impl Nodes>, standby: &NodeName, upstream
 
 pub fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
     let one = |a: &LinkEnd, b: &LinkEnd| {
-        let kinds: Vec<String> =
-            faults.direction_faults(a, b).active_faults_worst_first().map(LinkFaultKind::badge_text).collect();
+        let kinds: Vec<String> = faults
+            .direction_faults(a, b)
+            .active_faults_worst_first()
+            .map(LinkFaultKind::badge_text)
+            .collect();
         (!kinds.is_empty()).then(|| format!("{a} to {b} {}", kinds.join(", ")))
     };
     let both: Vec<String> = [one(from, to), one(to, from)].into_iter().flatten().collect();
-    if both.is_empty() { "carries everything".to_owned() } else { both.join("; ") }
+    if both.is_empty() {
+        "carries everything".to_owned()
+    } else {
+        both.join("; ")
+    }
 }
 
 /// Reports the relays' traffic until the lab ends.
@@ -343,7 +388,11 @@ pub fn spawn_traffic_reporter<R: Nodes>(lab: &Arc<Context<R>>) {
     tokio::spawn(async move {
         let (mut clock, mut last) = (skipping_interval(TRAFFIC_REPORT_INTERVAL), Vec::new());
         while tick_unless_stopped(&mut clock, &lab.shutdown).await {
-            let mut now: Vec<Traffic> = lab.links().iter().map(|(pair, link)| link.traffic(pair.clone())).collect();
+            let mut now: Vec<Traffic> = lab
+                .links()
+                .iter()
+                .map(|(pair, link)| link.traffic(pair.clone()))
+                .collect();
             now.extend(lab.application_traffic());
             if now != last {
                 last.clone_from(&now);
@@ -367,7 +416,8 @@ pub fn remove_links_of_node(lab: &Context<impl Nodes>, node: &NodeName) {
     let mut conditions = lab.network_conditions();
     conditions.faults.remove_faults_of_node(node);
     conditions.regions.forget(node);
-    lab.links().retain(|(from, to), _| from.node() != Some(node) && to.node() != Some(node));
+    lab.links()
+        .retain(|(from, to), _| from.node() != Some(node) && to.node() != Some(node));
 }
 
 pub fn remove_link(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) {

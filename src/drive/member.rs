@@ -18,7 +18,8 @@ use crate::pg::{archive, conf, sql};
 use crate::runtime::{DataOrigin, Nodes, Power, Runtime};
 
 pub async fn follow_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> ActionResult {
-    op.run_and_show_sql(upstream, &sql::create_slots(&[standby.as_str()])).await?;
+    op.run_and_show_sql(upstream, &sql::create_slots(&[standby.as_str()]))
+        .await?;
     let from = link::open_link_to_upstream(&op.lab, standby, upstream).await?;
     for (name, value) in standby::set_primary_conninfo(&op.lab, standby, &from).await? {
         op.steps.record_setting_change(standby, name, Some(&value));
@@ -46,7 +47,8 @@ pub async fn make_standbys_follow(
 pub async fn add_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> ActionResult {
     op.lab.control_connection(upstream)?;
     op.lab.network_conditions().regions.place_with_upstream(name, upstream);
-    op.run_and_show_sql(upstream, &sql::create_slots(&[name.as_str()])).await?;
+    op.run_and_show_sql(upstream, &sql::create_slots(&[name.as_str()]))
+        .await?;
     if let Err(failure) = create_standby(op, name, upstream).await {
         clean_up_failed_add(&op.lab, name, Some(upstream)).await;
         return Err(failure);
@@ -59,7 +61,9 @@ pub async fn add_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream
 async fn create_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.show_node_activity(name, "pg_basebackup").await;
-    lab.runtime.create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
+    lab.runtime
+        .create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)])
+        .await?;
     let from = link::open_link_to_upstream(lab, name, upstream).await?;
     let arrivals = link::connection_count(lab, name, upstream);
     let copied = standby::run_postgres_program(op, name, &conf::base_backup_job(&from)).await;
@@ -96,11 +100,19 @@ pub async fn add_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> A
 async fn create_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.show_node_activity(name, "initdb").await;
-    lab.runtime.create(name, DataOrigin::Empty, &[conf::superuser_password_file(&lab.passwords)?]).await?;
+    lab.runtime
+        .create(
+            name,
+            DataOrigin::Empty,
+            &[conf::superuser_password_file(&lab.passwords)?],
+        )
+        .await?;
     standby::run_postgres_program(op, name, &conf::initdb_job(&lab.key)).await?;
     // Its segments have the same names as the cluster's.
     let settings = archive::without_archiving(lab.settings());
-    lab.runtime.write_files(name, &conf::files_after_initdb(name, &lab.passwords, &settings, &[])).await?;
+    lab.runtime
+        .write_files(name, &conf::files_after_initdb(name, &lab.passwords, &settings, &[]))
+        .await?;
     lab.show_node_activity(name, "starting").await;
     launch_and_wait_until_ready(lab, name, None).await?;
     spawn_sampler(lab, name);
@@ -111,7 +123,9 @@ async fn create_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> Re
 pub async fn add_empty_node(op: &Operation<impl Runtime>, name: &NodeName) -> ActionResult {
     let lab = &op.lab;
     op.steps.record_note(format!("{name}: an empty data directory"));
-    lab.runtime.create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
+    lab.runtime
+        .create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)])
+        .await?;
     register_node(lab, name, None, lab.control_passwords()).await?;
     spawn_sampler(lab, name);
     Ok(OpOutput::Plain)
@@ -136,8 +150,11 @@ async fn register_node(
     passwords: Vec<Secret>,
 ) -> Result<Control> {
     let control = Control::new(lab.runtime.control_address(node).await?, passwords);
-    let handle =
-        NodeHandle { control: control.clone(), sampler_token: lab.shutdown.child_token(), upstream: upstream.cloned() };
+    let handle = NodeHandle {
+        control: control.clone(),
+        sampler_token: lab.shutdown.child_token(),
+        upstream: upstream.cloned(),
+    };
     if let Some(old) = lab.nodes().insert(node.clone(), handle) {
         old.sampler_token.cancel();
     }
@@ -182,7 +199,8 @@ pub async fn run_remove_action(
     node: &NodeName,
     upstream: Option<&NodeName>,
 ) -> ActionResult {
-    op.steps.record_container_command(node, "rm -f -v", "stopped and its directory removed");
+    op.steps
+        .record_container_command(node, "rm -f -v", "stopped and its directory removed");
     if let Some(upstream) = upstream {
         op.steps.record_sql(upstream, sql::drop_slot(node.as_str()));
     }

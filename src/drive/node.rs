@@ -39,7 +39,8 @@ pub async fn apply_power_action(
     }
     match power {
         commands::PowerAction::Kill => {
-            op.steps.record_container_command(node, "kill", "kill -9 of the postmaster and all its children");
+            op.steps
+                .record_container_command(node, "kill", "kill -9 of the postmaster and all its children");
             lab.runtime.kill(node).await?;
             link::on_node_stopped(lab, node);
         }
@@ -50,11 +51,13 @@ pub async fn apply_power_action(
             start(op, node).await?;
         }
         commands::PowerAction::Freeze => {
-            op.steps.record_container_command(node, "pause", "kill -STOP of the postmaster and all its children");
+            op.steps
+                .record_container_command(node, "pause", "kill -STOP of the postmaster and all its children");
             lab.runtime.freeze(node).await?;
         }
         commands::PowerAction::Thaw => {
-            op.steps.record_container_command(node, "unpause", "kill -CONT of the postmaster and all its children");
+            op.steps
+                .record_container_command(node, "unpause", "kill -CONT of the postmaster and all its children");
             lab.runtime.thaw(node).await?;
             lab.control_connection(node)?.reset_connection().await;
             lab.sample_all_nodes().await;
@@ -146,7 +149,11 @@ pub async fn alter_setting_on_nodes(
     match (missed.is_empty(), reached.is_empty()) {
         (true, _) => Ok(OpOutput::Plain),
         (_, true) => Err(Failure(missed.join("; "))),
-        _ => Err(Failure(format!("{}; it is in force on {}", missed.join("; "), reached.join(", ")))),
+        _ => Err(Failure(format!(
+            "{}; it is in force on {}",
+            missed.join("; "),
+            reached.join(", ")
+        ))),
     }
 }
 
@@ -162,8 +169,13 @@ pub async fn raise_restart_settings(
     }
     let found = runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?;
     let text = found.ok_or_else(|| Failure(format!("there is no database in {node}")))?;
-    let raised = settings.iter().map(|(name, value)| Setting::new(name, &value.to_string()));
-    let file = [conf::auto_conf_with_settings(&text, &raised.collect::<Result<Vec<_>, _>>()?)];
+    let raised = settings
+        .iter()
+        .map(|(name, value)| Setting::new(name, &value.to_string()));
+    let file = [conf::auto_conf_with_settings(
+        &text,
+        &raised.collect::<Result<Vec<_>, _>>()?,
+    )];
     op.steps.record_written_files(node, &file);
     runtime.write_files(node, &file).await?;
     start(op, node).await?;
@@ -182,8 +194,18 @@ pub async fn append_config_line(op: &Operation<impl Runtime>, node: &NodeName, f
             line = line.replace(&placeholder, &conf::escaped_conninfo(&from, &lab.passfile_path(node)));
         }
     }
-    op.steps.record_written_files(node, &[NodeFile { path: path.clone(), text: line.clone() }]);
-    let text = if line.is_empty() { before } else { format!("{before}{line}\n") };
+    op.steps.record_written_files(
+        node,
+        &[NodeFile {
+            path: path.clone(),
+            text: line.clone(),
+        }],
+    );
+    let text = if line.is_empty() {
+        before
+    } else {
+        format!("{before}{line}\n")
+    };
     lab.runtime.write_files(node, &[NodeFile { path, text }]).await?;
     Ok(OpOutput::Plain)
 }
@@ -191,15 +213,22 @@ pub async fn append_config_line(op: &Operation<impl Runtime>, node: &NodeName, f
 /// What a server's configuration files set, apart from defaults.
 pub async fn read_config_file_settings(op: &Operation<impl Nodes>, node: &NodeName) -> ActionResult {
     op.steps.record_sql(node, FILES);
-    let answer =
-        op.lab.control_connection(node)?.run_sql_text(Privileges::Owner, FILES, QueryLimits::default()).await?;
+    let answer = op
+        .lab
+        .control_connection(node)?
+        .run_sql_text(Privileges::Owner, FILES, QueryLimits::default())
+        .await?;
     Ok(OpOutput::Files(to_sql_result(answer)))
 }
 
 pub async fn set_wal_replay_paused(op: &Operation<impl Nodes>, node: &NodeName, pause: bool) -> ActionResult {
-    op.run_and_show_sql(node, if pause { sql::REPLAY_PAUSE } else { sql::REPLAY_RESUME }).await?;
+    op.run_and_show_sql(node, if pause { sql::REPLAY_PAUSE } else { sql::REPLAY_RESUME })
+        .await?;
     if pause {
-        sample_until(&op.lab.control_connection(node)?, RELOAD_TIMEOUT, |sample| sample.replay_paused).await?;
+        sample_until(&op.lab.control_connection(node)?, RELOAD_TIMEOUT, |sample| {
+            sample.replay_paused
+        })
+        .await?;
     }
     op.lab.sample_node(node).await;
     Ok(OpOutput::Plain)

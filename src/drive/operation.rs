@@ -18,8 +18,15 @@ pub struct Operation<R: Nodes> {
 
 impl<R: Nodes> Operation<R> {
     pub fn new(lab: &Arc<Context<R>>, id: OpId) -> Self {
-        let steps = Steps { command_line: lab.runtime.engine_cli_and_name_prefix(), all: Mutex::default() };
-        Self { lab: Arc::clone(lab), id, steps }
+        let steps = Steps {
+            command_line: lab.runtime.engine_cli_and_name_prefix(),
+            all: Mutex::default(),
+        };
+        Self {
+            lab: Arc::clone(lab),
+            id,
+            steps,
+        }
     }
 
     /// The same operation, for a part whose steps are not shown.
@@ -59,7 +66,10 @@ impl Steps {
 
     /// SQL exactly as it is sent, without prose: the user may paste it.
     pub fn record_sql(&self, node: &NodeName, text: impl Display) {
-        self.push(ExactStep::Sql { node: node.clone(), text: text.to_string() });
+        self.push(ExactStep::Sql {
+            node: node.clone(),
+            text: text.to_string(),
+        });
     }
 
     /// A setting that is set or (None) reset, and the reload.
@@ -72,16 +82,29 @@ impl Steps {
     pub fn record_written_files(&self, node: &NodeName, files: &[NodeFile]) {
         for file in files {
             let NodePath::Data(path) = &file.path else { continue };
-            let lines = file.text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+            let lines = file
+                .text
+                .lines()
+                .filter(|line| !line.is_empty() && !line.starts_with('#'));
             let lines = lines.map(str::to_owned).collect();
-            self.push(ExactStep::File { node: node.clone(), path: path.clone(), lines });
+            self.push(ExactStep::File {
+                node: node.clone(),
+                path: path.clone(),
+                lines,
+            });
         }
     }
 
     /// A PostgreSQL program that runs for a node.
     pub fn record_program_run(&self, node: &NodeName, job: &NodeJob) {
-        let argv = std::iter::once(&job.program).chain(&job.args).map(ToString::to_string).collect();
-        self.push(ExactStep::Program { node: node.clone(), argv });
+        let argv = std::iter::once(&job.program)
+            .chain(&job.args)
+            .map(ToString::to_string)
+            .collect();
+        self.push(ExactStep::Program {
+            node: node.clone(),
+            argv,
+        });
     }
 
     /// Something done to the lab's own parts, or a remark about the steps, in prose.

@@ -48,7 +48,12 @@ pub async fn sample_until(control: &Control, limit: Duration, accept: impl Fn(&S
         match control.sample().await {
             Ok(sample) if accept(&sample) => return Ok(sample),
             _ if Instant::now() < deadline => sleep(SAMPLE_INTERVAL).await,
-            Ok(_) => return Err(Failure(format!("timed out after {} s; see the node's log", limit.as_secs()))),
+            Ok(_) => {
+                return Err(Failure(format!(
+                    "timed out after {} s; see the node's log",
+                    limit.as_secs()
+                )));
+            }
             Err(error) => return Err(error.into()),
         }
     }

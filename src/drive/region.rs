@@ -11,8 +11,9 @@ pub async fn set_distances(op: &Operation<impl Nodes>, regions: &Regions) -> Act
         conditions.regions = regions.clone();
         for (pair, link) in op.lab.links().iter() {
             if link.apply_network_conditions(pair, &conditions) {
-                let away =
-                    regions.distance_between(&pair.0, &pair.1).map_or("next to it".to_owned(), |away| away.to_string());
+                let away = regions
+                    .distance_between(&pair.0, &pair.1)
+                    .map_or("next to it".to_owned(), |away| away.to_string());
                 op.steps.record_note(format!("relay {} to {}: {away}", pair.0, pair.1));
             }
         }

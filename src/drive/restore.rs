@@ -44,11 +44,16 @@ pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> Ac
             restored?
         }
         RestoreAction::Count(node) => {
-            op.steps.record_note(format!("{node}: the rows of replab.writes, compared with the ledger"));
+            op.steps
+                .record_note(format!("{node}: the rows of replab.writes, compared with the ledger"));
             let control = own_connection(&op.lab, node).await?;
             RestoreOutput::Counted(read_copy(&op.lab, node, &control, started).await?)
         }
-        RestoreAction::Promote { node, resets_lock_timeout, archives } => {
+        RestoreAction::Promote {
+            node,
+            resets_lock_timeout,
+            archives,
+        } => {
             boxed(|| promotion::promote_manually(op, node)).await?;
             let control = own_connection(&op.lab, node).await?;
             if *resets_lock_timeout {
@@ -86,7 +91,10 @@ async fn take_backup(
     let xmin = control.query_value(sql::XMIN).await.unwrap_or(0);
     // The next backup must know the store's size. If this fails, the periodic listing catches up.
     drop(archive::store::refresh(&op.lab).await);
-    Ok(RestoreOutput::BackedUp { contents: BackupContents { xmin, ..contents }, clock_us })
+    Ok(RestoreOutput::BackedUp {
+        contents: BackupContents { xmin, ..contents },
+        clock_us,
+    })
 }
 
 async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started: Instant) -> Result<RestoreOutput> {
@@ -96,16 +104,29 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
     boxed(|| lab.runtime.create(name, DataOrigin::Empty, &files)).await?;
     let (backup, target) = boxed(|| resolve_target(op, plan)).await?;
     let lines = restore::recovery_settings(plan, &target, &lab.runtime.store_path());
-    let settings = format!("{}\n{} = off\n{}", restore::RECOVERY_DEFAULTS, restore::FSYNC, lines.join("\n"));
+    let settings = format!(
+        "{}\n{} = off\n{}",
+        restore::RECOVERY_DEFAULTS,
+        restore::FSYNC,
+        lines.join("\n")
+    );
     record_command(op, name, &restore::copy_command(&backup));
     for (path, lines) in [(conf::AUTO_CONF, lines), ("recovery.signal", Vec::new())] {
-        op.steps.push(ExactStep::File { node: name.clone(), path: path.to_owned(), lines });
+        op.steps.push(ExactStep::File {
+            node: name.clone(),
+            path: path.to_owned(),
+            lines,
+        });
     }
     shell::run_own_script(lab, name, &restore::restore_script(&backup), &[settings], TIMEOUT).await?;
     lab.show_node_activity(name, "recovering").await;
     record_command(op, name, "pg_ctl start");
     let control = boxed(|| member::launch_without_waiting(lab, name, None, lab.control_passwords())).await?;
-    let removed = lab.nodes().get(name).map(|handle| handle.sampler_token.clone()).unwrap_or_default();
+    let removed = lab
+        .nodes()
+        .get(name)
+        .map(|handle| handle.sampler_token.clone())
+        .unwrap_or_default();
     tokio::select! {
         () = removed.cancelled() => return Err(Failure(format!("{name} was removed meanwhile"))),
         stopped = timeout(TIMEOUT, wait_until_recovery_stops(&control)) => {
@@ -113,7 +134,8 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
         }
         _ = boxed(|| node::wait_for_exit(lab, name)) => return Err(Failure("the server ended during recovery".to_owned())),
     }
-    op.steps.record_note("(to save time, the lab turns fsync off until here; don't do that on a real server)");
+    op.steps
+        .record_note("(to save time, the lab turns fsync off until here; don't do that on a real server)");
     let control = control.with_long_timeout();
     control.alter_system(restore::FSYNC, None).await?;
     let reading = read_copy(lab, name, &control, started).await?;
@@ -135,7 +157,8 @@ async fn resolve_target(op: &Operation<impl Runtime>, plan: &RestorePlan) -> Res
         let none =
             "no archived transaction has dropped a table. If one just did, `archive switch` archives its segment";
         let (xid, lsn) = restore::parse_commit_record(&record).ok_or_else(|| Failure(none.to_owned()))?;
-        op.steps.record_note(format!("(the last one is transaction {xid}, at {lsn})"));
+        op.steps
+            .record_note(format!("(the last one is transaction {xid}, at {lsn})"));
         (Target::BeforeXid(xid), lsn)
     } else {
         (plan.request.target.clone(), Lsn(u64::MAX))
@@ -186,15 +209,27 @@ async fn read_copy(
     };
     let (sample, rows) = tokio::join!(control.sample(), rows);
     let sample = sample?;
-    lab.report_observation(name, NodeObservation::Sample(Box::new(sample.clone()))).await;
+    lab.report_observation(name, NodeObservation::Sample(Box::new(sample.clone())))
+        .await;
     let end = match sample.role {
         Role::Primary => control.ancestor_fork_points(sample.timeline).await?.pop(),
-        Role::Standby => {
-            Some((control.query_value(sql::REPLAYED_TIMELINE).await?, sample.replayed.unwrap_or(sample.wal)))
-        }
+        Role::Standby => Some((
+            control.query_value(sql::REPLAYED_TIMELINE).await?,
+            sample.replayed.unwrap_or(sample.wal),
+        )),
     };
-    let reached_us = control.query_column(sql::REACHED).await?.first().and_then(|us| us.parse().ok());
-    Ok(CopyReading { clock_us: clock_at(control, started).await?, reached_us, end, locked, rows })
+    let reached_us = control
+        .query_column(sql::REACHED)
+        .await?
+        .first()
+        .and_then(|us| us.parse().ok());
+    Ok(CopyReading {
+        clock_us: clock_at(control, started).await?,
+        reached_us,
+        end,
+        locked,
+        rows,
+    })
 }
 
 /// A connection apart from the sampler's: a copy keeps a small machine busy, and a sample that times out closes that one.
@@ -207,9 +242,15 @@ async fn own_connection(lab: &Context<impl Nodes>, node: &NodeName) -> Result<Co
 /// The server's clock at an earlier moment, in microseconds since 1970. The time that the query takes makes it late, never early.
 async fn clock_at(control: &Control, moment: Instant) -> Result<i64> {
     let elapsed = moment.elapsed().as_micros() as u64;
-    Ok(control.query_value::<i64>(sql::CLOCK).await?.saturating_sub_unsigned(elapsed))
+    Ok(control
+        .query_value::<i64>(sql::CLOCK)
+        .await?
+        .saturating_sub_unsigned(elapsed))
 }
 
 fn record_command(op: &Operation<impl Nodes>, node: &NodeName, command: &str) {
-    op.steps.push(ExactStep::Program { node: node.clone(), argv: vec![command.to_owned()] });
+    op.steps.push(ExactStep::Program {
+        node: node.clone(),
+        argv: vec![command.to_owned()],
+    });
 }

@@ -28,12 +28,16 @@ pub async fn apply_sync_rule(
     op.steps.record_setting_change(node, SETTING, Some(&names));
     if wake_waiting_commits {
         op.steps.record_sql(node, sql::NUDGE);
-        op.steps.record_note("(the nudge makes standbys reply, so that waiting commits are rechecked)");
+        op.steps
+            .record_note("(the nudge makes standbys reply, so that waiting commits are rechecked)");
         control.set_sync_standby_names(&names).await?;
     } else {
         control.alter_system(SETTING, Some(&names)).await?;
     }
-    sample_until(&control, RELOAD_TIMEOUT, |sample| sample.settings.synchronous_standby_names == names).await?;
+    sample_until(&control, RELOAD_TIMEOUT, |sample| {
+        sample.settings.synchronous_standby_names == names
+    })
+    .await?;
     if !wait_until_effective(&control, APPLY_TIMEOUT).await? {
         let limit = APPLY_TIMEOUT.as_secs();
         return Err(Failure(format!(

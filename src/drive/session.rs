@@ -39,9 +39,21 @@ impl Session {
     /// Logs in as the lab's superuser, or with a lesson's privileges.
     pub async fn open(lab: &Context<impl Nodes>, node: &NodeName, as_lesson: bool) -> Result<Self> {
         let control = lab.control_connection(node)?;
-        let login = timeout(SILENCE_TIMEOUT, control.open_console(lab.sql_privileges(as_lesson), STATEMENT_TIMEOUT));
-        let console = login.await.map_err(|_| silent(node))?.map_err(|why| Failure(format!("{node}: {why}")))?;
-        let mut session = Self { node: node.clone(), console: Some(console), control, pid: 0, out: lab.out.clone() };
+        let login = timeout(
+            SILENCE_TIMEOUT,
+            control.open_console(lab.sql_privileges(as_lesson), STATEMENT_TIMEOUT),
+        );
+        let console = login
+            .await
+            .map_err(|_| silent(node))?
+            .map_err(|why| Failure(format!("{node}: {why}")))?;
+        let mut session = Self {
+            node: node.clone(),
+            console: Some(console),
+            control,
+            pid: 0,
+            out: lab.out.clone(),
+        };
         session.pid = session.column(waits::START).await?.concat().parse().unwrap_or_default();
         Ok(session)
     }
@@ -54,13 +66,21 @@ impl Session {
 
     /// The first column of [`Self::query`], without NULLs.
     pub async fn column(&mut self, text: &str) -> Result<Vec<String>> {
-        Ok(self.query(text).await?.into_iter().filter_map(|row| row.into_iter().next()?).collect())
+        Ok(self
+            .query(text)
+            .await?
+            .into_iter()
+            .filter_map(|row| row.into_iter().next()?)
+            .collect())
     }
 
     /// Like [`Self::query`], for callers that expect the server's error.
     pub async fn try_query(&mut self, text: &str) -> Result<Result<TextRows, ServerError>> {
         let node = self.node.clone();
-        let mut console = self.console.take().ok_or_else(|| Failure(format!("the session on {node} has ended")))?;
+        let mut console = self
+            .console
+            .take()
+            .ok_or_else(|| Failure(format!("the session on {node} has ended")))?;
         // The server's own timeout comes first, except during a commit.
         let time = STATEMENT_TIMEOUT + SILENCE_TIMEOUT;
         let mut wait = None;
@@ -76,12 +96,15 @@ impl Session {
         let answer = answer?;
         let lost = answer.lost.clone();
         self.console = (!answer.unfinished).then_some(console);
-        let waited = wait.map(|wait| format!(", after waiting for {wait}")).unwrap_or_default();
+        let waited = wait
+            .map(|wait| format!(", after waiting for {wait}"))
+            .unwrap_or_default();
         match answer.results() {
             Ok(mut results) => Ok(Ok(results.pop().unwrap_or_default())),
-            Err(Some(error)) if is_timeout(&error) => {
-                Ok(Err(ServerError { message: error.message + &waited, ..error }))
-            }
+            Err(Some(error)) if is_timeout(&error) => Ok(Err(ServerError {
+                message: error.message + &waited,
+                ..error
+            })),
             Err(Some(error)) => Ok(Err(error)),
             Err(None) => {
                 let why = lost.unwrap_or_else(|| format!("the statement has not ended within {} s", time.as_secs()));
@@ -99,7 +122,9 @@ impl Session {
         let (query, mut answered) = (waits::describe_wait(self.pid), Instant::now());
         while answered.elapsed() < SILENCE_TIMEOUT {
             sleep(WAIT_POLL_INTERVAL).await;
-            let Ok(mut found) = self.control.query_column(&query).await else { continue };
+            let Ok(mut found) = self.control.query_column(&query).await else {
+                continue;
+            };
             answered = Instant::now();
             if let Some(wait) = found.pop().filter(|wait| shown.as_ref() != Some(wait)) {
                 let text = format!("waits for {wait}");
@@ -156,7 +181,9 @@ type AllResults<T, F> = Map<JoinAll<F>, fn(Vec<Result<T>>) -> Result<Vec<T>>>;
 
 /// Whether a [`Session`]'s statement failed because it didn't get a lock.
 pub fn is_lock_error(Failure(why): &Failure) -> bool {
-    waits::LOCK_ERRORS.iter().any(|code| why.ends_with(&format!("(SQLSTATE {code})")))
+    waits::LOCK_ERRORS
+        .iter()
+        .any(|code| why.ends_with(&format!("(SQLSTATE {code})")))
 }
 
 /// Pauses before the next attempt if this one failed for want of a lock. Returns any other failure, and this one after `deadline`.

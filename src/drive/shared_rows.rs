@@ -55,10 +55,16 @@ impl PeerServer<'_> {
 
     /// The names of the conflict counters that have grown.
     fn grown_conflict_counters(&self, before: &SubscriberSample, now: &SubscriberSample) -> Vec<String> {
-        let old =
-            |name: &String| self.subscription_row(before).and_then(|row| row.conflicts.get(name).copied()).unwrap_or(0);
+        let old = |name: &String| {
+            self.subscription_row(before)
+                .and_then(|row| row.conflicts.get(name).copied())
+                .unwrap_or(0)
+        };
         let counters = self.subscription_row(now).into_iter().flat_map(|row| &row.conflicts);
-        counters.filter(|(name, count)| **count > old(name)).map(|(name, _)| name.clone()).collect()
+        counters
+            .filter(|(name, count)| **count > old(name))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 }
 
@@ -92,21 +98,46 @@ pub async fn provoke_conflict(
     let written = write_until_first_refusal(op, &sides, conflicting_statements(kind, id, a, b)).await;
     link::set_traffic_blocked(lab, &pair.nodes, false).await;
     let refused = written?;
-    op.steps.record_note(format!("relays between {a} and {b}: carry everything"));
+    op.steps
+        .record_note(format!("relays between {a} and {b}: carry everything"));
     let copies = compare_item_copies(&op.lab, pair, &before).await?;
     // A refused write makes no conflict, so there is none to wait for.
-    let limit = if refused.is_some() { Duration::ZERO } else { CONFLICT_COUNT_TIMEOUT };
+    let limit = if refused.is_some() {
+        Duration::ZERO
+    } else {
+        CONFLICT_COUNT_TIMEOUT
+    };
     let counted = |now: &Counters| [0, 1].map(|n| sides[n].grown_conflict_counters(&before[n], &now[n]));
     let is_counted = |now: &Counters| !now[0].counts_conflicts || counted(now).iter().all(|names| !names.is_empty());
-    let after = poll_until_accepted(limit, COUNT_POLL_INTERVAL, || read_conflict_counters(&sides), is_counted).await?;
+    let after = poll_until_accepted(
+        limit,
+        COUNT_POLL_INTERVAL,
+        || read_conflict_counters(&sides),
+        is_counted,
+    )
+    .await?;
     report_conflict_counters(lab, pair, &after).await;
-    let items = if has_converged(&copies) { read_items(lab, a).await? } else { Vec::new() };
+    let items = if has_converged(&copies) {
+        read_items(lab, a).await?
+    } else {
+        Vec::new()
+    };
     let left = items.into_iter().find(|item| item.id == id).map(|item| {
         let winner = usize::from(item.writer == b.as_str());
         (item, winner)
     });
-    let (stopped, counts) = (sides_with_new_apply_errors(&sides, &before, &after), after[0].counts_conflicts);
-    Ok(ConflictOutcome { copies, stopped, counted: counted(&after), counts, survivor: left, refused })
+    let (stopped, counts) = (
+        sides_with_new_apply_errors(&sides, &before, &after),
+        after[0].counts_conflicts,
+    );
+    Ok(ConflictOutcome {
+        copies,
+        stopped,
+        counted: counted(&after),
+        counts,
+        survivor: left,
+        refused,
+    })
 }
 
 /// The statements of both sides, alternating, starting with the first.
@@ -191,17 +222,22 @@ pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &Replica
     let first = next_unused_row_key(&sides).await?;
     let ids: Vec<i32> = (first..first + CONTENDED_ROWS).collect();
     for id in &ids {
-        op.run_apart_and_show_sql(a.name, &shared_rows::insert(*id, a.name, None)).await?;
+        op.run_apart_and_show_sql(a.name, &shared_rows::insert(*id, a.name, None))
+            .await?;
     }
     wait_for_mutual_replication(&op.lab, pair).await?;
     let before = read_conflict_counters(&sides).await?;
     let reversed: Vec<i32> = ids.iter().rev().copied().collect();
     op.steps.record_sql(a.name, shared_rows::update(ids[0], a.name));
     op.steps.record_sql(b.name, shared_rows::update(reversed[0], b.name));
-    op.steps.record_note(format!("and so on, for {} s, on a connection to each", CONTENTION_DURATION.as_secs()));
+    op.steps.record_note(format!(
+        "and so on, for {} s, on a connection to each",
+        CONTENTION_DURATION.as_secs()
+    ));
     let ((updates_a, refused_a), (updates_b, refused_b)) = try_join(
         a.control.update_rows_for_duration(&ids, a.name, CONTENTION_DURATION),
-        b.control.update_rows_for_duration(&reversed, b.name, CONTENTION_DURATION),
+        b.control
+            .update_rows_for_duration(&reversed, b.name, CONTENTION_DURATION),
     )
     .await?;
     let copies = compare_item_copies(&op.lab, pair, &before).await?;
@@ -224,11 +260,18 @@ pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &Replica
 /// A key that no row of these servers has had yet.
 async fn next_unused_row_key([a, b]: &PeerServers<'_>) -> Result<i32> {
     let text = shared_rows::next_conflict_key();
-    Ok(a.control.query_value::<i32>(&text).await?.max(b.control.query_value(&text).await?))
+    Ok(a.control
+        .query_value::<i32>(&text)
+        .await?
+        .max(b.control.query_value(&text).await?))
 }
 
 async fn read_conflict_counters([a, b]: &PeerServers<'_>) -> Result<Counters> {
-    Ok(try_join(a.control.sample_subscriptions(), b.control.sample_subscriptions()).await?.into())
+    Ok(
+        try_join(a.control.sample_subscriptions(), b.control.sample_subscriptions())
+            .await?
+            .into(),
+    )
 }
 
 /// For each side, whether it has failed to apply a change since `before`.
@@ -240,7 +283,8 @@ fn sides_with_new_apply_errors(sides: &PeerServers<'_>, before: &Counters, now: 
 /// Shows the counters of both sides on the screen before the next sample is due.
 async fn report_conflict_counters(lab: &Context<impl Nodes>, pair: &ReplicationPair, counters: &Counters) {
     for (node, found) in pair.nodes.iter().zip(counters) {
-        lab.report_observation(node, NodeObservation::Subscriptions(found.clone())).await;
+        lab.report_observation(node, NodeObservation::Subscriptions(found.clone()))
+            .await;
     }
 }
 
@@ -261,15 +305,22 @@ async fn compare_item_copies(
     before: &Counters,
 ) -> Result<DiffResult> {
     let sides = &peer_servers_of(lab, pair)?;
-    let versions =
-        |row: &RowDifference| (row.id, row.sides.each_ref().map(|side| Some(side.as_ref()?.version.clone())));
+    let versions = |row: &RowDifference| {
+        (
+            row.id,
+            row.sides.each_ref().map(|side| Some(side.as_ref()?.version.clone())),
+        )
+    };
     let mut readings = DiffRounds::with_time_limit(DRAIN_TIMEOUT);
     loop {
         let drained = wait_which_writes_arrive(sides, before).await?;
         let mut mismatched = read_rows_of_both_sides(lab, &pair.nodes).await?;
         let identical = mismatched.extract_if(.., |row| row.sides[0] == row.sides[1]).count() as u64;
-        let moving =
-            if drained == [true; 2] { readings.drop_and_count_changing_rows(&mut mismatched, versions) } else { 0 };
+        let moving = if drained == [true; 2] {
+            readings.drop_and_count_changing_rows(&mut mismatched, versions)
+        } else {
+            0
+        };
         if readings.is_finished(moving) {
             let differing = mismatched.len() as u64;
             mismatched.truncate(MAX_ROWS_SHOWN);
@@ -320,12 +371,19 @@ async fn wait_for_mutual_replication(
 /// Like [`wait_for_mutual_replication`], but gives up where a side can't apply a change, or after a while. Whether the writes of the first side arrived, and those of the second.
 async fn wait_which_writes_arrive(sides: &PeerServers<'_>, before: &Counters) -> Result<[bool; 2]> {
     let ([a, b], started) = (sides, Instant::now());
-    let (of_a, of_b) = try_join(a.control.write_catch_up_token(a.name), b.control.write_catch_up_token(b.name)).await?;
+    let (of_a, of_b) = try_join(
+        a.control.write_catch_up_token(a.name),
+        b.control.write_catch_up_token(b.name),
+    )
+    .await?;
     let mut arrived = [false; 2];
     while started.elapsed() < DRAIN_TIMEOUT {
-        arrived = try_join(b.control.has_catch_up_token(a.name, &of_a), a.control.has_catch_up_token(b.name, &of_b))
-            .await?
-            .into();
+        arrived = try_join(
+            b.control.has_catch_up_token(a.name, &of_a),
+            a.control.has_catch_up_token(b.name, &of_b),
+        )
+        .await?
+        .into();
         let failed = sides_with_new_apply_errors(sides, before, &read_conflict_counters(sides).await?);
         if (arrived[0] || failed[1]) && (arrived[1] || failed[0]) {
             break;
@@ -341,8 +399,19 @@ pub async fn resolve_items(op: &Operation<impl Nodes>, pair: &ReplicationPair, k
     let mut copies = compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await?;
     if !has_converged(&copies) {
         let is_blocked = copies.drained != [true; 2];
-        let notes = Repair { op, pair, keep, selection: ITEMS, is_blocked }.run().await?;
-        copies = DiffResult { notes, ..compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await? };
+        let notes = Repair {
+            op,
+            pair,
+            keep,
+            selection: ITEMS,
+            is_blocked,
+        }
+        .run()
+        .await?;
+        copies = DiffResult {
+            notes,
+            ..compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await?
+        };
     }
     report_conflict_counters(lab, pair, &read_conflict_counters(&sides).await?).await;
     Ok(OpOutput::Diffed(copies))
@@ -355,7 +424,15 @@ pub async fn resolve_tables(
     keep: usize,
     selection: &str,
 ) -> ActionResult {
-    let notes = Repair { op, pair, keep, selection, is_blocked: false }.run().await?;
+    let notes = Repair {
+        op,
+        pair,
+        keep,
+        selection,
+        is_blocked: false,
+    }
+    .run()
+    .await?;
     let mut copies = diff::diff_tables(op, &pair.nodes, selection).await?;
     copies.notes.extend(notes);
     Ok(OpOutput::Diffed(copies))

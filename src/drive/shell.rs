@@ -21,10 +21,17 @@ const RECORDED_LINES: usize = 12;
 
 /// Starts a shell on a node, with the superuser's login and a link to every other node added to `spec`.
 pub async fn open_shell(lab: &Context<impl Runtime>, node: &NodeName, mut spec: ShellSpec) -> Result<Shell> {
-    spec.env.extend([("PGUSER", CONTROL_ROLE), ("PGDATABASE", DATABASE)].map(|(n, v)| (n.to_owned(), v.to_owned())));
+    spec.env
+        .extend([("PGUSER", CONTROL_ROLE), ("PGDATABASE", DATABASE)].map(|(n, v)| (n.to_owned(), v.to_owned())));
     for other in lab.node_names().iter().filter(|other| *other != node) {
-        let (to, name) = (link::open_link_for_shell(lab, node, other).await?, other.as_str().to_ascii_uppercase());
-        spec.env.extend([(format!("{name}_HOST"), to.host), (format!("{name}_PORT"), to.port.to_string())]);
+        let (to, name) = (
+            link::open_link_for_shell(lab, node, other).await?,
+            other.as_str().to_ascii_uppercase(),
+        );
+        spec.env.extend([
+            (format!("{name}_HOST"), to.host),
+            (format!("{name}_PORT"), to.port.to_string()),
+        ]);
     }
     lab.use_store();
     spec.first_files.push(conf::shell_passfile(&lab.passwords));
@@ -34,7 +41,11 @@ pub async fn open_shell(lab: &Context<impl Runtime>, node: &NodeName, mut spec: 
 /// The lines that an interactive shell begins with.
 pub fn shell_banner(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
     let is_local = lab.runtime.engine_cli_and_name_prefix().is_none();
-    let place = if is_local { "on your own machine: rm removes real files" } else { "in its container" };
+    let place = if is_local {
+        "on your own machine: rm removes real files"
+    } else {
+        "in its container"
+    };
     let mut lines = vec![
         format!("A shell for {node}, {place}. exit leaves."),
         "psql and pg_ctl act on this node. edit $PGDATA/FILE opens your editor.".to_owned(),
@@ -47,18 +58,37 @@ pub fn shell_banner(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
             [one] => format!(" (likewise {one})"),
             [one, ..] => format!(" (likewise {one} and the others)"),
         };
-        let faults = if lab.no_relay_reason().is_some() { "" } else { "; link faults apply" };
-        lines.push(format!("To reach {first}{more}: -h ${name}_HOST -p ${name}_PORT{faults}."));
+        let faults = if lab.no_relay_reason().is_some() {
+            ""
+        } else {
+            "; link faults apply"
+        };
+        lines.push(format!(
+            "To reach {first}{more}: -h ${name}_HOST -p ${name}_PORT{faults}."
+        ));
     }
-    lines.push(format!("Roles {CONTROL_ROLE} (superuser, default) and {REPL_ROLE}: passwords are in ~/.pgpass."));
+    lines.push(format!(
+        "Roles {CONTROL_ROLE} (superuser, default) and {REPL_ROLE}: passwords are in ~/.pgpass."
+    ));
     lines
 }
 
 /// Runs one line of `sh` to its end. Fails unless its exit code is 0.
 pub async fn run_script(op: &Operation<impl Runtime>, node: &NodeName, script: &str) -> ActionResult {
     let argv = ["sh", "-c", script].map(str::to_owned).to_vec();
-    op.steps.push(ExactStep::Program { node: node.clone(), argv: argv.clone() });
-    let mut shell = open_shell(&op.lab, node, ShellSpec { argv, ..ShellSpec::default() }).await?;
+    op.steps.push(ExactStep::Program {
+        node: node.clone(),
+        argv: argv.clone(),
+    });
+    let mut shell = open_shell(
+        &op.lab,
+        node,
+        ShellSpec {
+            argv,
+            ..ShellSpec::default()
+        },
+    )
+    .await?;
     drop(shell.input.send(ShellInput::End).await);
     let mut tail = Vec::new();
     let ended = timeout(SCRIPT_TIMEOUT, read_until_exit(&mut shell, &mut tail)).await;
@@ -73,7 +103,11 @@ pub async fn run_script(op: &Operation<impl Runtime>, node: &NodeName, script: &
         Ok(Err(why)) => why,
         Err(_) => format!("not done after {} s", SCRIPT_TIMEOUT.as_secs()),
     };
-    Err(Failure(if printed.is_empty() { why } else { format!("{why}: {}", ShellCommand::summarize_output(&printed)) }))
+    Err(Failure(if printed.is_empty() {
+        why
+    } else {
+        format!("{why}: {}", ShellCommand::summarize_output(&printed))
+    }))
 }
 
 /// Runs a script of the lab's own in a node's shell, with messages in English. Returns the end of its output; fails unless its exit code is 0.
@@ -86,8 +120,11 @@ pub(super) async fn run_own_script(
 ) -> Result<String> {
     let command = ["env", "LC_ALL=C", "sh", "-c", script, "sh"].map(str::to_owned);
     let words = command.into_iter().chain(args.iter().cloned()).collect();
-    let spec =
-        ShellSpec { argv: words, first_files: vec![conf::shell_passfile(&lab.passwords)], ..ShellSpec::default() };
+    let spec = ShellSpec {
+        argv: words,
+        first_files: vec![conf::shell_passfile(&lab.passwords)],
+        ..ShellSpec::default()
+    };
     let mut shell = boxed(|| lab.runtime.open_shell(node, &spec)).await?;
     drop(shell.input.send(ShellInput::End).await);
     let mut tail = Vec::new();
@@ -117,8 +154,15 @@ pub(super) async fn read_until_exit(shell: &mut Shell, tail: &mut Vec<u8>) -> Re
 /// The last lines of an output, without the lab's passwords: they are recorded.
 pub(super) fn last_lines(lab: &Context<impl Nodes>, tail: &[u8]) -> String {
     let text = String::from_utf8_lossy(tail).into_owned();
-    let text = lab.secrets().iter().fold(text, |text, secret| text.replace(secret.reveal(), "(password)"));
+    let text = lab
+        .secrets()
+        .iter()
+        .fold(text, |text, secret| text.replace(secret.reveal(), "(password)"));
     let lines = escape_each_line(&text);
-    let lines: Vec<&str> = lines.iter().map(|line| line.trim_end()).filter(|line| !line.is_empty()).collect();
+    let lines: Vec<&str> = lines
+        .iter()
+        .map(|line| line.trim_end())
+        .filter(|line| !line.is_empty())
+        .collect();
     lines[lines.len().saturating_sub(RECORDED_LINES)..].join("\n")
 }

@@ -39,23 +39,34 @@ impl Subscriptions {
     }
 
     pub fn published_by(&self, publisher: &NodeName) -> Vec<ResolvedSubscription> {
-        self.all().into_iter().filter(|subscription| subscription.publisher == *publisher).collect()
+        self.all()
+            .into_iter()
+            .filter(|subscription| subscription.publisher == *publisher)
+            .collect()
     }
 }
 
 /// Creates all subscriptions of a topology. Nothing has been written yet, so there are no rows to copy.
 pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Result<()> {
     let locate = |plan: &Subscription| {
-        let (publisher, subscriber) =
-            (topology.primary_of(&plan.from)?.clone(), topology.primary_of(&plan.to)?.clone());
-        Some(ResolvedSubscription { plan: plan.clone(), publisher, subscriber })
+        let (publisher, subscriber) = (
+            topology.primary_of(&plan.from)?.clone(),
+            topology.primary_of(&plan.to)?.clone(),
+        );
+        Some(ResolvedSubscription {
+            plan: plan.clone(),
+            publisher,
+            subscriber,
+        })
     };
     let placed: Vec<ResolvedSubscription> = topology.subscriptions.iter().filter_map(locate).collect();
     lock_ignoring_poison(&op.lab.subscriptions.placed).clone_from(&placed);
     if placed.is_empty() {
         return Ok(());
     }
-    op.lab.send_to_model(Msg::Phase(None, "joining the groups".to_owned())).await;
+    op.lab
+        .send_to_model(Msg::Phase(None, "joining the groups".to_owned()))
+        .await;
     create_slots_and_subscribe(op, &placed).await
 }
 
@@ -86,7 +97,10 @@ pub async fn subscribe_running_groups(
 
 /// The servers at the ends of these subscriptions, each once.
 fn endpoint_nodes(subscriptions: &[ResolvedSubscription]) -> Vec<NodeName> {
-    let ends: BTreeSet<&NodeName> = subscriptions.iter().flat_map(|one| [&one.publisher, &one.subscriber]).collect();
+    let ends: BTreeSet<&NodeName> = subscriptions
+        .iter()
+        .flat_map(|one| [&one.publisher, &one.subscriber])
+        .collect();
     ends.into_iter().cloned().collect()
 }
 
@@ -95,9 +109,18 @@ async fn create_slots_and_subscribe(op: &Operation<impl Nodes>, subscriptions: &
     lock_ignoring_poison(&lab.cluster.own_slots).extend(subscriptions.iter().map(|one| one.plan.name()));
     run_serially_per_server(subscriptions, |one| &one.publisher, |one| create_slot(lab, one)).await?;
     run_serially_per_server(subscriptions, |one| &one.subscriber, |one| subscribe(lab, one)).await?;
-    for ResolvedSubscription { plan, publisher, subscriber } in subscriptions {
-        op.steps.record_sql(publisher, sql::create_logical_slot(&plan.name(), synced));
-        op.steps.record_sql(subscriber, sql::create_subscription(&plan.name(), "...", plan.origin_option(), synced));
+    for ResolvedSubscription {
+        plan,
+        publisher,
+        subscriber,
+    } in subscriptions
+    {
+        op.steps
+            .record_sql(publisher, sql::create_logical_slot(&plan.name(), synced));
+        op.steps.record_sql(
+            subscriber,
+            sql::create_subscription(&plan.name(), "...", plan.origin_option(), synced),
+        );
     }
     run_serially_per_server(subscriptions, |one| &one.publisher, |one| wait_for_streaming(lab, one)).await
 }
@@ -110,7 +133,10 @@ async fn run_serially_per_server<'a, F: Future<Output = Result<()>>>(
 ) -> Result<()> {
     let mut servers: BTreeMap<&NodeName, Vec<F>> = BTreeMap::new();
     for subscription in subscriptions {
-        servers.entry(server(subscription)).or_default().push(work(subscription));
+        servers
+            .entry(server(subscription))
+            .or_default()
+            .push(work(subscription));
     }
     let in_turn = |works: Vec<F>| async {
         for work in works {
@@ -129,21 +155,35 @@ async fn create_slot(lab: &Context<impl Nodes>, subscription: &ResolvedSubscript
 async fn subscribe(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
     let ResolvedSubscription { plan, subscriber, .. } = subscription;
     let conninfo = publisher_conninfo(lab, subscription).await?;
-    let text = sql::create_subscription(&plan.name(), &conninfo, plan.origin_option(), lab.syncs_failover_slots());
+    let text = sql::create_subscription(
+        &plan.name(),
+        &conninfo,
+        plan.origin_option(),
+        lab.syncs_failover_slots(),
+    );
     session::run_apart(lab, subscriber, &text).await.map(drop)
 }
 
 async fn publisher_conninfo(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<String> {
     let from = link::open_link_to_upstream(lab, &subscription.subscriber, &subscription.publisher).await?;
-    Ok(conf::subscription_conninfo(&from, &lab.passfile_path(&subscription.subscriber)))
+    Ok(conf::subscription_conninfo(
+        &from,
+        &lab.passfile_path(&subscription.subscriber),
+    ))
 }
 
 async fn wait_for_streaming(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
-    let ResolvedSubscription { plan, publisher: from, subscriber: to } = subscription;
+    let ResolvedSubscription {
+        plan,
+        publisher: from,
+        subscriber: to,
+    } = subscription;
     let (control, names) = (lab.control_connection(from)?, [plan.name()]);
     if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, || control.is_streaming_to_all(&names)).await? {
         let limit = STREAM_TIMEOUT.as_secs();
-        return Err(Failure(format!("{to} has received no changes from {from} after {limit} s; its log says why")));
+        return Err(Failure(format!(
+            "{to} has received no changes from {from} after {limit} s; its log says why"
+        )));
     }
     Ok(())
 }
@@ -160,20 +200,36 @@ pub async fn drop_subscriptions(op: &Operation<impl Nodes>, subscriptions: &[Res
         missed.extend(left.into_iter().map(|why| (name.clone(), why)));
     }
     let still_joined = endpoint_nodes(&op.lab.subscriptions.all());
-    for node in endpoint_nodes(subscriptions).into_iter().filter(|node| !still_joined.contains(node)) {
+    for node in endpoint_nodes(subscriptions)
+        .into_iter()
+        .filter(|node| !still_joined.contains(node))
+    {
         // A server without subscriptions needs no conflict policy.
         drop(set_conflict_policy(op, &[node], ConflictPolicy::Off).await);
     }
-    Ok(OpOutput::Reconnected { moved: Vec::new(), new_slots: Vec::new(), missed })
+    Ok(OpOutput::Reconnected {
+        moved: Vec::new(),
+        new_slots: Vec::new(),
+        missed,
+    })
 }
 
 /// Drops a subscription without contacting its publisher, which may be gone, and then drops its slot. Says what is left, and why.
 async fn drop_and_list_leftovers(op: &Operation<impl Nodes>, subscription: &ResolvedSubscription) -> Vec<String> {
-    let ResolvedSubscription { plan, publisher, subscriber } = subscription;
+    let ResolvedSubscription {
+        plan,
+        publisher,
+        subscriber,
+    } = subscription;
     let (name, mut left) = (plan.name(), Vec::new());
     op.steps.record_sql(subscriber, sql::drop_subscription(&name));
     let dropped = async {
-        if op.lab.control_connection(subscriber)?.has_row(&sql::has_subscription(&name)).await? {
+        if op
+            .lab
+            .control_connection(subscriber)?
+            .has_row(&sql::has_subscription(&name))
+            .await?
+        {
             let mut session = Session::open(&op.lab, subscriber, false).await?;
             for statement in sql::drop_subscription(&name).split("; ") {
                 session.query(statement).await?;
@@ -181,11 +237,21 @@ async fn drop_and_list_leftovers(op: &Operation<impl Nodes>, subscription: &Reso
         }
         Ok::<_, Failure>(())
     };
-    left.extend(dropped.await.err().map(|why| format!("{subscriber} still has {name}: {why}")));
+    left.extend(
+        dropped
+            .await
+            .err()
+            .map(|why| format!("{subscriber} still has {name}: {why}")),
+    );
     link::remove_link(&op.lab, subscriber, publisher);
     op.steps.record_sql(publisher, sql::drop_slot(&name));
     let freed = async { drop_slot(&op.lab.control_connection(publisher)?, &name).await };
-    left.extend(freed.await.err().map(|why| format!("{publisher} still keeps WAL for {name}: {why}")));
+    left.extend(
+        freed
+            .await
+            .err()
+            .map(|why| format!("{publisher} still keeps WAL for {name}: {why}")),
+    );
     left
 }
 
@@ -206,7 +272,9 @@ pub async fn set_conflict_policy(
     let mut unsent = BTreeSet::new();
     for session in &mut sessions {
         op.steps.record_sql(&session.node, &text);
-        let Some(items) = read_tables(session).await?.remove(ITEMS) else { continue };
+        let Some(items) = read_tables(session).await?.remove(ITEMS) else {
+            continue;
+        };
         let columns = items.columns.iter().filter(|column| !column.is_sent);
         let mut own: Vec<String> = columns.map(|column| format!("the column {}", column.name)).collect();
         if own.is_empty() && !(items.is_published && items.filters.is_empty()) {
@@ -214,7 +282,11 @@ pub async fn set_conflict_policy(
         }
         unsent.extend(own);
     }
-    Ok(if unsent.is_empty() { OpOutput::Plain } else { OpOutput::Unpublished(unsent.into_iter().collect()) })
+    Ok(if unsent.is_empty() {
+        OpOutput::Plain
+    } else {
+        OpOutput::Unpublished(unsent.into_iter().collect())
+    })
 }
 
 /// Makes a subscription skip a transaction that it can't apply.
@@ -224,13 +296,16 @@ pub async fn skip_failing_transaction(
     node: &NodeName,
     finish_lsn: Lsn,
 ) -> ActionResult {
-    op.run_apart_and_show_sql(node, &sql::skip_transaction(subscription_name, finish_lsn)).await?;
+    op.run_apart_and_show_sql(node, &sql::skip_transaction(subscription_name, finish_lsn))
+        .await?;
     let (control, has_skipped) = (op.lab.control_connection(node)?, sql::is_skip_done(subscription_name));
     // `disable_on_error` may have disabled it.
     session::run_apart(&op.lab, node, &sql::enable_subscription(subscription_name, true)).await?;
     if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_skipped)).await? {
         let limit = STREAM_TIMEOUT.as_secs();
-        return Err(Failure(format!("{node} has not skipped the transaction after {limit} s; its log says why")));
+        return Err(Failure(format!(
+            "{node} has not skipped the transaction after {limit} s; its log says why"
+        )));
     }
     Ok(OpOutput::Plain)
 }
@@ -242,7 +317,8 @@ pub async fn set_disable_on_error(
     on: bool,
 ) -> ActionResult {
     for ResolvedSubscription { plan, subscriber, .. } in subscriptions {
-        op.run_apart_and_show_sql(subscriber, &sql::disable_on_error(&plan.name(), on)).await?;
+        op.run_apart_and_show_sql(subscriber, &sql::disable_on_error(&plan.name(), on))
+            .await?;
     }
     Ok(OpOutput::Plain)
 }

@@ -48,22 +48,36 @@ pub async fn trace_commit(op: &Operation<impl Nodes>, plan: &TracePlan) -> Actio
     let (lab, primary) = (&op.lab, &plan.primary);
     let (client, entrance, clock) = start_client_relays(lab, plan).await?;
     let address = entrance.as_ref().unwrap_or(&client).relay.address();
-    op.steps.record_sql(primary, sql::set_synchronous_commit(plan.level.word()));
+    op.steps
+        .record_sql(primary, sql::set_synchronous_commit(plan.level.word()));
     op.steps.record_sql(primary, BEGIN_AND_WRITE);
-    let transaction = timeout(LOGIN_TIMEOUT, OpenTransaction::begin(address, &lab.passwords.writer, plan.level))
-        .await
-        .map_err(|_| Failure(format!("{primary} did not answer within {} s", LOGIN_TIMEOUT.as_secs())))?
-        .map_err(|why| Failure(format!("can't write on {primary}: {why}")))?;
+    let transaction = timeout(
+        LOGIN_TIMEOUT,
+        OpenTransaction::begin(address, &lab.passwords.writer, plan.level),
+    )
+    .await
+    .map_err(|_| Failure(format!("{primary} did not answer within {} s", LOGIN_TIMEOUT.as_secs())))?
+    .map_err(|why| Failure(format!("can't write on {primary}: {why}")))?;
     op.steps.record_sql(primary, "COMMIT");
     op.steps.record_note(clock.description());
     let trace = CommitTrace::new(op.id, plan.clone(), clock, read_rule(lab, plan).await?);
     let (generation, xid) = (lab.trace_generation.advance(), transaction.xid);
-    let watch = CommitWatch { lab: Arc::clone(lab), generation, xid, client, _entrance: entrance, trace };
+    let watch = CommitWatch {
+        lab: Arc::clone(lab),
+        generation,
+        xid,
+        client,
+        _entrance: entrance,
+        trace,
+    };
     let (settled, has_settled) = oneshot::channel();
     let shutdown = lab.shutdown.clone();
     tokio::spawn(shutdown.run_until_cancelled_owned(watch.run(transaction, settled)));
     // A reset drops the sender.
-    has_settled.await.map(|()| OpOutput::Plain).map_err(|_| Failure("the lab was reset".to_owned()))
+    has_settled
+        .await
+        .map(|()| OpOutput::Plain)
+        .map_err(|_| Failure("the lab was reset".to_owned()))
 }
 
 /// The client's relay, which runs where the standbys' relays run, so that all have one clock. A relay in the sidecar is reached through a
@@ -74,7 +88,15 @@ async fn start_client_relays(lab: &Context<impl Nodes>, plan: &TracePlan) -> Res
     let Some(helper) = standby_links(lab, plan).find_map(|(_, link)| link.relay.helper()) else {
         local.set_target(target);
         let is_direct = lab.no_relay_reason().is_some() && !plan.standbys.is_empty();
-        return Ok((local, None, if is_direct { TraceClock::ClientRelay } else { TraceClock::HostRelays }));
+        return Ok((
+            local,
+            None,
+            if is_direct {
+                TraceClock::ClientRelay
+            } else {
+                TraceClock::HostRelays
+            },
+        ));
     };
     let client = Link::start(RelaySite::Sidecar(helper.clone()))?;
     client.set_target(target);
@@ -96,12 +118,30 @@ fn standby_links<'a>(
 async fn read_rule(lab: &Context<impl Nodes>, plan: &TracePlan) -> Result<SyncSnapshot> {
     let sample = lab.control_connection(&plan.primary)?.sample().await?;
     let state = |standby: &TracedStandby| {
-        let slot = sample.slots.iter().find(|slot| slot.name == standby.node.as_str()).and_then(|slot| slot.pid);
-        let named = sample.senders.iter().filter(|row| row.name.eq_ignore_ascii_case(&standby.application_name));
-        Some((standby.node.clone(), named.max_by_key(|row| Some(row.pid) == slot)?.sync_state))
+        let slot = sample
+            .slots
+            .iter()
+            .find(|slot| slot.name == standby.node.as_str())
+            .and_then(|slot| slot.pid);
+        let named = sample
+            .senders
+            .iter()
+            .filter(|row| row.name.eq_ignore_ascii_case(&standby.application_name));
+        Some((
+            standby.node.clone(),
+            named.max_by_key(|row| Some(row.pid) == slot)?.sync_state,
+        ))
     };
-    let states = plan.standbys.iter().filter(|standby| standby.upstream == plan.primary).filter_map(state).collect();
-    Ok(SyncSnapshot { rule: sample.settings.synchronous_standby_names.clone(), states })
+    let states = plan
+        .standbys
+        .iter()
+        .filter(|standby| standby.upstream == plan.primary)
+        .filter_map(state)
+        .collect();
+    Ok(SyncSnapshot {
+        rule: sample.settings.synchronous_standby_names.clone(),
+        states,
+    })
 }
 
 /// A commit that the relays watch. Dropping it turns their tracing off.
@@ -161,11 +201,19 @@ impl<R: Nodes> CommitWatch<R> {
 
     /// Repeated, because links may be created and faults may change while the commit waits.
     fn configure_relays(&self) {
-        self.client
-            .apply_network_conditions(&client_link_ends(&self.trace.plan.primary), &self.lab.network_conditions());
-        self.client.relay.set_trace(TraceRequest { xid: self.xid, is_client: true });
+        self.client.apply_network_conditions(
+            &client_link_ends(&self.trace.plan.primary),
+            &self.lab.network_conditions(),
+        );
+        self.client.relay.set_trace(TraceRequest {
+            xid: self.xid,
+            is_client: true,
+        });
         for (_, link) in standby_links(&self.lab, &self.trace.plan) {
-            link.relay.set_trace(TraceRequest { xid: self.xid, is_client: false });
+            link.relay.set_trace(TraceRequest {
+                xid: self.xid,
+                is_client: false,
+            });
         }
     }
 
@@ -183,30 +231,57 @@ impl<R: Nodes> CommitWatch<R> {
 
     fn patience(&self) -> Duration {
         let delay = |link: &Link| link.relay.faults().round_trip_delay();
-        let standbys: Duration = standby_links(&self.lab, &self.trace.plan).map(|(_, link)| delay(&link)).sum();
+        let standbys: Duration = standby_links(&self.lab, &self.trace.plan)
+            .map(|(_, link)| delay(&link))
+            .sum();
         MAX_PATIENCE.min(PATIENCE + delay(&self.client) + standbys)
     }
 
     /// Adds the messages that the relays have seen since the last call.
     fn collect_events(&mut self) {
         let client = self.client.relay.trace();
-        let Some(zero) = client.passages.first().map(|commit| commit.read_us) else { return };
+        let Some(zero) = client.passages.first().map(|commit| commit.read_us) else {
+            return;
+        };
         let mut links = vec![(LinkEnd::Client, self.trace.plan.primary.clone(), client)];
         for (standby, link) in standby_links(&self.lab, &self.trace.plan) {
-            links.push((standby.node.clone().into(), standby.upstream.clone(), link.relay.trace()));
+            links.push((
+                standby.node.clone().into(),
+                standby.upstream.clone(),
+                link.relay.trace(),
+            ));
         }
         let trace = &mut self.trace;
         for (near, server, seen) in links {
             trace.commit_lsn = trace.commit_lsn.or(seen.commit_lsn);
-            for Passage { message, read_us, forwarded_us } in seen.passages {
+            for Passage {
+                message,
+                read_us,
+                forwarded_us,
+            } in seen.passages
+            {
                 // Until the client has read the answer, its kind is unknown.
                 let is_unread = message == TraceMessage::Answer && trace.outcome == TraceOutcome::Waiting;
                 let ends = (near.clone(), LinkEnd::Node(server.clone()));
-                let (from, to) =
-                    if message == TraceMessage::Commit || message.is_reply() { ends } else { (ends.1, ends.0) };
-                if !is_unread && !trace.events.iter().any(|e| (e.message, &e.from, &e.to) == (message, &from, &to)) {
+                let (from, to) = if message == TraceMessage::Commit || message.is_reply() {
+                    ends
+                } else {
+                    (ends.1, ends.0)
+                };
+                if !is_unread
+                    && !trace
+                        .events
+                        .iter()
+                        .any(|e| (e.message, &e.from, &e.to) == (message, &from, &to))
+                {
                     let (sent_us, arrived_us) = (read_us.saturating_sub(zero), forwarded_us.saturating_sub(zero));
-                    trace.events.push(TraceEvent { message, from, to, sent_us, arrived_us });
+                    trace.events.push(TraceEvent {
+                        message,
+                        from,
+                        to,
+                        sent_us,
+                        arrived_us,
+                    });
                 }
             }
         }
@@ -214,7 +289,12 @@ impl<R: Nodes> CommitWatch<R> {
     }
 
     async fn report(&self) {
-        self.lab.send_to_model(Msg::Reached(self.trace.op, Milestone::Traced(Box::new(self.trace.clone())))).await;
+        self.lab
+            .send_to_model(Msg::Reached(
+                self.trace.op,
+                Milestone::Traced(Box::new(self.trace.clone())),
+            ))
+            .await;
     }
 }
 

@@ -49,7 +49,11 @@ pub(super) struct Reader {
 impl Reader {
     async fn query(&mut self, query: &str) -> Outcome {
         let (mut session, began) = (self.session.take().ok_or(None)?, Instant::now());
-        let answer = timeout(WATCH_TIMEOUT + GRACE, session.read(query)).await.ok().and_then(Result::ok).ok_or(None)?;
+        let answer = timeout(WATCH_TIMEOUT + GRACE, session.read(query))
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(None)?;
         self.session = Some(session);
         if answer.is_ok() {
             self.read_at = Some(began);
@@ -76,7 +80,9 @@ impl Reader {
 
 /// The samples report why a server accepts no connection, so the reason is dropped here.
 async fn log_in<R: Nodes>(lab: Arc<Context<R>>, node: NodeName, limit: Duration) -> (NodeName, Option<WatchSession>) {
-    let Ok(control) = lab.control_connection(&node) else { return (node, None) };
+    let Ok(control) = lab.control_connection(&node) else {
+        return (node, None);
+    };
     let opened = timeout(limit, WatchSession::open(control.address(), &lab.passwords.lesson)).await;
     (node, opened.ok().and_then(Result::ok))
 }
@@ -92,12 +98,28 @@ async fn read_round(readers: &mut Readers, query: &str) -> Vec<(NodeName, WatchA
 
 /// The first reading of every node. It fails if the query fails on every server that answers.
 pub(super) async fn read_all_nodes(op: &Operation<impl Nodes>, query: &str) -> ActionResult {
-    op.steps.record_note(format!("every node, again and again, read-only as replab_lesson: {query}"));
-    let sessions =
-        join_all(op.lab.node_names().into_iter().map(|node| log_in(Arc::clone(&op.lab), node, FIRST_LOGIN_TIMEOUT)))
-            .await;
-    let mut readers: Readers =
-        sessions.into_iter().map(|(node, session)| (node, Reader { session, ..Reader::default() })).collect();
+    op.steps.record_note(format!(
+        "every node, again and again, read-only as replab_lesson: {query}"
+    ));
+    let sessions = join_all(
+        op.lab
+            .node_names()
+            .into_iter()
+            .map(|node| log_in(Arc::clone(&op.lab), node, FIRST_LOGIN_TIMEOUT)),
+    )
+    .await;
+    let mut readers: Readers = sessions
+        .into_iter()
+        .map(|(node, session)| {
+            (
+                node,
+                Reader {
+                    session,
+                    ..Reader::default()
+                },
+            )
+        })
+        .collect();
     let answers = read_round(&mut readers, query).await;
     let has_rows = answers.iter().any(|(_, answer)| matches!(answer, WatchAnswer::Rows(_)));
     for (node, answer) in answers.iter().filter(|_| !has_rows) {
@@ -111,9 +133,14 @@ pub(super) async fn read_all_nodes(op: &Operation<impl Nodes>, query: &str) -> A
 
 /// Continues the watch that operation `id` began, until the guard is dropped. Nodes that are added later are read too.
 pub fn spawn_watch<R: Runtime>(lab: &Arc<Context<R>>, id: OpId, query: String) -> DropGuard {
-    let readers = std::mem::take(&mut *lock_ignoring_poison(&lab.new_watches)).remove(&id).unwrap_or_default();
+    let readers = std::mem::take(&mut *lock_ignoring_poison(&lab.new_watches))
+        .remove(&id)
+        .unwrap_or_default();
     let stop = lab.shutdown.child_token();
-    tokio::spawn(stop.clone().run_until_cancelled_owned(read_in_rounds(Arc::clone(lab), id, query, readers)));
+    tokio::spawn(
+        stop.clone()
+            .run_until_cancelled_owned(read_in_rounds(Arc::clone(lab), id, query, readers)),
+    );
     stop.drop_guard()
 }
 

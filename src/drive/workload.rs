@@ -52,7 +52,10 @@ pub struct ClientConfig {
 
 impl ClientConfig {
     fn get_or_insert_for_group(all: &mut BTreeMap<usize, Self>, group: usize) -> &mut Self {
-        all.entry(group).or_insert_with(|| Self { group, ..Self::default() })
+        all.entry(group).or_insert_with(|| Self {
+            group,
+            ..Self::default()
+        })
     }
 
     fn target_address(&self) -> Option<SocketAddr> {
@@ -70,7 +73,11 @@ impl<R: Nodes> Context<R> {
     pub fn start_writers(&self, group_count: usize) -> std::io::Result<()> {
         for group in 0..group_count.max(1) {
             let (events, forwarding_writes) = workload::spawn_write_event_forwarder(self.out.clone(), group);
-            let writers = Writers::spawn(self.passwords.writer.clone(), *client_id_range_of(group).start(), events)?;
+            let writers = Writers::spawn(
+                self.passwords.writer.clone(),
+                *client_id_range_of(group).start(),
+                events,
+            )?;
             let (metrics, forwarding_reads) = workload::spawn_read_metrics_forwarder(self.out.clone(), group);
             let readers = ReaderPool::spawn(self.passwords.writer.clone(), writers.acked_writes(), metrics)?;
             self.lock_running_clients().push(GroupClients {
@@ -85,7 +92,12 @@ impl<R: Nodes> Context<R> {
     /// Ends the clients; returns when their last results have been sent: later results come from new clients, even under the same numbers.
     pub(super) async fn stop_writers(&self) {
         let all = std::mem::take(&mut *self.lock_running_clients());
-        for GroupClients { writers, readers, forwarding } in all {
+        for GroupClients {
+            writers,
+            readers,
+            forwarding,
+        } in all
+        {
             readers.stop().await;
             writers.stop().await;
             // These tasks end with the clients.
@@ -96,7 +108,9 @@ impl<R: Nodes> Context<R> {
     /// Whether any client is currently writing continuously.
     pub(super) fn has_write_load(&self) -> bool {
         let writes = |plan: workload::WriterConfig| !(plan.paused || plan.held || plan.clients == 0);
-        self.lock_running_clients().iter().any(|group| writes(group.writers.plan()))
+        self.lock_running_clients()
+            .iter()
+            .any(|group| writes(group.writers.plan()))
     }
 
     /// Makes a group's clients write `count` rows in addition to their plan.
@@ -111,7 +125,10 @@ impl<R: Nodes> Context<R> {
         let mut all = self.clients.configs.lock().await;
         let config = ClientConfig::get_or_insert_for_group(&mut all, group);
         config.writes.clone_from(plan);
-        config.target = plan.target.clone().zip(self.optional_client_address(plan.target.as_ref()).await);
+        config.target = plan
+            .target
+            .clone()
+            .zip(self.optional_client_address(plan.target.as_ref()).await);
         self.send_write_plan(config, plan.paused);
     }
 
@@ -125,9 +142,10 @@ impl<R: Nodes> Context<R> {
 
     fn send_write_plan(&self, config: &ClientConfig, paused: bool) {
         if let Some(group) = self.lock_running_clients().get(config.group) {
-            group
-                .writers
-                .set_plan(workload::WriterConfig { paused, ..workload::plan(&config.writes, config.target_address()) });
+            group.writers.set_plan(workload::WriterConfig {
+                paused,
+                ..workload::plan(&config.writes, config.target_address())
+            });
         }
     }
 
@@ -142,13 +160,18 @@ impl<R: Nodes> Context<R> {
         }
         let written_at = self.optional_client_address(reads.written_at.as_ref()).await;
         if let Some(group) = self.lock_running_clients().get(*group) {
-            group.readers.set_plan(workload::build_read_plan(reads, servers, written_at));
+            group
+                .readers
+                .set_plan(workload::build_read_plan(reads, servers, written_at));
         }
     }
 
     /// The address for clients of a node: its relay while there is one, else the server itself.
     pub(super) async fn client_address(&self, node: &NodeName) -> Result<SocketAddr> {
-        let relay = self.links().get(&(LinkEnd::Client, node.clone().into())).map(|link| link.relay.address());
+        let relay = self
+            .links()
+            .get(&(LinkEnd::Client, node.clone().into()))
+            .map(|link| link.relay.address());
         match relay {
             Some(address) => Ok(address),
             None => Ok(self.runtime.control_address(node).await?),
@@ -162,11 +185,13 @@ impl<R: Nodes> Context<R> {
     /// Moves a group's writers to another address of their server, between two writes if possible.
     pub(super) async fn move_writers(&self, config: &mut ClientConfig, node: &NodeName, address: SocketAddr) {
         self.send_write_plan(config, true);
-        self.wait_for_writers(config, DRAIN_TIMEOUT, |_, in_flight| in_flight == 0).await;
+        self.wait_for_writers(config, DRAIN_TIMEOUT, |_, in_flight| in_flight == 0)
+            .await;
         config.target = Some((node.clone(), address));
         self.send_write_plan(config, true);
         let clients = config.writes.clients as usize;
-        self.wait_for_writers(config, LOGIN_TIMEOUT, |connected, _| connected >= clients).await;
+        self.wait_for_writers(config, LOGIN_TIMEOUT, |connected, _| connected >= clients)
+            .await;
         self.send_write_plan(config, config.writes.paused);
     }
 

@@ -70,7 +70,11 @@ struct Cadence {
 
 impl Default for Activities {
     fn default() -> Self {
-        Self { cadences: BTreeMap::new(), healthy_since: Some(0), migrated_at: 0 }
+        Self {
+            cadences: BTreeMap::new(),
+            healthy_since: Some(0),
+            migrated_at: 0,
+        }
     }
 }
 
@@ -111,8 +115,15 @@ impl Activities {
                 continue;
             }
             let Cadence { text, node, last, .. } = cadence;
-            awaited
-                .insert(activity.clone(), Awaited { regularity, text: text.clone(), node: node.clone(), last: *last });
+            awaited.insert(
+                activity.clone(),
+                Awaited {
+                    regularity,
+                    text: text.clone(),
+                    node: node.clone(),
+                    last: *last,
+                },
+            );
         }
         awaited
     }
@@ -120,7 +131,14 @@ impl Activities {
 
 impl Cadence {
     fn new(now: u64, text: &Arc<str>, node: &NodeName) -> Self {
-        Self { text: text.clone(), node: node.clone(), last: now, pauses: 0, total_pause: 0, longest_pause: 0 }
+        Self {
+            text: text.clone(),
+            node: node.clone(),
+            last: now,
+            pauses: 0,
+            total_pause: 0,
+            longest_pause: 0,
+        }
     }
 
     fn regularity(&self, now: u64, limit_ms: u64) -> Regularity {

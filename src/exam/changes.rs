@@ -47,7 +47,9 @@ pub struct RowChanges {
 /// Whether `name` means this column. It is `COLUMN` or `TABLE.COLUMN`, and a table outside the schema public may have its schema before it.
 pub fn is_column_name(name: &str, table: &str, column: &str) -> bool {
     let schema = if table.contains('.') { "" } else { "public." };
-    format!(".{schema}{table}.{column}").to_lowercase().ends_with(&format!(".{}", name.to_lowercase()))
+    format!(".{schema}{table}.{column}")
+        .to_lowercase()
+        .ends_with(&format!(".{}", name.to_lowercase()))
 }
 
 impl RowChanges {
@@ -83,13 +85,27 @@ pub(super) struct NetChange<'a> {
 pub(super) fn net_changes<'a>(changes: &[&'a RowChanges]) -> Vec<NetChange<'a>> {
     let mut rows: Vec<NetChange<'a>> = Vec::new();
     let mut by_value: HashMap<(&str, &str), Vec<usize>> = HashMap::new();
-    for RowChanges { table, old, new, generated, columns, .. } in changes.iter().copied() {
+    for RowChanges {
+        table,
+        old,
+        new,
+        generated,
+        columns,
+        ..
+    } in changes.iter().copied()
+    {
         let mut written = Vec::new();
         for number in 0..old.len().max(new.len()) {
             let (before, after) = (old.get(number).map(String::as_str), new.get(number).map(String::as_str));
             let earlier = before.and_then(|row| by_value.get_mut(&(table.as_str(), row))?.pop());
             let index = earlier.unwrap_or_else(|| {
-                rows.push(NetChange { table, before, after, generated, columns });
+                rows.push(NetChange {
+                    table,
+                    before,
+                    after,
+                    generated,
+                    columns,
+                });
                 rows.len() - 1
             });
             rows[index].after = after;
@@ -100,7 +116,9 @@ pub(super) fn net_changes<'a>(changes: &[&'a RowChanges]) -> Vec<NetChange<'a>> 
         }
     }
     rows.retain(|row| match (row.before, row.after) {
-        (Some(before), Some(after)) => values(before).zip(values(after)).any(|(old, new)| !is_unchanged(old, new)),
+        (Some(before), Some(after)) => values(before)
+            .zip(values(after))
+            .any(|(old, new)| !is_unchanged(old, new)),
         (before, after) => before != after,
     });
     rows
@@ -117,7 +135,11 @@ impl NetChange<'_> {
         };
         let inserted = |(column, value): (usize, &str)| {
             let is_new_each_time = self.generated.get(column) == Some(&true) || timestamp(value).is_some();
-            if is_new_each_time { String::new() } else { value.to_owned() }
+            if is_new_each_time {
+                String::new()
+            } else {
+                value.to_owned()
+            }
         };
         match (self.before, self.after) {
             (Some(before), Some(after)) => values(before).zip(values(after)).map(updated).collect(),
@@ -128,9 +150,14 @@ impl NetChange<'_> {
 
     /// The columns that an update has changed, other than by a refreshed timestamp.
     pub(super) fn updated_columns(&self) -> Vec<&str> {
-        let Some((before, after)) = self.before.zip(self.after) else { return Vec::new() };
+        let Some((before, after)) = self.before.zip(self.after) else {
+            return Vec::new();
+        };
         let columns = self.columns.iter().zip(values(before).zip(values(after)));
-        columns.filter(|(_, (old, new))| !is_unchanged(old, new)).map(|(column, _)| column.as_str()).collect()
+        columns
+            .filter(|(_, (old, new))| !is_unchanged(old, new))
+            .map(|(column, _)| column.as_str())
+            .collect()
     }
 
     /// For a report, such as `inserted (7,tea) into orders`.
@@ -152,7 +179,10 @@ impl NetChange<'_> {
 /// The values of a row, still quoted (manual, "Composite Type Input and Output Syntax").
 fn values(row: &str) -> impl Iterator<Item = &str> {
     let mut is_quoted = false;
-    let inside = row.strip_prefix('(').and_then(|row| row.strip_suffix(')')).unwrap_or(row);
+    let inside = row
+        .strip_prefix('(')
+        .and_then(|row| row.strip_suffix(')'))
+        .unwrap_or(row);
     inside.split(move |c| {
         is_quoted ^= c == '"';
         c == ',' && !is_quoted
@@ -162,7 +192,11 @@ fn values(row: &str) -> impl Iterator<Item = &str> {
 fn timestamp(value: &str) -> Option<DateTime> {
     const LONGEST: usize = "2000-01-01T00:00:00.000000000+00:00".len();
     let value = value.trim_matches('"');
-    value.get(.."2000-01-01 00:00:00".len()).filter(|_| value.len() <= LONGEST)?.parse().ok()
+    value
+        .get(.."2000-01-01 00:00:00".len())
+        .filter(|_| value.len() <= LONGEST)?
+        .parse()
+        .ok()
 }
 
 /// Whether a value is a time close to `epoch_seconds`, in seconds, milliseconds, microseconds or nanoseconds since 1970.

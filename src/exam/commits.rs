@@ -50,7 +50,9 @@ impl History {
             wanted.extend((0..index).rev().filter(is_related).take(COMPARED_TRANSACTIONS));
             let later = (index + 1..self.0.len()).filter(is_related);
             for is_same_node in [true, false] {
-                let on_node = later.clone().filter(|other| (self.0[*other].node == sent.node) == is_same_node);
+                let on_node = later
+                    .clone()
+                    .filter(|other| (self.0[*other].node == sent.node) == is_same_node);
                 wanted.extend(on_node.take(COMPARED_TRANSACTIONS));
             }
             wanted.extend(self.find_repetition(index, &features));
@@ -75,7 +77,11 @@ impl History {
             if data.changes[index].is_empty() {
                 if is_withheld {
                     let why = "The commit that got no answer is not on the primary, so a retry could not duplicate it.";
-                    let advice = if sent.transaction.has_unlogged_table { UNLOGGED } else { "" };
+                    let advice = if sent.transaction.has_unlogged_table {
+                        UNLOGGED
+                    } else {
+                        ""
+                    };
                     report.mark_inconclusive(why, advice);
                 }
                 data.evaluate_interruption(index, report);
@@ -109,7 +115,9 @@ impl History {
         match repeated {
             _ if report.metrics.unknown_commits == 0 => {}
             _ if !is_countable => {
-                report.add_to_pass(&format!("{unknown} got no answer. The rows don't show whether it was sent again."));
+                report.add_to_pass(&format!(
+                    "{unknown} got no answer. The rows don't show whether it was sent again."
+                ));
             }
             0 => report.add_to_pass(&format!("{unknown} got no answer.")),
             _ => report.add_to_pass(&format!(
@@ -119,17 +127,31 @@ impl History {
     }
 
     fn unanswered(&self) -> impl Iterator<Item = (usize, &SentTransaction)> {
-        self.0.iter().enumerate().filter(|(_, sent)| sent.answer != Answer::Acknowledged)
+        self.0
+            .iter()
+            .enumerate()
+            .filter(|(_, sent)| sent.answer != Answer::Acknowledged)
     }
 
     fn acknowledged(&self) -> impl Iterator<Item = (usize, &Transaction)> + Clone {
-        let all = self.0.iter().enumerate().filter(|(_, sent)| sent.answer == Answer::Acknowledged);
+        let all = self
+            .0
+            .iter()
+            .enumerate()
+            .filter(|(_, sent)| sent.answer == Answer::Acknowledged);
         all.map(|(index, sent)| (index, &sent.transaction))
     }
 
     fn statement_features(&self) -> Vec<Vec<Feature>> {
         let features = |sent: &SentTransaction| {
-            sent.transaction.statements.iter().map(|one| Feature { kind: one.shape, value: one.hash }).collect()
+            sent.transaction
+                .statements
+                .iter()
+                .map(|one| Feature {
+                    kind: one.shape,
+                    value: one.hash,
+                })
+                .collect()
         };
         self.0.iter().map(features).collect()
     }
@@ -138,7 +160,9 @@ impl History {
     ///
     /// A feature identifies a transaction if its kind occurred before, and no two acknowledged transactions share a value of that kind.
     fn find_repetition(&self, index: usize, features: &[Vec<Feature>]) -> Option<usize> {
-        self.holders_of_identifying_features(index, features).into_iter().next()?
+        self.holders_of_identifying_features(index, features)
+            .into_iter()
+            .next()?
     }
 
     /// For each identifying feature of the transaction at `index`, the later transaction that has it too.
@@ -152,8 +176,9 @@ impl History {
                 known.extend((other < index).then_some(feature.kind));
             }
         }
-        let own =
-            features[index].iter().filter(|feature| known.contains(&feature.kind) && !routine.contains(&feature.kind));
+        let own = features[index]
+            .iter()
+            .filter(|feature| known.contains(&feature.kind) && !routine.contains(&feature.kind));
         own.map(|feature| holders.get(feature).copied())
             .filter(|holder| holder.is_none_or(|other| other > index))
             .collect()
@@ -171,14 +196,23 @@ impl History {
         let has_first = |transaction: &Transaction| transaction.statements.iter().any(|one| one.hash == first.hash);
         let is_routine = earlier.clone().any(|(_, transaction)| has_first(transaction));
         let is_unusual = |transaction: &Transaction| !usual.contains(&shapes(transaction));
-        if later.clone().any(|(_, transaction)| has_first(transaction) && (!is_routine || is_unusual(transaction))) {
+        if later
+            .clone()
+            .any(|(_, transaction)| has_first(transaction) && (!is_routine || is_unusual(transaction)))
+        {
             return None;
         }
-        let whole: Vec<&Vec<u64>> = usual.iter().filter(|whole| whole.first() == Some(&first.shape)).collect();
+        let whole: Vec<&Vec<u64>> = usual
+            .iter()
+            .filter(|whole| whole.first() == Some(&first.shape))
+            .collect();
         let is_remainder = |transaction: &Transaction| {
             let part = shapes(transaction);
             let is_plausible = whole.len() == 1 || part.first() != Some(&first.shape);
-            is_plausible && whole.iter().any(|whole| whole[1..].windows(part.len().max(1)).any(|window| window == part))
+            is_plausible
+                && whole
+                    .iter()
+                    .any(|whole| whole[1..].windows(part.len().max(1)).any(|window| window == part))
         };
         later
             .filter(|(_, transaction)| is_unusual(transaction))
@@ -234,25 +268,40 @@ impl<'a> Committed<'a> {
         let net: Vec<_> = changes.iter().map(|changes| net_changes(changes)).collect();
         let feature = |row: &NetChange| {
             let kind = hash((row.table, row.before.is_some(), row.after.is_some()));
-            Feature { kind, value: hash(row.repeatable_values()) }
+            Feature {
+                kind,
+                value: hash(row.repeatable_values()),
+            }
         };
         let rows = net.iter().map(|rows| rows.iter().map(feature).collect()).collect();
-        Self { history, changes, net, statements: history.statement_features(), rows }
+        Self {
+            history,
+            changes,
+            net,
+            statements: history.statement_features(),
+            rows,
+        }
     }
 
     fn evaluate_retry(&self, index: usize) -> Retry {
         let history = self.history;
-        let repetition =
-            [&self.statements, &self.rows].into_iter().find_map(|features| history.find_repetition(index, features));
+        let repetition = [&self.statements, &self.rows]
+            .into_iter()
+            .find_map(|features| history.find_repetition(index, features));
         if let Some(repetition) = repetition {
             return self.evaluate_repetition(index, repetition);
         }
-        let Some(original) = self.net[index].first() else { return Retry::None };
+        let Some(original) = self.net[index].first() else {
+            return Retry::None;
+        };
         let is_identical = |other: usize| {
             self.rows[other] == self.rows[index]
                 || (self.statements[other] == self.statements[index] && !self.net[other].is_empty())
         };
-        if history.acknowledged().any(|(other, _)| other > index && is_identical(other)) {
+        if history
+            .acknowledged()
+            .any(|(other, _)| other > index && is_identical(other))
+        {
             let why = format!(
                 "It {}. The program makes identical writes anyway, so a retry can't be recognised.",
                 original.describe()
@@ -264,7 +313,11 @@ impl<'a> Committed<'a> {
             rows.iter().flat_map(|row| similarity_features(row, shape)).collect()
         };
         let features: Vec<Vec<Feature>> = self.net.iter().zip(&self.statements).map(features).collect();
-        let similar = history.holders_of_identifying_features(index, &features).into_iter().flatten().next();
+        let similar = history
+            .holders_of_identifying_features(index, &features)
+            .into_iter()
+            .flatten()
+            .next();
         match similar.and_then(|other| self.changed_again(index, other)) {
             Some(row) => Retry::Unknown(format!(
                 "It {}. A later one {}. No other two writes are so similar: it may be a retry with new values.",
@@ -289,8 +342,11 @@ impl<'a> Committed<'a> {
         }
         let Some(again) = again else { return Retry::Harmless };
         let first = self.net[index].iter().find(|row| row.table == again.table);
-        let twice =
-            if again.before.is_none() { "the same row was inserted twice" } else { "the data was changed twice" };
+        let twice = if again.before.is_none() {
+            "the same row was inserted twice"
+        } else {
+            "the data was changed twice"
+        };
         let first = first.map(NetChange::describe).unwrap_or_default();
         let why = format!("{twice}. The first {first}, and the second {}.", again.describe());
         let advice = match again.updated_columns().join(" and ").as_str() {
@@ -303,7 +359,10 @@ impl<'a> Committed<'a> {
     /// A row that the repetition changed in a table that the original had changed. Replacing the original's rows changes nothing.
     fn changed_again(&self, index: usize, repetition: usize) -> Option<&NetChange<'a>> {
         let mut tables: HashSet<&str> = self.net[index].iter().map(|row| row.table).collect();
-        for truncated in self.changes[repetition].iter().filter(|one| one.operation == Operation::Truncate) {
+        for truncated in self.changes[repetition]
+            .iter()
+            .filter(|one| one.operation == Operation::Truncate)
+        {
             tables.remove(truncated.table.as_str());
         }
         let written: HashSet<_> = self.net[index].iter().map(|row| (row.table, row.after)).collect();
@@ -317,7 +376,10 @@ impl<'a> Committed<'a> {
         let original: HashSet<&Feature> = self.rows[index].iter().collect();
         let mut rows = self.net[repetition].iter().zip(&self.rows[repetition]);
         let found = rows.find(|(row, feature)| {
-            if let Some(count) = replaced.get_mut(row.table).filter(|count| **count > 0 && row.before.is_none()) {
+            if let Some(count) = replaced
+                .get_mut(row.table)
+                .filter(|count| **count > 0 && row.before.is_none())
+            {
                 *count -= 1;
                 return false;
             }
@@ -328,7 +390,11 @@ impl<'a> Committed<'a> {
 
     /// Fails the trial if the rest of the uncommitted transaction at `index` was committed without its start.
     fn evaluate_interruption(&self, index: usize, report: &mut TrialReport) {
-        let Some(row) = self.history.find_remainder(index).and_then(|remainder| self.net[remainder].first()) else {
+        let Some(row) = self
+            .history
+            .find_remainder(index)
+            .and_then(|remainder| self.net[remainder].first())
+        else {
             return;
         };
         report.metrics.partial_transactions += 1;
@@ -347,9 +413,21 @@ impl<'a> Committed<'a> {
 
 /// Weaker signs of a repetition: each value of an inserted row, and the row itself, which a statement of this shape may change again.
 fn similarity_features(row: &NetChange, shape: u64) -> Vec<Feature> {
-    let values = if row.before.is_none() { row.repeatable_values() } else { Vec::new() };
+    let values = if row.before.is_none() {
+        row.repeatable_values()
+    } else {
+        Vec::new()
+    };
     let values = values.iter().enumerate().filter(|(_, value)| !value.is_empty());
-    let values = values.map(|(column, value)| Feature { kind: hash((row.table, column)), value: hash(value) });
+    let values = values.map(|(column, value)| Feature {
+        kind: hash((row.table, column)),
+        value: hash(value),
+    });
     let versions = row.before.into_iter().chain(row.after);
-    values.chain(versions.map(|version| Feature { kind: hash((row.table, shape)), value: hash(version) })).collect()
+    values
+        .chain(versions.map(|version| Feature {
+            kind: hash((row.table, shape)),
+            value: hash(version),
+        }))
+        .collect()
 }

@@ -160,7 +160,9 @@ impl Evidence {
             }
             WireEvent::Listen(channel) => drop(connection.channels.entry(channel).or_insert(now)),
             WireEvent::Unlisten(which) => {
-                connection.channels.retain(|channel, _| which.as_ref().is_some_and(|which| which != channel));
+                connection
+                    .channels
+                    .retain(|channel, _| which.as_ref().is_some_and(|which| which != channel));
             }
             WireEvent::InTransaction => self.has_transactions = true,
             WireEvent::Committed(transaction) => {
@@ -203,7 +205,11 @@ impl Evidence {
             (Phase::Fault, _) | (Phase::Start | Phase::Healthy, Answer::Acknowledged) => true,
             _ => false,
         };
-        all.extend(is_kept.then(|| SentTransaction { transaction, node: node.clone(), answer }));
+        all.extend(is_kept.then(|| SentTransaction {
+            transaction,
+            node: node.clone(),
+            answer,
+        }));
         if matches!(self.phase, Phase::Start | Phase::Healthy) && all.len() > 2 * BASELINE_TRANSACTIONS {
             all.drain(..BASELINE_TRANSACTIONS);
         }
@@ -216,7 +222,9 @@ impl Evidence {
         }
         self.effect = self.effect.max(transaction.effect);
         fault.recovered = fault.recovered.or(fault.ready.map(|_| now));
-        fault.withheld.take_if(|withheld| transaction.statements.iter().any(|one| one.hash == *withheld));
+        fault
+            .withheld
+            .take_if(|withheld| transaction.statements.iter().any(|one| one.hash == *withheld));
 
         // Each counts once, however often the transaction has it.
         let mut activities = BTreeMap::new();
@@ -292,7 +300,10 @@ impl Evidence {
         self.fault.ready = Some(now);
         self.fault.primary = Some((primary.clone(), takeover));
         self.fault.node.take_if(|failed| failed == primary);
-        self.connections.values_mut().filter(|one| one.node == *primary).for_each(|one| one.refused_since = None);
+        self.connections
+            .values_mut()
+            .filter(|one| one.node == *primary)
+            .for_each(|one| one.refused_since = None);
     }
 
     /// Whether the program has recovered, once that is decided. `limit_ms` is the time to recover; `program_exit` says how the program ended, if it has.
@@ -300,12 +311,17 @@ impl Evidence {
         let ready = self.fault.ready?;
         let metrics = self.trial_metrics(ready);
         let failure = match program_exit {
-            Some(how) => {
-                Some(Problem::new(format!("The program {how}"), "Catch the error, reconnect, and keep retrying."))
-            }
+            Some(how) => Some(Problem::new(
+                format!("The program {how}"),
+                "Catch the error, reconnect, and keep retrying.",
+            )),
             None => self.find_failure(trial, now, limit_ms, &metrics),
         };
-        let steady_ms = if self.fault.withheld.is_some() { RETRY_MS } else { STEADY_MS };
+        let steady_ms = if self.fault.withheld.is_some() {
+            RETRY_MS
+        } else {
+            STEADY_MS
+        };
         let is_steady = self.fault.recovered.is_some_and(|at| now >= at + steady_ms);
         let has_recovered = is_steady && failure.is_none() && !self.fault.stalled.has(Regularity::Probable);
         if !has_recovered && program_exit.is_none() && now < ready + limit_ms + STEADY_MS {
@@ -313,7 +329,13 @@ impl Evidence {
         }
 
         let why = "Writes succeed again.".to_owned();
-        let mut report = TrialReport { trial, grade: Grade::Passed, why, advice: String::new(), metrics };
+        let mut report = TrialReport {
+            trial,
+            grade: Grade::Passed,
+            why,
+            advice: String::new(),
+            metrics,
+        };
         if let Some(Problem { why, advice }) = failure {
             report.mark_failed(&why, &advice);
         } else if let Some(Problem { why, advice }) = self.fault.stalled.describe_doubt(&format_ms(limit_ms)) {
@@ -348,14 +370,23 @@ impl Evidence {
 
     /// A channel with a new name replaces an old one: some programs name a channel after their connection.
     fn lost_channels(&self) -> Vec<String> {
-        let served = self.connections.values().filter(|one| self.fault.node.as_ref() != Some(&one.node));
+        let served = self
+            .connections
+            .values()
+            .filter(|one| self.fault.node.as_ref() != Some(&one.node));
         let live: BTreeSet<&String> = served.flat_map(|one| one.channels.keys()).collect();
         let lost = self.fault.channels.iter().filter(|channel| !live.contains(channel));
-        if live.len() < self.fault.channels.len() { lost.cloned().collect() } else { Vec::new() }
+        if live.len() < self.fault.channels.len() {
+            lost.cloned().collect()
+        } else {
+            Vec::new()
+        }
     }
 
     fn refused_connections(&self) -> impl Iterator<Item = (u64, &NodeName)> {
-        self.connections.values().filter_map(|one| Some((one.refused_since?, &one.node)))
+        self.connections
+            .values()
+            .filter_map(|one| Some((one.refused_since?, &one.node)))
     }
 
     /// Why the program hasn't recovered by now, and what helps.
@@ -363,7 +394,14 @@ impl Evidence {
         const ONLY_PRIMARIES: &str = "Set target_session_attrs=read-write (JDBC: targetServerType=primary), or close a connection \
                                       after SQLSTATE 25006. A ping doesn't help: a standby answers it.";
         let name = |node: &NodeName| {
-            format!("the {} {node}", if self.fault.node.as_ref() == Some(node) { "old primary" } else { "standby" })
+            format!(
+                "the {} {node}",
+                if self.fault.node.as_ref() == Some(node) {
+                    "old primary"
+                } else {
+                    "standby"
+                }
+            )
         };
         if let Some((since, node)) = self.refused_connections().min() {
             let kept = count_with_noun(metrics.stale_connections as u64, "connection");
@@ -379,10 +417,17 @@ impl Evidence {
         let is_late = metrics.recovered_ms.is_none_or(|ms| ms > limit_ms);
         if is_late || metrics.hanging_connections > 0 {
             let writes = if is_late { "No write" } else { "Only some writes" };
-            let why = format!("{writes} succeeded within {limit}.{}", describe_hanging_connections(metrics));
+            let why = format!(
+                "{writes} succeeded within {limit}.{}",
+                describe_hanging_connections(metrics)
+            );
             return Some(self.explain_missing_writes(trial, why, metrics));
         }
-        if let Some(problem) = self.fault.stalled.describe_failure(&limit, self.fault.primary_by(Takeover::Standby)) {
+        if let Some(problem) = self
+            .fault
+            .stalled
+            .describe_failure(&limit, self.fault.primary_by(Takeover::Standby))
+        {
             return Some(problem);
         }
         if !metrics.lost_channels.is_empty() {
@@ -416,15 +461,21 @@ impl Evidence {
         }
         if !fault.has_reached_primary {
             // An attempt to connect to a server that is cut off never arrives, so it can't be seen.
-            let timeout =
-                if trial == Trial::Cut { " Set connect_timeout: the old primary doesn't answer." } else { "" };
+            let timeout = if trial == Trial::Cut {
+                " Set connect_timeout: the old primary doesn't answer."
+            } else {
+                ""
+            };
             return Problem::new(
                 format!("{why} The program did not reach the primary."),
                 format!("{RECONNECT}{timeout}"),
             );
         }
         if fault.new_errors.is_empty() {
-            return Problem::new(format!("{why} The program reached the primary, and got no error there."), "");
+            return Problem::new(
+                format!("{why} The program reached the primary, and got no error there."),
+                "",
+            );
         }
 
         let has_error = |state: &str| fault.new_errors.contains(state);
@@ -436,7 +487,10 @@ impl Evidence {
             ""
         };
         let errors = joined(&fault.new_errors, ", ");
-        Problem::new(format!("{why} The program reached the primary, and got SQLSTATE {errors} there."), advice)
+        Problem::new(
+            format!("{why} The program reached the primary, and got SQLSTATE {errors} there."),
+            advice,
+        )
     }
 }
 

@@ -31,7 +31,10 @@ pub(super) struct Stalled {
 
 impl Stalled {
     pub(super) fn new(missing: BTreeMap<Activity, Awaited>) -> Self {
-        Self { missing, ..Self::default() }
+        Self {
+            missing,
+            ..Self::default()
+        }
     }
 
     /// Records an activity after the cluster's recovery.
@@ -75,12 +78,19 @@ impl Stalled {
             match activity {
                 Activity::Statement(_) => {
                     lines.push(format!("`{text}` no longer runs"));
-                    advice.push(if Some(&awaited.node) == promoted { ANY_SERVER } else { RECONNECT });
+                    advice.push(if Some(&awaited.node) == promoted {
+                        ANY_SERVER
+                    } else {
+                        RECONNECT
+                    });
                 }
                 Activity::Change(shape, _) if self.missing.contains_key(&Activity::Statement(*shape)) => {}
                 Activity::Change(shape, table) => match self.new_tables.get(shape) {
                     Some(others) => {
-                        lines.push(format!("`{text}` now changes {}, instead of {table}", joined(others, ", ")));
+                        lines.push(format!(
+                            "`{text}` now changes {}, instead of {table}",
+                            joined(others, ", ")
+                        ));
                         advice.push(SESSION_STATE);
                     }
                     None => {
@@ -102,7 +112,10 @@ impl Stalled {
 
         advice.sort_unstable();
         advice.dedup();
-        let why = format!("Some of the program's regular work did not resume within {limit}:\n{}", list_first(&lines));
+        let why = format!(
+            "Some of the program's regular work did not resume within {limit}:\n{}",
+            list_first(&lines)
+        );
         Some(Problem::new(why, advice.join(" ")))
     }
 
@@ -110,7 +123,11 @@ impl Stalled {
     pub(super) fn describe_doubt(&self, limit: &str) -> Option<Problem> {
         let mut lines = quoted(&self.statements(Regularity::Probable));
         if lines.is_empty() {
-            lines.extend(self.tables(Regularity::Probable).iter().map(|table| format!("writes to {table}")));
+            lines.extend(
+                self.tables(Regularity::Probable)
+                    .iter()
+                    .map(|table| format!("writes to {table}")),
+            );
         }
         if lines.is_empty() {
             return None;
@@ -120,7 +137,10 @@ impl Stalled {
             "Work that ran two or three times before the fault did not resume within {limit}:\n{}",
             list_first(&lines)
         );
-        Some(Problem::new(why, "Raise --warm-up, so that the exam sees whether it is regular work."))
+        Some(Problem::new(
+            why,
+            "Raise --warm-up, so that the exam sees whether it is regular work.",
+        ))
     }
 
     /// Names the statements that the verdict says nothing about; None if there are none.
@@ -136,7 +156,9 @@ impl Stalled {
     }
 
     fn with(&self, regularity: Regularity) -> impl Iterator<Item = (&Activity, &Awaited)> {
-        self.missing.iter().filter(move |(_, awaited)| awaited.regularity == regularity)
+        self.missing
+            .iter()
+            .filter(move |(_, awaited)| awaited.regularity == regularity)
     }
 
     fn tables(&self, regularity: Regularity) -> Vec<String> {
@@ -152,7 +174,11 @@ impl Stalled {
     /// Each text once, the one that ran last first.
     fn statements(&self, regularity: Regularity) -> Vec<String> {
         let is_statement = |(activity, _): &(&Activity, &Awaited)| !matches!(activity, Activity::Table(_));
-        let mut found: Vec<&Awaited> = self.with(regularity).filter(is_statement).map(|(_, awaited)| awaited).collect();
+        let mut found: Vec<&Awaited> = self
+            .with(regularity)
+            .filter(is_statement)
+            .map(|(_, awaited)| awaited)
+            .collect();
         found.sort_by_key(|awaited| (Reverse(awaited.last), &awaited.text));
 
         let mut seen = BTreeSet::new();
@@ -167,7 +193,10 @@ fn quoted(statements: &[String]) -> Vec<String> {
 
 /// The first lines as a list, and how many more there are.
 fn list_first(lines: &[String]) -> String {
-    let mut list = joined(lines.iter().take(NAMED_STATEMENTS).map(|line| format!("- {line}")), "\n");
+    let mut list = joined(
+        lines.iter().take(NAMED_STATEMENTS).map(|line| format!("- {line}")),
+        "\n",
+    );
     if lines.len() > NAMED_STATEMENTS {
         list += &format!("\n- and {} more", lines.len() - NAMED_STATEMENTS);
     }

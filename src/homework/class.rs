@@ -55,13 +55,21 @@ impl GradedFile {
     /// Evaluates a hand-in by the teacher's lesson, if that is known.
     pub fn new(file: String, played: &ReplayedHandIn, lesson: Option<&TeacherLesson>) -> Self {
         let (learner, change) = lesson.map(|lesson| lesson.evaluate(played)).unzip();
-        let unknown = || format!("name the file of \"{}\" with --lesson", clip_chars(&played.script.title, 80));
+        let unknown = || {
+            format!(
+                "name the file of \"{}\" with --lesson",
+                clip_chars(&played.script.title, 80)
+            )
+        };
         let damage = |why: &String| format!("{why}; graded up to {}", played.now.format_elapsed());
         let student: String = played.hand_in.name.nfc().collect();
         let submitter = Submitter::from_path(&file);
         let is_anonymous = submitter.is_none() && is_placeholder_name(&student);
         let flags = [
-            (FlagKind::NoName, is_anonymous.then(|| format!("\"{student}\" is nobody's name: ask who sent this file"))),
+            (
+                FlagKind::NoName,
+                is_anonymous.then(|| format!("\"{student}\" is nobody's name: ask who sent this file")),
+            ),
             (FlagKind::UnknownLesson, lesson.is_none().then(unknown)),
             (FlagKind::ChangedLesson, change.flatten()),
             (FlagKind::DamagedFile, played.damage.as_ref().map(damage)),
@@ -71,10 +79,19 @@ impl GradedFile {
             lesson: lesson.map(|lesson| lesson.name.clone()),
             started: played.started.map(|at| at.to_string()).unwrap_or_default(),
             counts: false,
-            flags: flags.into_iter().filter_map(|(kind, why)| Some(Flag { kind, why: why? })).collect(),
+            flags: flags
+                .into_iter()
+                .filter_map(|(kind, why)| Some(Flag { kind, why: why? }))
+                .collect(),
             learner,
         };
-        Self { student, submitter, started: played.started, identity: played.identity.clone(), result }
+        Self {
+            student,
+            submitter,
+            started: played.started,
+            identity: played.identity.clone(),
+            result,
+        }
     }
 
     /// Equal for the files of one student. The students are sorted by it.
@@ -109,7 +126,11 @@ fn flag_same_names(files: &mut [GradedFile]) {
     let mut ambiguous = BTreeSet::new();
     for file in files.iter().filter(|file| has_only_typed_name(file)) {
         let name = comparable_name(&file.student);
-        if *first_folders.entry((name.clone(), &file.result.lesson)).or_insert(file.folder()) != file.folder() {
+        if *first_folders
+            .entry((name.clone(), &file.result.lesson))
+            .or_insert(file.folder())
+            != file.folder()
+        {
             ambiguous.insert(name);
         }
     }
@@ -118,7 +139,10 @@ fn flag_same_names(files: &mut [GradedFile]) {
         if has_only_typed_name(file) && ambiguous.contains(&comparable_name(&file.student)) {
             let why =
                 "another folder has this name too. If it is one student, put the files into one folder".to_owned();
-            file.result.flags.push(Flag { kind: FlagKind::SameName, why });
+            file.result.flags.push(Flag {
+                kind: FlagKind::SameName,
+                why,
+            });
         }
     }
 }
@@ -138,12 +162,21 @@ impl Grades {
         for file in files {
             let key = file.student_key();
             let (platform_name, platform_id) = file.submitter.map(|submitter| (submitter.name, submitter.id)).unzip();
-            let new = Student { name: file.student, platform_name, platform_id, points: 0, hand_ins: Vec::new() };
+            let new = Student {
+                name: file.student,
+                platform_name,
+                platform_id,
+                points: 0,
+                hand_ins: Vec::new(),
+            };
             by_key.entry(key).or_insert(new).hand_ins.push(file.result);
         }
         let mut students: Vec<Student> = by_key.into_values().collect();
         for student in &mut students {
-            student.points = lessons.iter().map(|lesson| choose_attempt(student, &lesson.name, attempt)).sum();
+            student.points = lessons
+                .iter()
+                .map(|lesson| choose_attempt(student, &lesson.name, attempt))
+                .sum();
         }
         let results = |lesson: &&TeacherLesson| LessonResults {
             lesson: lesson.name.clone(),
@@ -154,12 +187,21 @@ impl Grades {
         };
         let lessons: Vec<LessonResults> = lessons.iter().map(results).collect();
         let max_points = lessons.iter().map(|lesson| lesson.max_points).sum();
-        Self { replab_grades: 1, attempt, max_points, lessons, students, skipped }
+        Self {
+            replab_grades: 1,
+            attempt,
+            max_points,
+            lessons,
+            students,
+            skipped,
+        }
     }
 
     /// Whether a lesson has hand-ins among these files.
     pub fn is_played(lesson: &TeacherLesson, files: &[GradedFile]) -> bool {
-        files.iter().any(|file| file.result.lesson.as_ref() == Some(&lesson.name))
+        files
+            .iter()
+            .any(|file| file.result.lesson.as_ref() == Some(&lesson.name))
     }
 }
 
@@ -176,7 +218,10 @@ fn flag_identical_recordings(files: &mut [GradedFile]) {
             if group.len() - 1 > NAMED_FILES {
                 why += &format!(" and {} more", group.len() - 1 - NAMED_FILES);
             }
-            files[*at].result.flags.push(Flag { kind: FlagKind::IdenticalRecordings, why });
+            files[*at].result.flags.push(Flag {
+                kind: FlagKind::IdenticalRecordings,
+                why,
+            });
         }
     }
 }
@@ -185,10 +230,15 @@ fn flag_identical_recordings(files: &mut [GradedFile]) {
 fn choose_attempt(student: &mut Student, lesson: &str, rule: AttemptRule) -> u32 {
     let points = |one: &GradedHandIn| one.learner.as_ref().map_or(0, |learner| learner.points);
     let is_intact = |one: &GradedHandIn| {
-        !one.flags.iter().any(|flag| matches!(flag.kind, FlagKind::DamagedFile | FlagKind::ChangedLesson))
+        !one.flags
+            .iter()
+            .any(|flag| matches!(flag.kind, FlagKind::DamagedFile | FlagKind::ChangedLesson))
     };
-    let attempts: Vec<&mut GradedHandIn> =
-        student.hand_ins.iter_mut().filter(|one| one.lesson.as_deref() == Some(lesson)).collect();
+    let attempts: Vec<&mut GradedHandIn> = student
+        .hand_ins
+        .iter_mut()
+        .filter(|one| one.lesson.as_deref() == Some(lesson))
+        .collect();
     let all_points: Vec<u32> = attempts.iter().map(|one| points(one)).collect();
     let chosen = attempts.into_iter().enumerate().max_by_key(|(number, one)| {
         let rank = match rule {
@@ -202,8 +252,14 @@ fn choose_attempt(student: &mut Student, lesson: &str, rule: AttemptRule) -> u32
     chosen.counts = true;
     if all_points.len() > 1 {
         let (all, rule) = (joined(&all_points, ", "), rule.words());
-        let why = format!("their points are {all}; attempt {} counts (--attempt {rule})", number + 1);
-        chosen.flags.push(Flag { kind: FlagKind::SeveralAttempts, why });
+        let why = format!(
+            "their points are {all}; attempt {} counts (--attempt {rule})",
+            number + 1
+        );
+        chosen.flags.push(Flag {
+            kind: FlagKind::SeveralAttempts,
+            why,
+        });
     }
     all_points[number]
 }
@@ -217,16 +273,23 @@ fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> 
             let (answered, wrong) = answers.entry((number, question.question.as_str())).or_default();
             *answered += 1;
             if !question.right {
-                *wrong.entry(question.first_answer.as_deref().unwrap_or_default()).or_default() += 1;
+                *wrong
+                    .entry(question.first_answer.as_deref().unwrap_or_default())
+                    .or_default() += 1;
             }
         }
     }
-    let results = answers.into_iter().map(|((_, question), (answered, wrong))| QuestionResults {
-        question: question.to_owned(),
-        answered,
-        wrong: wrong.values().sum(),
-        common_wrong_answer: wrong.into_iter().max_by_key(|(_, count)| *count).map(|(answer, _)| answer.to_owned()),
-    });
+    let results = answers
+        .into_iter()
+        .map(|((_, question), (answered, wrong))| QuestionResults {
+            question: question.to_owned(),
+            answered,
+            wrong: wrong.values().sum(),
+            common_wrong_answer: wrong
+                .into_iter()
+                .max_by_key(|(_, count)| *count)
+                .map(|(answer, _)| answer.to_owned()),
+        });
     let mut results: Vec<QuestionResults> = results.collect();
     results.sort_by(|a, b| (b.wrong * a.answered).cmp(&(a.wrong * b.answered)));
     results
@@ -234,7 +297,10 @@ fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> 
 
 /// Each question that the student has answered, by its number, from the first hand-in with an answer. Later ones knew the right answer.
 fn first_answers<'a>(student: &'a Student, lesson: &str) -> BTreeMap<usize, &'a QuestionReport> {
-    let attempts = student.hand_ins.iter().filter(|one| one.lesson.as_deref() == Some(lesson));
+    let attempts = student
+        .hand_ins
+        .iter()
+        .filter(|one| one.lesson.as_deref() == Some(lesson));
     let mut answers = BTreeMap::new();
     for learner in attempts.filter_map(|one| one.learner.as_ref()) {
         for (number, question) in learner.questions.iter().enumerate() {

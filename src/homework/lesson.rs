@@ -25,7 +25,11 @@ impl TeacherLesson {
     pub fn load(name: &str) -> Result<Self, LoadError> {
         let scenario = scenario::load_with(name, Edition::default(), Consent::Given)?;
         let fingerprint = StudentCopy::load(name, None)?.fingerprint;
-        Ok(Self { name: scenario.script.file_stem().to_owned(), scenario, fingerprint })
+        Ok(Self {
+            name: scenario.script.file_stem().to_owned(),
+            scenario,
+            fingerprint,
+        })
     }
 
     /// The lesson that a hand-in belongs to: one with the same steps, else with its fingerprint, else with its title.
@@ -52,8 +56,9 @@ impl TeacherLesson {
     /// The edition for the student's version of PostgreSQL.
     fn script_for(&self, played: &ReplayedHandIn) -> &Script {
         let editions = &self.scenario.by_version;
-        let edition =
-            played.major.and_then(|major| editions.range(..=major).next_back().or(editions.first_key_value()));
+        let edition = played
+            .major
+            .and_then(|major| editions.range(..=major).next_back().or(editions.first_key_value()));
         edition.map_or(&self.scenario.script, |(_, script)| script)
     }
 
@@ -76,7 +81,13 @@ impl TeacherLesson {
                         last_text = ours.name;
                     }
                 }
-                (Some(Step { kind: StepKind::Goal { .. }, .. }), _) => {
+                (
+                    Some(Step {
+                        kind: StepKind::Goal { .. },
+                        ..
+                    }),
+                    _,
+                ) => {
                     return Some(format!("the goal or hints of \"{last_text}\""));
                 }
                 (ours, theirs) => return Some(format!("the step \"{}\"", clip_chars(&ours.or(theirs)?.name, 60))),
@@ -97,22 +108,30 @@ impl TeacherLesson {
         script.learner.steps.clear();
         for (ours, theirs) in &pairs {
             let mut result = record.of_step(*theirs, played.now);
-            if let Some((question, asked)) = script.question_at_step(*ours).zip(played.script.question_at_step(*theirs))
+            if let Some((question, asked)) = script
+                .question_at_step(*ours)
+                .zip(played.script.question_at_step(*theirs))
             {
-                result.first_answer = result.first_answer.and_then(|choice| translate_choice(question, asked, choice));
+                result.first_answer = result
+                    .first_answer
+                    .and_then(|choice| translate_choice(question, asked, choice));
             }
             script.learner.steps.insert(*ours, result);
         }
         script.hand_in = Some(played.hand_in.clone());
         let hints = record.steps.values().map(|step| step.hints).sum();
-        let report = LearnerReport { hints, ..LearnerReport::from_script(&script, played.now) };
+        let report = LearnerReport {
+            hints,
+            ..LearnerReport::from_script(&script, played.now)
+        };
         let effect = match (report.questions.len() + report.tasks.len()).saturating_sub(pairs.len()) {
             0 => "all questions and tasks were graded".to_owned(),
             1 => "1 question or task is affected, and has no points".to_owned(),
             unpaired => format!("{unpaired} questions or tasks are affected, and have no points"),
         };
-        let change =
-            self.describe_change(played).map(|what| format!("it differs from {} in {what}; {effect}", self.name));
+        let change = self
+            .describe_change(played)
+            .map(|what| format!("it differs from {} in {what}; {effect}", self.name));
         (report, change)
     }
 }
@@ -126,6 +145,12 @@ fn is_same_step(ours: &Step, theirs: &Step) -> bool {
 
 /// A step as text, without its name: by default that is the start of its text, blanks included.
 fn without_blanks(step: &Step) -> String {
-    let text = format!("{:?}", Step { name: String::new(), ..step.clone() });
+    let text = format!(
+        "{:?}",
+        Step {
+            name: String::new(),
+            ..step.clone()
+        }
+    );
     text.replace(' ', "").replace("\\t", "")
 }

@@ -8,11 +8,30 @@ use crate::model::lessons::script::{QuizQuestion, Script, Step, StepKind};
 /// So is feedback, which changes no result.
 pub(super) fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, Step)> {
     let is_recipe = |step: &Step| step.is_recipe() && matches!(step.kind, StepKind::Say(_));
-    script.steps.iter().enumerate().filter(move |(_, step)| !step.is_solution && !is_recipe(step)).map(|(at, step)| {
-        // The index of a question depends on the solutions before it.
-        let kind = if step.revealed_question_index().is_some() { StepKind::Reveal(0) } else { step.kind.clone() };
-        (at, Step { kind, note: None, points: None, feedback: Vec::new(), related_recipes: Vec::new(), ..step.clone() })
-    })
+    script
+        .steps
+        .iter()
+        .enumerate()
+        .filter(move |(_, step)| !step.is_solution && !is_recipe(step))
+        .map(|(at, step)| {
+            // The index of a question depends on the solutions before it.
+            let kind = if step.revealed_question_index().is_some() {
+                StepKind::Reveal(0)
+            } else {
+                step.kind.clone()
+            };
+            (
+                at,
+                Step {
+                    kind,
+                    note: None,
+                    points: None,
+                    feedback: Vec::new(),
+                    related_recipes: Vec::new(),
+                    ..step.clone()
+                },
+            )
+        })
 }
 
 /// For each of our questions, the step of theirs: the one with the same text, or else the one at its position among the questions.
@@ -47,13 +66,18 @@ pub(super) fn pair_questions(ours: &Script, theirs: &Script) -> BTreeMap<usize, 
 type Rule = fn(&QuizQuestion, &QuizQuestion, bool) -> bool;
 
 fn questions(script: &Script) -> Vec<(usize, &QuizQuestion)> {
-    (0..script.steps.len()).filter_map(|at| Some((at, script.question_at_step(at)?))).collect()
+    (0..script.steps.len())
+        .filter_map(|at| Some((at, script.question_at_step(at)?)))
+        .collect()
 }
 
 /// Our choice for the one that the student gave. Choices pair up by their text, else by its letters and digits, and the rest in order.
 pub(super) fn translate_choice(ours: &QuizQuestion, theirs: &QuizQuestion, choice: usize) -> Option<usize> {
-    let keys: [fn(&str) -> String; 3] =
-        [str::to_owned, |text| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), ""), |_| String::new()];
+    let keys: [fn(&str) -> String; 3] = [
+        str::to_owned,
+        |text| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), ""),
+        |_| String::new(),
+    ];
     let mut pairs = vec![None; theirs.choices.len()];
     for key in keys {
         for (at, given) in theirs.choices.iter().enumerate() {
@@ -68,9 +92,15 @@ pub(super) fn translate_choice(ours: &QuizQuestion, theirs: &QuizQuestion, choic
 /// For each of our goals, the step of theirs, as long as the goals and all that was done to the cluster before them are the same.
 pub(super) fn pair_goals(ours: &Script, theirs: &Script) -> Vec<(usize, usize)> {
     let actions = |script: &Script| -> Vec<(usize, Step)> {
-        shared_steps(script).filter(|(_, step)| !step.is_text()).map(|(at, step)| (at, without_wording(step))).collect()
+        shared_steps(script)
+            .filter(|(_, step)| !step.is_text())
+            .map(|(at, step)| (at, without_wording(step)))
+            .collect()
     };
-    let same = actions(ours).into_iter().zip(actions(theirs)).take_while(|((_, ours), (_, theirs))| ours == theirs);
+    let same = actions(ours)
+        .into_iter()
+        .zip(actions(theirs))
+        .take_while(|((_, ours), (_, theirs))| ours == theirs);
     same.filter(|((_, step), _)| matches!(step.kind, StepKind::Goal { .. }))
         .map(|((at, _), (other, _))| (at, other))
         .collect()
@@ -80,5 +110,10 @@ fn without_wording(mut step: Step) -> Step {
     for query in &mut step.queries {
         query.name = None;
     }
-    Step { name: String::new(), chapter: None, hints: Vec::new(), ..step }
+    Step {
+        name: String::new(),
+        chapter: None,
+        hints: Vec::new(),
+        ..step
+    }
 }

@@ -111,17 +111,27 @@ impl Replay {
         let shared = self.lab.shared;
         let script = shared.script.or(shared.suspended_script);
         let Some((mut hand_in, script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
-            return Err(format!("damaged before the student's name: {}", damage.as_deref().unwrap_or("it is empty")));
+            return Err(format!(
+                "damaged before the student's name: {}",
+                damage.as_deref().unwrap_or("it is empty")
+            ));
         };
         let name = hand_in.name.split_whitespace().collect::<Vec<_>>().join(" ");
-        hand_in.name = escape_control_chars(&clip_chars(if name.is_empty() { "(no name)" } else { &name }, NAME_CHARS));
+        hand_in.name = escape_control_chars(&clip_chars(
+            if name.is_empty() { "(no name)" } else { &name },
+            NAME_CHARS,
+        ));
         Ok(ReplayedHandIn {
             hand_in,
             started,
             script,
             topology: shared.topology,
             writer: self.writer,
-            major: shared.postgres.split(|c: char| !c.is_ascii_digit()).next().and_then(|major| major.parse().ok()),
+            major: shared
+                .postgres
+                .split(|c: char| !c.is_ascii_digit())
+                .next()
+                .and_then(|major| major.parse().ok()),
             now: shared.now,
             identity: self.identity.finalize().to_vec(),
             damage,

@@ -53,7 +53,11 @@ impl Submitter {
     }
 
     fn new(name: &str, id: &str, is_certain: bool) -> Self {
-        Self { name: name.trim().nfc().collect(), id: id.to_owned(), is_certain }
+        Self {
+            name: name.trim().nfc().collect(),
+            id: id.to_owned(),
+            is_certain,
+        }
     }
 }
 
@@ -68,20 +72,42 @@ mod tests {
     #[test]
     fn platforms_are_recognised_by_their_names() {
         for (path, expected) in [
-            ("in/Ada Lovelace_4711_assignsubmission_file_/hw.replab", Some(("Ada Lovelace", "4711"))),
-            ("a.zip/Ada Lovelace_4711_assignsubmission_file/bob_12_3456_hw.replab", Some(("Ada Lovelace", "4711"))),
-            ("de_la Cruz_8_assignsubmission_file_hw.replab", Some(("de_la Cruz", "8"))),
+            (
+                "in/Ada Lovelace_4711_assignsubmission_file_/hw.replab",
+                Some(("Ada Lovelace", "4711")),
+            ),
+            (
+                "a.zip/Ada Lovelace_4711_assignsubmission_file/bob_12_3456_hw.replab",
+                Some(("Ada Lovelace", "4711")),
+            ),
+            (
+                "de_la Cruz_8_assignsubmission_file_hw.replab",
+                Some(("de_la Cruz", "8")),
+            ),
             ("in/lovelaceada_4711_98765_hw_2.replab", Some(("lovelaceada", "4711"))),
-            ("lovelaceada_LATE_4711_98765_Bob_1_assignsubmission_file", Some(("lovelaceada", "4711"))),
+            (
+                "lovelaceada_LATE_4711_98765_Bob_1_assignsubmission_file",
+                Some(("lovelaceada", "4711")),
+            ),
             ("o'neil--ann_late_4711_98765_hw-1.replab", Some(("o'neil--ann", "4711"))),
-            ("in/lovelaceada_4711_98765_hw.zip/hw.replab", Some(("lovelaceada", "4711"))),
-            ("cs_145_2026_fall/Ada_7_assignsubmission_file/hw.replab", Some(("Ada", "7"))),
+            (
+                "in/lovelaceada_4711_98765_hw.zip/hw.replab",
+                Some(("lovelaceada", "4711")),
+            ),
+            (
+                "cs_145_2026_fall/Ada_7_assignsubmission_file/hw.replab",
+                Some(("Ada", "7")),
+            ),
             ("hw_2026_12_26.replab", None),
             ("hw_20261226_1015.replab", None),
             ("in/ada_4711.replab", None),
         ] {
             let found = Submitter::from_path(path);
-            assert_eq!(found.as_ref().map(|found| (found.name.as_str(), found.id.as_str())), expected, "{path}");
+            assert_eq!(
+                found.as_ref().map(|found| (found.name.as_str(), found.id.as_str())),
+                expected,
+                "{path}"
+            );
         }
     }
 }

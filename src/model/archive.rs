@@ -66,7 +66,11 @@ pub struct Archive {
 impl Archive {
     /// The state at the start of a lab, or after a `reset`. The store is sampled separately.
     pub(in crate::model) fn reset(&mut self, mode: ArchiveMode) {
-        *self = Self { mode, store: std::mem::take(&mut self.store), ..Self::default() };
+        *self = Self {
+            mode,
+            store: std::mem::take(&mut self.store),
+            ..Self::default()
+        };
     }
 
     /// Whether the lab has never had anything to do with an archive.
@@ -90,9 +94,19 @@ impl Group {
 
     /// The faults that `archive fail` and `archive lose` have injected.
     pub(in crate::model) fn archive_faults(&self) -> impl Iterator<Item = Fault> {
-        let broken = self.nodes.iter().filter(|node| node.archive_command() == Some(CommandKind::Broken));
-        let lost = self.archive.store.lost.iter().filter(|segment| !self.archive.store.contains(**segment));
-        broken.map(|node| Fault::ArchiveFails(node.name.clone())).chain(lost.copied().map(Fault::SegmentLost))
+        let broken = self
+            .nodes
+            .iter()
+            .filter(|node| node.archive_command() == Some(CommandKind::Broken));
+        let lost = self
+            .archive
+            .store
+            .lost
+            .iter()
+            .filter(|segment| !self.archive.store.contains(**segment));
+        broken
+            .map(|node| Fault::ArchiveFails(node.name.clone()))
+            .chain(lost.copied().map(Fault::SegmentLost))
     }
 }
 

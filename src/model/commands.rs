@@ -176,7 +176,9 @@ impl Command {
 fn with_verb_second(verb: &str, args: &str) -> Option<String> {
     let (first, rest) = args.trim().split_once(char::is_whitespace)?;
     let spec = all_command_specs().find(|spec| spec.verb == first && spec.usage.contains(verb))?;
-    (spec.parse)(&format!("{verb} {rest}")).ok().map(|command| command.to_string())
+    (spec.parse)(&format!("{verb} {rest}"))
+        .ok()
+        .map(|command| command.to_string())
 }
 
 impl FromStr for Command {
@@ -199,7 +201,12 @@ impl FromStr for Command {
                 }
                 for_group::parse_with_group_suffix(text).unwrap_or_else(|| {
                     let CommandSpec { verb, usage, help, .. } = *spec;
-                    Err(ParseCommandError::Usage { why: error.describe(args), verb, usage, help })
+                    Err(ParseCommandError::Usage {
+                        why: error.describe(args),
+                        verb,
+                        usage,
+                        help,
+                    })
                 })
             }
             None => Err(ParseCommandError::Verb {

@@ -101,7 +101,11 @@ pub(in crate::model) fn record_changes(model: &mut ModelMut) {
         log.record_rejoin(model.view());
         log.record_handover(model.view());
         log.record_losses(model.view());
-        let primaries = log.lanes.iter().filter(|lane| lane.state() == LaneState::Primary).count();
+        let primaries = log
+            .lanes
+            .iter()
+            .filter(|lane| lane.state() == LaneState::Primary)
+            .count();
         log.is_healthy = primaries < 2 && log.lanes.iter().all(|lane| lane.state().is_healthy());
     }
     model.incidents = log;
@@ -122,9 +126,23 @@ impl IncidentLog {
             self.lanes.retain(|lane| lane.state() != LaneState::Absent);
         }
         let owner = owner();
-        let nodes = self.lanes.iter().take_while(|lane| matches!(lane.owner, LaneOwner::Node(_))).count();
-        let at = if matches!(owner, LaneOwner::Node(_)) { nodes } else { self.lanes.len() };
-        self.lanes.insert(at, Lane { owner, spans: Vec::new() });
+        let nodes = self
+            .lanes
+            .iter()
+            .take_while(|lane| matches!(lane.owner, LaneOwner::Node(_)))
+            .count();
+        let at = if matches!(owner, LaneOwner::Node(_)) {
+            nodes
+        } else {
+            self.lanes.len()
+        };
+        self.lanes.insert(
+            at,
+            Lane {
+                owner,
+                spans: Vec::new(),
+            },
+        );
         at
     }
 
@@ -148,7 +166,14 @@ impl IncidentLog {
 
     /// Adds a change that began at `from` to the current incident, or begins a new one.
     fn record_change(&mut self, from: Stamp) {
-        let (now, gap_ms) = (self.now, if self.is_healthy { HEALTHY_GAP_MS } else { UNHEALTHY_GAP_MS });
+        let (now, gap_ms) = (
+            self.now,
+            if self.is_healthy {
+                HEALTHY_GAP_MS
+            } else {
+                UNHEALTHY_GAP_MS
+            },
+        );
         let continues = |last: &&mut Incident| {
             last.run_end.is_none() && now.ms_since(last.to) < gap_ms && now.ms_since(last.from) < MAX_INCIDENT_MS
         };
@@ -156,7 +181,13 @@ impl IncidentLog {
             last.to = now;
         } else {
             let run_start = self.run_start.unwrap_or(now);
-            let incident = Incident { from: from.min(now), to: now, run_start, run_end: None, verified_at: None };
+            let incident = Incident {
+                from: from.min(now),
+                to: now,
+                run_start,
+                run_end: None,
+                verified_at: None,
+            };
             push_bounded(&mut self.incidents, incident);
         }
     }
@@ -166,7 +197,11 @@ impl IncidentLog {
         for (n, node) in model.nodes.iter().enumerate() {
             let is_its = |owner: &LaneOwner| matches!(owner, LaneOwner::Node(name) if *name == node.name);
             let is_in_order = self.lanes.get(n).is_some_and(|lane| is_its(&lane.owner));
-            let at = if is_in_order { n } else { self.lane_index(is_its, || LaneOwner::Node(node.name.clone())) };
+            let at = if is_in_order {
+                n
+            } else {
+                self.lane_index(is_its, || LaneOwner::Node(node.name.clone()))
+            };
             let lane = &mut self.lanes[at];
             let was_absent = lane.state() == LaneState::Absent;
             // That a cluster is built is no incident.
@@ -206,7 +241,9 @@ impl IncidentLog {
         };
         // The time of acknowledged writes ends with the last of them.
         let was_acknowledged = self.clients().state() == LaneState::Acknowledged;
-        let from = last_ack.filter(|_| was_acknowledged).map_or(self.now, |at| Stamp(at.0.saturating_add(1)));
+        let from = last_ack
+            .filter(|_| was_acknowledged)
+            .map_or(self.now, |at| Stamp(at.0.saturating_add(1)));
         self.enter_client_state(from, state, None);
     }
 
@@ -249,9 +286,15 @@ impl IncidentLog {
     /// An outage is a recovery if writes failed, or another server acknowledges them now. Else commits only waited for a standby.
     fn end_outage(&mut self, server: Option<&NodeName>) {
         let (now, spans) = (self.now, &mut self.clients().spans);
-        let first = spans.iter().rposition(|span| !span.state.is_outage()).map_or(0, |before| before + 1);
+        let first = spans
+            .iter()
+            .rposition(|span| !span.state.is_outage())
+            .map_or(0, |before| before + 1);
         let (before, outage) = spans.split_at(first);
-        let Some((before, start)) = before.last().filter(|s| s.state == LaneState::Acknowledged).zip(outage.first())
+        let Some((before, start)) = before
+            .last()
+            .filter(|s| s.state == LaneState::Acknowledged)
+            .zip(outage.first())
         else {
             return;
         };
@@ -266,24 +309,42 @@ impl IncidentLog {
     /// A failover or switchover has its own measurement, which the journal and the lessons show: that one counts.
     fn record_handover(&mut self, model: Model) {
         let measured = model.handovers.last().filter(|handover| !handover.idle);
-        let Some(outage) = measured.and_then(|h| Some(Outage { from: h.started_at, to: h.acked? })) else { return };
+        let Some(outage) = measured.and_then(|h| {
+            Some(Outage {
+                from: h.started_at,
+                to: h.acked?,
+            })
+        }) else {
+            return;
+        };
         if !self.outages.iter().rev().any(|known| *known == outage) {
-            self.outages.retain(|known| known.to <= outage.from || known.from >= outage.to);
+            self.outages
+                .retain(|known| known.to <= outage.from || known.from >= outage.to);
             push_bounded(&mut self.outages, outage);
         }
     }
 
     fn record_rejoin(&mut self, model: Model) {
-        let Some((at, node, how)) = model.rejoins.last().filter(|(at, ..)| *at > self.rejoined_at) else { return };
-        let lane = self.lanes.iter_mut().find(|lane| matches!(&lane.owner, LaneOwner::Node(name) if name == node));
-        if let Some(span) = lane.and_then(|lane| lane.spans.last_mut()).filter(|s| s.state == LaneState::Standby) {
+        let Some((at, node, how)) = model.rejoins.last().filter(|(at, ..)| *at > self.rejoined_at) else {
+            return;
+        };
+        let lane = self
+            .lanes
+            .iter_mut()
+            .find(|lane| matches!(&lane.owner, LaneOwner::Node(name) if name == node));
+        if let Some(span) = lane
+            .and_then(|lane| lane.spans.last_mut())
+            .filter(|s| s.state == LaneState::Standby)
+        {
             (span.detail, self.rejoined_at) = (SpanDetail::Rejoined(how.method), *at);
         }
     }
 
     /// Places the losses of a new verification in time. They replace those of the last one.
     fn record_losses(&mut self, model: Model) {
-        let Some(read) = model.verification.as_ref().filter(|read| read.evaluated) else { return };
+        let Some(read) = model.verification.as_ref().filter(|read| read.evaluated) else {
+            return;
+        };
         let (key, run_start) = (Some((read.at, read.sides.len())), self.run_start.unwrap_or(self.now));
         if std::mem::replace(&mut self.verified, key) == key {
             return;
@@ -291,7 +352,11 @@ impl IncidentLog {
         let mut found = Vec::new();
         for (server, is_one_sided, ids) in missing_writes(model, read) {
             let periods = self.acks.periods_of(&ids).into_iter();
-            found.extend(periods.map(|period| Loss { period, is_one_sided, server: server.clone() }));
+            found.extend(periods.map(|period| Loss {
+                period,
+                is_one_sided,
+                server: server.clone(),
+            }));
         }
         found.sort_by_key(|loss| loss.period.from);
         let is_known = |from: &Stamp| self.losses.iter().any(|old| old.period.to >= *from);
@@ -314,8 +379,13 @@ impl IncidentLog {
             self.record_change(from);
         }
         let first = self.incidents.partition_point(|incident| incident.to < from);
-        let Some((start, end)) = self.incidents.get(first).zip(self.incidents.last()) else { return };
-        let whole = Incident { from: from.min(start.from), ..*end };
+        let Some((start, end)) = self.incidents.get(first).zip(self.incidents.last()) else {
+            return;
+        };
+        let whole = Incident {
+            from: from.min(start.from),
+            ..*end
+        };
         self.incidents.truncate(first);
         self.incidents.push(whole);
     }
@@ -323,10 +393,16 @@ impl IncidentLog {
 
 /// The acknowledged writes that only one side of a split brain has, and the others that the primary lacks; each set with its server.
 fn missing_writes<'a>(model: Model, read: &'a Verification) -> Vec<(&'a NodeName, bool, WriteIds)> {
-    let (acked, mut lost) = (ids_union(&model.ledger.acked, &model.ledger.warned), read.lost_ids.clone());
+    let (acked, mut lost) = (
+        ids_union(&model.ledger.acked, &model.ledger.warned),
+        read.lost_ids.clone(),
+    );
     let mut sets = Vec::new();
     // The primary's own writes are at risk only if there is a reason to keep another side.
-    let has_choice = read.sides.iter().any(|(name, side)| Some(name) != read.primary.as_ref() && side.acked_only > 0);
+    let has_choice = read
+        .sides
+        .iter()
+        .any(|(name, side)| Some(name) != read.primary.as_ref() && side.acked_only > 0);
     for (name, side) in read.sides.iter().filter(|_| has_choice) {
         lost = ids_difference(&lost, &side.only);
         sets.push((name, true, ids_intersection(&side.only, &acked)));

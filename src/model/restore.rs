@@ -174,7 +174,9 @@ impl RecoveryLog {
 
     /// The lab's time at a time of the servers; its start for any earlier one. None before their clock was read.
     pub fn to_lab_time(&self, clock_us: i64) -> Option<Stamp> {
-        Some(Stamp(u64::try_from(clock_us.saturating_sub(self.epoch_us?)).unwrap_or(0)))
+        Some(Stamp(
+            u64::try_from(clock_us.saturating_sub(self.epoch_us?)).unwrap_or(0),
+        ))
     }
 
     fn to_server_time(&self, at: Stamp) -> i64 {
@@ -187,18 +189,28 @@ pub(in crate::model) fn follow_store(model: &mut ModelMut) {
     if model.archive.store.backups.is_empty() && model.recovery.backups.is_empty() {
         return;
     }
-    let (now, is_backing_up) = (model.shared.now, model.view().active_commands().any(RestoreCommand::is_backup));
+    let (now, is_backing_up) = (
+        model.shared.now,
+        model.view().active_commands().any(RestoreCommand::is_backup),
+    );
     let (stored, log) = (&model.group.archive.store.backups, &mut model.group.recovery);
     for backup in log.backups.iter_mut().filter(|backup| backup.is_listed != Some(false)) {
         let is_listed = stored.contains_key(backup.name.as_str());
         backup.is_listed = (is_listed || backup.is_listed.is_some()).then_some(is_listed);
     }
     for (name, found) in stored.iter().filter(|_| !is_backing_up) {
-        let (Ok(name), Some(segment)) = (name.parse::<BackupName>(), found.start) else { continue };
+        let (Ok(name), Some(segment)) = (name.parse::<BackupName>(), found.start) else {
+            continue;
+        };
         if log.backup(&name).is_none() {
             let start = Segment::start_of(segment.number);
-            let contents =
-                BackupContents { timeline: segment.timeline, start, end: start, xmin: 0, bytes: found.bytes };
+            let contents = BackupContents {
+                timeline: segment.timeline,
+                start,
+                end: start,
+                xmin: 0,
+                bytes: found.bytes,
+            };
             log.backups.push(Backup {
                 name,
                 source: None,
@@ -214,7 +226,10 @@ pub(in crate::model) fn follow_store(model: &mut ModelMut) {
 impl Group {
     /// The restore that a node's data came from, if it is a restored copy.
     pub fn restore_of(&self, node: &Node) -> Option<&Restore> {
-        self.recovery.restores.iter().rfind(|restore| node.is_restored && restore.node == node.name)
+        self.recovery
+            .restores
+            .iter()
+            .rfind(|restore| node.is_restored && restore.node == node.name)
     }
 
     /// The writes of a restored copy, when they were last counted.

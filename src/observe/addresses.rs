@@ -31,14 +31,18 @@ impl AddressBook {
             None if address.is_empty() => return None,
             None => (address, DEFAULT_PORT),
         };
-        lock_ignoring_poison(&self.0).get(&(canonical_host(host), port)).cloned()
+        lock_ignoring_poison(&self.0)
+            .get(&(canonical_host(host), port))
+            .cloned()
     }
 
     /// Fills in the nodes that a sample's connection strings lead to. Where a standby's doesn't tell, its WAL receiver may.
     pub fn resolve(&self, sample: &mut Sample) {
         let Some(setup) = &mut sample.setup else { return };
         if let Some(peer) = setup.source.as_mut().map(|source| &mut source.peer) {
-            peer.node = self.node_at(&peer.address).or_else(|| self.node_at(&sample.receiver.as_ref()?.sender));
+            peer.node = self
+                .node_at(&peer.address)
+                .or_else(|| self.node_at(&sample.receiver.as_ref()?.sender));
         }
         for subscription in &mut setup.subscriptions {
             subscription.publisher.node = self.node_at(&subscription.publisher.address);
@@ -49,5 +53,9 @@ impl AddressBook {
 /// One spelling for this machine: by name, by address, or by a socket's directory.
 fn canonical_host(host: &str) -> String {
     let is_local = ["", "127.0.0.1", "::1"].contains(&host) || host.starts_with('/');
-    if is_local { "localhost".to_owned() } else { host.to_ascii_lowercase() }
+    if is_local {
+        "localhost".to_owned()
+    } else {
+        host.to_ascii_lowercase()
+    }
 }

@@ -38,9 +38,16 @@ pub async fn probe_forever<F>(
         };
         let line = timeout(LOGIN_TIMEOUT, ProbeConnection::connect(address, key)).await;
         let line = line.unwrap_or_else(|_| Err(ProbeError::Unavailable("no answer to the log-in".to_owned())));
-        silent_closes = if matches!(line, Err(ProbeError::Closed)) { silent_closes + 1 } else { 0 };
-        let pause =
-            if line.is_ok() || (1..MAX_SILENT_CLOSES).contains(&silent_closes) { RECONNECT_DELAY } else { interval };
+        silent_closes = if matches!(line, Err(ProbeError::Closed)) {
+            silent_closes + 1
+        } else {
+            0
+        };
+        let pause = if line.is_ok() || (1..MAX_SILENT_CLOSES).contains(&silent_closes) {
+            RECONNECT_DELAY
+        } else {
+            interval
+        };
         match line {
             Ok(line) => poll_connection(line, node, interval, out).await,
             Err(ProbeError::Closed) if silent_closes < MAX_SILENT_CLOSES => {}

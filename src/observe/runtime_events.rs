@@ -21,7 +21,10 @@ pub fn watch_disk_space<R: Nodes>(lab: &Arc<Context<R>>) {
     tokio::spawn(async move {
         loop {
             let started = Instant::now();
-            let free = timeout(DISK_SPACE_TIMEOUT, lab.runtime.free_bytes()).await.ok().flatten();
+            let free = timeout(DISK_SPACE_TIMEOUT, lab.runtime.free_bytes())
+                .await
+                .ok()
+                .flatten();
             lab.send_to_model(Msg::Observed(Observation::Disk(free))).await;
             tokio::select! {
                 () = lab.shutdown.cancelled() => return,
@@ -33,7 +36,9 @@ pub fn watch_disk_space<R: Nodes>(lab: &Arc<Context<R>>) {
 
 /// Turns the runtime's events into messages until the lab ends. Relays get the new address of a node that started, and none for one that ended.
 pub fn forward_events<R: Nodes>(lab: &Arc<Context<R>>) {
-    let Some(mut events) = lab.runtime.take_event_receiver() else { return };
+    let Some(mut events) = lab.runtime.take_event_receiver() else {
+        return;
+    };
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
         while let Some(mut event) = lab.shutdown.run_until_cancelled(events.recv()).await.flatten() {

@@ -30,12 +30,17 @@ fn dir_in_setting(store: &str, dir: &str) -> String {
 
 /// The lab's `archive_command`. A broken one writes to a directory that doesn't exist.
 pub fn archive_command(store: &str, is_broken: bool) -> String {
-    format!("d={}{COPY_SEGMENT}", dir_in_setting(store, if is_broken { BROKEN_DIR } else { ARCHIVE_DIR }))
+    format!(
+        "d={}{COPY_SEGMENT}",
+        dir_in_setting(store, if is_broken { BROKEN_DIR } else { ARCHIVE_DIR })
+    )
 }
 
 /// Whose `archive_command` this is.
 pub fn command_kind(command: &str) -> CommandKind {
-    let dir = command.strip_suffix(COPY_SEGMENT).and_then(|rest| rest.strip_suffix('\'')?.rsplit('/').next());
+    let dir = command
+        .strip_suffix(COPY_SEGMENT)
+        .and_then(|rest| rest.strip_suffix('\'')?.rsplit('/').next());
     match dir {
         Some(ARCHIVE_DIR) => CommandKind::Lab,
         Some(BROKEN_DIR) => CommandKind::Broken,
@@ -45,7 +50,10 @@ pub fn command_kind(command: &str) -> CommandKind {
 
 /// The lab's `restore_command`. A standby keeps asking for files that aren't there yet: `test` keeps that out of its log.
 pub fn restore_command(store: &str) -> String {
-    format!(r#"d={}; test -f "$d/%f" && cp "$d/%f" %p"#, dir_in_setting(store, ARCHIVE_DIR))
+    format!(
+        r#"d={}; test -f "$d/%f" && cp "$d/%f" %p"#,
+        dir_in_setting(store, ARCHIVE_DIR)
+    )
 }
 
 /// `settings` without those that make a server archive.
@@ -57,14 +65,19 @@ pub fn without_archiving(mut settings: Vec<Setting>) -> Vec<Setting> {
 /// `settings` with this mode and command. The command stays when the mode is off, because a server archives until its next start.
 /// Fails if the command has a control character.
 pub fn with_archiving(settings: Vec<Setting>, mode: &str, command: &str) -> Result<Vec<Setting>, InvalidSetting> {
-    let own = vec![Setting::new(ARCHIVE_MODE, mode)?, Setting::new(ARCHIVE_COMMAND, command)?];
+    let own = vec![
+        Setting::new(ARCHIVE_MODE, mode)?,
+        Setting::new(ARCHIVE_COMMAND, command)?,
+    ];
     Ok([without_archiving(settings), own].concat())
 }
 
 /// The mode in these settings.
 pub fn mode_in(settings: &[Setting]) -> ArchiveMode {
     let found = settings.iter().rfind(|setting| setting.name() == ARCHIVE_MODE);
-    found.and_then(|setting| setting.value().parse().ok()).unwrap_or_default()
+    found
+        .and_then(|setting| setting.value().parse().ok())
+        .unwrap_or_default()
 }
 
 /// Moves a segment out of the archive.
@@ -75,10 +88,18 @@ pub fn lose_script(store: &str, segment: Segment) -> String {
 
 /// Moves it back.
 pub fn put_back_script(store: &str, segment: Segment) -> String {
-    format!("mv {}/{segment} {}/", dir_word(store, LOST_DIR), dir_word(store, ARCHIVE_DIR))
+    format!(
+        "mv {}/{segment} {}/",
+        dir_word(store, LOST_DIR),
+        dir_word(store, ARCHIVE_DIR)
+    )
 }
 
 /// Makes the lab's `archive_command` refuse new files, or accept them again.
 pub fn mark_full_script(store: &str, is_full: bool) -> String {
-    format!("{} {}/.full", if is_full { "touch" } else { "rm -f" }, dir_word(store, ARCHIVE_DIR))
+    format!(
+        "{} {}/.full",
+        if is_full { "touch" } else { "rm -f" },
+        dir_word(store, ARCHIVE_DIR)
+    )
 }

@@ -68,17 +68,25 @@ impl Audit<'_> {
                 columns: row.try_get(7)?,
             })
         };
-        self.query(audit::CHANGES, &[&statements]).await?.iter().map(read).collect()
+        self.query(audit::CHANGES, &[&statements])
+            .await?
+            .iter()
+            .map(read)
+            .collect()
     }
 
     async fn query(&self, query: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, ControlError> {
         let work = async { Ok(self.connect().await?.query(query, parameters).await?) };
-        tokio::time::timeout(TIMEOUT, work).await.unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
+        tokio::time::timeout(TIMEOUT, work)
+            .await
+            .unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
     }
 
     async fn execute(&self, statements: &str) -> Result<(), ControlError> {
         let work = async { Ok(self.connect().await?.batch_execute(statements).await?) };
-        tokio::time::timeout(TIMEOUT, work).await.unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
+        tokio::time::timeout(TIMEOUT, work)
+            .await
+            .unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
     }
 
     /// Tries each password: a standby's control connection may have logged in before the standby replayed the lab's own.

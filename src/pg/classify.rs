@@ -82,7 +82,10 @@ impl Classifier {
     }
 
     fn take_outcome(&mut self, ack: Ack) -> WriteOutcome {
-        WriteOutcome { ack, diagnostic: self.diagnostic.take() }
+        WriteOutcome {
+            ack,
+            diagnostic: self.diagnostic.take(),
+        }
     }
 }
 
@@ -90,7 +93,9 @@ impl Classifier {
 pub fn parse_error_fields(body: &[u8]) -> ServerError {
     let mut error = ServerError::default();
     for field in body.split(|byte| *byte == 0) {
-        let Some((kind, text)) = field.split_first() else { continue };
+        let Some((kind, text)) = field.split_first() else {
+            continue;
+        };
         let text = escape_control_chars(&String::from_utf8_lossy(text));
         match kind {
             b'S' if error.severity.is_empty() => error.severity = text,
@@ -117,7 +122,11 @@ mod tests {
             "N" | "E" => {
                 let mut words = rest.splitn(3, ' ');
                 let mut word = || words.next().unwrap();
-                let routine = if rest.contains("synchron") { SYNC_REP_WAIT_ROUTINE } else { "elsewhere" };
+                let routine = if rest.contains("synchron") {
+                    SYNC_REP_WAIT_ROUTINE
+                } else {
+                    "elsewhere"
+                };
                 format!("SIrgendwas\0V{}\0C{}\0M{}\0R{routine}\0\0", word(), word(), word()).into_bytes()
             }
             _ => rest.as_bytes().to_vec(),
@@ -148,21 +157,56 @@ mod tests {
             (&["2", "C INSERT 0 1", CANCELLED, "Z I"], Ack::AckedWithWarning),
             (&["2", CANCELLED, "C INSERT 0 1", "Z I"], Ack::AckedWithWarning),
             (
-                &["2", "C INSERT 0 1", "N WARNING 01000 storniere Warten auf synchrone Replikation", "Z I"],
+                &[
+                    "2",
+                    "C INSERT 0 1",
+                    "N WARNING 01000 storniere Warten auf synchrone Replikation",
+                    "Z I",
+                ],
                 Ack::AckedWithWarning,
             ),
-            (&["2", "C INSERT 0 1", "N WARNING 01000 something else", "Z I"], Ack::Acked),
-            (&["2", "C INSERT 0 1", "N NOTICE 00000 canceling wait for synchronous replication", "Z I"], Ack::Acked),
+            (
+                &["2", "C INSERT 0 1", "N WARNING 01000 something else", "Z I"],
+                Ack::Acked,
+            ),
+            (
+                &[
+                    "2",
+                    "C INSERT 0 1",
+                    "N NOTICE 00000 canceling wait for synchronous replication",
+                    "Z I",
+                ],
+                Ack::Acked,
+            ),
             (&["2", "C INSERT 0 1", TERMINATED], Ack::Unknown),
-            (&["2", "C INSERT 0 1", "N WARNING 57P02 terminating connection because of crash"], Ack::Unknown),
+            (
+                &[
+                    "2",
+                    "C INSERT 0 1",
+                    "N WARNING 57P02 terminating connection because of crash",
+                ],
+                Ack::Unknown,
+            ),
             (&["2", "C INSERT 0 1"], Ack::Unknown),
             (&[], Ack::Unknown),
-            (&["E ERROR 25006 cannot execute INSERT in a read-only transaction", "Z I"], Ack::Failed),
-            (&["2", "C INSERT 0 1", "E ERROR 23503 deferred constraint", "Z I"], Ack::Failed),
+            (
+                &["E ERROR 25006 cannot execute INSERT in a read-only transaction", "Z I"],
+                Ack::Failed,
+            ),
+            (
+                &["2", "C INSERT 0 1", "E ERROR 23503 deferred constraint", "Z I"],
+                Ack::Failed,
+            ),
             (&["E ERROR 23505 duplicate key"], Ack::Unknown),
             (&["E FATAL 57P01 terminating connection", "Z I"], Ack::Unknown),
-            (&["2", "C INSERT 0 1", "E FATAL 57P01 terminating connection"], Ack::Unknown),
-            (&["2", "C INSERT 0 1", "Z I", "E FATAL 57P01 too late to matter"], Ack::Acked),
+            (
+                &["2", "C INSERT 0 1", "E FATAL 57P01 terminating connection"],
+                Ack::Unknown,
+            ),
+            (
+                &["2", "C INSERT 0 1", "Z I", "E FATAL 57P01 too late to matter"],
+                Ack::Acked,
+            ),
             (&["2", "C INSERT 0 0", "Z I"], Ack::Unknown),
             (&["2", "C ROLLBACK", "Z I"], Ack::Unknown),
             (&["2", "C INSERT 0 1", "Z T"], Ack::Unknown),

@@ -75,10 +75,20 @@ host  lab,postgres replab all scram-sha-256
 
 /// The template of all labs that share `key`. Each group has its own, so that no two groups of a lab have the same system identifier.
 pub fn template_spec(key: &TemplateKey, group: usize) -> TemplateSpec {
-    let initdb = ["--wal-segsize=1", "--encoding=UTF8", "--locale=C", "--no-sync", "--no-instructions"];
+    let initdb = [
+        "--wal-segsize=1",
+        "--encoding=UTF8",
+        "--locale=C",
+        "--no-sync",
+        "--no-instructions",
+    ];
     TemplateSpec {
         initdb: initdb.map(str::to_owned).to_vec(),
-        conf: if group == 0 { CONF.to_owned() } else { format!("{CONF}# Group {}.\n", group + 1) },
+        conf: if group == 0 {
+            CONF.to_owned()
+        } else {
+            format!("{CONF}# Group {}.\n", group + 1)
+        },
         hba: HBA.to_owned(),
         sql: sql::template_setup_script(key.verifier.reveal()),
     }
@@ -87,7 +97,11 @@ pub fn template_spec(key: &TemplateKey, group: usize) -> TemplateSpec {
 /// The template of a lab with a test database.
 pub fn test_template_spec(key: &TemplateKey) -> TemplateSpec {
     let usual = template_spec(key, 0);
-    TemplateSpec { hba: hba_file(true).text, sql: usual.sql + &sql::application::test_database_script(), ..usual }
+    TemplateSpec {
+        hba: hba_file(true).text,
+        sql: usual.sql + &sql::application::test_database_script(),
+        ..usual
+    }
 }
 
 /// A setting and its value, as in `--set work_mem=8MB`.
@@ -106,7 +120,10 @@ impl Setting {
     /// Checks the shape of the name, and that the value is one line. With a setting that PostgreSQL doesn't know, the server doesn't start.
     pub fn new(name: &str, value: &str) -> Result<Self, InvalidSetting> {
         if is_setting_name(name) && !value.chars().any(char::is_control) {
-            Ok(Self { name: name.to_ascii_lowercase(), value: value.to_owned() })
+            Ok(Self {
+                name: name.to_ascii_lowercase(),
+                value: value.to_owned(),
+            })
         } else {
             Err(InvalidSetting(format!("{name}={value}").chars().take(80).collect()))
         }
@@ -128,14 +145,19 @@ fn setting_line(name: &str, value: &str) -> String {
 }
 
 fn setting_lines(settings: &[Setting]) -> String {
-    settings.iter().map(|setting| setting_line(&setting.name, &setting.value)).collect()
+    settings
+        .iter()
+        .map(|setting| setting_line(&setting.name, &setting.value))
+        .collect()
 }
 
 impl std::str::FromStr for Setting {
     type Err = InvalidSetting;
 
     fn from_str(text: &str) -> Result<Self, InvalidSetting> {
-        let (name, value) = text.split_once('=').ok_or_else(|| InvalidSetting(text.chars().take(80).collect()))?;
+        let (name, value) = text
+            .split_once('=')
+            .ok_or_else(|| InvalidSetting(text.chars().take(80).collect()))?;
         Self::new(name.trim(), value.trim())
     }
 }
@@ -161,11 +183,20 @@ pub struct Upstream {
 impl Upstream {
     /// An upstream with a slot that has the standby's name.
     pub fn with_slot(host: String, port: u16, standby: &NodeName) -> Self {
-        Self { host, port, slot: Some(standby.as_str().to_owned()) }
+        Self {
+            host,
+            port,
+            slot: Some(standby.as_str().to_owned()),
+        }
     }
 
     fn login_conninfo(&self) -> String {
-        format!("host={} port={} user={}", conninfo_value(&self.host), self.port, sql::REPL_ROLE)
+        format!(
+            "host={} port={} user={}",
+            conninfo_value(&self.host),
+            self.port,
+            sql::REPL_ROLE
+        )
     }
 }
 
@@ -178,12 +209,19 @@ pub fn primary_conninfo(node: &NodeName, upstream: &Upstream, passfile: &str) ->
 /// The same with any `application_name`.
 pub fn primary_conninfo_named(name: &str, upstream: &Upstream, passfile: &str) -> String {
     let (login, name) = (conninfo_with_passfile(upstream, passfile), conninfo_value(name));
-    format!("{login} dbname={} application_name={name} {CONNINFO_OPTIONS}", sql::DATABASE)
+    format!(
+        "{login} dbname={} application_name={name} {CONNINFO_OPTIONS}",
+        sql::DATABASE
+    )
 }
 
 /// The connection string of a subscription (manual, CREATE SUBSCRIPTION). Its `application_name` is the subscription's name by default.
 pub fn subscription_conninfo(publisher: &Upstream, passfile: &str) -> String {
-    format!("{} dbname={} {CONNINFO_OPTIONS}", conninfo_with_passfile(publisher, passfile), sql::DATABASE)
+    format!(
+        "{} dbname={} {CONNINFO_OPTIONS}",
+        conninfo_with_passfile(publisher, passfile),
+        sql::DATABASE
+    )
 }
 
 /// The server's address and the replication role, for use within a quoted value in postgresql.conf.
@@ -204,7 +242,11 @@ pub fn primary_files(
     lab_settings: &[Setting],
     node_settings: &[Setting],
 ) -> Vec<NodeFile> {
-    vec![overrides_file(lab_settings), auto_conf(node, &setting_lines(node_settings)), passfile(&passwords.replication)]
+    vec![
+        overrides_file(lab_settings),
+        auto_conf(node, &setting_lines(node_settings)),
+        passfile(&passwords.replication),
+    ]
 }
 
 /// The files of a standby: those of [`primary_files`], `standby.signal`, and its upstream. `passfile_path` is where the server sees [`PASSFILE`].
@@ -217,9 +259,17 @@ pub fn standby_files(
     own: &[Setting],
 ) -> Vec<NodeFile> {
     let conninfo = setting_line("primary_conninfo", &primary_conninfo(node, upstream, passfile_path));
-    let slot = upstream.slot.as_ref().map_or(String::new(), |slot| setting_line("primary_slot_name", slot));
+    let slot = upstream
+        .slot
+        .as_ref()
+        .map_or(String::new(), |slot| setting_line("primary_slot_name", slot));
     let auto_conf = auto_conf(node, &[conninfo, slot, setting_lines(own)].concat());
-    vec![overrides_file(lab), auto_conf, passfile(&passwords.replication), data_dir_file("standby.signal", "")]
+    vec![
+        overrides_file(lab),
+        auto_conf,
+        passfile(&passwords.replication),
+        data_dir_file("standby.signal", ""),
+    ]
 }
 
 /// The settings after this line of `postgresql.auto.conf` are not the server's own.
@@ -239,7 +289,10 @@ pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_se
         no_target.concat(),
     ]
     .concat();
-    let auto_conf = auto_conf(node, &format!("{}{TEMPORARY}\n{temporary}", setting_lines(node_settings)));
+    let auto_conf = auto_conf(
+        node,
+        &format!("{}{TEMPORARY}\n{temporary}", setting_lines(node_settings)),
+    );
     vec![
         data_dir_file("standby.signal", ""),
         overrides_file(lab_settings),
@@ -251,7 +304,9 @@ pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_se
 /// `pg_hba.conf` as on every server of the lab.
 pub fn hba_file(has_test_database: bool) -> NodeFile {
     // Tests log in as `postgres` through relays, which `peer` would refuse.
-    let lines = HBA.split_inclusive('\n').filter(|line| !(has_test_database && line.ends_with(" peer\n")));
+    let lines = HBA
+        .split_inclusive('\n')
+        .filter(|line| !(has_test_database && line.ends_with(" peer\n")));
     data_dir_file("pg_hba.conf", lines.collect::<String>())
 }
 
@@ -265,7 +320,10 @@ pub fn parse_own_settings(auto_conf: &str) -> Vec<Setting> {
     let setting = |line: &str| {
         let (name, value) = line.split_once('=').filter(|_| !line.trim_start().starts_with('#'))?;
         let value = value.trim();
-        let inside = value.strip_prefix('\'').and_then(|v| v.strip_suffix('\'')).unwrap_or(value);
+        let inside = value
+            .strip_prefix('\'')
+            .and_then(|v| v.strip_suffix('\''))
+            .unwrap_or(value);
         let value = inside.replace("''", "'").replace("\\\\", "\\");
         Setting::new(name.trim(), &value).ok()
     };
@@ -302,7 +360,10 @@ pub fn auto_conf_with_settings(auto_conf: &str, settings: &[Setting]) -> NodeFil
 /// Prints the control file of a server that is down.
 pub fn control_data_job() -> NodeJob {
     let env = vec![("LC_ALL".to_owned(), "C".to_owned())];
-    NodeJob { env, ..node_job("pg_controldata", &["-D", "{data}"], Duration::from_secs(20)) }
+    NodeJob {
+        env,
+        ..node_job("pg_controldata", &["-D", "{data}"], Duration::from_secs(20))
+    }
 }
 
 /// What [`control_data_job`] printed: whether the server was shut down, and where its last checkpoint record is.
@@ -315,7 +376,10 @@ pub fn parse_shutdown_and_checkpoint(text: &str) -> Option<(bool, Lsn)> {
 /// The whole `postgresql.auto.conf`. Base backups and rewinds bring the source's: write it again afterwards (facts "Rejoining the old primary").
 fn auto_conf(node: &NodeName, lines: &str) -> NodeFile {
     let name = setting_line("cluster_name", node.as_str());
-    data_dir_file(AUTO_CONF, format!("# Laid down by replab; ALTER SYSTEM writes here too.\n{name}{lines}"))
+    data_dir_file(
+        AUTO_CONF,
+        format!("# Laid down by replab; ALTER SYSTEM writes here too.\n{name}{lines}"),
+    )
 }
 
 /// The passfile (manual, "The Password File"): the replication role's password, for any host.
@@ -325,13 +389,26 @@ pub fn passfile(replication_password: &Secret) -> NodeFile {
 
 /// The passfile of a node's shells: the superuser's and the replication role's passwords.
 pub fn shell_passfile(passwords: &Passwords) -> NodeFile {
-    let roles = [(sql::CONTROL_ROLE, &passwords.control), (sql::REPL_ROLE, &passwords.replication)];
-    private_dir_file(SHELL_PASSFILE, roles.map(|(role, password)| passfile_line(role, password)).concat())
+    let roles = [
+        (sql::CONTROL_ROLE, &passwords.control),
+        (sql::REPL_ROLE, &passwords.replication),
+    ];
+    private_dir_file(
+        SHELL_PASSFILE,
+        roles.map(|(role, password)| passfile_line(role, password)).concat(),
+    )
 }
 
 /// The text of a passfile for external applications: they have the rights of a lesson, or own the test database.
 pub fn application_passfile(password: &Secret, has_test_database: bool) -> String {
-    passfile_line(if has_test_database { sql::application::SUPERUSER } else { sql::LESSON_ROLE }, password)
+    passfile_line(
+        if has_test_database {
+            sql::application::SUPERUSER
+        } else {
+            sql::LESSON_ROLE
+        },
+        password,
+    )
 }
 
 fn passfile_line(role: &str, password: &Secret) -> String {
@@ -339,22 +416,40 @@ fn passfile_line(role: &str, password: &Secret) -> String {
 }
 
 fn data_dir_file(name: &str, text: impl Into<String>) -> NodeFile {
-    NodeFile { path: NodePath::Data(name.to_owned()), text: text.into() }
+    NodeFile {
+        path: NodePath::Data(name.to_owned()),
+        text: text.into(),
+    }
 }
 
 fn private_dir_file(name: &str, text: String) -> NodeFile {
-    NodeFile { path: NodePath::Private(name.to_owned()), text }
+    NodeFile {
+        path: NodePath::Private(name.to_owned()),
+        text,
+    }
 }
 
 /// Fills an empty data directory from a running server (manual, `pg_basebackup`): WAL streamed, checkpoint at once, no manifest. The slot, if any,
 /// must exist. The node's files are to be written afterwards.
 pub fn base_backup_job(upstream: &Upstream) -> NodeJob {
     // `pg_basebackup` ignores the name of the database.
-    let server = format!("--dbname={} dbname=replication {CONNINFO_OPTIONS}", upstream.login_conninfo());
-    let args =
-        ["-D", "{data}", "--checkpoint=fast", "--wal-method=stream", "--no-sync", "--no-manifest", "-w", &server];
+    let server = format!(
+        "--dbname={} dbname=replication {CONNINFO_OPTIONS}",
+        upstream.login_conninfo()
+    );
+    let args = [
+        "-D",
+        "{data}",
+        "--checkpoint=fast",
+        "--wal-method=stream",
+        "--no-sync",
+        "--no-manifest",
+        "-w",
+        &server,
+    ];
     let mut job = copy_job("pg_basebackup", &args);
-    job.args.extend(upstream.slot.as_ref().map(|slot| format!("--slot={slot}")));
+    job.args
+        .extend(upstream.slot.as_ref().map(|slot| format!("--slot={slot}")));
     job
 }
 
@@ -362,14 +457,24 @@ pub fn base_backup_job(upstream: &Upstream) -> NodeJob {
 /// cleanly stopped, and the source needs a CHECKPOINT: on PostgreSQL 15 `pg_rewind` says "no rewind required" until the source's first checkpoint
 /// after its promotion (facts).
 pub fn rewind_job(source: &Upstream) -> NodeJob {
-    let server = format!("--source-server={} dbname=postgres {CONNINFO_OPTIONS}", source.login_conninfo());
-    copy_job("pg_rewind", &["--target-pgdata={data}", &server, "--no-sync", "--progress"])
+    let server = format!(
+        "--source-server={} dbname=postgres {CONNINFO_OPTIONS}",
+        source.login_conninfo()
+    );
+    copy_job(
+        "pg_rewind",
+        &["--target-pgdata={data}", &server, "--no-sync", "--progress"],
+    )
 }
 
 /// A program that copies from another server. `PGPASSFILE` has the password.
 fn copy_job(program: &str, args: &[&str]) -> NodeJob {
     let env = vec![("PGPASSFILE".to_owned(), format!("{{private}}/{PASSFILE}"))];
-    NodeJob { env, silent: true, ..node_job(program, args, Duration::from_mins(5)) }
+    NodeJob {
+        env,
+        silent: true,
+        ..node_job(program, args, Duration::from_mins(5))
+    }
 }
 
 fn node_job(program: &str, args: &[&str], timeout: Duration) -> NodeJob {
@@ -383,9 +488,15 @@ fn node_job(program: &str, args: &[&str], timeout: Duration) -> NodeJob {
 
 /// Creates a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_password_file`] before and [`files_after_initdb`] after.
 pub fn initdb_job(key: &TemplateKey) -> NodeJob {
-    let (user, file) = (format!("--username={}", sql::CONTROL_ROLE), format!("--pwfile={{private}}/{SUPERUSER_FILE}"));
-    let mut initdb =
-        node_job("initdb", &["-D", "{data}", &user, &file, "--auth=scram-sha-256"], Duration::from_mins(1));
+    let (user, file) = (
+        format!("--username={}", sql::CONTROL_ROLE),
+        format!("--pwfile={{private}}/{SUPERUSER_FILE}"),
+    );
+    let mut initdb = node_job(
+        "initdb",
+        &["-D", "{data}", &user, &file, "--auth=scram-sha-256"],
+        Duration::from_mins(1),
+    );
     initdb.args.extend(template_spec(key, 0).initdb);
     NodeJob { silent: true, ..initdb }
 }
@@ -393,7 +504,10 @@ pub fn initdb_job(key: &TemplateKey) -> NodeJob {
 /// The password that [`initdb_job`] gives its superuser, as a verifier. With the 4,096 rounds that `initdb` would choose, a log-in can
 /// time out on a busy machine. Fails if the system has no random bytes.
 pub fn superuser_password_file(passwords: &Passwords) -> std::io::Result<NodeFile> {
-    Ok(private_dir_file(SUPERUSER_FILE, format!("{}\n", passwords.control.scram_verifier()?)))
+    Ok(private_dir_file(
+        SUPERUSER_FILE,
+        format!("{}\n", passwords.control.scram_verifier()?),
+    ))
 }
 
 /// The files of a server that [`initdb_job`] created. It has no role but the control role, and no lab tables.
@@ -413,7 +527,11 @@ mod tests {
     use super::*;
 
     fn upstream() -> Upstream {
-        Upstream { host: "10.0.0.1".to_owned(), port: 7001, slot: Some("s1".to_owned()) }
+        Upstream {
+            host: "10.0.0.1".to_owned(),
+            port: 7001,
+            slot: Some("s1".to_owned()),
+        }
     }
 
     fn file<'a>(files: &'a [NodeFile], name: &str) -> &'a str {
@@ -429,13 +547,19 @@ mod tests {
         let files = standby_files(&node, &upstream(), "/it's/pass", &passwords, &[], &own);
         let auto = file(&files, "postgresql.auto.conf");
         assert!(auto.contains(r"primary_conninfo = 'host=''10.0.0.1'' port=7001 user=replab_repl "));
-        assert!(auto.contains(r"passfile=''/it\\''s/pass'' dbname=lab application_name=''s1'' "), "{auto}");
+        assert!(
+            auto.contains(r"passfile=''/it\\''s/pass'' dbname=lab application_name=''s1'' "),
+            "{auto}"
+        );
         assert!(auto.contains("primary_slot_name = 's1'\ncluster_name") || auto.contains("primary_slot_name = 's1'\n"));
         assert!(auto.contains("recovery_min_apply_delay = '4s'\n"));
         assert_eq!(file(&files, "standby.signal"), "");
         let pass = file(&files, PASSFILE);
         assert_eq!(pass, format!("*:*:*:replab_repl:{}\n", passwords.replication.reveal()));
-        let with_it = files.iter().filter(|f| f.text.contains(passwords.replication.reveal())).count();
+        let with_it = files
+            .iter()
+            .filter(|f| f.text.contains(passwords.replication.reveal()))
+            .count();
         assert_eq!(with_it, 1);
     }
 
@@ -456,7 +580,10 @@ mod tests {
         let node: NodeName = "p".parse().unwrap();
         let files = isolated_standby_files(&node, &[], &own);
         let auto = file(&files, "postgresql.auto.conf");
-        assert!(!auto.contains("primary_conninfo") && auto.contains(r"'it''s a\\b'"), "{auto}");
+        assert!(
+            !auto.contains("primary_conninfo") && auto.contains(r"'it''s a\\b'"),
+            "{auto}"
+        );
         assert!(auto.contains("recovery_target_timeline = 'current'"), "{auto}");
         assert_eq!(parse_own_settings(auto), own, "temporary settings are not kept");
         assert_eq!(parse_own_settings(&saved_settings_file(&own).text), own);
@@ -465,9 +592,22 @@ mod tests {
 
     #[test]
     fn only_limits_below_the_primary_are_raised() {
-        let set = |pairs: &[(&str, &str)]| pairs.iter().map(|(n, v)| Setting::new(n, v).unwrap()).collect::<Vec<_>>();
-        let own = set(&[("work_mem", "8MB"), ("max_connections", "200"), ("max_wal_senders", "50")]);
-        let needed = set(&[("max_connections", "300"), ("max_wal_senders", "45"), ("max_worker_processes", "60")]);
+        let set = |pairs: &[(&str, &str)]| {
+            pairs
+                .iter()
+                .map(|(n, v)| Setting::new(n, v).unwrap())
+                .collect::<Vec<_>>()
+        };
+        let own = set(&[
+            ("work_mem", "8MB"),
+            ("max_connections", "200"),
+            ("max_wal_senders", "50"),
+        ]);
+        let needed = set(&[
+            ("max_connections", "300"),
+            ("max_wal_senders", "45"),
+            ("max_worker_processes", "60"),
+        ]);
         let raised = set(&[
             ("work_mem", "8MB"),
             ("max_wal_senders", "50"),
@@ -475,7 +615,10 @@ mod tests {
             ("max_worker_processes", "60"),
         ]);
         assert_eq!(raise_limits_to(own, &needed), raised);
-        assert_eq!(auto_conf_with_settings("a = '1'\n", &needed[..1]).text, "a = '1'\nmax_connections = '300'\n");
+        assert_eq!(
+            auto_conf_with_settings("a = '1'\n", &needed[..1]).text,
+            "a = '1'\nmax_connections = '300'\n"
+        );
         // The last one is PostgreSQL's default.
         for (name, value) in &crate::model::nodes::limits::INITIAL_LIMITS[..3] {
             assert!(CONF.contains(&format!("\n{name} = {value}\n")), "{name}");
@@ -514,6 +657,10 @@ mod tests {
         let template = template_spec(&key, 0);
         assert!(template.sql.contains("SCRAM-SHA-256$1:"));
         assert!(!format!("{template:?}").contains(key.secret.reveal()));
-        assert_eq!(super::template_spec(&key, 0), template, "the cache key must stay the same");
+        assert_eq!(
+            super::template_spec(&key, 0),
+            template,
+            "the cache key must stay the same"
+        );
     }
 }

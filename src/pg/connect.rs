@@ -37,16 +37,25 @@ impl PgConnection {
     ) -> Result<Self, ConnectError> {
         let stream = TcpStream::connect(address).await.map_err(ConnectError::Unreachable)?;
         // This fails only where the other side has closed the connection.
-        stream.set_nodelay(true).map_err(|_| ConnectError::Unreachable(ErrorKind::ConnectionReset.into()))?;
+        stream
+            .set_nodelay(true)
+            .map_err(|_| ConnectError::Unreachable(ErrorKind::ConnectionReset.into()))?;
         let mut config = Config::new();
-        config.user(user).password(password.reveal()).dbname(database).application_name(application);
+        config
+            .user(user)
+            .password(password.reveal())
+            .dbname(database)
+            .application_name(application);
         let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(ConnectError::Refused)?;
         let task = tokio::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "a connection ended");
             }
         });
-        Ok(Self { task: AbortOnDropHandle::new(task), client })
+        Ok(Self {
+            task: AbortOnDropHandle::new(task),
+            client,
+        })
     }
 }
 

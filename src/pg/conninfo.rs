@@ -18,16 +18,26 @@ impl Conninfo {
     /// Reads as much as is well-formed. A missing host or port is left out of the address: the server's environment decides those.
     pub fn parse(text: &str) -> Self {
         let text = text.trim();
-        let uri = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
+        let uri = text
+            .strip_prefix("postgresql://")
+            .or_else(|| text.strip_prefix("postgres://"));
         let values = uri.map_or_else(|| parse_keywords(text), parse_uri);
-        let value = |key: &str| values.get(key).filter(|value| !value.is_empty()).map(|v| escape_control_chars(v));
+        let value = |key: &str| {
+            values
+                .get(key)
+                .filter(|value| !value.is_empty())
+                .map(|v| escape_control_chars(v))
+        };
         let address = match (value("hostaddr").or_else(|| value("host")), value("port")) {
             (None, None) if text.is_empty() => String::new(),
             (None, None) => "no host".to_owned(),
             (Some(host), None) => host,
             (host, Some(port)) => format!("{}:{port}", host.unwrap_or_default()),
         };
-        Self { peer: Peer { address, node: None }, application_name: value("application_name") }
+        Self {
+            peer: Peer { address, node: None },
+            application_name: value("application_name"),
+        }
     }
 }
 
@@ -50,14 +60,26 @@ pub fn without_passwords(text: &str) -> String {
 /// The bytes of the password in a lower-case text that starts with its keyword, or with the `://` of its URI.
 fn password_range(text: &str) -> Option<Range<usize>> {
     let (value, length) = if let Some(uri) = text.strip_prefix("://") {
-        let (user, password) = uri.split([' ', '"', '\'']).next()?.rsplit_once('@')?.0.split_once(':')?;
+        let (user, password) = uri
+            .split([' ', '"', '\''])
+            .next()?
+            .rsplit_once('@')?
+            .0
+            .split_once(':')?;
         (&uri[user.len() + 1..], Some(password.len()))
     } else {
         let rest = text.strip_prefix("password")?.trim_start();
         let assigned = rest.strip_prefix('=').map(str::trim_start);
         let rest = assigned.unwrap_or(rest);
         let value = rest.trim_start_matches('\'');
-        (value, if value.len() < rest.len() { value.find('\'') } else { assigned?.find([' ', '"']) })
+        (
+            value,
+            if value.len() < rest.len() {
+                value.find('\'')
+            } else {
+                assigned?.find([' ', '"'])
+            },
+        )
     };
     let start = text.len() - value.len();
     Some(start..start + length.unwrap_or(value.len()))
@@ -88,10 +110,17 @@ fn parse_uri(rest: &str) -> BTreeMap<String, String> {
     let rest = rest.rsplit_once('@').map_or(rest, |(_, after)| after);
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
     let server = location.split('/').next().unwrap_or_default();
-    let (host, port) = server.rsplit_once(':').filter(|_| !server.ends_with(']')).unwrap_or((server, ""));
+    let (host, port) = server
+        .rsplit_once(':')
+        .filter(|_| !server.ends_with(']'))
+        .unwrap_or((server, ""));
     let own = [("host", host.trim_matches(['[', ']'])), ("port", port)];
-    let pairs = own.into_iter().chain(query.split('&').filter_map(|pair| pair.split_once('=')));
-    pairs.map(|(key, value)| (key.to_owned(), percent_decoded(value))).collect()
+    let pairs = own
+        .into_iter()
+        .chain(query.split('&').filter_map(|pair| pair.split_once('=')));
+    pairs
+        .map(|(key, value)| (key.to_owned(), percent_decoded(value)))
+        .collect()
 }
 
 fn percent_decoded(text: &str) -> String {

@@ -32,7 +32,11 @@ pub struct QueryLimits {
 
 impl Default for QueryLimits {
     fn default() -> Self {
-        Self { rows: 200, value: 2_000, time: Duration::from_secs(20) }
+        Self {
+            rows: 200,
+            value: 2_000,
+            time: Duration::from_secs(20),
+        }
     }
 }
 
@@ -109,7 +113,10 @@ impl Control {
     ) -> Result<QueryResponse, ControlError> {
         match tokio::time::timeout(limits.time, self.open_console(rights, limits.time)).await {
             Ok(console) => console?.run(text, limits).await,
-            Err(_) => Ok(QueryResponse { unfinished: true, ..QueryResponse::default() }),
+            Err(_) => Ok(QueryResponse {
+                unfinished: true,
+                ..QueryResponse::default()
+            }),
         }
     }
 
@@ -120,7 +127,9 @@ impl Control {
         statement_timeout: Duration,
     ) -> Result<Console, ControlError> {
         let wire = self.log_in(rights, &statement_timeout.as_millis().to_string()).await;
-        Ok(Console { wire: wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))? })
+        Ok(Console {
+            wire: wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))?,
+        })
     }
 
     /// Logs in with the first password that works. The user gets database `postgres` where there is no `lab`.
@@ -130,21 +139,40 @@ impl Control {
             Privileges::Owner => {
                 // A user who types `orders` gets the table that lessons see by that name, not one of the lab's own.
                 settings.push(("search_path", "public, replab"));
-                (sql::CONTROL_ROLE, "replab prompt", self.passwords(), vec![sql::DATABASE, sql::MAINTENANCE_DATABASE])
+                (
+                    sql::CONTROL_ROLE,
+                    "replab prompt",
+                    self.passwords(),
+                    vec![sql::DATABASE, sql::MAINTENANCE_DATABASE],
+                )
             }
-            Privileges::Lesson(password) => {
-                (sql::LESSON_ROLE, "replab lesson", vec![password.clone()], vec![sql::DATABASE])
-            }
+            Privileges::Lesson(password) => (
+                sql::LESSON_ROLE,
+                "replab lesson",
+                vec![password.clone()],
+                vec![sql::DATABASE],
+            ),
             Privileges::Learner(password) => {
                 settings.push(("search_path", sql::learner::SEARCH_PATH));
-                (sql::LESSON_ROLE, "replab prompt", vec![password.clone()], vec![sql::DATABASE])
+                (
+                    sql::LESSON_ROLE,
+                    "replab prompt",
+                    vec![password.clone()],
+                    vec![sql::DATABASE],
+                )
             }
         };
         let mut refused = WireError::Protocol("no password to log in with".to_owned());
         for password in &passwords {
             for database in &databases {
-                let login =
-                    Login { address: self.address(), user, password, database, application, settings: &settings };
+                let login = Login {
+                    address: self.address(),
+                    user,
+                    password,
+                    database,
+                    application,
+                    settings: &settings,
+                };
                 match Wire::connect(&login).await {
                     Err(WireError::Server(error)) if matches!(error.code.as_str(), "28P01" | "3D000") => {
                         refused = WireError::Server(error);
@@ -165,8 +193,15 @@ impl Console {
             Ok(Ok(())) => Ok(answer),
             Ok(Err(error)) if answer.messages.is_empty() => Err(error),
             // The server ended the session after sending messages: they are the response.
-            Ok(Err(error)) => Ok(QueryResponse { unfinished: true, lost: Some(error.to_string()), ..answer }),
-            Err(_) => Ok(QueryResponse { unfinished: true, ..answer }),
+            Ok(Err(error)) => Ok(QueryResponse {
+                unfinished: true,
+                lost: Some(error.to_string()),
+                ..answer
+            }),
+            Err(_) => Ok(QueryResponse {
+                unfinished: true,
+                ..answer
+            }),
         }
     }
 
@@ -227,9 +262,15 @@ fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse
             Some(ServerMessage::Rows { more, .. }) => *more += 1,
             _ => {}
         },
-        b'C' => answer.messages.push(ServerMessage::Tag(truncated_safe_text(frame.body, limits.value))),
-        b'N' => answer.messages.push(ServerMessage::Notice(parse_error_fields(frame.body))),
-        b'E' => answer.messages.push(ServerMessage::Error(parse_error_fields(frame.body))),
+        b'C' => answer
+            .messages
+            .push(ServerMessage::Tag(truncated_safe_text(frame.body, limits.value))),
+        b'N' => answer
+            .messages
+            .push(ServerMessage::Notice(parse_error_fields(frame.body))),
+        b'E' => answer
+            .messages
+            .push(ServerMessage::Error(parse_error_fields(frame.body))),
         _ => {}
     }
 }
@@ -246,7 +287,9 @@ pub(super) fn parse_column_names(body: &[u8]) -> Vec<String> {
 }
 
 fn parse_row_values(body: &[u8], max_chars: usize) -> Vec<Option<String>> {
-    row_values(body).map(|value| Some(truncated_safe_text(value?, max_chars))).collect()
+    row_values(body)
+        .map(|value| Some(truncated_safe_text(value?, max_chars)))
+        .collect()
 }
 
 fn truncated_safe_text(bytes: &[u8], max_chars: usize) -> String {
@@ -268,6 +311,10 @@ mod tests {
         let row = [&[0, 2][..], &[0xff; 4], &[0, 0, 0, 5], b"hello"].concat();
         assert_eq!(parse_row_values(&row, 3), [None, Some("hel…".to_owned())]);
         assert_eq!(parse_row_values(&row, 5), [None, Some("hello".to_owned())]);
-        assert_eq!(parse_row_values(&[0, 1, 0, 0, 0, 99, b'x'], 5), [Some("x".to_owned())], "incorrect length field");
+        assert_eq!(
+            parse_row_values(&[0, 1, 0, 0, 0, 99, b'x'], 5),
+            [Some("x".to_owned())],
+            "incorrect length field"
+        );
     }
 }

@@ -76,13 +76,22 @@ impl Control {
     /// template's key and the lab's password (see [`secret`](super::secret)).
     pub fn new(address: SocketAddr, passwords: Vec<Secret>) -> Self {
         let access = Mutex::new(ConnectParams { address, passwords });
-        Self { shared: Arc::new(ControlInner { access, state: AsyncMutex::default() }), deadline: CALL_TIMEOUT }
+        Self {
+            shared: Arc::new(ControlInner {
+                access,
+                state: AsyncMutex::default(),
+            }),
+            deadline: CALL_TIMEOUT,
+        }
     }
 
     /// The same connection with a longer deadline: while a lab starts, its servers have to share the machine.
     #[must_use]
     pub fn with_long_timeout(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), deadline: LONG_CALL_TIMEOUT }
+        Self {
+            shared: Arc::clone(&self.shared),
+            deadline: LONG_CALL_TIMEOUT,
+        }
     }
 
     /// Sets a new address (a container's port changes when it restarts) and drops the connection.
@@ -134,7 +143,10 @@ impl Control {
         match self.connect(CONNECT_TIMEOUT).await {
             Ok(session) => {
                 let session = Arc::new(session);
-                *state = ConnectionState { session: Some(Arc::clone(&session)), ..ConnectionState::default() };
+                *state = ConnectionState {
+                    session: Some(Arc::clone(&session)),
+                    ..ConnectionState::default()
+                };
                 Ok(session)
             }
             Err(error) => {
@@ -198,7 +210,11 @@ impl Control {
     async fn discard_session(&self, session: &Arc<ControlSession>) {
         session.close();
         let mut state = self.shared.state.lock().await;
-        if state.session.as_ref().is_some_and(|current| Arc::ptr_eq(current, session)) {
+        if state
+            .session
+            .as_ref()
+            .is_some_and(|current| Arc::ptr_eq(current, session))
+        {
             state.session = None;
         }
     }
@@ -212,5 +228,7 @@ async fn with_timeout<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, ControlError>>,
 ) -> Result<T, ControlError> {
-    tokio::time::timeout(limit, work).await.unwrap_or(Err(ControlError::Timeout(limit)))
+    tokio::time::timeout(limit, work)
+        .await
+        .unwrap_or(Err(ControlError::Timeout(limit)))
 }

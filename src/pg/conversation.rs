@@ -62,7 +62,10 @@ enum Request {
 
 /// A string that ends with a zero, and what follows it.
 fn split_c_string(bytes: &[u8]) -> (&[u8], &[u8]) {
-    bytes.iter().position(|byte| *byte == 0).map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
+    bytes
+        .iter()
+        .position(|byte| *byte == 0)
+        .map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
 }
 
 impl ProtocolTracker {
@@ -111,7 +114,9 @@ impl ProtocolTracker {
                 self.portals.insert(name.to_vec(), statement);
             }
             b'D' => self.pending.push_back((Request::Preparation, Statement::default())),
-            b'E' => self.pending.push_back((Request::Execute, self.portals.remove(name).unwrap_or_default())),
+            b'E' => self
+                .pending
+                .push_back((Request::Execute, self.portals.remove(name).unwrap_or_default())),
             b'C' => drop(name.strip_prefix(b"S").map(|name| self.prepared.remove(name))),
             b'S' | b'F' => self.pending.push_back((Request::Sync, Statement::default())),
             b'd' => {
@@ -140,7 +145,10 @@ impl ProtocolTracker {
             self.ends_with_commit_notice = false;
             match kind {
                 b'1' | b'2' | b'T' | b'n' => {
-                    drop(self.pending.pop_front_if(|(request, _)| *request == Request::Preparation));
+                    drop(
+                        self.pending
+                            .pop_front_if(|(request, _)| *request == Request::Preparation),
+                    );
                 }
                 b'C' | b'I' | b's' => {
                     self.on_command_tag(split_c_string(&body).0);
@@ -223,11 +231,17 @@ impl ProtocolTracker {
         };
 
         self.has_first_write |= self.open.is_none();
-        let open = self.open.get_or_insert_with(|| Transaction { database, ..Transaction::default() });
+        let open = self.open.get_or_insert_with(|| Transaction {
+            database,
+            ..Transaction::default()
+        });
         open.effect = open.effect.max(effect);
         open.has_unlogged_table |= persistence == "u";
         if open.statements.last().is_none_or(|last| last.id != id) {
-            let mut write = WriteStatement { id: id.to_owned(), ..WriteStatement::default() };
+            let mut write = WriteStatement {
+                id: id.to_owned(),
+                ..WriteStatement::default()
+            };
             if let Some((_, statement)) = self.pending.front_mut() {
                 statement.reads = false;
                 write.hash = DefaultHasher::finish(&statement.content);
@@ -237,7 +251,9 @@ impl ProtocolTracker {
             open.statements.push(write);
         }
 
-        let Some(write) = open.statements.last_mut() else { return };
+        let Some(write) = open.statements.last_mut() else {
+            return;
+        };
         add_table(&mut write.tables, table);
         if effect > WriteEffect::None {
             add_table(&mut write.changed_tables, table);
@@ -275,9 +291,17 @@ impl ProtocolTracker {
     /// The connection has closed: reports the writes whose outcome the client doesn't know.
     pub fn on_connection_closed(&mut self) -> Vec<WireEvent> {
         let mut events = Vec::from_iter((self.was_denied && !self.has_started).then_some(WireEvent::NeedsEncryption));
-        events.extend(std::iter::repeat_n(WireEvent::CommitUnanswered, self.count_requested_commits()));
+        events.extend(std::iter::repeat_n(
+            WireEvent::CommitUnanswered,
+            self.count_requested_commits(),
+        ));
         let committing = merge(self.committed.take(), self.announced.take());
-        events.extend([committing, self.open.take()].into_iter().flatten().map(WireEvent::Unanswered));
+        events.extend(
+            [committing, self.open.take()]
+                .into_iter()
+                .flatten()
+                .map(WireEvent::Unanswered),
+        );
         events
     }
 
@@ -362,7 +386,11 @@ impl MessageReader {
     ) -> Option<Message> {
         if self.current.is_none() {
             let header = self.framer.consume_header(bytes, is_startup)?;
-            self.current = Some(Message { kind: header.kind, code: header.code, body: Vec::new() });
+            self.current = Some(Message {
+                kind: header.kind,
+                code: header.code,
+                body: Vec::new(),
+            });
             if let Some(forward) = forward.as_mut().filter(|_| header.kind != b'N') {
                 forward.push(header.kind);
                 forward.extend(header.length.to_be_bytes());

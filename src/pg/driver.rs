@@ -52,8 +52,9 @@ impl Driver {
         synchronous_commit: &str,
     ) -> Result<Self, ControlError> {
         let login = PgConnection::open(address, (sql::LESSON_ROLE, password), sql::DATABASE, "replab compare");
-        let connected =
-            tokio::time::timeout(LOGIN_TIMEOUT, login).await.map_err(|_| ControlError::Timeout(LOGIN_TIMEOUT))?;
+        let connected = tokio::time::timeout(LOGIN_TIMEOUT, login)
+            .await
+            .map_err(|_| ControlError::Timeout(LOGIN_TIMEOUT))?;
         let driver = Self(connected.map_err(|why| ControlError::from_connect_error(address, why))?);
         driver.run(&sql::set_synchronous_commit(synchronous_commit)).await?;
         Ok(driver)

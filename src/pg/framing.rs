@@ -50,9 +50,17 @@ impl Framer {
         }
         let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| self.header[at + n]));
         let header = if is_startup {
-            MessageHeader { kind: 0, length: word(0), code: Some(word(4)) }
+            MessageHeader {
+                kind: 0,
+                length: word(0),
+                code: Some(word(4)),
+            }
         } else {
-            MessageHeader { kind: self.header[0], length: word(1), code: None }
+            MessageHeader {
+                kind: self.header[0],
+                length: word(1),
+                code: None,
+            }
         };
         self.header_bytes = 0;
         self.remaining_bytes = (header.length as usize).saturating_sub(if is_startup { 8 } else { 4 });

@@ -58,7 +58,11 @@ impl ProbeConnection {
         };
         let role = if row.try_get(0)? { Role::Standby } else { Role::Primary };
         let (wal, streams): (Option<PgLsn>, bool) = (row.try_get(1)?, row.try_get(2)?);
-        Ok(Some(Probe::Answered { role, wal: Lsn(wal.map_or(0, Into::into)), streams }))
+        Ok(Some(Probe::Answered {
+            role,
+            wal: Lsn(wal.map_or(0, Into::into)),
+            streams,
+        }))
     }
 
     /// Returns when the connection has ended.

@@ -30,7 +30,10 @@ mod tests {
         assert_eq!(ident("a\"b"), "\"a\"\"b\"");
         assert_eq!(literal("it's"), "'it''s'");
         assert_eq!(literal(r"a\'b"), r"E'a\\''b'");
-        assert_eq!(crate::model::basics::text::quote_conf_value(r"it's a\b"), r"'it''s a\\b'");
+        assert_eq!(
+            crate::model::basics::text::quote_conf_value(r"it's a\b"),
+            r"'it''s a\\b'"
+        );
         assert_eq!(conninfo_value(r"it's a\b"), r"'it\'s a\\b'");
         assert_eq!(passfile_field(r"a:b\c"), r"a\:b\\c");
     }

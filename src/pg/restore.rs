@@ -98,10 +98,20 @@ pub fn recovery_settings(plan: &RestorePlan, target: &Target, store: &str) -> Ve
         settings.push(("recovery_target_timeline", request.timeline.to_string()));
     }
     settings.push(own(archive::ARCHIVE_MODE, if request.archives { "on" } else { "off" }));
-    settings.extend(request.archives.then(|| (archive::ARCHIVE_COMMAND, archive::archive_command(store, false))));
-    settings.extend([own("synchronous_standby_names", ""), own("cluster_name", request.node.as_str())]);
+    settings.extend(
+        request
+            .archives
+            .then(|| (archive::ARCHIVE_COMMAND, archive::archive_command(store, false))),
+    );
+    settings.extend([
+        own("synchronous_standby_names", ""),
+        own("cluster_name", request.node.as_str()),
+    ]);
     settings.extend(plan.limits.iter().map(|(name, value)| (*name, value.to_string())));
-    settings.iter().map(|(name, value)| format!("{name} = {}", quote_conf_value(value))).collect()
+    settings
+        .iter()
+        .map(|(name, value)| format!("{name} = {}", quote_conf_value(value)))
+        .collect()
 }
 
 /// Lines that undo what the backup's server may have set for its own recovery. They must precede a target.

@@ -6,7 +6,14 @@ use std::io::BufRead as _;
 use std::ops::Range;
 
 /// Words in the position of a role that name none.
-const NOT_ROLES: [&str; 6] = ["public", "current_user", "current_role", "session_user", "default", "none"];
+const NOT_ROLES: [&str; 6] = [
+    "public",
+    "current_user",
+    "current_role",
+    "session_user",
+    "default",
+    "none",
+];
 
 /// A part of a script that needs attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +36,9 @@ pub struct Roles {
 impl Roles {
     /// Owners and grantees that the scripts don't create. pg_dump never writes `CREATE ROLE`.
     pub fn missing(&self) -> impl Iterator<Item = &String> {
-        self.used.difference(&self.created).filter(|name| !name.starts_with("pg_"))
+        self.used
+            .difference(&self.created)
+            .filter(|name| !name.starts_with("pg_"))
     }
 
     fn note_statement(&mut self, tokens: &[&[u8]]) {
@@ -57,7 +66,9 @@ impl Roles {
 
     /// A `DO` block often creates a role unless it exists.
     fn note_do_block(&mut self, body: &[u8]) {
-        let words = body.split(|byte| !is_word_byte(*byte) && !b"\"-".contains(byte)).filter(|word| !word.is_empty());
+        let words = body
+            .split(|byte| !is_word_byte(*byte) && !b"\"-".contains(byte))
+            .filter(|word| !word.is_empty());
         self.note_statement(&words.collect::<Vec<_>>());
     }
 }
@@ -161,7 +172,10 @@ impl Scanner {
             self.state = state;
         }
         directives.retain(|(range, _)| range.end <= complete_length);
-        Scanned { length: complete_length, directives }
+        Scanned {
+            length: complete_length,
+            directives,
+        }
     }
 
     /// After the last part: why the script is not complete, if that can be seen.
@@ -188,7 +202,10 @@ impl State {
             }
             "i" | "include" | "ir" | "include_relative" if !self.is_restricted => {
                 let path = argument.trim().trim_end_matches(';').trim_matches('\'').to_owned();
-                Some(Directive::Include { path, is_relative: name.contains('r') })
+                Some(Directive::Include {
+                    path,
+                    is_relative: name.contains('r'),
+                })
             }
             _ => {
                 self.is_in_copy_data = name == "copy" && argument.to_ascii_lowercase().contains("from stdin");
@@ -250,7 +267,9 @@ fn token_length(text: &[u8], has_backslash_escapes: bool) -> usize {
         }
         [b'$', ..] => {
             let tag_end = word_end(1, |byte| is_word_byte(byte) && byte != b'$');
-            let Some(tag) = text.get(..=tag_end).filter(|tag| tag.ends_with(b"$")) else { return tag_end };
+            let Some(tag) = text.get(..=tag_end).filter(|tag| tag.ends_with(b"$")) else {
+                return tag_end;
+            };
             find(&text[tag.len()..], tag).map_or(text.len(), |body| body + 2 * tag.len())
         }
         _ => word_end(0, is_word_byte).max(1),
@@ -267,7 +286,12 @@ fn find(text: &[u8], part: &[u8]) -> Option<usize> {
 
 fn has_words_at(tokens: &[&[u8]], at: usize, words: &[&str]) -> bool {
     let there = tokens.get(at..at + words.len());
-    there.is_some_and(|there| there.iter().zip(words).all(|(token, word)| token.eq_ignore_ascii_case(word.as_bytes())))
+    there.is_some_and(|there| {
+        there
+            .iter()
+            .zip(words)
+            .all(|(token, word)| token.eq_ignore_ascii_case(word.as_bytes()))
+    })
 }
 
 /// The roles at the start of these tokens, separated by commas.

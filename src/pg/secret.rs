@@ -40,7 +40,9 @@ impl Secret {
         let mut text = String::new();
         while text.len() < 24 {
             // Drops the top two bits, and the two values past the alphabet, so that every letter is equally likely.
-            let letters = random_bytes::<32>()?.into_iter().filter_map(|byte| ALPHABET.get(usize::from(byte & 0x3f)));
+            let letters = random_bytes::<32>()?
+                .into_iter()
+                .filter_map(|byte| ALPHABET.get(usize::from(byte & 0x3f)));
             text.extend(letters.map(|letter| char::from(*letter)).take(24 - text.len()));
         }
         Ok(Self(text))
@@ -103,7 +105,12 @@ impl Passwords {
     /// New passwords.
     pub fn random() -> io::Result<Self> {
         let new = Secret::random;
-        Ok(Self { control: new()?, writer: new()?, lesson: new()?, replication: new()? })
+        Ok(Self {
+            control: new()?,
+            writer: new()?,
+            lesson: new()?,
+            replication: new()?,
+        })
     }
 
     /// The statements that set these passwords, as verifiers computed here: no password reaches a server's log or statistics.
@@ -115,7 +122,9 @@ impl Passwords {
             (sql::LESSON_ROLE, scram_sha_256(self.lesson.0.as_bytes())),
             (sql::REPL_ROLE, self.replication.scram_verifier()?),
         ];
-        Ok(roles.map(|(role, verifier)| sql::set_verifier(role, &verifier)).join("\n"))
+        Ok(roles
+            .map(|(role, verifier)| sql::set_verifier(role, &verifier))
+            .join("\n"))
     }
 }
 
@@ -145,7 +154,11 @@ impl TemplateKey {
         fs::create_dir_all(cache)?;
         let fresh = Self::random()?;
         let draft = cache.join(format!("template-key.{}", Secret::random()?.reveal()));
-        let mut out = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
+        let mut out = fs::OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&draft)?;
         out.write_all(format!("{}\n{}\n", fresh.secret.reveal(), fresh.verifier.reveal()).as_bytes())?;
         out.sync_all()?;
         // A hard link never replaces a file: the second caller reads the first one's key.
@@ -163,7 +176,10 @@ impl TemplateKey {
             && secret.len() >= 24
             && verifier.starts_with("SCRAM-SHA-256$")
         {
-            return Ok(Self { secret: Secret::new(secret), verifier: Secret::new(verifier) });
+            return Ok(Self {
+                secret: Secret::new(secret),
+                verifier: Secret::new(verifier),
+            });
         }
         let why = format!("{} is damaged: remove it, and the template is rebuilt", file.display());
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
@@ -189,8 +205,19 @@ mod tests {
     fn statements_have_verifiers_only() {
         let passwords = Passwords::random().unwrap();
         let text = passwords.set_passwords_sql().unwrap();
-        assert_eq!((text.matches("SCRAM-SHA-256$1:").count(), text.matches("SCRAM-SHA-256$4096:").count()), (3, 1));
-        for secret in [&passwords.control, &passwords.writer, &passwords.lesson, &passwords.replication] {
+        assert_eq!(
+            (
+                text.matches("SCRAM-SHA-256$1:").count(),
+                text.matches("SCRAM-SHA-256$4096:").count()
+            ),
+            (3, 1)
+        );
+        for secret in [
+            &passwords.control,
+            &passwords.writer,
+            &passwords.lesson,
+            &passwords.replication,
+        ] {
             assert!(!text.contains(secret.reveal()));
         }
     }

@@ -286,7 +286,11 @@ pub fn create_subscription(name: &str, conninfo: &str, origin: &str, sync_to_sta
 }
 /// Enables or disables a subscription.
 pub fn enable_subscription(name: &str, enabled: bool) -> String {
-    format!("ALTER SUBSCRIPTION {} {}", ident(name), if enabled { "ENABLE" } else { "DISABLE" })
+    format!(
+        "ALTER SUBSCRIPTION {} {}",
+        ident(name),
+        if enabled { "ENABLE" } else { "DISABLE" }
+    )
 }
 /// Sets whether a change that can't be applied disables the subscription. Otherwise it is retried indefinitely (manual, CREATE SUBSCRIPTION).
 pub fn disable_on_error(name: &str, enabled: bool) -> String {
@@ -328,7 +332,10 @@ pub fn is_skip_done(subscription: &str) -> String {
 }
 /// A row if a subscription has got further than `lsn` in its publisher's WAL.
 pub fn subscription_passed_lsn(name: &str, lsn: Lsn) -> String {
-    format!("SELECT o.external_id FROM {PROGRESS} WHERE s.subname = {} AND o.remote_lsn > '{lsn}'", literal(name))
+    format!(
+        "SELECT o.external_id FROM {PROGRESS} WHERE s.subname = {} AND o.remote_lsn > '{lsn}'",
+        literal(name)
+    )
 }
 /// Terminates a subscription's worker. A row if there was one.
 pub fn terminate_worker(subscription: &str) -> String {
@@ -339,7 +346,10 @@ pub fn terminate_worker(subscription: &str) -> String {
 }
 /// A row if the subscription exists.
 pub fn has_subscription(name: &str) -> String {
-    format!("SELECT subname::text FROM pg_subscription WHERE subname = {}", literal(name))
+    format!(
+        "SELECT subname::text FROM pg_subscription WHERE subname = {}",
+        literal(name)
+    )
 }
 /// Makes a subscription receive its publisher's changes again from `to` on (manual, "Replication Progress Tracking"). It must be disabled.
 pub fn rewind_origin(subscription: &str, to: Lsn) -> String {
@@ -355,7 +365,10 @@ pub fn set_subscription_conninfo(name: &str, conninfo: &str) -> String {
     format!("ALTER SUBSCRIPTION {} CONNECTION {}", ident(name), literal(conninfo))
 }
 pub(super) fn store_lab_identity(lab: &str) -> String {
-    format!("WITH old AS (DELETE FROM replab.marker) INSERT INTO replab.marker (lab) VALUES ({})", literal(lab))
+    format!(
+        "WITH old AS (DELETE FROM replab.marker) INSERT INTO replab.marker (lab) VALUES ({})",
+        literal(lab)
+    )
 }
 /// A transaction of a few bytes that changes no table (manual, "Replication Management Functions"). Its WAL makes every standby reply, and a reply releases waiting commits after
 /// a change of the rule (facts "Lag and detection"). Does nothing on a standby.
@@ -411,7 +424,11 @@ pub fn terminate_slot_holder(name: &str) -> String {
 }
 /// Cancels the wait of all commits for a standby, or ends their sessions, and counts them. The commits stay, locally (facts, first table).
 pub fn cancel_sync_waits(terminate: bool) -> String {
-    let function = if terminate { "pg_terminate_backend" } else { "pg_cancel_backend" };
+    let function = if terminate {
+        "pg_terminate_backend"
+    } else {
+        "pg_cancel_backend"
+    };
     format!(
         "SELECT count(*) FROM (SELECT {function}(pid) AS done FROM pg_stat_activity \
          WHERE wait_event = 'SyncRep') x WHERE done"
@@ -421,8 +438,10 @@ pub fn cancel_sync_waits(terminate: bool) -> String {
 /// Where the next WAL record goes. Written WAL ends before that: with `synchronous_commit = off` it may still lack a commit.
 pub(super) const INSERT_POSITION: &str = "SELECT pg_current_wal_insert_lsn()";
 /// More rights for programs that have a cluster of their own: their tests create schemas, databases and extensions.
-pub const OWN_CLUSTER: [&str; 2] =
-    ["GRANT CREATE ON DATABASE lab TO replab_lesson", "ALTER ROLE replab_lesson CREATEDB CREATEROLE"];
+pub const OWN_CLUSTER: [&str; 2] = [
+    "GRANT CREATE ON DATABASE lab TO replab_lesson",
+    "ALTER ROLE replab_lesson CREATEDB CREATEROLE",
+];
 /// For each role that a program may log in as, the statement that gives it this connection limit; with None, the limit that it has now.
 ///
 /// With a limit of 0 new connections get SQLSTATE 53300, as from a server that is full. Superusers have no limit.

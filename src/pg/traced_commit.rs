@@ -27,10 +27,23 @@ impl OpenTransaction {
     /// Logs in as a writer, and writes. Fails if the server can't be reached, or is a standby.
     pub async fn begin(address: SocketAddr, password: &Secret, level: CommitLevel) -> Result<Self, WireError> {
         let (user, database, settings) = (sql::WRITER_ROLE, sql::DATABASE, &[("synchronous_commit", level.word())]);
-        let login = Login { address, user, password, database, application: "replab trace", settings };
+        let login = Login {
+            address,
+            user,
+            password,
+            database,
+            application: "replab trace",
+            settings,
+        };
         let mut wire = Wire::connect(&login).await?;
-        let xid = wire.query_first_value(BEGIN_AND_WRITE).await?.and_then(|text| text.parse().ok());
-        Ok(Self { wire, xid: xid.ok_or_else(|| WireError::Protocol("no transaction id".to_owned()))? })
+        let xid = wire
+            .query_first_value(BEGIN_AND_WRITE)
+            .await?
+            .and_then(|text| text.parse().ok());
+        Ok(Self {
+            wire,
+            xid: xid.ok_or_else(|| WireError::Protocol("no transaction id".to_owned()))?,
+        })
     }
 
     /// Commits, and waits for the answer without a time limit.

@@ -56,7 +56,10 @@ impl CommitFinder {
     /// Continues at `start`. After a gap it forgets the record that it was in.
     pub fn seek(&mut self, start: Lsn) {
         if start.0 != self.position {
-            *self = Self { position: start.0, ..Self::new(self.xid) };
+            *self = Self {
+                position: start.0,
+                ..Self::new(self.xid)
+            };
         }
     }
 
@@ -87,7 +90,9 @@ impl CommitFinder {
             && kind & RECORD_KIND_MASK == COMMIT_RECORD;
         self.record_words = match self.record_words {
             Some(left) => left.checked_sub(1),
-            None if is_header => (length_and_xid & 0xFFFF_FFFF).div_ceil(8).checked_sub(RECORD_HEADER_WORDS),
+            None if is_header => (length_and_xid & 0xFFFF_FFFF)
+                .div_ceil(8)
+                .checked_sub(RECORD_HEADER_WORDS),
             None => None,
         };
         self.record_words == Some(0)

@@ -35,10 +35,20 @@ impl WatchSession {
     pub async fn open(address: SocketAddr, password: &Secret) -> Result<Self, WireError> {
         let timeout = WATCH_TIMEOUT.as_millis().to_string();
         // Names mean the same tables as in the user's own SQL.
-        let settings =
-            &[("statement_timeout", timeout.as_str()), ("datestyle", "iso"), ("search_path", "public, replab")];
+        let settings = &[
+            ("statement_timeout", timeout.as_str()),
+            ("datestyle", "iso"),
+            ("search_path", "public, replab"),
+        ];
         let (user, database) = (sql::LESSON_ROLE, sql::DATABASE);
-        let login = Login { address, user, password, database, application: "replab watch", settings };
+        let login = Login {
+            address,
+            user,
+            password,
+            database,
+            application: "replab watch",
+            settings,
+        };
         Wire::connect(&login).await.map(Self)
     }
 
@@ -87,7 +97,9 @@ fn request(query: &str) -> io::Result<BytesMut> {
 fn value_text(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let escape = |text: &str| escape_control_chars(&text.replace('\t', "\\t"));
-    let Some((end, _)) = text.char_indices().nth(MAX_VALUE_CHARS) else { return escape(&text) };
+    let Some((end, _)) = text.char_indices().nth(MAX_VALUE_CHARS) else {
+        return escape(&text);
+    };
     let mut hasher = DefaultHasher::new();
     bytes.hash(&mut hasher);
     format!("{}… #{:016x}", escape(&text[..end]), hasher.finish())

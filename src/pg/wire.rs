@@ -75,7 +75,11 @@ struct Inbox {
 
 impl Inbox {
     fn new() -> Self {
-        Self { bytes: vec![0; 8 * 1024], from: 0, to: 0 }
+        Self {
+            bytes: vec![0; 8 * 1024],
+            from: 0,
+            to: 0,
+        }
     }
 
     /// The length of the first message, with its type byte and length word; None while it is incomplete.
@@ -90,10 +94,15 @@ impl Inbox {
     }
 
     fn take_frame(&mut self) -> Result<Option<Frame<'_>>, WireError> {
-        let Some(length) = self.complete_message_len()? else { return Ok(None) };
+        let Some(length) = self.complete_message_len()? else {
+            return Ok(None);
+        };
         let message = &self.bytes[self.from..self.from + length];
         self.from += length;
-        Ok(Some(Frame { tag: message[0], body: &message[5..] }))
+        Ok(Some(Frame {
+            tag: message[0],
+            body: &message[5..],
+        }))
     }
 
     /// Space to receive into: the whole buffer when nothing is held, so that a short read shows the socket to be empty.
@@ -126,9 +135,21 @@ impl Wire {
     pub async fn connect(login: &Login<'_>) -> Result<Self, WireError> {
         let stream = TcpStream::connect(login.address).await?;
         stream.set_nodelay(true)?;
-        let mut wire = Self { stream, inbox: Inbox::new(), outbox: BytesMut::with_capacity(256), major: 0 };
-        let fixed = [("user", login.user), ("database", login.database), ("application_name", login.application)];
-        frontend::startup_message(fixed.into_iter().chain(login.settings.iter().copied()), &mut wire.outbox)?;
+        let mut wire = Self {
+            stream,
+            inbox: Inbox::new(),
+            outbox: BytesMut::with_capacity(256),
+            major: 0,
+        };
+        let fixed = [
+            ("user", login.user),
+            ("database", login.database),
+            ("application_name", login.application),
+        ];
+        frontend::startup_message(
+            fixed.into_iter().chain(login.settings.iter().copied()),
+            &mut wire.outbox,
+        )?;
         wire.log_in(login.password).await?;
         Ok(wire)
     }
@@ -146,7 +167,12 @@ impl Wire {
                 b'S' => self.major = parse_server_major_version(frame.body).unwrap_or(self.major),
                 // BackendKeyData, NoticeResponse.
                 b'K' | b'N' => {}
-                other => return Err(WireError::Protocol(format!("message {:?} while logging in", char::from(other)))),
+                other => {
+                    return Err(WireError::Protocol(format!(
+                        "message {:?} while logging in",
+                        char::from(other)
+                    )));
+                }
             }
         }
     }
@@ -168,7 +194,9 @@ impl Wire {
             self.read_into_inbox().await?;
         }
         // Complete, as the loop has seen.
-        self.inbox.take_frame()?.ok_or_else(|| WireError::Protocol("nothing".to_owned()))
+        self.inbox
+            .take_frame()?
+            .ok_or_else(|| WireError::Protocol("nothing".to_owned()))
     }
 
     async fn read_into_inbox(&mut self) -> Result<(), WireError> {
@@ -212,7 +240,12 @@ impl Wire {
     /// Prepares the writers' statement with int4, int8 and text parameters, replacing the previous one.
     pub async fn prepare_write(&mut self, mix: Option<WriteMix>) -> Result<(), WireError> {
         frontend::close(b'S', WRITE_STATEMENT, &mut self.outbox)?;
-        frontend::parse(WRITE_STATEMENT, &sql::shared_rows::writer_statement(mix), [23, 20, 25], &mut self.outbox)?;
+        frontend::parse(
+            WRITE_STATEMENT,
+            &sql::shared_rows::writer_statement(mix),
+            [23, 20, 25],
+            &mut self.outbox,
+        )?;
         frontend::sync(&mut self.outbox);
         self.round_trip().await.map(drop)
     }
@@ -232,7 +265,10 @@ impl Wire {
 
     /// A client's newest row before number `seq`, 0 where there is none. None on a standby, which may still receive more.
     pub async fn newest_seq_before(&mut self, client: u32, seq: u64) -> Result<Option<u64>, WireError> {
-        Ok(self.query_first_value(&sql::newest_seq_before(client, seq)).await?.and_then(|text| text.parse().ok()))
+        Ok(self
+            .query_first_value(&sql::newest_seq_before(client, seq))
+            .await?
+            .and_then(|text| text.parse().ok()))
     }
 
     /// The end of a primary's WAL, after all acknowledged commits.
@@ -242,14 +278,20 @@ impl Wire {
 
     /// Whether the server has replayed up to `lsn`. PostgreSQL 19 answers when it has, or after a second.
     pub async fn has_replayed(&mut self, lsn: &str) -> Result<bool, WireError> {
-        let value = self.query_first_value(&sql::has_replayed(lsn, self.major)).await?.unwrap_or_default();
+        let value = self
+            .query_first_value(&sql::has_replayed(lsn, self.major))
+            .await?
+            .unwrap_or_default();
         Ok(!["f", "timeout"].contains(&value.as_str()))
     }
 
     /// The first column of the first row, as text.
     pub(super) async fn query_first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
         frontend::query(statement, &mut self.outbox)?;
-        Ok(self.round_trip().await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        Ok(self
+            .round_trip()
+            .await?
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
     /// Sends the outbox, and waits until the server is ready again. Returns the first column of the first row as it came, if there is one.
@@ -269,7 +311,9 @@ impl Wire {
 
     /// Sets `synchronous_commit` for this session.
     pub async fn set_synchronous_commit(&mut self, level: &str) -> Result<(), WireError> {
-        self.query_first_value(&sql::set_synchronous_commit(level)).await.map(drop)
+        self.query_first_value(&sql::set_synchronous_commit(level))
+            .await
+            .map(drop)
     }
 }
 
@@ -294,7 +338,10 @@ fn authenticate(body: &[u8], password: &Secret, scram: &mut Option<ScramSha256>)
     match (i32::from_be_bytes(*kind), scram) {
         (0, _) => {}
         (10, scram) if rest.split(|b| *b == 0).any(|name| name == SCRAM_SHA_256.as_bytes()) => {
-            let exchange = scram.insert(ScramSha256::new(password.reveal().as_bytes(), ChannelBinding::unsupported()));
+            let exchange = scram.insert(ScramSha256::new(
+                password.reveal().as_bytes(),
+                ChannelBinding::unsupported(),
+            ));
             frontend::sasl_initial_response(SCRAM_SHA_256, exchange.message(), &mut reply)?;
         }
         (11, Some(exchange)) => {
@@ -352,7 +399,11 @@ impl Insert {
 /// The major version in a ParameterStatus: "server_version" and "18.1", each with a zero byte after it.
 fn parse_server_major_version(body: &[u8]) -> Option<u32> {
     let value = body.strip_prefix(b"server_version\0")?;
-    let digits: String = value.iter().take_while(|b| b.is_ascii_digit()).map(|b| char::from(*b)).collect();
+    let digits: String = value
+        .iter()
+        .take_while(|b| b.is_ascii_digit())
+        .map(|b| char::from(*b))
+        .collect();
     digits.parse().ok()
 }
 
@@ -364,7 +415,10 @@ mod tests {
     #[test]
     fn insert_messages_differ_only_in_seq() {
         let mut insert = Insert::new(7, "abc").unwrap();
-        let (one, two) = (insert.message_for_seq(1).to_vec(), insert.message_for_seq(0x0102_0304_0506_0708).to_vec());
+        let (one, two) = (
+            insert.message_for_seq(1).to_vec(),
+            insert.message_for_seq(0x0102_0304_0506_0708).to_vec(),
+        );
         assert_eq!(one.len(), two.len());
         let at = insert.seq_at;
         assert_eq!(two[at..at + 8], [1, 2, 3, 4, 5, 6, 7, 8]);

@@ -34,9 +34,16 @@ pub fn extract_scenario(
     }
     transcript.close_batch();
     let opening = transcript.opening.ok_or("this recording is empty")?;
-    if transcript.entries.iter().all(|entry| !matches!(entry, DraftStep::Do { .. })) {
+    if transcript
+        .entries
+        .iter()
+        .all(|entry| !matches!(entry, DraftStep::Do { .. }))
+    {
         return Err(match opening.script {
-            Some(script) => format!("nothing was done by hand in this recording; it shows the lesson {}", script.name),
+            Some(script) => format!(
+                "nothing was done by hand in this recording; it shows the lesson {}",
+                script.name
+            ),
             None => "nothing was done by hand in this recording".to_owned(),
         });
     }
@@ -44,8 +51,14 @@ pub fn extract_scenario(
     transcript.entries.truncate(MAX_STEPS);
     // If the recording has no verdict at its end, the new one must at least not be broken.
     if !matches!(transcript.entries.last(), Some(DraftStep::Expect(_))) {
-        transcript.entries.push(DraftStep::Do { commands: vec![Command::VERIFY], together: false, may_fail: false });
-        transcript.entries.push(DraftStep::Expect("verdict != broken".to_owned()));
+        transcript.entries.push(DraftStep::Do {
+            commands: vec![Command::VERIFY],
+            together: false,
+            may_fail: false,
+        });
+        transcript
+            .entries
+            .push(DraftStep::Expect("verdict != broken".to_owned()));
     }
     let draft = Draft {
         title: format!("By hand, {}", header.started.get(..10).unwrap_or_default()),
@@ -55,7 +68,11 @@ pub fn extract_scenario(
         entries: transcript.entries,
         command_within_ms: None,
     };
-    Ok(ExtractedScenario { draft, lesson: opening.script.map(|script| script.name), truncated })
+    Ok(ExtractedScenario {
+        draft,
+        lesson: opening.script.map(|script| script.name),
+        truncated,
+    })
 }
 
 /// Commands that were issued while the previous one was still in progress.
@@ -124,8 +141,13 @@ impl Transcript {
 
     /// Records when the batch's operations finished, and whether one failed.
     fn record_finished(&mut self, at: Stamp) {
-        let Some(batch) = self.batch.as_mut().filter(|batch| batch.ended.is_none()) else { return };
-        batch.failed |= batch.ops.iter().any(|id| self.lab.shared.finished_ops.get(id).is_some_and(Option::is_some));
+        let Some(batch) = self.batch.as_mut().filter(|batch| batch.ended.is_none()) else {
+            return;
+        };
+        batch.failed |= batch
+            .ops
+            .iter()
+            .any(|id| self.lab.shared.finished_ops.get(id).is_some_and(Option::is_some));
         if !batch.ops.iter().any(|id| self.lab.shared.ops.contains_key(id)) {
             batch.ended = Some(at);
         }
@@ -138,9 +160,14 @@ impl Transcript {
         self.idle = batch.ended.or(self.idle);
         let verified = batch.commands.contains(&Command::VERIFY) && batch.ended.is_some();
         let together = batch.commands.len() > 1;
-        self.entries.push(DraftStep::Do { commands: batch.commands, together, may_fail });
+        self.entries.push(DraftStep::Do {
+            commands: batch.commands,
+            together,
+            may_fail,
+        });
         if verified && let Some(found) = &self.lab.first_group().verification {
-            self.entries.push(DraftStep::Expect(verdict_expectation(&found.verdict)));
+            self.entries
+                .push(DraftStep::Expect(verdict_expectation(&found.verdict)));
         }
     }
 }
@@ -165,7 +192,10 @@ mod tests {
     }
 
     fn runs(node: &str) -> Msg {
-        Msg::Observed(Observation::Node(node.parse().unwrap(), NodeObservation::State(NodeState::Running)))
+        Msg::Observed(Observation::Node(
+            node.parse().unwrap(),
+            NodeObservation::State(NodeState::Running),
+        ))
     }
 
     fn user_command(text: &str) -> Msg {
@@ -173,16 +203,33 @@ mod tests {
     }
 
     fn done(id: u64, result: Result<OpOutput, String>) -> Msg {
-        Msg::Done(OpId(id), OpOutcome { result, steps: Vec::new() })
+        Msg::Done(
+            OpId(id),
+            OpOutcome {
+                result,
+                steps: Vec::new(),
+            },
+        )
     }
 
     fn of(messages: Vec<(u64, Msg)>) -> Result<ExtractedScenario, String> {
         let all = messages.into_iter().map(|(ms, msg)| (Stamp(ms * 1_000), msg));
-        extract_scenario(&Header { lab: "lab".into(), started: "2026-01-02T03:04".into(), ..Header::default() }, all)
+        extract_scenario(
+            &Header {
+                lab: "lab".into(),
+                started: "2026-01-02T03:04".into(),
+                ..Header::default()
+            },
+            all,
+        )
     }
 
     fn command_step(commands: &[&str], together: bool, may_fail: bool) -> DraftStep {
-        DraftStep::Do { commands: commands.iter().map(|c| c.parse().unwrap()).collect(), together, may_fail }
+        DraftStep::Do {
+            commands: commands.iter().map(|c| c.parse().unwrap()).collect(),
+            together,
+            may_fail,
+        }
     }
 
     #[test]
@@ -194,8 +241,17 @@ mod tests {
             (400, runs("s1")),
             (500, brought_up_message(0)),
             (2_500, user_command("rate 50")),
-            (2_600, Msg::Command(crate::model::commands::WorkloadCommand::Pause.into(), CommandOrigin::Lab)),
-            (3_400, Msg::Command("commit on".parse().unwrap(), CommandOrigin::External(7))),
+            (
+                2_600,
+                Msg::Command(
+                    crate::model::commands::WorkloadCommand::Pause.into(),
+                    CommandOrigin::Lab,
+                ),
+            ),
+            (
+                3_400,
+                Msg::Command("commit on".parse().unwrap(), CommandOrigin::External(7)),
+            ),
             (3_500, user_command("kill s1")),
             (3_600, user_command("kill p")),
             (3_700, done(1, Ok(OpOutput::Plain))),
@@ -222,7 +278,12 @@ mod tests {
 
     #[test]
     fn recording_without_commands_gives_no_scenario() {
-        let why = of(vec![(0, open()), (500, brought_up_message(0)), (600, user_command("thaw s1"))]).unwrap_err();
+        let why = of(vec![
+            (0, open()),
+            (500, brought_up_message(0)),
+            (600, user_command("thaw s1")),
+        ])
+        .unwrap_err();
         assert_eq!(why, "nothing was done by hand in this recording");
     }
 }

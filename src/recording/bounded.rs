@@ -17,7 +17,10 @@ pub fn read_messages(
 ) -> Result<(Header, Option<String>), RecordingError> {
     decompress_at_most(bytes, MAX_HEADER_BYTES).map_err(|_| RecordingError::Foreign)?;
     let (header, len) = read_header(bytes)?;
-    Ok((header, read_chunks(ChainLink::after_header(&bytes[..len]), &bytes[len..], visit).err()))
+    Ok((
+        header,
+        read_chunks(ChainLink::after_header(&bytes[..len]), &bytes[len..], visit).err(),
+    ))
 }
 
 fn read_chunks(
@@ -39,7 +42,11 @@ fn read_chunks(
             serde_json::from_slice(lines.next().unwrap_or_default()).map_err(|why| unreadable(&why))?;
         chain.verify_matches(&link)?;
         if lines.peek().is_none() {
-            return if len == rest.len() { Ok(()) } else { Err("there is data after its end".to_owned()) };
+            return if len == rest.len() {
+                Ok(())
+            } else {
+                Err("there is data after its end".to_owned())
+            };
         }
         for line in lines {
             let (at, msg): (Stamp, Msg) = serde_json::from_slice(line).map_err(|why| unreadable(&why))?;

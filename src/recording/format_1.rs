@@ -23,8 +23,13 @@ struct Format1Header {
 
 /// Converts a format 1 recording to the current format, and returns any other file unchanged. Stops at a corrupt member, which the reader reports.
 pub fn migrate(bytes: Vec<u8>) -> Vec<u8> {
-    let Some((old, mut from)) = read_old_header(&bytes) else { return bytes };
-    let mut converted = encode_header(&Header { replab_recording: FORMAT, ..old.header });
+    let Some((old, mut from)) = read_old_header(&bytes) else {
+        return bytes;
+    };
+    let mut converted = encode_header(&Header {
+        replab_recording: FORMAT,
+        ..old.header
+    });
     let mut chain = ChainLink::after_header(&converted);
     while from < bytes.len()
         && let Ok((old_text, len)) = decompress(&bytes[from..])
@@ -54,7 +59,9 @@ fn read_old_header(bytes: &[u8]) -> Option<(Format1Header, usize)> {
 
 /// Converts a line `[microseconds, message]`. A line that can't be read stays as it is: the reader of the recording says why.
 fn convert_line(line: &[u8]) -> Vec<u8> {
-    let Ok(mut value) = serde_json::from_slice::<Value>(line) else { return line.to_vec() };
+    let Ok(mut value) = serde_json::from_slice::<Value>(line) else {
+        return line.to_vec();
+    };
     if let Some(command) = value.pointer_mut("/1/Command/0") {
         convert_command(command);
     }
@@ -68,7 +75,10 @@ fn convert_line(line: &[u8]) -> Vec<u8> {
             json_array_at(step, kind).iter_mut().for_each(convert_command);
         }
         if let Some(query) = step.pointer_mut("/kind/Sql").and_then(Value::as_object_mut)
-            && let Some(sql) = query.get_mut("command").and_then(|command| command.get_mut("Sql")).map(Value::take)
+            && let Some(sql) = query
+                .get_mut("command")
+                .and_then(|command| command.get_mut("Sql"))
+                .map(Value::take)
         {
             query.insert("sql".to_owned(), sql);
         }
@@ -77,7 +87,10 @@ fn convert_line(line: &[u8]) -> Vec<u8> {
 }
 
 fn json_array_at<'a>(value: &'a mut Value, pointer: &str) -> &'a mut [Value] {
-    value.pointer_mut(pointer).and_then(Value::as_array_mut).map_or(&mut [], Vec::as_mut_slice)
+    value
+        .pointer_mut(pointer)
+        .and_then(Value::as_array_mut)
+        .map_or(&mut [], Vec::as_mut_slice)
 }
 
 fn convert_command(command: &mut Value) {
@@ -94,7 +107,14 @@ fn parse_exact_step(text: &str) -> ExactStep {
         && verb.len() > 1
         && verb == verb.to_ascii_uppercase()
     {
-        return ExactStep::Sql { node, text: sql.to_owned() };
+        return ExactStep::Sql {
+            node,
+            text: sql.to_owned(),
+        };
     }
-    if text.starts_with("docker ") { ExactStep::Engine(text.to_owned()) } else { ExactStep::Note(text.to_owned()) }
+    if text.starts_with("docker ") {
+        ExactStep::Engine(text.to_owned())
+    } else {
+        ExactStep::Note(text.to_owned())
+    }
 }

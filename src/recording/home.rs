@@ -13,7 +13,10 @@ pub struct Home {
 impl Home {
     /// A directory may have several paths, by symbolic links. The root directory is no secret, and is ignored.
     pub fn new<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Self {
-        let paths = paths.into_iter().filter(|path| path.is_absolute()).filter_map(Path::to_str);
+        let paths = paths
+            .into_iter()
+            .filter(|path| path.is_absolute())
+            .filter_map(Path::to_str);
         let mut paths: Vec<String> = paths.map(|path| path.trim_end_matches('/').to_owned()).collect();
         paths.retain(|path| !path.is_empty());
         paths.sort_by_key(|path| std::cmp::Reverse(path.len()));
@@ -52,6 +55,9 @@ mod tests {
     #[test]
     fn only_the_whole_directory_is_hidden() {
         let home = Home::new(["/home/ann/", "/usr/home/ann", "/"].map(Path::new));
-        assert_eq!(home.hide("'/home/ann/a' /usr/home/ann/b /home/anna /home/ann"), "'~/a' ~/b /home/anna ~");
+        assert_eq!(
+            home.hide("'/home/ann/a' /usr/home/ann/b /home/anna /home/ann"),
+            "'~/a' ~/b /home/anna ~"
+        );
     }
 }

@@ -29,7 +29,9 @@ impl RecordingSource for Vec<u8> {
     fn read_chunk_bytes(&self, location: &ChunkLocation) -> std::io::Result<Vec<u8>> {
         let from = usize::try_from(location.offset).unwrap_or(usize::MAX);
         let end = from.saturating_add(location.len);
-        self.get(from..end).map(<[u8]>::to_vec).ok_or_else(|| std::io::Error::other("the recording was truncated"))
+        self.get(from..end)
+            .map(<[u8]>::to_vec)
+            .ok_or_else(|| std::io::Error::other("the recording was truncated"))
     }
 }
 
@@ -70,7 +72,10 @@ pub struct RecordingIndex {
 
 impl RecordingIndex {
     pub fn new(header: Header) -> Self {
-        Self { header, ..Self::default() }
+        Self {
+            header,
+            ..Self::default()
+        }
     }
 
     /// Reads a whole recording in the current format, up to the first damage; also returns the final state.
@@ -80,11 +85,20 @@ impl RecordingIndex {
         let mut chain = ChainLink::after_header(&bytes[..offset]);
         let mut ended = false;
         while offset < bytes.len() {
-            let chunk = read_chunk(&bytes[offset..]).and_then(|DecodedChunk { link: tie, messages, len }| {
-                chain.verify_matches(&tie)?;
-                let span = messages.first().zip(messages.last()).map(|((from, _), (to, _))| (*from, *to));
-                Ok((span, apply_chunk(&lab, messages)?, len))
-            });
+            let chunk = read_chunk(&bytes[offset..]).and_then(
+                |DecodedChunk {
+                     link: tie,
+                     messages,
+                     len,
+                 }| {
+                    chain.verify_matches(&tie)?;
+                    let span = messages
+                        .first()
+                        .zip(messages.last())
+                        .map(|((from, _), (to, _))| (*from, *to));
+                    Ok((span, apply_chunk(&lab, messages)?, len))
+                },
+            );
             let (span, after, len) = match chunk {
                 Ok(chunk) => chunk,
                 Err(why) => {
@@ -95,7 +109,12 @@ impl RecordingIndex {
             ended = span.is_none();
             if let Some((from, to)) = span {
                 index.start_chunk(&lab);
-                index.push_chunk(ChunkLocation { from, to, offset: offset as u64, len });
+                index.push_chunk(ChunkLocation {
+                    from,
+                    to,
+                    offset: offset as u64,
+                    len,
+                });
             }
             lab = after;
             index.update_marks(&lab.shared);
@@ -127,7 +146,10 @@ impl RecordingIndex {
         }
         match serde_json::to_vec(before) {
             Ok(text) => {
-                self.keyframes.push(Keyframe { chunk, compressed: compress(&text, Compression::fast()).into() });
+                self.keyframes.push(Keyframe {
+                    chunk,
+                    compressed: compress(&text, Compression::fast()).into(),
+                });
             }
             // A seek then starts from the previous keyframe, and takes longer.
             Err(error) => tracing::warn!(%error, "no keyframe"),
@@ -142,13 +164,24 @@ impl RecordingIndex {
     /// Adds marks for new journal entries, and for chapters of the lesson that have started.
     pub fn update_marks(&mut self, lab: &Shared) {
         let known = self.marks.len();
-        let commands = lab.journal.entries_since(self.entries_seen).filter(|entry| entry.actor != Actor::Lab);
-        self.marks.extend(commands.map(|entry| Mark { at: entry.at, text: entry.text.clone(), is_chapter: false }));
+        let commands = lab
+            .journal
+            .entries_since(self.entries_seen)
+            .filter(|entry| entry.actor != Actor::Lab);
+        self.marks.extend(commands.map(|entry| Mark {
+            at: entry.at,
+            text: entry.text.clone(),
+            is_chapter: false,
+        }));
         self.entries_seen = lab.journal.total_entries_written();
         if let Some(script) = &lab.script {
             let new = script.chapter_starts.iter().skip(self.chapters_seen);
             let named = new.filter_map(|(step, at)| Some((script.chapter_of(*step)?, *at)));
-            let mark = |((n, name), at)| Mark { at, text: format!("chapter {n}: {name}"), is_chapter: true };
+            let mark = |((n, name), at)| Mark {
+                at,
+                text: format!("chapter {n}: {name}"),
+                is_chapter: true,
+            };
             self.marks.extend(named.map(mark));
             self.chapters_seen = script.chapter_starts.len();
         }
@@ -176,7 +209,10 @@ impl RecordingIndex {
 
     /// The last keyframe at or before `at`: the number of the chunk that it precedes, and the model.
     fn keyframe_at_or_before(&self, at: Stamp) -> (usize, Lab) {
-        let chunk = self.chunks.partition_point(|location| location.from <= at).saturating_sub(1);
+        let chunk = self
+            .chunks
+            .partition_point(|location| location.from <= at)
+            .saturating_sub(1);
         let mut frames = self.keyframes.iter().rev().filter(|frame| frame.chunk <= chunk);
         let read = |frame: &Keyframe| {
             let (text, _) = decompress(&frame.compressed).ok()?;
@@ -191,10 +227,16 @@ fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String>
     let mut lab = before.clone();
     for (at, msg) in messages {
         if at < lab.shared.now {
-            return Err(format!("its time goes backward, from {} to {} ms", lab.shared.now.0 / 1_000, at.0 / 1_000));
+            return Err(format!(
+                "its time goes backward, from {} to {} ms",
+                lab.shared.now.0 / 1_000,
+                at.0 / 1_000
+            ));
         }
-        let (sums, is_restarting) =
-            (ledger_sums(&lab), lab.shared.stage == LabStage::Starting || lab.shared.is_resetting());
+        let (sums, is_restarting) = (
+            ledger_sums(&lab),
+            lab.shared.stage == LabStage::Starting || lab.shared.is_resetting(),
+        );
         update(&mut lab, at, msg);
         if !is_restarting && sums.iter().zip(ledger_sums(&lab)).any(|(before, now)| now < *before) {
             return Err("a ledger total decreases without a reset".to_owned());
@@ -265,7 +307,9 @@ impl RecordingPlayer {
         source: &impl RecordingSource,
     ) -> Result<Option<(Stamp, Msg)>, String> {
         while self.rest.is_empty() {
-            let Some(location) = index.chunks.get(self.next) else { return Ok(None) };
+            let Some(location) = index.chunks.get(self.next) else {
+                return Ok(None);
+            };
             let bytes = source.read_chunk_bytes(location).map_err(|error| error.to_string())?;
             self.rest = read_chunk(&bytes)?.messages;
             self.rest.reverse();

@@ -10,7 +10,13 @@ macro_rules! shipped {
     };
 }
 
-shipped!["01-first-steps", "07-async-failover-loses", "23-split-brain", "28-conflicts", "31-one-database-per-region"];
+shipped![
+    "01-first-steps",
+    "07-async-failover-loses",
+    "23-split-brain",
+    "28-conflicts",
+    "31-one-database-per-region"
+];
 
 /// Finds a shipped recording by its lesson's number, its whole name or its words.
 pub fn find_shipped_recording(name: &str) -> Option<(&'static str, &'static [u8])> {

@@ -33,22 +33,42 @@ pub(super) fn brought_up_message(id: u64) -> Msg {
         samples: Vec::new(),
         platform: Platform::default(),
     };
-    Msg::Done(OpId(id), OpOutcome { result: Ok(up), steps: Vec::new() })
+    Msg::Done(
+        OpId(id),
+        OpOutcome {
+            result: Ok(up),
+            steps: Vec::new(),
+        },
+    )
 }
 
 /// The messages of a lab that writes continuously, with a user command every ten seconds.
 fn busy_lab_messages(seconds: u64) -> Vec<(Stamp, Msg)> {
-    let mut all = vec![(Stamp(0), Msg::Open(Box::new(lab_config(2)))), (Stamp(500_000), brought_up_message(0))];
+    let mut all = vec![
+        (Stamp(0), Msg::Open(Box::new(lab_config(2)))),
+        (Stamp(500_000), brought_up_message(0)),
+    ];
     for tenth in 6..seconds * 10 {
         let at = Stamp(tenth * 100_000);
-        let range = IdRange { client: 1, first: tenth, last: tenth };
+        let range = IdRange {
+            client: 1,
+            first: tenth,
+            last: tenth,
+        };
         all.push((at, Msg::Tick));
         all.push((at, Msg::Tried(vec![range])));
         all.push((at, Msg::Wrote(vec![(range, Ack::Acked)])));
         if tenth % 100 == 0 {
             let s1: NodeName = "s1".parse().unwrap();
-            let state = if tenth % 200 == 0 { NodeState::Frozen } else { NodeState::Running };
-            all.push((at, Msg::Command(LabCommand::Heartbeat(tenth % 200 == 0).into(), CommandOrigin::User)));
+            let state = if tenth % 200 == 0 {
+                NodeState::Frozen
+            } else {
+                NodeState::Running
+            };
+            all.push((
+                at,
+                Msg::Command(LabCommand::Heartbeat(tenth % 200 == 0).into(), CommandOrigin::User),
+            ));
             all.push((at, Msg::Observed(Observation::Node(s1, NodeObservation::State(state)))));
         }
     }
@@ -56,7 +76,11 @@ fn busy_lab_messages(seconds: u64) -> Vec<(Stamp, Msg)> {
 }
 
 fn encode_recording(messages: &[(Stamp, Msg)]) -> Vec<u8> {
-    let mut bytes = encode_header(&Header { replab_recording: FORMAT, lab: "lab".into(), ..Header::default() });
+    let mut bytes = encode_header(&Header {
+        replab_recording: FORMAT,
+        lab: "lab".into(),
+        ..Header::default()
+    });
     let (mut chunk, mut chain) = (RecordingChunk::default(), ChainLink::after_header(&bytes));
     for (n, (at, msg)) in messages.iter().enumerate() {
         if chunk.push_and_check_full(*at, msg).unwrap() || n + 1 == messages.len() {
@@ -93,7 +117,10 @@ fn replay_reproduces_model() {
     let messages = busy_lab_messages(30);
     let bytes = encode_recording(&messages);
     let (index, end) = RecordingIndex::load(&bytes).unwrap();
-    assert_eq!((index.damage.clone(), index.last_message_at()), (None, messages.last().unwrap().0));
+    assert_eq!(
+        (index.damage.clone(), index.last_message_at()),
+        (None, messages.last().unwrap().0)
+    );
     assert_eq!(end, replay_until(&messages, index.last_message_at()));
     assert_eq!(end.first_group().ledger.counts().acked, 294);
 }
@@ -118,7 +145,10 @@ fn step_skips_routine_messages_and_commands_are_marks() {
     let (index, _) = RecordingIndex::load(&bytes).unwrap();
     let seconds: Vec<u64> = index.marks.iter().map(|mark| mark.at.0 / 1_000_000).collect();
     assert_eq!(seconds, [10, 20, 30, 40]);
-    assert_eq!(index.adjacent_mark(Stamp(10_000_000), true).unwrap().at, Stamp(20_000_000));
+    assert_eq!(
+        index.adjacent_mark(Stamp(10_000_000), true).unwrap().at,
+        Stamp(20_000_000)
+    );
     assert_eq!(index.adjacent_mark(Stamp(10_000_000), false), None);
     let mut player = RecordingPlayer::default();
     player.seek(&index, &bytes, Stamp(5_000_000)).unwrap();
@@ -132,7 +162,10 @@ fn chapters_of_a_lesson_are_marks_too() {
                 [[step]]\nchapter = \"Two\"\nsay = \"Hello\"\n";
     let mut messages = busy_lab_messages(45);
     let script = crate::scenario::parse("t", text).unwrap().script;
-    messages[0].1 = Msg::Open(Box::new(LabConfig { script: Some(script), ..lab_config(2) }));
+    messages[0].1 = Msg::Open(Box::new(LabConfig {
+        script: Some(script),
+        ..lab_config(2)
+    }));
     let (index, _) = RecordingIndex::load(&encode_recording(&messages)).unwrap();
     let chapters: Vec<(u64, &str)> = index
         .marks
@@ -155,7 +188,12 @@ fn a_day_keeps_few_keyframes() {
     for chunk in 0..43_200_u64 {
         index.start_chunk(&model);
         let (from, to) = (Stamp(chunk * 2_000_000), Stamp(chunk * 2_000_000 + 1_999_999));
-        index.push_chunk(ChunkLocation { from, to, offset: chunk * 100, len: 100 });
+        index.push_chunk(ChunkLocation {
+            from,
+            to,
+            offset: chunk * 100,
+            len: 100,
+        });
     }
     assert!(index.keyframe_bytes() <= 256 * one, "{} bytes", index.keyframe_bytes());
     assert!(index.keyframe_bytes() >= 128 * one, "{} bytes", index.keyframe_bytes());
@@ -163,17 +201,30 @@ fn a_day_keeps_few_keyframes() {
 
 #[test]
 fn foreign_and_newer_files_are_refused() {
-    for bytes in [&b""[..], b"hello", &compress(b"hello", Compression::fast()), &compress(b"{}", Compression::fast())] {
+    for bytes in [
+        &b""[..],
+        b"hello",
+        &compress(b"hello", Compression::fast()),
+        &compress(b"{}", Compression::fast()),
+    ] {
         assert_eq!(read_header(bytes).unwrap_err(), RecordingError::Foreign);
     }
-    let newer = encode_header(&Header { replab_recording: FORMAT + 1, ..Header::default() });
+    let newer = encode_header(&Header {
+        replab_recording: FORMAT + 1,
+        ..Header::default()
+    });
     assert_eq!(read_header(&newer).unwrap_err(), RecordingError::Newer(FORMAT + 1));
 }
 
 #[test]
 fn truncated_source_is_an_error() {
     let short: Vec<u8> = vec![0; 10];
-    let location = ChunkLocation { from: Stamp(0), to: Stamp(1), offset: 8, len: 4 };
+    let location = ChunkLocation {
+        from: Stamp(0),
+        to: Stamp(1),
+        offset: 8,
+        len: 4,
+    };
     assert!(short.read_chunk_bytes(&location).is_err());
 }
 
@@ -224,7 +275,10 @@ fn missing_duplicated_or_swapped_chunk_is_damage() {
             let damage = index.damage.unwrap_or_default();
             let reported = damage.contains("belongs") || (what == "missing" && damage.contains("no end"));
             assert!(reported, "{what} at {at}: {damage}");
-            assert!(is_model_of_prefix(&model, &messages), "{what} at {at}: what comes before is shown");
+            assert!(
+                is_model_of_prefix(&model, &messages),
+                "{what} at {at}: what comes before is shown"
+            );
         }
     }
     // A chunk with the same number from another recording.
@@ -239,7 +293,12 @@ fn a_recording_whose_time_goes_backward_is_damaged() {
     let mut back = busy_lab_messages(30);
     back[100].0 = Stamp(1);
     assert!(
-        RecordingIndex::load(&encode_recording(&back)).unwrap().0.damage.unwrap().contains("its time goes backward")
+        RecordingIndex::load(&encode_recording(&back))
+            .unwrap()
+            .0
+            .damage
+            .unwrap()
+            .contains("its time goes backward")
     );
 }
 
@@ -250,10 +309,18 @@ fn a_recording_whose_ledger_shrinks_is_damaged() {
     let mut valid = busy_lab_messages(30);
     valid.extend([(end, reset), (end, brought_up_message(1))]);
     let (index, model) = RecordingIndex::load(&encode_recording(&valid)).unwrap();
-    assert_eq!((index.damage, model.first_group().ledger.counts().tried), (None, 0), "a reset empties the ledger");
+    assert_eq!(
+        (index.damage, model.first_group().ledger.counts().tried),
+        (None, 0),
+        "a reset empties the ledger"
+    );
     let mut false_start = busy_lab_messages(30);
     false_start.extend([(end, Msg::Open(Box::new(lab_config(2)))), (end, brought_up_message(1))]);
-    let damage = RecordingIndex::load(&encode_recording(&false_start)).unwrap().0.damage.unwrap();
+    let damage = RecordingIndex::load(&encode_recording(&false_start))
+        .unwrap()
+        .0
+        .damage
+        .unwrap();
     assert!(damage.contains("a ledger total decreases"), "{damage}");
 }
 

@@ -44,8 +44,15 @@ pub(super) struct TrafficCounters(Mutex<RelayStats>);
 
 impl Default for TrafficCounters {
     fn default() -> Self {
-        let nothing = DirectionTraffic { bytes: 0, messages: Some(0) };
-        Self(Mutex::new(RelayStats { up: nothing, down: nothing, ..RelayStats::default() }))
+        let nothing = DirectionTraffic {
+            bytes: 0,
+            messages: Some(0),
+        };
+        Self(Mutex::new(RelayStats {
+            up: nothing,
+            down: nothing,
+            ..RelayStats::default()
+        }))
     }
 }
 
@@ -69,8 +76,18 @@ impl TrafficCounters {
 
     pub(super) fn record(&self, direction: Direction, bytes: usize, activity: WireActivity) {
         let mut counts = lock_ignoring_poison(&self.0);
-        let passed = if direction == Direction::Up { &mut counts.up } else { &mut counts.down };
-        *passed = sum(*passed, DirectionTraffic { bytes: bytes as u64, messages: activity.messages });
+        let passed = if direction == Direction::Up {
+            &mut counts.up
+        } else {
+            &mut counts.down
+        };
+        *passed = sum(
+            *passed,
+            DirectionTraffic {
+                bytes: bytes as u64,
+                messages: activity.messages,
+            },
+        );
         counts.round_trips += u64::from(activity.completes_round_trip);
         counts.waiting = counts.waiting + u64::from(activity.starts_request) - u64::from(activity.completes_round_trip);
     }
@@ -90,5 +107,8 @@ impl Drop for OpenGuard<'_> {
 }
 
 fn sum(a: DirectionTraffic, b: DirectionTraffic) -> DirectionTraffic {
-    DirectionTraffic { bytes: a.bytes + b.bytes, messages: a.messages.zip(b.messages).map(|(a, b)| a + b) }
+    DirectionTraffic {
+        bytes: a.bytes + b.bytes,
+        messages: a.messages.zip(b.messages).map(|(a, b)| a + b),
+    }
 }

@@ -40,7 +40,12 @@ impl DelayLine {
 
     /// Whether more may be read. Without a delay: only when everything was forwarded.
     pub(super) fn has_capacity(&self, link_delay: Option<LinkDelay>) -> bool {
-        !self.ended && if link_delay.is_some() { self.size < MAX_BUFFERED_BYTES } else { self.segments.is_empty() }
+        !self.ended
+            && if link_delay.is_some() {
+                self.size < MAX_BUFFERED_BYTES
+            } else {
+                self.segments.is_empty()
+            }
     }
 
     pub(super) fn push(&mut self, segment: Segment, link_delay: Option<LinkDelay>) {
@@ -55,7 +60,10 @@ impl DelayLine {
     }
 
     fn random_delay(&mut self, link_delay: LinkDelay) -> Duration {
-        let (low, high) = (link_delay.delay_us - link_delay.jitter_us, link_delay.delay_us + link_delay.jitter_us);
+        let (low, high) = (
+            link_delay.delay_us - link_delay.jitter_us,
+            link_delay.delay_us + link_delay.jitter_us,
+        );
         Duration::from_micros(self.random.u64(low..=high))
     }
 
@@ -78,7 +86,11 @@ impl DelayLine {
 
     /// When the bytes of the next segment were read.
     pub(super) fn next_read_at(&self) -> Option<Instant> {
-        if let (_, Segment::Bytes(_, read_at)) = self.segments.front()? { Some(*read_at) } else { None }
+        if let (_, Segment::Bytes(_, read_at)) = self.segments.front()? {
+            Some(*read_at)
+        } else {
+            None
+        }
     }
 
     /// Marks bytes of the next segment as forwarded. Returns the segment once it is complete.

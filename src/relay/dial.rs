@@ -63,7 +63,11 @@ pub(super) async fn connect_upstream(
     mut upstream: watch::Receiver<Option<DialTarget>>,
 ) -> io::Result<Option<UpstreamStream>> {
     loop {
-        let dial_target = upstream.wait_for(Option::is_some).await.ok().and_then(|dial_target| dial_target.clone());
+        let dial_target = upstream
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|dial_target| dial_target.clone());
         let Some(target) = dial_target else { return Ok(None) };
         tokio::select! {
             biased;
@@ -74,7 +78,11 @@ pub(super) async fn connect_upstream(
 }
 
 pub(super) async fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
     limit_buffers(&socket)?;
     let stream = socket.connect(address).await?;
     stream.set_nodelay(true)?;

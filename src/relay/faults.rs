@@ -22,7 +22,10 @@ pub struct RelayFaults {
 impl RelayFaults {
     /// Cuts both directions.
     pub fn cut() -> Self {
-        let lane = DirectionFaults { cut: true, ..DirectionFaults::default() };
+        let lane = DirectionFaults {
+            cut: true,
+            ..DirectionFaults::default()
+        };
         Self { up: lane, down: lane }
     }
 
@@ -72,7 +75,10 @@ async fn wait_fault_dependent_delay(
 
 /// Waits as long as TCP's handshake would take: until nothing is cut, and for the round trip's delay.
 pub(super) async fn simulate_handshake_delay(faults: &watch::Sender<RelayFaults>) {
-    wait_fault_dependent_delay(faults, Instant::now(), |now| (!now.is_cut()).then(|| now.round_trip_delay())).await;
+    wait_fault_dependent_delay(faults, Instant::now(), |now| {
+        (!now.is_cut()).then(|| now.round_trip_delay())
+    })
+    .await;
 }
 
 /// Returns when a connection that opens now is too old, as for some firewalls. Not during a cut: the reset couldn't reach the peers.

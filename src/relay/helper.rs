@@ -78,7 +78,11 @@ impl RelayHelper {
             helper.0.tunnels.set_opener(None);
             // The helper's connections have ended with it.
             for link in helper.relays().values() {
-                link.counts.set(RelayStats { open: 0, waiting: 0, ..link.counts.snapshot() });
+                link.counts.set(RelayStats {
+                    open: 0,
+                    waiting: 0,
+                    ..link.counts.snapshot()
+                });
             }
             done
         }))
@@ -103,13 +107,21 @@ impl RelayHelper {
             let mut relays = self.relays();
             // Not the port of a relay that has just ended: something may still connect to it.
             let next = || FIRST_PORT + self.0.added.fetch_add(1, Ordering::Relaxed) % (u16::MAX - FIRST_PORT);
-            let free = repeat_with(next).take(usize::from(u16::MAX)).find(|port| !relays.contains_key(port));
+            let free = repeat_with(next)
+                .take(usize::from(u16::MAX))
+                .find(|port| !relays.contains_key(port));
             let port = free.ok_or(io::ErrorKind::AddrInUse)?;
             relays.insert(port, Arc::clone(link));
             port
         };
-        let registration = Registration { helper: self.clone(), port };
-        Ok((port, relay_runtime()?.spawn(registration.report_changes(Arc::clone(link)))))
+        let registration = Registration {
+            helper: self.clone(),
+            port,
+        };
+        Ok((
+            port,
+            relay_runtime()?.spawn(registration.report_changes(Arc::clone(link))),
+        ))
     }
 
     /// Returns true once the helper has applied all changes so far, false if it is down.
@@ -117,7 +129,9 @@ impl RelayHelper {
         let number = self.0.asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut answered = self.0.answered.subscribe();
         self.notify_changed();
-        timeout(SYNC_TIMEOUT, answered.wait_for(|last| *last >= number)).await.is_ok()
+        timeout(SYNC_TIMEOUT, answered.wait_for(|last| *last >= number))
+            .await
+            .is_ok()
     }
 
     async fn send_requests(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
@@ -127,10 +141,15 @@ impl RelayHelper {
             changes.borrow_and_update();
             // Read before the relay states, so that they include every change made before the sync request.
             let sync_number = self.0.asked.load(Ordering::Relaxed);
-            let desired: BTreeMap<u16, DesiredRelayState> =
-                self.relays().iter().map(|(port, link)| (*port, DesiredRelayState::from_link(link))).collect();
-            let gone =
-                sent.keys().filter(|port| !desired.contains_key(port)).map(|port| HelperRequest::Relay(*port, None));
+            let desired: BTreeMap<u16, DesiredRelayState> = self
+                .relays()
+                .iter()
+                .map(|(port, link)| (*port, DesiredRelayState::from_link(link)))
+                .collect();
+            let gone = sent
+                .keys()
+                .filter(|port| !desired.contains_key(port))
+                .map(|port| HelperRequest::Relay(*port, None));
             let new = desired.iter().filter(|(port, now)| sent.get(*port) != Some(*now));
             let mut orders: Vec<HelperRequest> = gone.collect();
             orders.extend(new.map(|(port, now)| HelperRequest::Relay(*port, Some(now.clone()))));
@@ -147,15 +166,21 @@ impl RelayHelper {
 
     /// Receives the counters. A restarted helper counts from zero, so earlier totals are added.
     async fn receive_counts(&self, from: impl AsyncRead + Unpin) -> io::Result<()> {
-        let before: BTreeMap<u16, RelayStats> =
-            self.relays().iter().map(|(port, link)| (*port, link.counts.snapshot())).collect();
+        let before: BTreeMap<u16, RelayStats> = self
+            .relays()
+            .iter()
+            .map(|(port, link)| (*port, link.counts.snapshot()))
+            .collect();
         let mut lines = BufReader::new(from).lines();
         while let Some(line) = lines.next_line().await? {
             match serde_json::from_str(&line)? {
                 HelperReport::Passed(port, reading) => {
                     if let Some(link) = self.relays().get(&port) {
-                        link.counts
-                            .set(before.get(&port).map_or(reading, |before| reading.plus_earlier_totals(before)));
+                        link.counts.set(
+                            before
+                                .get(&port)
+                                .map_or(reading, |before| reading.plus_earlier_totals(before)),
+                        );
                     }
                 }
                 HelperReport::Traced(port, seen) => {
@@ -207,6 +232,12 @@ impl DesiredRelayState {
             DialTarget::Unix(_) | DialTarget::Down => RelayUpstream::Down,
         });
         let (faults, answers, hung_up) = (*link.faults.borrow(), *link.answers.borrow(), *link.hung_up.borrow());
-        Self { faults, upstream, answers, hung_up, trace: link.trace.snapshot().request }
+        Self {
+            faults,
+            upstream,
+            answers,
+            hung_up,
+            trace: link.trace.snapshot().request,
+        }
     }
 }

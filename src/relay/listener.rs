@@ -71,21 +71,33 @@ impl ListenAddress {
     /// At an address of the loopback, which nothing beyond this machine reaches. The unspecified address means all of this machine's own:
     /// connections by another interface than the loopback aren't accepted.
     pub fn on_loopback(at: SocketAddr) -> Self {
-        Self { at, peers: PeerFilter::All, closes_when_down: false }
+        Self {
+            at,
+            peers: PeerFilter::All,
+            closes_when_down: false,
+        }
     }
 
     /// At this machine's address in a network of its own, for connections from that network. An address of one interface is reached by all of them,
     /// so others may arrive too: they are reset. A forged sender address gets no connection, because the answer goes to the real one. The address
     /// may become this machine's later: some engines create a network's bridge with its first container.
     pub fn for_subnet(at: SocketAddr, network: Subnet) -> Self {
-        Self { at, peers: PeerFilter::Subnet(network), closes_when_down: false }
+        Self {
+            at,
+            peers: PeerFilter::Subnet(network),
+            closes_when_down: false,
+        }
     }
 
     /// At an address of this machine that other machines may reach too, or at all of them (the unspecified address). Only connections that come from
     /// the very address they go to are accepted, the others are reset. Between two programs of one machine both ends have the same address, unless a
     /// program chooses another; and the kernel takes nothing from outside that claims to come from here.
     pub fn local_only(at: SocketAddr) -> Self {
-        Self { at, peers: PeerFilter::SameAddress, closes_when_down: false }
+        Self {
+            at,
+            peers: PeerFilter::SameAddress,
+            closes_when_down: false,
+        }
     }
 
     /// At all addresses of a container that is on the lab's network and on no other.
@@ -101,7 +113,10 @@ impl ListenAddress {
     /// refusal do multi-host drivers try the next host.
     #[must_use]
     pub fn close_when_down(self) -> Self {
-        Self { closes_when_down: true, ..self }
+        Self {
+            closes_when_down: true,
+            ..self
+        }
     }
 
     /// The same policy at the local address of this connection, with port 0.
@@ -109,9 +124,10 @@ impl ListenAddress {
     pub fn with_local_addr_of(self, peer: &TcpStream) -> Self {
         let here = SocketAddr::new(self.at.ip(), 0);
         match peer.local_addr() {
-            Ok(at) if self.is_local_only() && !at.ip().is_loopback() => {
-                Self { at: SocketAddr::new(at.ip(), 0), ..self }
-            }
+            Ok(at) if self.is_local_only() && !at.ip().is_loopback() => Self {
+                at: SocketAddr::new(at.ip(), 0),
+                ..self
+            },
             _ if self.is_local_only() => Self::on_loopback(here),
             _ => Self { at: here, ..self },
         }
@@ -138,7 +154,11 @@ impl ListenAddress {
 
     /// A socket bound to the address.
     pub fn bound_socket(&self) -> io::Result<TcpSocket> {
-        let socket = if self.at.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        let socket = if self.at.is_ipv4() {
+            TcpSocket::new_v4()?
+        } else {
+            TcpSocket::new_v6()?
+        };
         socket.set_reuseaddr(true)?;
         // Two sockets share the port: one listens while the upstream is up, the other reserves the port.
         #[cfg(unix)]
@@ -165,8 +185,16 @@ impl ListenAddress {
 
     #[cfg(not(target_os = "linux"))]
     fn bind(&self, socket: &TcpSocket) -> io::Result<()> {
-        let loopback = if self.at.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
-        let ip = if self.at.ip().is_unspecified() { loopback } else { self.at.ip() };
+        let loopback = if self.at.is_ipv4() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            Ipv6Addr::LOCALHOST.into()
+        };
+        let ip = if self.at.ip().is_unspecified() {
+            loopback
+        } else {
+            self.at.ip()
+        };
         socket.bind(SocketAddr::new(ip, self.at.port()))
     }
 }
@@ -185,8 +213,16 @@ impl Listener {
     pub(super) fn bind(mut listen_address: ListenAddress) -> io::Result<Self> {
         let open = listen(listen_address)?;
         listen_address.at = open.local_addr()?;
-        let reservation = listen_address.reserves_port().then(|| listen_address.bound_socket()).transpose()?;
-        Ok(Self { listen_address, open: Some(open), _reservation: reservation, connections: JoinSet::new() })
+        let reservation = listen_address
+            .reserves_port()
+            .then(|| listen_address.bound_socket())
+            .transpose()?;
+        Ok(Self {
+            listen_address,
+            open: Some(open),
+            _reservation: reservation,
+            connections: JoinSet::new(),
+        })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -251,7 +287,9 @@ mod tests {
 
     #[tokio::test]
     async fn listeners_bind_locally() {
-        let all = ListenAddress::on_loopback((Ipv4Addr::UNSPECIFIED, 0).into()).bound_socket().expect("bound");
+        let all = ListenAddress::on_loopback((Ipv4Addr::UNSPECIFIED, 0).into())
+            .bound_socket()
+            .expect("bound");
         assert_eq!(all.device().expect("known").as_deref(), Some(&b"lo"[..]));
         let port = all.local_addr().expect("bound").port();
         let listener = all.listen(1).expect("it listens");
@@ -259,7 +297,11 @@ mod tests {
         assert!(came.is_ok() && went.is_ok());
         // A bridge that isn't there yet (RFC 5737: reserved for documentation).
         let late = "203.0.113.0/24".parse().unwrap();
-        assert!(ListenAddress::for_subnet((Ipv4Addr::new(203, 0, 113, 7), 0).into(), late).bound_socket().is_ok());
+        assert!(
+            ListenAddress::for_subnet((Ipv4Addr::new(203, 0, 113, 7), 0).into(), late)
+                .bound_socket()
+                .is_ok()
+        );
     }
 
     #[test]
@@ -279,7 +321,16 @@ mod tests {
         ] {
             assert!(contains(text, inside) && !contains(text, outside), "{text}");
         }
-        for no in ["", "172.18.0.0", "172.18.0.0/33", "172.18.0.0/-1", "172.18.0.0/", "/16", "fd00::/129", "x/8"] {
+        for no in [
+            "",
+            "172.18.0.0",
+            "172.18.0.0/33",
+            "172.18.0.0/-1",
+            "172.18.0.0/",
+            "/16",
+            "fd00::/129",
+            "x/8",
+        ] {
             assert!(subnet(no).is_err(), "{no:?}");
         }
     }
@@ -311,7 +362,10 @@ mod tests {
     async fn local_only_listener_rejects_other_sources() {
         let [here, other, third] = [7, 8, 1].map(|last| Ipv4Addr::new(127, 0, 0, last));
         let listen_address = ListenAddress::local_only((Ipv4Addr::UNSPECIFIED, 0).into());
-        assert_eq!(accepted_from(listen_address, here, [here, other, third]).await, [true, false, false]);
+        assert_eq!(
+            accepted_from(listen_address, here, [here, other, third]).await,
+            [true, false, false]
+        );
     }
 
     /// An interface's address is reachable through every other interface, from outside its network.
@@ -319,7 +373,10 @@ mod tests {
     async fn subnet_listener_rejects_outside_sources() {
         let [here, inside, beyond] = [7, 2, 8].map(|last| Ipv4Addr::new(127, 0, 0, last));
         let listen_address = ListenAddress::for_subnet((here, 0).into(), "127.0.0.0/29".parse().unwrap());
-        assert_eq!(accepted_from(listen_address, here, [here, inside, beyond]).await, [true, true, false]);
+        assert_eq!(
+            accepted_from(listen_address, here, [here, inside, beyond]).await,
+            [true, true, false]
+        );
     }
 
     #[tokio::test]
@@ -328,7 +385,10 @@ mod tests {
         let mut listener = Listener::bind(listen_address).expect("bound");
         let address = listener.address();
         listener.close();
-        assert!(TcpSocket::new_v4().expect("a socket").bind(address).is_err(), "the port is reserved");
+        assert!(
+            TcpSocket::new_v4().expect("a socket").bind(address).is_err(),
+            "the port is reserved"
+        );
         listener.reopen().await;
         TcpStream::connect(address).await.expect("it listens again");
     }

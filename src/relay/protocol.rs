@@ -53,12 +53,20 @@ pub(super) struct MessageCounter {
 
 impl MessageCounter {
     pub(super) fn new() -> Self {
-        Self { up: HalfStream { phase: FramerPhase::Start, ..HalfStream::default() }, ..Self::default() }
+        Self {
+            up: HalfStream {
+                phase: FramerPhase::Start,
+                ..HalfStream::default()
+            },
+            ..Self::default()
+        }
     }
 
     pub(super) fn observe(&mut self, direction: Direction, bytes: &[u8]) -> WireActivity {
-        let (turn, asks) =
-            (direction == Direction::Down && self.request_pending, direction == Direction::Up && !self.request_pending);
+        let (turn, asks) = (
+            direction == Direction::Down && self.request_pending,
+            direction == Direction::Up && !self.request_pending,
+        );
         self.request_pending = direction == Direction::Up;
         self.answered |= direction == Direction::Down;
         WireActivity {
@@ -70,14 +78,22 @@ impl MessageCounter {
 
     /// The position in one direction's stream, while that consists of ordinary, unencrypted messages.
     pub(super) fn framer(&self, direction: Direction) -> Option<Framer> {
-        let half = if direction == Direction::Up { &self.up } else { &self.down };
+        let half = if direction == Direction::Up {
+            &self.up
+        } else {
+            &self.down
+        };
         (half.phase == FramerPhase::Messages && self.down.phase == FramerPhase::Messages).then(|| half.framer.clone())
     }
 
     fn count_messages(&mut self, direction: Direction, mut bytes: &[u8]) -> Option<u64> {
         let mut messages = 0;
         while !bytes.is_empty() {
-            let half = if direction == Direction::Up { &mut self.up } else { &mut self.down };
+            let half = if direction == Direction::Up {
+                &mut self.up
+            } else {
+                &mut self.down
+            };
             half.framer.consume_body(&mut bytes);
             let Some(&first) = bytes.first() else { break };
             match half.phase {
@@ -95,7 +111,11 @@ impl MessageCounter {
                 }
             }
         }
-        let phase = if direction == Direction::Up { self.up.phase } else { self.down.phase };
+        let phase = if direction == Direction::Up {
+            self.up.phase
+        } else {
+            self.down.phase
+        };
         (phase != FramerPhase::Opaque).then_some(messages)
     }
 
@@ -109,10 +129,18 @@ impl MessageCounter {
     }
 
     fn take_header(&mut self, direction: Direction, MessageHeader { kind, length, code }: MessageHeader) {
-        let half = if direction == Direction::Up { &mut self.up } else { &mut self.down };
+        let half = if direction == Direction::Up {
+            &mut self.up
+        } else {
+            &mut self.down
+        };
         let Some(code) = code else {
             let sane = kind.is_ascii_alphanumeric() && (4..=MAX_MESSAGE_LEN).contains(&length);
-            half.phase = if sane { FramerPhase::Messages } else { FramerPhase::Opaque };
+            half.phase = if sane {
+                FramerPhase::Messages
+            } else {
+                FramerPhase::Opaque
+            };
             return;
         };
         half.phase = match code {
@@ -187,8 +215,16 @@ mod tests {
         assert_eq!(encrypted.observe(Direction::Up, &start(SSL, 0)).messages, Some(1));
         assert_eq!(encrypted.observe(Direction::Down, b"S").messages, None);
         assert_eq!(encrypted.observe(Direction::Up, b"anything").messages, None);
-        assert_eq!(MessageCounter::new().observe(Direction::Up, b"GET / HTTP/1.1").messages, None);
-        assert_eq!(MessageCounter::new().observe(Direction::Down, &[b'Z', 0, 0, 0, 3]).messages, None);
+        assert_eq!(
+            MessageCounter::new().observe(Direction::Up, b"GET / HTTP/1.1").messages,
+            None
+        );
+        assert_eq!(
+            MessageCounter::new()
+                .observe(Direction::Down, &[b'Z', 0, 0, 0, 3])
+                .messages,
+            None
+        );
     }
 
     #[test]

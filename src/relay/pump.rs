@@ -33,8 +33,12 @@ pub(super) async fn copy_bidirectional(
     link: &LinkState,
     hung_up: watch::Receiver<u64>,
 ) -> io::Result<()> {
-    let connection =
-        RelayedConnection { tracker: Mutex::new(MessageCounter::new()), trace: Mutex::default(), link, hung_up };
+    let connection = RelayedConnection {
+        tracker: Mutex::new(MessageCounter::new()),
+        trace: Mutex::default(),
+        link,
+        hung_up,
+    };
     let ((near_in, near_out), (far_in, far_out)) = (downstream.split(), split(upstream));
     let (up, down) = (
         connection.copy_one_direction(Direction::Up, near_in, far_out),
@@ -95,7 +99,13 @@ impl RelayedConnection<'_> {
         let (mut chunk, mut line) = (vec![0_u8; CHUNK], DelayLine::default());
         let (mut faults, mut hung_up) = (self.link.faults.subscribe(), self.hung_up.clone());
         let bucket = &self.link.buckets[direction as usize];
-        let own_lane = |faults: &RelayFaults| if direction == Direction::Up { faults.up } else { faults.down };
+        let own_lane = |faults: &RelayFaults| {
+            if direction == Direction::Up {
+                faults.up
+            } else {
+                faults.down
+            }
+        };
         loop {
             let now = own_lane(&faults.borrow_and_update());
             if now.cut {
@@ -152,12 +162,16 @@ impl RelayedConnection<'_> {
             let times = times.unwrap_or_else(|| [Instant::now(); 2]);
             lock_ignoring_poison(&self.trace).observe((&self.link.trace, &tracker), direction, bytes, times);
         }
-        self.link.counts.record(direction, bytes.len(), tracker.observe(direction, bytes));
+        self.link
+            .counts
+            .record(direction, bytes.len(), tracker.observe(direction, bytes));
     }
 }
 
 async fn write_when_due(to: &mut (impl AsyncWrite + Unpin), line: &DelayLine) -> io::Result<usize> {
-    let Some((due, bytes)) = line.peek_next_segment() else { return std::future::pending().await };
+    let Some((due, bytes)) = line.peek_next_segment() else {
+        return std::future::pending().await;
+    };
     sleep_until(due).await;
     match bytes {
         Some(bytes) => to.write(bytes).await,

@@ -15,11 +15,14 @@ pub struct SocketEntry {
 
 /// All established connections; none on other systems. The list may miss one while others come and go.
 pub fn list_established_connections() -> Vec<SocketEntry> {
-    let table =
-        ["/proc/net/tcp", "/proc/net/tcp6"].map(|file| std::fs::read_to_string(file).unwrap_or_default()).concat();
+    let table = ["/proc/net/tcp", "/proc/net/tcp6"]
+        .map(|file| std::fs::read_to_string(file).unwrap_or_default())
+        .concat();
     let socket = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let [_, local, peer, "01", queues, _, _, _, _, inode, ..] = fields[..] else { return None };
+        let [_, local, peer, "01", queues, _, _, _, _, inode, ..] = fields[..] else {
+            return None;
+        };
         let unacknowledged = u64::from_str_radix(queues.split_once(':')?.0, 16).ok()?;
         Some(SocketEntry {
             local: parse_proc_net_address(local)?,
@@ -34,9 +37,14 @@ pub fn list_established_connections() -> Vec<SocketEntry> {
 /// An address of /proc/net/tcp: words of 32 bits in this machine's order, and the port, all in hex.
 fn parse_proc_net_address(text: &str) -> Option<SocketAddr> {
     let (ip, port) = text.split_once(':')?;
-    let words = (0..ip.len()).step_by(8).filter_map(|at| u32::from_str_radix(ip.get(at..at + 8)?, 16).ok());
+    let words = (0..ip.len())
+        .step_by(8)
+        .filter_map(|at| u32::from_str_radix(ip.get(at..at + 8)?, 16).ok());
     let bytes: Vec<u8> = words.flat_map(u32::to_ne_bytes).collect();
-    let ip =
-        bytes.first_chunk::<16>().copied().map(IpAddr::from).or(bytes.first_chunk::<4>().copied().map(IpAddr::from))?;
+    let ip = bytes
+        .first_chunk::<16>()
+        .copied()
+        .map(IpAddr::from)
+        .or(bytes.first_chunk::<4>().copied().map(IpAddr::from))?;
     Some((ip.to_canonical(), u16::from_str_radix(port, 16).ok()?).into())
 }

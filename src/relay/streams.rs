@@ -54,7 +54,11 @@ impl Tunnels {
     /// A connection from the helper to this address. Waits while the helper is down.
     pub(super) async fn connect(&self, to: SocketAddr) -> io::Result<Tunnel> {
         let mut there = self.0.subscribe();
-        let opener = there.wait_for(Option::is_some).await.ok().and_then(|opener| opener.clone());
+        let opener = there
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|opener| opener.clone());
         let mut tunnel = opener.ok_or(io::ErrorKind::NotConnected)?.open().await?;
         let to = to.to_string();
         tunnel.write_u8(to.len() as u8).await?;
@@ -75,7 +79,9 @@ pub(super) fn multiplex<T: AsyncRead + AsyncWrite + Unpin>(
     let stream = BufStream::with_capacity(BUFFER_SIZE, BUFFER_SIZE, stream);
     let mut config = Config::default();
     // One connection above the limit would end them all. The windows grow by what is really read.
-    config.set_max_connection_receive_window(None).set_max_num_streams(MAX_STREAMS);
+    config
+        .set_max_connection_receive_window(None)
+        .set_max_num_streams(MAX_STREAMS);
     (
         Opener(ask),
         tunnel_rx,

@@ -78,7 +78,13 @@ pub struct Taps {
 impl Default for Taps {
     fn default() -> Self {
         let (network, evidence, connections, sockets) = Default::default();
-        Self { network, evidence, started: Instant::now(), connections, sockets }
+        Self {
+            network,
+            evidence,
+            started: Instant::now(),
+            connections,
+            sockets,
+        }
     }
 }
 
@@ -106,7 +112,10 @@ impl Taps {
     pub fn open_tap(self: &Arc<Self>, name: &str, at: SocketAddr) -> io::Result<(SocketAddr, AbortOnDropHandle<()>)> {
         let listener = Listener::bind(ListenAddress::on_loopback(at).close_when_down())?;
         let at = listener.address();
-        Ok((at, AbortOnDropHandle::new(tokio::spawn(Arc::clone(self).serve(name.to_owned(), listener)))))
+        Ok((
+            at,
+            AbortOnDropHandle::new(tokio::spawn(Arc::clone(self).serve(name.to_owned(), listener))),
+        ))
     }
 
     async fn serve(self: Arc<Self>, name: String, mut listener: Listener) {
@@ -142,7 +151,11 @@ impl Taps {
 fn set_packet_dropping(socket: &SockRef<'_>, drops: bool) {
     const RETURN: u16 = 0x06;
     let keep_nothing = [socket2::SockFilter::new(RETURN, 0, 0, 0)];
-    drop(if drops { socket.attach_filter(&keep_nothing) } else { socket.detach_filter() });
+    drop(if drops {
+        socket.attach_filter(&keep_nothing)
+    } else {
+        socket.detach_filter()
+    });
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -158,7 +171,12 @@ struct TapConnection {
 impl TapConnection {
     fn new(taps: &Arc<Taps>, node: &NodeName) -> Self {
         let number = taps.connections.fetch_add(1, Ordering::Relaxed);
-        Self { taps: Arc::clone(taps), number, node: node.clone(), conversation: Mutex::default() }
+        Self {
+            taps: Arc::clone(taps),
+            number,
+            node: node.clone(),
+            conversation: Mutex::default(),
+        }
     }
 
     fn record(&self, seen: Vec<WireEvent>) {
@@ -207,7 +225,14 @@ impl TapConnection {
     }
 
     async fn copy_bidirectional(&self, client_stream: &mut TcpStream) -> io::Result<()> {
-        let address = self.taps.network.borrow().nodes.get(&self.node).copied().ok_or(io::ErrorKind::NotFound)?;
+        let address = self
+            .taps
+            .network
+            .borrow()
+            .nodes
+            .get(&self.node)
+            .copied()
+            .ok_or(io::ErrorKind::NotFound)?;
         let mut far = TcpStream::connect(address).await?;
         client_stream.set_nodelay(true).and(far.set_nodelay(true))?;
         let ((mut requests, mut to_program), (mut responses, mut to_server)) = (client_stream.split(), far.split());
@@ -216,7 +241,10 @@ impl TapConnection {
             while let count @ 1.. = requests.read(&mut chunk).await? {
                 let (seen, is_accepted) = {
                     let mut conversation = lock_ignoring_poison(&self.conversation);
-                    (conversation.on_client_bytes(&chunk[..count]), conversation.has_server_answered())
+                    (
+                        conversation.on_client_bytes(&chunk[..count]),
+                        conversation.has_server_answered(),
+                    )
                 };
                 // A server that accepts a connection during its shutdown waits a minute for the first packet, so that one is never held.
                 if !is_accepted {
@@ -234,7 +262,10 @@ impl TapConnection {
             while let count @ 1.. = responses.read(&mut chunk).await? {
                 let (seen, is_committing) = {
                     let mut conversation = lock_ignoring_poison(&self.conversation);
-                    (conversation.on_server_bytes(&chunk[..count], &mut forward), conversation.is_committing())
+                    (
+                        conversation.on_server_bytes(&chunk[..count], &mut forward),
+                        conversation.is_committing(),
+                    )
                 };
                 match self.trigger_trap(seen) {
                     None if is_committing => continue,
@@ -261,8 +292,13 @@ impl TapConnection {
 
     /// Records events and returns the trap that they triggered.
     fn trigger_trap(&self, mut seen: Vec<WireEvent>) -> Option<Trap> {
-        let effect =
-            |seen: &WireEvent| if let WireEvent::Committed(commit) = seen { Some(commit.effect) } else { None };
+        let effect = |seen: &WireEvent| {
+            if let WireEvent::Committed(commit) = seen {
+                Some(commit.effect)
+            } else {
+                None
+            }
+        };
         let committed = seen.iter().filter_map(effect).max();
         let fits = |(node, trap): &mut (NodeName, Trap)| match trap {
             _ if *node != self.node => false,
@@ -282,8 +318,13 @@ impl TapConnection {
             triggered.is_some()
         });
         if matches!(triggered, Some(Trap::LoseCommit(_))) {
-            let withhold =
-                |seen| if let WireEvent::Committed(commit) = seen { WireEvent::Withheld(commit) } else { seen };
+            let withhold = |seen| {
+                if let WireEvent::Committed(commit) = seen {
+                    WireEvent::Withheld(commit)
+                } else {
+                    seen
+                }
+            };
             seen = seen.into_iter().map(withhold).collect();
         }
         self.record(seen);

@@ -49,15 +49,23 @@ impl RelayTrace {
     fn record(&mut self, message: TraceMessage, times: [Instant; 2]) {
         if self.passages.last().is_none_or(|last| last.message < message) {
             let [read_us, forwarded_us] = times.map(micros);
-            self.passages.push(Passage { message, read_us, forwarded_us });
+            self.passages.push(Passage {
+                message,
+                read_us,
+                forwarded_us,
+            });
         }
     }
 }
 
 /// A monotonic clock that starts at the time of day, so that a restarted sidecar continues it.
 fn micros(at: Instant) -> u64 {
-    static START: LazyLock<(Instant, u64)> =
-        LazyLock::new(|| (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64));
+    static START: LazyLock<(Instant, u64)> = LazyLock::new(|| {
+        (
+            Instant::now(),
+            SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64,
+        )
+    });
     let (start, start_us) = *START;
     (start_us + at.duration_since(start).as_micros() as u64).saturating_sub(start.duration_since(at).as_micros() as u64)
 }
@@ -94,7 +102,10 @@ impl Relay {
     pub fn set_trace(&self, request: TraceRequest) {
         let mut seen = lock_ignoring_poison(&self.link.trace.seen);
         if seen.request != request {
-            *seen = RelayTrace { request, ..RelayTrace::default() };
+            *seen = RelayTrace {
+                request,
+                ..RelayTrace::default()
+            };
             self.link.trace.xid.store(request.xid, Ordering::Relaxed);
             drop(seen);
             self.helper.iter().for_each(super::RelayHelper::notify_changed);
@@ -137,11 +148,18 @@ impl ConnectionTrace {
         let mut seen = lock_ignoring_poison(&link.seen);
         if self.request != seen.request {
             let request = seen.request;
-            *self = Self { request, finder: CommitFinder::new(request.xid), ..Self::default() };
+            *self = Self {
+                request,
+                finder: CommitFinder::new(request.xid),
+                ..Self::default()
+            };
         }
         let reader = &mut self.readers[direction as usize];
         if reader.is_none() {
-            *reader = counter.framer(direction).map(|framer| MessageReader { framer, ..MessageReader::default() });
+            *reader = counter.framer(direction).map(|framer| MessageReader {
+                framer,
+                ..MessageReader::default()
+            });
         }
         let Some(reader) = reader else { return };
         loop {
@@ -151,7 +169,9 @@ impl ConnectionTrace {
             {
                 seen.record(message, times);
             }
-            let Some(header) = reader.framer.consume_header(&mut bytes, false) else { return };
+            let Some(header) = reader.framer.consume_header(&mut bytes, false) else {
+                return;
+            };
             reader.kind = header.kind;
             reader.head.clear();
             match (direction, header.kind) {
@@ -181,9 +201,15 @@ impl MessageReader {
         }
         if let Some(end) = *end {
             let [write, flush, replay] = reported_positions(&self.head)?;
-            let stages =
-                [(replay, TraceMessage::Replayed), (flush, TraceMessage::Flushed), (write, TraceMessage::Written)];
-            return stages.into_iter().find(|(position, _)| *position >= end).map(|(_, stage)| stage);
+            let stages = [
+                (replay, TraceMessage::Replayed),
+                (flush, TraceMessage::Flushed),
+                (write, TraceMessage::Written),
+            ];
+            return stages
+                .into_iter()
+                .find(|(position, _)| *position >= end)
+                .map(|(_, stage)| stage);
         }
         let start = wal_start(&self.head)?;
         if !head.is_empty() {

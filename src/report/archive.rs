@@ -97,7 +97,9 @@ impl ArchiveReport {
             return None;
         }
         let store = &model.group.archive.store;
-        let ranges = store.ranges().map(|(first, last)| (first, last.number - first.number + 1));
+        let ranges = store
+            .ranges()
+            .map(|(first, last)| (first, last.number - first.number + 1));
         let holes = store.holes().into_iter().map(|hole| (hole.first, hole.count));
         Some(Self {
             mode: model.archive.mode.word().to_owned(),
@@ -111,7 +113,11 @@ impl ArchiveReport {
 }
 
 fn segment_run((first, segments): (Segment, u64)) -> SegmentRun {
-    SegmentRun { timeline: first.timeline, first: first.to_string(), segments }
+    SegmentRun {
+        timeline: first.timeline,
+        first: first.to_string(),
+        segments,
+    }
 }
 
 fn reach_report(found: &Restorable) -> ReachReport {
@@ -160,18 +166,44 @@ pub(super) fn restore_report(restore: &Restore) -> RestoreReport {
 /// A sentence for each restored copy that lacks writes which it should have. The verdict is about the cluster, and doesn't count them.
 pub(super) fn findings(report: &Report) -> impl Iterator<Item = String> {
     report.restores.iter().filter_map(|restore| {
-        let missing = restore.writes.as_ref().map(|writes| writes.missing).filter(|missing| *missing > 0)?;
-        Some(format!("the restored copy {} lacked {}", restore.node, count_with_noun(missing, "acknowledged write")))
+        let missing = restore
+            .writes
+            .as_ref()
+            .map(|writes| writes.missing)
+            .filter(|missing| *missing > 0)?;
+        Some(format!(
+            "the restored copy {} lacked {}",
+            restore.node,
+            count_with_noun(missing, "acknowledged write")
+        ))
     })
 }
 
 pub(super) fn sections(report: &Report) -> [ReportSection; 3] {
     let backups = ["Backup", "From", "Finished at", "Timeline", "Consistent at", "Size"];
-    let restores = ["Node", "At", "Backup", "Target", "Restored to", "Timeline", "Present", "Left out", "Missing"];
+    let restores = [
+        "Node",
+        "At",
+        "Backup",
+        "Target",
+        "Restored to",
+        "Timeline",
+        "Present",
+        "Left out",
+        "Missing",
+    ];
     [
-        section("The WAL archive", &["", ""], report.archive.iter().flat_map(archive_rows)),
+        section(
+            "The WAL archive",
+            &["", ""],
+            report.archive.iter().flat_map(archive_rows),
+        ),
         section("Base backups", &backups, report.backups.iter().map(backup_row)),
-        section("Restored copies, and their acknowledged writes", &restores, report.restores.iter().map(restore_row)),
+        section(
+            "Restored copies, and their acknowledged writes",
+            &restores,
+            report.restores.iter().map(restore_row),
+        ),
     ]
 }
 
@@ -180,10 +212,24 @@ fn archive_rows(archive: &ArchiveReport) -> Vec<ReportRow> {
     let run = |run: &SegmentRun| format!("{} from {}", count_with_noun(run.segments, "segment"), run.first);
     let mut rows = Vec::new();
     if let Some(reach) = &archive.reach {
-        rows.push(row(if reach.ends_at_hole { Tone::Bad } else { Tone::Plain }, "Reach", &reach.description));
+        rows.push(row(
+            if reach.ends_at_hole { Tone::Bad } else { Tone::Plain },
+            "Reach",
+            &reach.description,
+        ));
     }
-    rows.extend(archive.warnings.iter().map(|warning| row(Tone::Warn, "Warning", warning)));
-    rows.extend(archive.ranges.iter().map(|one| row(Tone::Plain, &format!("Timeline {}", one.timeline), &run(one))));
+    rows.extend(
+        archive
+            .warnings
+            .iter()
+            .map(|warning| row(Tone::Warn, "Warning", warning)),
+    );
+    rows.extend(
+        archive
+            .ranges
+            .iter()
+            .map(|one| row(Tone::Plain, &format!("Timeline {}", one.timeline), &run(one))),
+    );
     rows.extend(archive.holes.iter().map(|one| row(Tone::Bad, "Hole", &run(one))));
     rows.push(row(Tone::Plain, "Size", &format_bytes(archive.bytes)));
     rows
@@ -200,14 +246,21 @@ fn backup_row(backup: &BackupReport) -> ReportRow {
         format_seconds(backup.finished_ms),
         backup.timeline.to_string(),
         or_dash(backup.end_lsn.as_ref()),
-        if backup.removed { "removed".to_owned() } else { format_bytes(backup.bytes) },
+        if backup.removed {
+            "removed".to_owned()
+        } else {
+            format_bytes(backup.bytes)
+        },
     ];
     ReportRow::new(Tone::Plain, cells)
 }
 
 fn restore_row(restore: &RestoreReport) -> ReportRow {
     let writes = restore.writes.as_ref();
-    let tone = writes.map_or(Tone::Warn, |writes| if writes.missing > 0 { Tone::Bad } else { Tone::Plain });
+    let tone = writes.map_or(
+        Tone::Warn,
+        |writes| if writes.missing > 0 { Tone::Bad } else { Tone::Plain },
+    );
     let cells = [
         restore.node.clone(),
         format_seconds(restore.started_ms),

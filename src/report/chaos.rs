@@ -84,7 +84,11 @@ impl RoundReport {
         };
         let actions = self.actions.iter().map(describe).collect::<Vec<_>>().join("; ");
         let recovery = self.recovered_after_ms.map_or("not recovered".to_owned(), |ms| {
-            format!("recovered after {:.2} s{}", ms as f64 / 1e3, if self.rebuilt { " with a rebuild" } else { "" })
+            format!(
+                "recovered after {:.2} s{}",
+                ms as f64 / 1e3,
+                if self.rebuilt { " with a rebuild" } else { "" }
+            )
         });
         let verdict = self.verdict.as_deref().unwrap_or("no verdict");
         format!(
@@ -102,7 +106,9 @@ impl RoundReport {
 impl ChaosReport {
     /// The rounds, each with its failure: that of a run belongs to its last round.
     pub(super) fn rounds_with_failure(&self) -> impl Iterator<Item = (&RoundReport, Option<&str>)> {
-        (1..).zip(&self.rounds).map(|(n, round)| (round, self.failure.as_deref().filter(|_| n == self.rounds.len())))
+        (1..)
+            .zip(&self.rounds)
+            .map(|(n, round)| (round, self.failure.as_deref().filter(|_| n == self.rounds.len())))
     }
 
     /// The run in a line.
@@ -110,7 +116,12 @@ impl ChaosReport {
         let done = |a: &&ActionReport| a.outcome == "done";
         let actions: usize = self.rounds.iter().map(|r| r.actions.iter().filter(done).count()).sum();
         let rebuilt = self.rounds.iter().filter(|r| r.rebuilt).count();
-        let slowest = self.rounds.iter().filter_map(|r| r.recovered_after_ms).max().unwrap_or_default();
+        let slowest = self
+            .rounds
+            .iter()
+            .filter_map(|r| r.recovered_after_ms)
+            .max()
+            .unwrap_or_default();
         format!(
             "seed {}: {}, {}, {} with a rebuild, recovered within {:.2} s: {}",
             self.seed,

@@ -49,16 +49,31 @@ pub(super) struct Chart {
 
 impl Chart {
     pub(super) fn new(title: &'static str, series: Vec<Series>, scale: Scale, end: Stamp) -> Self {
-        let most = series.iter().flat_map(|s| &s.points).filter_map(|(_, value)| *value).fold(0.0, f64::max);
+        let most = series
+            .iter()
+            .flat_map(|s| &s.points)
+            .filter_map(|(_, value)| *value)
+            .fold(0.0, f64::max);
         let top = match scale {
             Scale::Linear => {
                 let decade = 10f64.powf(most.max(1.0).log10().floor());
-                [1.0, 2.0, 4.0, 5.0, 10.0].iter().map(|n| n * decade).find(|top| *top >= most).unwrap_or(most)
+                [1.0, 2.0, 4.0, 5.0, 10.0]
+                    .iter()
+                    .map(|n| n * decade)
+                    .find(|top| *top >= most)
+                    .unwrap_or(most)
             }
             Scale::Log(least) => least * 10f64.powf((most / least).max(10.0).log10().ceil()),
         };
         let axis = TimeAxis::covering(Stamp(0), end, (RIGHT - LEFT) as usize, TICK_PIXELS);
-        Self { title, series, scale, axis, end, top }
+        Self {
+            title,
+            series,
+            scale,
+            axis,
+            end,
+            top,
+        }
     }
 
     fn x_coordinate(&self, at: Stamp) -> f64 {
@@ -87,7 +102,15 @@ impl Chart {
     pub(super) fn draw(&self, page: &mut Markup, format_value: fn(f64) -> String, faults: &[FaultSpan]) {
         let (namespace, area) = ("http://www.w3.org/2000/svg", format!("0 0 {WIDTH} {HEIGHT}"));
         page.open("figure", &[]);
-        page.open("svg", &[("xmlns", &namespace), ("viewBox", &area), ("role", &"img"), ("aria-label", &self.title)]);
+        page.open(
+            "svg",
+            &[
+                ("xmlns", &namespace),
+                ("viewBox", &area),
+                ("role", &"img"),
+                ("aria-label", &self.title),
+            ],
+        );
         for fault in faults {
             self.draw_fault_band(page, fault);
         }
@@ -99,16 +122,41 @@ impl Chart {
     }
 
     fn draw_fault_band(&self, page: &mut Markup, fault: &FaultSpan) {
-        let (from, to) = (self.x_coordinate(fault.from), self.x_coordinate(fault.to.unwrap_or(self.end)));
-        let (x, width, height) = (format!("{from:.1}"), format!("{:.1}", (to - from).max(1.5)), BOTTOM - TOP);
-        page.open("rect", &[("class", &"fault"), ("x", &x), ("y", &TOP), ("width", &width), ("height", &height)]);
+        let (from, to) = (
+            self.x_coordinate(fault.from),
+            self.x_coordinate(fault.to.unwrap_or(self.end)),
+        );
+        let (x, width, height) = (
+            format!("{from:.1}"),
+            format!("{:.1}", (to - from).max(1.5)),
+            BOTTOM - TOP,
+        );
+        page.open(
+            "rect",
+            &[
+                ("class", &"fault"),
+                ("x", &x),
+                ("y", &TOP),
+                ("width", &width),
+                ("height", &height),
+            ],
+        );
         page.text_element("title", &[], &fault.what).close();
     }
 
     fn draw_grid(&self, page: &mut Markup, format_value: fn(f64) -> String) {
         for value in self.y_axis_ticks() {
             let y = format!("{:.1}", self.y_coordinate(value));
-            page.empty_element("line", &[("class", &"grid"), ("x1", &LEFT), ("x2", &RIGHT), ("y1", &y), ("y2", &y)]);
+            page.empty_element(
+                "line",
+                &[
+                    ("class", &"grid"),
+                    ("x1", &LEFT),
+                    ("x2", &RIGHT),
+                    ("y1", &y),
+                    ("y2", &y),
+                ],
+            );
             let below = format!("{:.1}", self.y_coordinate(value) + 4.0);
             page.text_element(
                 "text",
@@ -124,7 +172,11 @@ impl Chart {
             Some(format!("{:.1},{:.1}", self.x_coordinate(at), self.y_coordinate(value?)))
         };
         for (n, series) in self.series.iter().enumerate() {
-            for piece in series.points.split(|(_, value)| value.is_none()).filter(|piece| !piece.is_empty()) {
+            for piece in series
+                .points
+                .split(|(_, value)| value.is_none())
+                .filter(|piece| !piece.is_empty())
+            {
                 let points: Vec<String> = piece.iter().filter_map(coordinates).collect();
                 page.empty_element(
                     "polyline",
@@ -138,7 +190,10 @@ impl Chart {
         let mut x = LEFT;
         for (n, series) in self.series.iter().enumerate() {
             let (to, class) = (x + 22.0, format!("line s{}", n % 6));
-            page.empty_element("line", &[("class", &class), ("x1", &x), ("x2", &to), ("y1", &14), ("y2", &14)]);
+            page.empty_element(
+                "line",
+                &[("class", &class), ("x1", &x), ("x2", &to), ("y1", &14), ("y2", &14)],
+            );
             page.text_element("text", &[("x", &(to + 5.0)), ("y", &18)], &series.name);
             x = to + 24.0 + 7.5 * series.name.chars().count() as f64;
         }
@@ -147,12 +202,34 @@ impl Chart {
 
 /// The ticks of a time axis below `y`, with the lab's clock.
 pub(super) fn draw_time_axis(page: &mut Markup, axis: TimeAxis, y: f64) {
-    page.empty_element("line", &[("class", &"grid"), ("x1", &LEFT), ("x2", &RIGHT), ("y1", &y), ("y2", &y)]);
+    page.empty_element(
+        "line",
+        &[
+            ("class", &"grid"),
+            ("x1", &LEFT),
+            ("x2", &RIGHT),
+            ("y1", &y),
+            ("y2", &y),
+        ],
+    );
     for (column, at) in axis.ticks() {
         let x = LEFT + column as f64;
-        page.empty_element("line", &[("class", &"grid"), ("x1", &x), ("x2", &x), ("y1", &y), ("y2", &(y + 5.0))]);
+        page.empty_element(
+            "line",
+            &[
+                ("class", &"grid"),
+                ("x1", &x),
+                ("x2", &x),
+                ("y1", &y),
+                ("y2", &(y + 5.0)),
+            ],
+        );
         // Centred, the last one may not fit into the picture.
         let anchor = if x > RIGHT - 20.0 { "end" } else { "middle" };
-        page.text_element("text", &[("x", &x), ("y", &(y + 18.0)), ("text-anchor", &anchor)], &at.format_elapsed());
+        page.text_element(
+            "text",
+            &[("x", &x), ("y", &(y + 18.0)), ("text-anchor", &anchor)],
+            &at.format_elapsed(),
+        );
     }
 }

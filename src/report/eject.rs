@@ -64,7 +64,11 @@ impl EjectPlan<'_> {
     }
 
     pub fn files(&self) -> Vec<EjectedFile> {
-        let file = |path: &str, mode, text: String| EjectedFile { path: path.to_owned(), text, mode };
+        let file = |path: &str, mode, text: String| EjectedFile {
+            path: path.to_owned(),
+            text,
+            mode,
+        };
         let [superuser, replication] = self.passwords;
         let secrets = format!(
             "COMPOSE_PROJECT_NAME={}\nPOSTGRES_PASSWORD={superuser}\nREPLICATION_PASSWORD={replication}\n",
@@ -73,11 +77,23 @@ impl EjectPlan<'_> {
         let mut files = vec![
             file("compose.yaml", 0o644, self.render_compose_file()),
             file(".env", 0o600, secrets),
-            file("primary.sh", 0o755, include_str!("../../assets/eject/primary.sh").to_owned()),
-            file("start.sh", 0o755, include_str!("../../assets/eject/start.sh").to_owned()),
+            file(
+                "primary.sh",
+                0o755,
+                include_str!("../../assets/eject/primary.sh").to_owned(),
+            ),
+            file(
+                "start.sh",
+                0o755,
+                include_str!("../../assets/eject/start.sh").to_owned(),
+            ),
             file("README.md", 0o644, self.render_readme()),
         ];
-        let with_settings = self.topology().nodes.iter().filter(|node| self.needs_settings_file(node));
+        let with_settings = self
+            .topology()
+            .nodes
+            .iter()
+            .filter(|node| self.needs_settings_file(node));
         files.extend(
             with_settings.map(|node| file(&format!("{}.conf", node.name), 0o644, self.render_node_settings(node))),
         );
@@ -85,7 +101,11 @@ impl EjectPlan<'_> {
             files.push(file("subscribe.sh", 0o755, self.subscribe_script_lines()));
         }
         if self.has_archive() {
-            files.push(file("restore.sh", 0o755, include_str!("../../assets/eject/restore.sh").to_owned()));
+            files.push(file(
+                "restore.sh",
+                0o755,
+                include_str!("../../assets/eject/restore.sh").to_owned(),
+            ));
         }
         files
     }
@@ -109,9 +129,17 @@ impl EjectPlan<'_> {
                 line("archive_mode", self.topology().archive.word());
                 line("archive_command", ARCHIVE_COMMAND);
             }
-            self.topology().settings.iter().for_each(|(name, value)| line(name, value));
+            self.topology()
+                .settings
+                .iter()
+                .for_each(|(name, value)| line(name, value));
         }
-        self.cluster.node_settings.get(&node.name).into_iter().flatten().for_each(|(name, value)| line(name, value));
+        self.cluster
+            .node_settings
+            .get(&node.name)
+            .into_iter()
+            .flatten()
+            .for_each(|(name, value)| line(name, value));
         if let Some(names) = self.cluster.rules.get(&node.name) {
             line("synchronous_standby_names", names);
         }
@@ -119,8 +147,10 @@ impl EjectPlan<'_> {
     }
 
     fn render_compose_file(&self) -> String {
-        let mut text =
-            format!("# PostgreSQL {} as replab had it. README.md explains how to start.\nservices:\n", self.major);
+        let mut text = format!(
+            "# PostgreSQL {} as replab had it. README.md explains how to start.\nservices:\n",
+            self.major
+        );
         for (number, node) in self.topology().nodes.iter().enumerate() {
             let NodePlan { name, upstream, .. } = node;
             let (image, port, group) = (self.image, PORT + number, self.primary_of(node));
@@ -152,8 +182,17 @@ impl EjectPlan<'_> {
             text += &self.render_restored_copy_service();
         }
         // `-data`, because Docker takes a name of one letter for a drive of Windows.
-        text += if self.has_archive() { "volumes:\n  cluster:\n  store:\n" } else { "volumes:\n  cluster:\n" };
-        text.extend(self.topology().nodes.iter().map(|node| format!("  {}-data:\n", node.name)));
+        text += if self.has_archive() {
+            "volumes:\n  cluster:\n  store:\n"
+        } else {
+            "volumes:\n  cluster:\n"
+        };
+        text.extend(
+            self.topology()
+                .nodes
+                .iter()
+                .map(|node| format!("  {}-data:\n", node.name)),
+        );
         text
     }
 
@@ -171,7 +210,11 @@ impl EjectPlan<'_> {
     fn primary_of<'a>(&'a self, node: &'a NodePlan) -> &'a NodeName {
         let nodes = &self.topology().nodes;
         let upstream = |of: &&NodePlan| nodes.iter().find(|up| Some(&up.name) == of.upstream.as_ref());
-        &std::iter::successors(Some(node), upstream).take(nodes.len() + 1).last().unwrap_or(node).name
+        &std::iter::successors(Some(node), upstream)
+            .take(nodes.len() + 1)
+            .last()
+            .unwrap_or(node)
+            .name
     }
 
     /// Publisher, subscriber and origin of each subscription.
@@ -184,7 +227,9 @@ impl EjectPlan<'_> {
 
     fn subscribe_script_lines(&self) -> String {
         let publish = self.topology().primaries().map(|name| format!("publish {name}\n"));
-        let subscribe = self.subscription_pairs().map(|(from, to, origin)| format!("subscribe {from} {to} {origin}\n"));
+        let subscribe = self
+            .subscription_pairs()
+            .map(|(from, to, origin)| format!("subscribe {from} {to} {origin}\n"));
         include_str!("../../assets/eject/subscribe.sh").to_owned() + &publish.chain(subscribe).collect::<String>()
     }
 
@@ -193,7 +238,11 @@ impl EjectPlan<'_> {
         let psql = |node: &NodeName, sql: &str| format!("    docker compose exec {node} psql -U postgres{sql}\n");
         let mut text = "\n## A new table\n\nCreate it on every primary, and refresh the subscriptions, before the first row is written:\n\n".to_owned();
         let primaries: Vec<&NodeName> = self.topology().primaries().collect();
-        text.extend(primaries.iter().map(|node| psql(node, " -c 'CREATE TABLE t (id int PRIMARY KEY)'")));
+        text.extend(
+            primaries
+                .iter()
+                .map(|node| psql(node, " -c 'CREATE TABLE t (id int PRIMARY KEY)'")),
+        );
         for node in primaries {
             let own = self.subscription_pairs().filter(|(_, to, _)| *to == node);
             let refresh = |(from, to, _)| {
@@ -245,8 +294,9 @@ impl EjectPlan<'_> {
         }
         if self.has_archive() {
             let port = self.restored_copy_port().to_string();
-            text +=
-                &include_str!("../../assets/eject/archive.md").replace("PRIMARY", first).replace("COPY_PORT", &port);
+            text += &include_str!("../../assets/eject/archive.md")
+                .replace("PRIMARY", first)
+                .replace("COPY_PORT", &port);
         }
         text
     }
@@ -257,16 +307,32 @@ mod tests {
     use super::*;
 
     fn text_of(topology: Topology, major: u32, path: &str) -> String {
-        let cluster = ClusterSnapshot { topology, ..ClusterSnapshot::default() };
-        let plan = EjectPlan { cluster: &cluster, project: "trial", major, passwords: ["a", "b"], image: "postgres" };
-        plan.files().into_iter().find(|file| file.path == path).map(|file| file.text).expect("it is written")
+        let cluster = ClusterSnapshot {
+            topology,
+            ..ClusterSnapshot::default()
+        };
+        let plan = EjectPlan {
+            cluster: &cluster,
+            project: "trial",
+            major,
+            passwords: ["a", "b"],
+            image: "postgres",
+        };
+        plan.files()
+            .into_iter()
+            .find(|file| file.path == path)
+            .map(|file| file.text)
+            .expect("it is written")
     }
 
     #[test]
     fn mesh_readme_explains_new_tables_with_real_names() {
         let readme = text_of(Topology::with_primaries(2, 1), 18, "README.md");
         for node in ["a", "b"] {
-            assert!(readme.contains(&format!("exec {node} psql -U postgres -c 'CREATE TABLE ")), "{readme}");
+            assert!(
+                readme.contains(&format!("exec {node} psql -U postgres -c 'CREATE TABLE ")),
+                "{readme}"
+            );
         }
         assert!(
             readme.contains("exec b psql -U postgres -c 'ALTER SUBSCRIPTION a_to_b REFRESH PUBLICATION WITH "),
@@ -283,14 +349,20 @@ mod tests {
             new.contains("max_logical_replication_workers = '13'\n") && new.contains(&format!("{ORIGINS} = '13'\n")),
             "{new}"
         );
-        assert!(old.contains("max_replication_slots = '13'\n") && !old.contains(ORIGINS), "{old}");
+        assert!(
+            old.contains("max_replication_slots = '13'\n") && !old.contains(ORIGINS),
+            "{old}"
+        );
         assert!(!small.contains("max_"), "PostgreSQL's defaults will do: {small}");
     }
 
     #[test]
     fn compose_sets_group_and_selinux_labels() {
         let compose = text_of(Topology::with_primaries(2, 1), 17, "compose.yaml");
-        assert!(compose.contains("      NAME: b1\n      GROUP: b\n      UPSTREAM: b\n"), "{compose}");
+        assert!(
+            compose.contains("      NAME: b1\n      GROUP: b\n      UPSTREAM: b\n"),
+            "{compose}"
+        );
         assert!(!compose.contains(":ro\n") && compose.contains(":ro,z\n"), "{compose}");
     }
 }

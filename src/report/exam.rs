@@ -14,11 +14,24 @@ pub const HEAD: [&str; 5] = ["trial", "result", "outage", "recovery time", "erro
 pub fn trial_row_cells(report: &TrialReport) -> [String; 5] {
     let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1e3);
     let metrics = &report.metrics;
-    let errors: Vec<String> = metrics.errors.iter().map(|(state, count)| format!("{state} ({count})")).collect();
-    let times = [seconds(metrics.outage_ms), metrics.recovered_ms.map_or("never".to_owned(), seconds)];
+    let errors: Vec<String> = metrics
+        .errors
+        .iter()
+        .map(|(state, count)| format!("{state} ({count})"))
+        .collect();
+    let times = [
+        seconds(metrics.outage_ms),
+        metrics.recovered_ms.map_or("never".to_owned(), seconds),
+    ];
     let had_no_fault = report.grade != Grade::Failed && metrics.recovered_ms.is_none();
     let [outage, recovered] = if had_no_fault { Default::default() } else { times };
-    [report.trial.to_string(), report.grade.word().to_owned(), outage, recovered, errors.join(", ")]
+    [
+        report.trial.to_string(),
+        report.grade.word().to_owned(),
+        outage,
+        recovered,
+        errors.join(", "),
+    ]
 }
 
 /// How many trials were passed, failed, skipped and, if any, inconclusive.
@@ -29,7 +42,12 @@ pub fn summary(report: &ExamReport) -> String {
         .filter(|(count, grade)| *count > 0 || *grade != Grade::Inconclusive)
         .map(|(count, grade)| format!("{count} {}", grade.word()))
         .collect();
-    format!("{} (seed {}, PostgreSQL {})", counts.join(", "), report.seed, report.postgres)
+    format!(
+        "{} (seed {}, PostgreSQL {})",
+        counts.join(", "),
+        report.seed,
+        report.postgres
+    )
 }
 
 /// The report in this format.
@@ -49,7 +67,10 @@ pub fn render_exam_report(report: &ExamReport, form: ReportFormat) -> String {
 
 fn build_document(report: &ExamReport) -> ReportDocument {
     let row = |trial: &TrialReport| {
-        let words = [trial.trial.description().to_owned(), format!("{} {}", trial.why, trial.advice)];
+        let words = [
+            trial.trial.description().to_owned(),
+            format!("{} {}", trial.why, trial.advice),
+        ];
         ReportRow::new(trial.grade.tone(), trial_row_cells(trial).into_iter().chain(words))
     };
     let head = [&HEAD[..], &["what happens", "why"]].concat();
@@ -72,19 +93,39 @@ fn junit_page(report: &ExamReport) -> String {
         let (why, metrics) = (trial.why.clone(), &trial.metrics);
         let (status, waited) = match trial.grade {
             Grade::Passed => (TestStatus::Passed, 0),
-            Grade::Failed => (TestStatus::Failed { message: why, details: trial.advice.clone() }, report.recover_ms),
-            Grade::Inconclusive if report.strict => {
-                (TestStatus::Failed { message: format!("inconclusive: {why}"), details: trial.advice.clone() }, 0)
-            }
+            Grade::Failed => (
+                TestStatus::Failed {
+                    message: why,
+                    details: trial.advice.clone(),
+                },
+                report.recover_ms,
+            ),
+            Grade::Inconclusive if report.strict => (
+                TestStatus::Failed {
+                    message: format!("inconclusive: {why}"),
+                    details: trial.advice.clone(),
+                },
+                0,
+            ),
             Grade::Inconclusive => (TestStatus::Skipped(format!("inconclusive: {why}")), 0),
             Grade::Running | Grade::Skipped => (TestStatus::Skipped(why), 0),
         };
-        JunitCase::new(trial.trial.to_string(), metrics.outage_ms + metrics.recovered_ms.unwrap_or(waited), status)
+        JunitCase::new(
+            trial.trial.to_string(),
+            metrics.outage_ms + metrics.recovered_ms.unwrap_or(waited),
+            status,
+        )
     };
-    let error = report.error.clone().map(|why| JunitCase::new("exam", 0, TestStatus::Error(why)));
+    let error = report
+        .error
+        .clone()
+        .map(|why| JunitCase::new("exam", 0, TestStatus::Error(why)));
     let cases: Vec<JunitCase> = report.trials.iter().map(case).chain(error).collect();
-    let properties =
-        [("program", report.program.clone()), ("postgres", report.postgres.clone()), ("seed", report.seed.to_string())];
+    let properties = [
+        ("program", report.program.clone()),
+        ("postgres", report.postgres.clone()),
+        ("seed", report.seed.to_string()),
+    ];
     let mut page = junit::start_suite("exam", &cases, cases.iter().map(|case| case.seconds).sum(), &properties);
     if let Some(note) = report.output_note() {
         page.text_element("system-out", &[], &note);

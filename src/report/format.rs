@@ -28,7 +28,10 @@ impl ReportFormat {
     /// The format for a file's extension.
     pub fn from_path(path: &Path) -> Option<Self> {
         let extension = path.extension()?.to_str()?;
-        EXTENSIONS.iter().find(|(known, _)| known.eq_ignore_ascii_case(extension)).map(|(_, form)| *form)
+        EXTENSIONS
+            .iter()
+            .find(|(known, _)| known.eq_ignore_ascii_case(extension))
+            .map(|(_, form)| *form)
     }
 
     /// The report in this format. Charts, journal and logs come from `lab`.
@@ -45,5 +48,7 @@ impl ReportFormat {
 /// The path of a report; the error lists the extensions.
 pub fn parse_path(text: &str) -> Result<PathBuf, String> {
     let message = "a report's format is chosen by its extension: .json, .xml (JUnit), .md or .html";
-    ReportFormat::from_path(Path::new(text)).map(|_| PathBuf::from(text)).ok_or_else(|| message.to_owned())
+    ReportFormat::from_path(Path::new(text))
+        .map(|_| PathBuf::from(text))
+        .ok_or_else(|| message.to_owned())
 }

@@ -20,20 +20,39 @@ const VERDICTS: [&str; 3] = ["sound", "unknown", "broken"];
 impl Report {
     /// The report of one group.
     pub fn from_group(model: Model) -> Self {
-        let LedgerCounts { tried, acked, acked_with_warning, failed, unknown, .. } = model.ledger.counts();
+        let LedgerCounts {
+            tried,
+            acked,
+            acked_with_warning,
+            failed,
+            unknown,
+            ..
+        } = model.ledger.counts();
         let mut report = Self {
             report_version: VERSION,
             replab: env!("CARGO_PKG_VERSION").to_owned(),
             verdict: "unknown".to_owned(),
             findings: vec!["the nodes were not read".to_owned()],
-            writes: WriteTotals { tried, acked, acked_with_warning, failed, unknown, lost: 0, stranded: 0 },
+            writes: WriteTotals {
+                tried,
+                acked,
+                acked_with_warning,
+                failed,
+                unknown,
+                lost: 0,
+                stranded: 0,
+            },
             bring_up_ms: model.shared.bring_up_ms,
             postgres: model.shared.postgres.clone(),
             runtime: model.shared.runtime.clone(),
             acked_ids: ledger::ids_union(&model.ledger.acked, &model.ledger.warned),
             unknown_ids: model.ledger.unknown.clone(),
             faults: model.fault_log.iter().map(fault_report).collect(),
-            timelines: model.timelines.iter().map(|one| timeline_report(one, &model.timelines)).collect(),
+            timelines: model
+                .timelines
+                .iter()
+                .map(|one| timeline_report(one, &model.timelines))
+                .collect(),
             handovers: model.handovers.iter().map(handover_report).collect(),
             rejoins: model.rejoins.iter().map(rejoin_report).collect(),
             archive: ArchiveReport::new(model),
@@ -49,7 +68,9 @@ impl Report {
             report.scenario = Some(script.name.clone());
             report.expectations = ExpectationTotals { passed, failed };
             report.steps = step_reports(script);
-            report.learner = script.interactive.then(|| LearnerReport::from_script(script, model.shared.now));
+            report.learner = script
+                .interactive
+                .then(|| LearnerReport::from_script(script, model.shared.now));
         }
         if let Some(read) = &model.verification {
             report.verdict = read.verdict.word().into();
@@ -71,11 +92,22 @@ impl Report {
             return first;
         }
         // The learner and the tables of `compare` belong to the whole lab.
-        let groups: Vec<Self> =
-            lab.iter().map(|model| Self { measured: Vec::new(), learner: None, ..Self::from_group(model) }).collect();
-        let worst =
-            groups.iter().map(|r| r.verdict.as_str()).max_by_key(|word| VERDICTS.iter().position(|w| w == word));
-        let losses = groups.iter().filter(|r| !r.losses.is_empty()).map(|r| prefix_with_group(r, &r.losses));
+        let groups: Vec<Self> = lab
+            .iter()
+            .map(|model| Self {
+                measured: Vec::new(),
+                learner: None,
+                ..Self::from_group(model)
+            })
+            .collect();
+        let worst = groups
+            .iter()
+            .map(|r| r.verdict.as_str())
+            .max_by_key(|word| VERDICTS.iter().position(|w| w == word));
+        let losses = groups
+            .iter()
+            .filter(|r| !r.losses.is_empty())
+            .map(|r| prefix_with_group(r, &r.losses));
         let mut faults = concat_groups(&groups, |r| &r.faults);
         faults.sort_by(|a, b| (a.from_ms, &a.what).cmp(&(b.from_ms, &b.what)));
         faults.dedup();
@@ -83,10 +115,15 @@ impl Report {
         handovers.sort_by(|a, b| (&a.old, &a.new).cmp(&(&b.old, &b.new)));
         Self {
             verdict: worst.unwrap_or_default().to_owned(),
-            findings: groups.iter().flat_map(|r| r.findings.iter().map(|text| prefix_with_group(r, text))).collect(),
+            findings: groups
+                .iter()
+                .flat_map(|r| r.findings.iter().map(|text| prefix_with_group(r, text)))
+                .collect(),
             losses: losses.collect::<Vec<_>>().join("; "),
             writes: groups.iter().map(|r| r.writes).fold(WriteTotals::default(), sum),
-            outdated: groups.iter().find_map(|r| Some(prefix_with_group(r, r.outdated.as_ref()?))),
+            outdated: groups
+                .iter()
+                .find_map(|r| Some(prefix_with_group(r, r.outdated.as_ref()?))),
             error: groups.iter().find_map(|r| r.error.clone()),
             acked_ids: WriteIds::new(),
             lost_ids: WriteIds::new(),
@@ -129,21 +166,35 @@ fn step_reports(script: &Script) -> Vec<StepReport> {
     let done = script.steps.iter().zip(&script.results).enumerate();
     let reports = done.map(|(at, (step, result))| {
         let (name, kind) = (script.reported_step_name(at).to_owned(), step.kind_name().to_owned());
-        StepReport { name, kind, ok: result.ok, ms: result.ms, detail: result.detail.clone() }
+        StepReport {
+            name,
+            kind,
+            ok: result.ok,
+            ms: result.ms,
+            detail: result.detail.clone(),
+        }
     });
     reports.collect()
 }
 
 fn fault_report(span: &FaultSpan) -> FaultReport {
     let (from_ms, to_ms) = (span.from.0 / 1_000, span.to.map(|at| at.0 / 1_000));
-    FaultReport { kind: span.kind.clone(), what: span.what.clone(), from_ms, to_ms }
+    FaultReport {
+        kind: span.kind.clone(),
+        what: span.what.clone(),
+        from_ms,
+        to_ms,
+    }
 }
 
 fn timeline_report(t: &Timeline, all: &[Timeline]) -> TimelineReport {
     TimelineReport {
         id: t.id,
         parent: t.parent,
-        parent_node: t.parent_index.and_then(|at| all.get(at)).map(|parent| parent.node.to_string()),
+        parent_node: t
+            .parent_index
+            .and_then(|at| all.get(at))
+            .map(|parent| parent.node.to_string()),
         fork: t.fork.map(|lsn| lsn.to_string()),
         node: t.node.to_string(),
         at_ms: t.at.0 / 1_000,
@@ -153,9 +204,11 @@ fn timeline_report(t: &Timeline, all: &[Timeline]) -> TimelineReport {
 fn handover_report(h: &Handover) -> HandoverReport {
     let (kind, cause, from) = match h.kind {
         HandoverKind::Switchover => ("switchover", "asked for", "order"),
-        HandoverKind::Failover(cause) => {
-            ("failover", cause.description(), if h.exact { "fault" } else { "last good probe" })
-        }
+        HandoverKind::Failover(cause) => (
+            "failover",
+            cause.description(),
+            if h.exact { "fault" } else { "last good probe" },
+        ),
     };
     HandoverReport {
         kind: kind.to_owned(),
@@ -182,10 +235,26 @@ fn rejoin_report((at, node, how): &(Stamp, NodeName, Rejoined)) -> RejoinReport 
 }
 
 fn node_report((node, tally): (&NodeName, &NodeTally)) -> NodeReport {
-    let NodeTally { rows, present, missing, unreadable, .. } = tally.clone();
-    NodeReport { node: node.to_string(), rows, present, missing, unreadable }
+    let NodeTally {
+        rows,
+        present,
+        missing,
+        unreadable,
+        ..
+    } = tally.clone();
+    NodeReport {
+        node: node.to_string(),
+        rows,
+        present,
+        missing,
+        unreadable,
+    }
 }
 
 fn split_brain_side_report((node, side): (&NodeName, &SplitBrainSide)) -> SideReport {
-    SideReport { node: node.to_string(), only: side.only.clone(), lost_if_it_loses: side.acked_only }
+    SideReport {
+        node: node.to_string(),
+        only: side.only.clone(),
+        lost_if_it_loses: side.acked_only,
+    }
 }

@@ -18,18 +18,29 @@ const LISTED_STRAY_FILES: usize = 5;
 
 fn table_head(grades: &Grades) -> Vec<String> {
     let lessons = grades.lessons.iter().map(|lesson| lesson.lesson.clone());
-    once("Student".to_owned()).chain(lessons).chain(["Total".to_owned()]).collect()
+    once("Student".to_owned())
+        .chain(lessons)
+        .chain(["Total".to_owned()])
+        .collect()
 }
 
 fn table_row(grades: &Grades, student: &Student) -> Vec<String> {
-    let cells = grades.lessons.iter().map(|lesson| result_cell(student.result_for(&lesson.lesson)));
+    let cells = grades
+        .lessons
+        .iter()
+        .map(|lesson| result_cell(student.result_for(&lesson.lesson)));
     let mark = if flags(student).next().is_some() { " !" } else { "" };
-    once(student.label()).chain(cells).chain([format!("{}/{}{mark}", student.points, grades.max_points)]).collect()
+    once(student.label())
+        .chain(cells)
+        .chain([format!("{}/{}{mark}", student.points, grades.max_points)])
+        .collect()
 }
 
 /// "1/3 (2 hints, 1 task by the lab)".
 fn result_cell(result: Option<&GradedHandIn>) -> String {
-    let Some(learner) = result.and_then(|result| result.learner.as_ref()) else { return "-".to_owned() };
+    let Some(learner) = result.and_then(|result| result.learner.as_ref()) else {
+        return "-".to_owned();
+    };
     let count = |n: usize, noun: &str| (n > 0).then(|| count_with_noun(n as u64, noun));
     let notes = [
         count(learner.hints, "hint"),
@@ -40,15 +51,25 @@ fn result_cell(result: Option<&GradedHandIn>) -> String {
     ];
     let notes = joined(notes.into_iter().flatten(), ", ");
     let points = format!("{}/{}", learner.points, learner.max_points);
-    if notes.is_empty() { points } else { format!("{points} ({notes})") }
+    if notes.is_empty() {
+        points
+    } else {
+        format!("{points} ({notes})")
+    }
 }
 
 fn flags(student: &Student) -> impl Iterator<Item = (&GradedHandIn, &Flag)> {
-    student.hand_ins.iter().flat_map(|one| one.flags.iter().map(move |flag| (one, flag)))
+    student
+        .hand_ins
+        .iter()
+        .flat_map(|one| one.flags.iter().map(move |flag| (one, flag)))
 }
 
 fn questions(grades: &Grades) -> impl Iterator<Item = (&LessonResults, &QuestionResults)> {
-    grades.lessons.iter().flat_map(|lesson| lesson.questions.iter().map(move |question| (lesson, question)))
+    grades
+        .lessons
+        .iter()
+        .flat_map(|lesson| lesson.questions.iter().map(move |question| (lesson, question)))
 }
 
 fn is_mostly_wrong(question: &QuestionResults) -> bool {
@@ -69,26 +90,44 @@ fn summary(grades: &Grades) -> String {
 /// The table, the questions that most got wrong, the flags and the skipped files. Safe for a terminal.
 pub fn render_text(grades: &Grades) -> String {
     let rows = once(table_head(grades)).chain(grades.students.iter().map(|student| table_row(grades, student)));
-    let rows: Vec<Vec<String>> = rows.map(|row| row.iter().map(|cell| escape_control_chars(cell)).collect()).collect();
-    let widths: Vec<usize> =
-        (0..rows[0].len()).map(|column| rows.iter().map(|row| row[column].width()).max().unwrap_or(0)).collect();
+    let rows: Vec<Vec<String>> = rows
+        .map(|row| row.iter().map(|cell| escape_control_chars(cell)).collect())
+        .collect();
+    let widths: Vec<usize> = (0..rows[0].len())
+        .map(|column| rows.iter().map(|row| row[column].width()).max().unwrap_or(0))
+        .collect();
     let mut text = String::new();
     for row in rows.iter().filter(|_| !grades.students.is_empty()) {
-        let padded = row.iter().zip(&widths).map(|(cell, width)| format!("{cell}{}", " ".repeat(width - cell.width())));
+        let padded = row
+            .iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell}{}", " ".repeat(width - cell.width())));
         text += &format!("{}\n", joined(padded, "  ").trim_end());
     }
-    let wrong = questions(grades).filter(|(_, question)| is_mostly_wrong(question)).map(|(lesson, question)| {
-        let QuestionResults { question, answered, wrong, common_wrong_answer } = question;
-        let answer = common_wrong_answer.as_deref().unwrap_or_default();
-        format!("{}: {question} {wrong} of {answered} wrong, most often \"{answer}\"", lesson.lesson)
-    });
+    let wrong = questions(grades)
+        .filter(|(_, question)| is_mostly_wrong(question))
+        .map(|(lesson, question)| {
+            let QuestionResults {
+                question,
+                answered,
+                wrong,
+                common_wrong_answer,
+            } = question;
+            let answer = common_wrong_answer.as_deref().unwrap_or_default();
+            format!(
+                "{}: {question} {wrong} of {answered} wrong, most often \"{answer}\"",
+                lesson.lesson
+            )
+        });
     let flagged = grades.students.iter().flat_map(|student| {
         flags(student)
             .map(move |(one, flag)| format!("{}, {}: {}: {}", student.label(), one.file, flag.kind.words(), flag.why))
     });
     let (urgent, stray): (Vec<_>, Vec<_>) = grades.skipped.iter().partition(|file| file.needs_attention);
-    let skipped =
-        urgent.iter().chain(stray.iter().take(LISTED_STRAY_FILES)).map(|one| format!("{}: {}", one.file, one.why));
+    let skipped = urgent
+        .iter()
+        .chain(stray.iter().take(LISTED_STRAY_FILES))
+        .map(|one| format!("{}: {}", one.file, one.why));
     let more = stray.len().saturating_sub(LISTED_STRAY_FILES);
     let more = (more > 0).then(|| format!("and {more} more; the HTML and JSON reports list them"));
     let lists: [(&str, Vec<String>); 3] = [
@@ -105,13 +144,20 @@ pub fn render_text(grades: &Grades) -> String {
 
 /// One row for each student, as RFC 4180 has it. Excel needs the byte order mark to read UTF-8, and would take "2/3" for a date.
 pub fn render_csv(grades: &Grades, separator: char) -> String {
-    let columns = grades.lessons.iter().flat_map(|LessonResults { lesson, max_points, .. }| {
-        let points = format!("points (of {max_points})");
-        [points.as_str(), "hints", "tasks by the lab", "finished"].map(|column| format!("{lesson}: {column}"))
-    });
+    let columns = grades
+        .lessons
+        .iter()
+        .flat_map(|LessonResults { lesson, max_points, .. }| {
+            let points = format!("points (of {max_points})");
+            [points.as_str(), "hints", "tasks by the lab", "finished"].map(|column| format!("{lesson}: {column}"))
+        });
     let total = format!("Total (of {})", grades.max_points);
     let last = [total.as_str(), "Flags", "Files", "Platform name", "Platform ID"].map(str::to_owned);
-    let head: Vec<String> = once("Student".to_owned()).chain(columns).chain(last).map(|name| csv_text(&name)).collect();
+    let head: Vec<String> = once("Student".to_owned())
+        .chain(columns)
+        .chain(last)
+        .map(|name| csv_text(&name))
+        .collect();
     let row = |student: &Student| -> Vec<String> {
         let results = grades.lessons.iter().flat_map(|lesson| {
             let learner = student.result_for(&lesson.lesson).and_then(|one| one.learner.as_ref());
@@ -138,8 +184,9 @@ pub fn render_csv(grades: &Grades, separator: char) -> String {
         ];
         once(csv_text(&student.name)).chain(results).chain(last).collect()
     };
-    let lines =
-        once(head).chain(grades.students.iter().map(row)).map(|cells| joined(cells, &separator.to_string()) + "\r\n");
+    let lines = once(head)
+        .chain(grades.students.iter().map(row))
+        .map(|cells| joined(cells, &separator.to_string()) + "\r\n");
     once("\u{feff}".to_owned()).chain(lines).collect()
 }
 
@@ -150,7 +197,9 @@ fn csv_text(text: &str) -> String {
     let is_plain_number = text.len() <= 11 && !text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_numeric = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(char::is_alphabetic);
     let guarded = text.split_inclusive([',', ';']).map(|part| {
-        let is_formula = part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+        let is_formula = part
+            .trim_start_matches([' ', '"'])
+            .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
         format!("{}{part}", if is_formula { "'" } else { "" })
     });
     let prefix = if is_numeric && !is_plain_number { "'" } else { "" };
@@ -172,29 +221,51 @@ pub fn render_html(grades: &Grades) -> String {
         sections: Vec::new(),
     };
     let mut page = html::start_page(&sheet, "");
-    let rows =
-        grades.students.iter().map(|student| ReportRow::new(tone(is_flagged(student)), table_row(grades, student)));
+    let rows = grades
+        .students
+        .iter()
+        .map(|student| ReportRow::new(tone(is_flagged(student)), table_row(grades, student)));
     let mut table = section("Points", &[], rows);
     table.head = table_head(grades);
     let questions = questions(grades).map(|(lesson, one)| {
-        let (wrong, answer) = (format!("{} of {}", one.wrong, one.answered), one.common_wrong_answer.clone());
+        let (wrong, answer) = (
+            format!("{} of {}", one.wrong, one.answered),
+            one.common_wrong_answer.clone(),
+        );
         ReportRow::new(
             tone(is_mostly_wrong(one)),
-            [lesson.lesson.clone(), one.question.clone(), wrong, answer.unwrap_or_default()],
+            [
+                lesson.lesson.clone(),
+                one.question.clone(),
+                wrong,
+                answer.unwrap_or_default(),
+            ],
         )
     });
     let flagged = grades.students.iter().flat_map(|student| {
         flags(student).map(move |(one, flag)| {
             ReportRow::new(
                 Tone::Warn,
-                [student.label().as_str(), one.file.as_str(), flag.kind.words(), flag.why.as_str()],
+                [
+                    student.label().as_str(),
+                    one.file.as_str(),
+                    flag.kind.words(),
+                    flag.why.as_str(),
+                ],
             )
         })
     });
-    let skipped = grades.skipped.iter().map(|one| ReportRow::new(tone(one.needs_attention), [&one.file, &one.why]));
+    let skipped = grades
+        .skipped
+        .iter()
+        .map(|one| ReportRow::new(tone(one.needs_attention), [&one.file, &one.why]));
     let sections = [
         table,
-        section("Questions", &["Lesson", "Question", "Wrong", "Most common wrong answer"], questions),
+        section(
+            "Questions",
+            &["Lesson", "Question", "Wrong", "Most common wrong answer"],
+            questions,
+        ),
         section("Flags (!)", &["Student", "File", "Flag", "Why"], flagged),
         section("Not graded", &["File", "Why"], skipped),
     ];
@@ -211,14 +282,25 @@ pub fn render_html(grades: &Grades) -> String {
 }
 
 fn write_hand_in(page: &mut Markup, student: &str, one: &GradedHandIn) {
-    let (Some(lesson), Some(learner)) = (&one.lesson, &one.learner) else { return };
+    let (Some(lesson), Some(learner)) = (&one.lesson, &one.learner) else {
+        return;
+    };
     let note = if one.counts { "" } else { "; this attempt doesn't count" };
     page.open("details", &[]).text_element(
         "summary",
         &[],
         &format!("{student}, {lesson}: {}{note}", result_cell(Some(one))),
     );
-    page.text_element("p", &[], &format!("{}, started {}, time {}", one.file, one.started, format_time(learner.ms)));
+    page.text_element(
+        "p",
+        &[],
+        &format!(
+            "{}, started {}, time {}",
+            one.file,
+            one.started,
+            format_time(learner.ms)
+        ),
+    );
     for section in learner.sections() {
         html::write_section_table(page, &section);
     }

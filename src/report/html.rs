@@ -71,11 +71,21 @@ pub(super) fn start_page(sheet: &ReportDocument, style: &'static str) -> Markup 
     let mut page = Markup::with_prologue("<!DOCTYPE html>\n");
     page.open("html", &[("lang", &"en"), ("xmlns", &"http://www.w3.org/1999/xhtml")]);
     page.open("head", &[]).empty_element("meta", &[("charset", &"utf-8")]);
-    page.empty_element("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
+    page.empty_element(
+        "meta",
+        &[
+            ("name", &"viewport"),
+            ("content", &"width=device-width, initial-scale=1"),
+        ],
+    );
     page.text_element(
         "title",
         &[],
-        &format!("{}: {}", sheet.title, sheet.learner.as_ref().unwrap_or(&sheet.verdict).1),
+        &format!(
+            "{}: {}",
+            sheet.title,
+            sheet.learner.as_ref().unwrap_or(&sheet.verdict).1
+        ),
     );
     page.open("style", &[]).raw(style).raw(STYLE).close().close();
     page.open("body", &[]);
@@ -131,14 +141,22 @@ fn write_table_row(page: &mut Markup, row: &ReportRow) {
     let last = row.cells.len().saturating_sub(1);
     for (n, cell) in row.cells.iter().enumerate() {
         // A number and its unit stay together, and so does a name.
-        page.open("td", if cell.chars().count() <= SHORT { &[("class", &"short")] } else { &[] });
+        page.open(
+            "td",
+            if cell.chars().count() <= SHORT {
+                &[("class", &"short")]
+            } else {
+                &[]
+            },
+        );
         if row.prose {
             page.inline_markdown(cell);
         } else {
             page.text(cell);
         }
         if n == last && !row.details.is_empty() {
-            page.open("details", &[]).text_element("summary", &[], "the exact steps");
+            page.open("details", &[])
+                .text_element("summary", &[], "the exact steps");
             page.text_element("pre", &[], &row.details.join("\n")).close();
         }
         page.close();
@@ -151,7 +169,10 @@ fn write_charts(page: &mut Markup, model: Model) {
     if points.is_empty() {
         return;
     }
-    let group_suffix = model.group_name.as_ref().map_or(String::new(), |group| format!(": group {group}"));
+    let group_suffix = model
+        .group_name
+        .as_ref()
+        .map_or(String::new(), |group| format!(": group {group}"));
     page.text_element("h2", &[], &format!("Over time{group_suffix}"));
     if !model.fault_log.is_empty() {
         page.text_element("p", &[], "A shaded band is a fault while it lasted.");
@@ -162,36 +183,60 @@ fn write_charts(page: &mut Markup, model: Model) {
     // Without standbys there is no lag to draw.
     let lags = standby_lag_series(model, &points);
     if !lags.is_empty() {
-        draw("Replication lag, bytes behind the primary", lags, Scale::Linear, |bytes| format_bytes(bytes as u64));
+        draw(
+            "Replication lag, bytes behind the primary",
+            lags,
+            Scale::Linear,
+            |bytes| format_bytes(bytes as u64),
+        );
     }
     let latencies = vec![
         build_series("median", &points, |p| p.p50_us.map(|us| us as f64 / 1e3)),
         build_series("99th percentile", &points, |p| p.p99_us.map(|us| us as f64 / 1e3)),
-        build_series("oldest in progress", &points, |p| (p.oldest_us > 0).then_some(p.oldest_us as f64 / 1e3)),
+        build_series("oldest in progress", &points, |p| {
+            (p.oldest_us > 0).then_some(p.oldest_us as f64 / 1e3)
+        }),
     ];
     draw("Commit latency", latencies, Scale::Log(0.1), format_milliseconds);
     let commits = build_series("commits", &points, |p| Some(p.commits_per_s));
-    draw("Throughput, commits per second", vec![commits], Scale::Linear, |n| format!("{n:.0}/s"));
+    draw("Throughput, commits per second", vec![commits], Scale::Linear, |n| {
+        format!("{n:.0}/s")
+    });
     let stale = build_series("stale reads", &points, |p| p.stale);
     if stale.has_values() {
-        draw("Stale reads, percent", vec![stale], Scale::Linear, |n| format!("{n:.0}"));
+        draw("Stale reads, percent", vec![stale], Scale::Linear, |n| {
+            format!("{n:.0}")
+        });
     }
 }
 
 fn build_series(name: &str, points: &[&ChartPoint], value: impl Fn(&ChartPoint) -> Option<f64>) -> Series {
-    Series { name: name.to_owned(), points: points.iter().map(|point| (point.at, value(point))).collect() }
+    Series {
+        name: name.to_owned(),
+        points: points.iter().map(|point| (point.at, value(point))).collect(),
+    }
 }
 
 /// One line for each node that ever was a standby.
 fn standby_lag_series(model: Model, points: &[&ChartPoint]) -> Vec<Series> {
     let mut seen = BTreeSet::new();
-    let names = model.node_names().chain(points.iter().flat_map(|point| &point.lags).map(|lag| &lag.standby));
+    let names = model
+        .node_names()
+        .chain(points.iter().flat_map(|point| &point.lags).map(|lag| &lag.standby));
     let of = |name: &NodeName| {
         build_series(name.as_str(), points, |p| {
-            p.lags.iter().find(|lag| lag.standby == *name)?.bytes.map(|bytes| bytes as f64)
+            p.lags
+                .iter()
+                .find(|lag| lag.standby == *name)?
+                .bytes
+                .map(|bytes| bytes as f64)
         })
     };
-    names.filter(|name| seen.insert(*name)).map(of).filter(Series::has_values).collect()
+    names
+        .filter(|name| seen.insert(*name))
+        .map(of)
+        .filter(Series::has_values)
+        .collect()
 }
 
 fn format_milliseconds(value: f64) -> String {

@@ -21,16 +21,30 @@ pub(super) struct JunitCase {
 
 impl JunitCase {
     pub(super) fn new(name: impl Into<String>, ms: u64, status: TestStatus) -> Self {
-        Self { name: name.into(), seconds: ms as f64 / 1e3, status }
+        Self {
+            name: name.into(),
+            seconds: ms as f64 / 1e3,
+            status,
+        }
     }
 }
 
 pub(super) fn render_xml(report: &Report, lab: &Lab) -> String {
-    let suite = report.scenario.as_deref().unwrap_or(if report.chaos.is_some() { "chaos" } else { "lab" });
-    let mut page =
-        start_suite(suite, &test_cases(report, &lab.shared), lab.shared.now.0 as f64 / 1e6, &suite_properties(report));
-    let journal =
-        lab.shared.journal.entries().map(|e| format!("{}  {}  {}", format_stamp(e.at), e.actor.word(), e.text));
+    let suite = report
+        .scenario
+        .as_deref()
+        .unwrap_or(if report.chaos.is_some() { "chaos" } else { "lab" });
+    let mut page = start_suite(
+        suite,
+        &test_cases(report, &lab.shared),
+        lab.shared.now.0 as f64 / 1e6,
+        &suite_properties(report),
+    );
+    let journal = lab
+        .shared
+        .journal
+        .entries()
+        .map(|e| format!("{}  {}  {}", format_stamp(e.at), e.actor.word(), e.text));
     page.text_element("system-out", &[], &journal.collect::<Vec<_>>().join("\n"));
     page.finish()
 }
@@ -49,7 +63,10 @@ pub(super) fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, proper
             ("skipped", &count(|fate| matches!(fate, TestStatus::Skipped(_)))),
             ("time", &format!("{seconds:.3}")),
         ];
-        let totals: Vec<_> = totals.into_iter().filter(|(name, _)| has_skipped || *name != "skipped").collect();
+        let totals: Vec<_> = totals
+            .into_iter()
+            .filter(|(name, _)| has_skipped || *name != "skipped")
+            .collect();
         page.open(element, &totals);
     }
     page.open("properties", &[]);
@@ -81,17 +98,31 @@ fn suite_properties(report: &Report) -> [(&'static str, String); 10] {
 
 fn test_cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
     let error = report.error.clone().map(TestStatus::Error);
-    let (at_start, later) = if report.bring_up_ms.is_none() { (error, None) } else { (None, error) };
-    let mut cases =
-        vec![JunitCase::new("bring-up", report.bring_up_ms.unwrap_or(0), at_start.unwrap_or(TestStatus::Passed))];
+    let (at_start, later) = if report.bring_up_ms.is_none() {
+        (error, None)
+    } else {
+        (None, error)
+    };
+    let mut cases = vec![JunitCase::new(
+        "bring-up",
+        report.bring_up_ms.unwrap_or(0),
+        at_start.unwrap_or(TestStatus::Passed),
+    )];
     for (n, step) in (1..).zip(&report.steps) {
         // `detail` has what was logged at that moment.
         let status = if step.ok {
             TestStatus::Passed
         } else {
-            TestStatus::Failed { message: step.detail.clone(), details: String::new() }
+            TestStatus::Failed {
+                message: step.detail.clone(),
+                details: String::new(),
+            }
         };
-        cases.push(JunitCase::new(format!("{n:02} {}: {}", step.kind, step.name), step.ms, status));
+        cases.push(JunitCase::new(
+            format!("{n:02} {}: {}", step.kind, step.name),
+            step.ms,
+            status,
+        ));
     }
     if let Some(script) = lab.lesson() {
         for (at, step) in script.steps.iter().enumerate().skip(report.steps.len()) {
@@ -108,7 +139,12 @@ fn test_cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
 
 fn chaos_round_cases(chaos: &ChaosReport) -> impl Iterator<Item = JunitCase> {
     chaos.rounds_with_failure().map(|(round, failure)| {
-        let name = format!("round {} of seed {}: {}", round.number, chaos.seed, round.kinds.join(", "));
+        let name = format!(
+            "round {} of seed {}: {}",
+            round.number,
+            chaos.seed,
+            round.kinds.join(", ")
+        );
         let status = failure.map_or(TestStatus::Passed, |why| TestStatus::Failed {
             message: why.to_owned(),
             details: round.summary_line(),
@@ -120,7 +156,10 @@ fn chaos_round_cases(chaos: &ChaosReport) -> impl Iterator<Item = JunitCase> {
 fn verdict_case(report: &Report) -> JunitCase {
     let found = report.findings.join("; ");
     let status = match report.verdict.as_str() {
-        "broken" => TestStatus::Failed { message: found, details: report.losses.clone() },
+        "broken" => TestStatus::Failed {
+            message: found,
+            details: report.losses.clone(),
+        },
         "sound" => TestStatus::Passed,
         other => TestStatus::Skipped(format!("{other}: {found}")),
     };
@@ -129,14 +168,29 @@ fn verdict_case(report: &Report) -> JunitCase {
 
 fn write_test_case(page: &mut Markup, suite: &str, case: &JunitCase) {
     let seconds = format!("{:.3}", case.seconds);
-    page.open("testcase", &[("classname", &format!("replab.{suite}")), ("name", &case.name), ("time", &seconds)]);
+    page.open(
+        "testcase",
+        &[
+            ("classname", &format!("replab.{suite}")),
+            ("name", &case.name),
+            ("time", &seconds),
+        ],
+    );
     match &case.status {
         TestStatus::Passed => {}
         TestStatus::Skipped(why) => drop(page.empty_element("skipped", &[("message", why)])),
         TestStatus::Error(why) => drop(page.text_element("error", &[("message", why), ("type", &case.name)], why)),
         TestStatus::Failed { message, details: more } => {
-            let kind = if case.name == "verdict" { "promise" } else { "expectation" };
-            page.text_element("failure", &[("message", message), ("type", &kind)], &format!("{message}\n{more}"));
+            let kind = if case.name == "verdict" {
+                "promise"
+            } else {
+                "expectation"
+            };
+            page.text_element(
+                "failure",
+                &[("message", message), ("type", &kind)],
+                &format!("{message}\n{more}"),
+            );
         }
     }
     page.close();

@@ -88,7 +88,12 @@ impl Effort {
 
     fn cells(self) -> [String; 4] {
         let points = format!("{} of {}", self.points, self.max_points);
-        [self.hints.to_string(), self.attempts.to_string(), format_time(self.ms), points]
+        [
+            self.hints.to_string(),
+            self.attempts.to_string(),
+            format_time(self.ms),
+            points,
+        ]
     }
 }
 
@@ -108,7 +113,10 @@ impl LearnerReport {
                 let right = record.first_answer == Some(question.answer) && !record.is_given_away;
                 questions.push(QuestionReport {
                     question: step.name.clone(),
-                    first_answer: record.first_answer.and_then(|choice| question.choices.get(choice)).cloned(),
+                    first_answer: record
+                        .first_answer
+                        .and_then(|choice| question.choices.get(choice))
+                        .cloned(),
                     right,
                     skipped: record.is_given_away,
                     effort: Effort::new(record, step.points, right),
@@ -124,7 +132,12 @@ impl LearnerReport {
                 });
             }
         }
-        let efforts = || questions.iter().map(|one| one.effort).chain(tasks.iter().map(|one| one.effort));
+        let efforts = || {
+            questions
+                .iter()
+                .map(|one| one.effort)
+                .chain(tasks.iter().map(|one| one.effort))
+        };
         let points = efforts().map(|effort| effort.points).fold(0, u32::saturating_add);
         let max_points = efforts().map(|effort| effort.max_points).fold(0, u32::saturating_add);
         Self {
@@ -166,7 +179,11 @@ impl LearnerReport {
             *first = format!("{}: {first}", self.name.as_deref().unwrap_or("The learner"));
         }
         parts.extend((!self.finished).then(|| "lesson not finished".to_owned()));
-        let tone = if self.finished && self.points == self.max_points { Tone::Good } else { Tone::Warn };
+        let tone = if self.finished && self.points == self.max_points {
+            Tone::Good
+        } else {
+            Tone::Warn
+        };
         (!(self.tasks.is_empty() && self.questions.is_empty())).then(|| (tone, parts.join(", ")))
     }
 
@@ -184,7 +201,11 @@ impl LearnerReport {
                 None => "nobody",
             };
             let shown = if task.solution_shown { "shown" } else { "not shown" };
-            row(task.solved_by == Some(Solver::Learner), [&task.task, solver, shown], task.effort)
+            row(
+                task.solved_by == Some(Solver::Learner),
+                [&task.task, solver, shown],
+                task.effort,
+            )
         });
         let questions = self.questions.iter().map(|question| {
             let result = match question.first_answer {
@@ -194,12 +215,19 @@ impl LearnerReport {
                 Some(_) => "wrong",
             };
             let answer = question.first_answer.as_deref().unwrap_or("–");
-            ReportRow { prose: true, ..row(question.right, [&question.question, answer, result], question.effort) }
+            ReportRow {
+                prose: true,
+                ..row(question.right, [&question.question, answer, result], question.effort)
+            }
         });
         let head = |first: [&'static str; 3]| [&first[..], &["Hints", "Attempts", "Time", "Points"][..]].concat();
         let all = [
             section("Tasks", &head(["Task", "Solved by", "The lab's solution"]), tasks),
-            section("First answers", &head(["Question", "First answer", "Result"]), questions),
+            section(
+                "First answers",
+                &head(["Question", "First answer", "Result"]),
+                questions,
+            ),
             self.commands_section(),
         ];
         all.into_iter().filter(|section| !section.rows.is_empty()).collect()
@@ -207,17 +235,24 @@ impl LearnerReport {
 
     fn commands_section(&self) -> ReportSection {
         let commands = self.commands.iter().map(|one| {
-            let (tone, result) = if one.refused { (Tone::Warn, "refused") } else { (Tone::Plain, "") };
+            let (tone, result) = if one.refused {
+                (Tone::Warn, "refused")
+            } else {
+                (Tone::Plain, "")
+            };
             ReportRow::new(tone, [format_time(one.at_ms), one.command.clone(), result.to_owned()])
         });
         let notes = [
             (self.commands_omitted, "command", "more, not listed"),
             (self.shells, "shell", "opened; what was typed there isn't recorded"),
         ];
-        let notes = notes.into_iter().filter(|(count, ..)| *count > 0).map(|(count, noun, text)| {
-            let note = format!("{} {text}", count_with_noun(count as u64, noun));
-            ReportRow::new(Tone::Plain, ["", note.as_str(), ""])
-        });
+        let notes = notes
+            .into_iter()
+            .filter(|(count, ..)| *count > 0)
+            .map(|(count, noun, text)| {
+                let note = format!("{} {text}", count_with_noun(count as u64, noun));
+                ReportRow::new(Tone::Plain, ["", note.as_str(), ""])
+            });
         section("Commands given", &["At", "Command", ""], commands.chain(notes))
     }
 }

@@ -10,15 +10,24 @@ pub(super) fn render_page(sheet: &ReportDocument) -> String {
     let mut text = format!("# {}\n\n", escape_to_one_line(&sheet.title));
     let verdicts = sheet.learner.iter().chain([&sheet.verdict]);
     text.extend(verdicts.map(|(_, verdict)| format!("**{}**\n\n", escape_to_one_line(verdict))));
-    text.extend(sheet.findings.iter().map(|finding| format!("- {}\n", escape_to_one_line(finding))));
+    text.extend(
+        sheet
+            .findings
+            .iter()
+            .map(|finding| format!("- {}\n", escape_to_one_line(finding))),
+    );
     for section in &sheet.sections {
         text.push_str(&format!("\n## {}\n\n", section.title));
         text.push_str(&format_table_row(section.head.iter().map(|h| escape_to_one_line(h))));
         text.push_str(&format_table_row(section.head.iter().map(|_| "---".to_owned())));
         text.extend(section.rows.iter().map(|r| {
-            format_table_row(
-                r.cells.iter().map(|c| if r.prose { escape_keeping_emphasis(c) } else { escape_to_one_line(c) }),
-            )
+            format_table_row(r.cells.iter().map(|c| {
+                if r.prose {
+                    escape_keeping_emphasis(c)
+                } else {
+                    escape_to_one_line(c)
+                }
+            }))
         }));
     }
     text
@@ -38,7 +47,11 @@ fn escape_keeping_emphasis(text: &str) -> String {
         if let Event::Code(code) = event
             && !code.contains(['`', '|', '<', '['])
         {
-            safe += &format!("{}`{}`", prose(&text[from..range.start]), printable_chars(&code).collect::<String>());
+            safe += &format!(
+                "{}`{}`",
+                prose(&text[from..range.start]),
+                printable_chars(&code).collect::<String>()
+            );
             from = range.end;
         }
     }

@@ -20,7 +20,10 @@ pub(crate) struct Markup {
 impl Markup {
     /// Starts with this line, unescaped.
     pub(crate) fn with_prologue(line: &'static str) -> Self {
-        Self { text: line.to_owned(), open: Vec::new() }
+        Self {
+            text: line.to_owned(),
+            open: Vec::new(),
+        }
     }
 
     fn write_tag(&mut self, name: &'static str, attributes: &[Attribute<'_>], tag_ending: &'static str) {
@@ -48,7 +51,9 @@ impl Markup {
 
     /// Adds a lesson's Markdown in one line: emphasis, code and links become elements, the rest is text.
     pub(crate) fn inline_markdown(&mut self, markdown: &str) -> &mut Self {
-        self.write_markdown(markdown, ' ', |end| html_element_name(end).filter(|name| ["em", "strong"].contains(name)))
+        self.write_markdown(markdown, ' ', |end| {
+            html_element_name(end).filter(|name| ["em", "strong"].contains(name))
+        })
     }
 
     /// Adds a lesson's Markdown with its paragraphs, lists, headings, tables and blocks of code.
@@ -69,7 +74,11 @@ impl Markup {
         for event in events(&kept) {
             match event {
                 Event::Start(tag) if let Some(address) = link_address(&tag) => {
-                    self.write_tag("a", &[("href", &address), ("target", &"_blank"), ("rel", &"noreferrer")], ">");
+                    self.write_tag(
+                        "a",
+                        &[("href", &address), ("target", &"_blank"), ("rel", &"noreferrer")],
+                        ">",
+                    );
                     open.push(Some("a"));
                 }
                 Event::Start(Tag::TableCell) if element(TagEnd::TableCell).is_some() => {
@@ -175,7 +184,11 @@ pub(crate) fn text_direction(markdown: &str) -> &'static str {
         words += usize::from(first_letter.is_some());
         right_to_left += usize::from(first_letter.as_ref().is_some_and(is_right_to_left));
     }
-    if right_to_left > 0 && right_to_left * 3 >= words { "rtl" } else { "ltr" }
+    if right_to_left > 0 && right_to_left * 3 >= words {
+        "rtl"
+    } else {
+        "ltr"
+    }
 }
 
 /// Escapes a text. Characters that can't be shown, or turn the reading direction, are dropped: XML can't express them.

@@ -47,7 +47,12 @@ pub(super) struct ReportRow {
 
 impl ReportRow {
     pub(super) fn new(tone: Tone, cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { tone, cells: cells.into_iter().map(Into::into).collect(), prose: false, details: Vec::new() }
+        Self {
+            tone,
+            cells: cells.into_iter().map(Into::into).collect(),
+            prose: false,
+            details: Vec::new(),
+        }
     }
 
     fn plain(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
@@ -70,9 +75,17 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
         (None, Some(chaos)) => format!("Chaos, seed {}", chaos.seed),
         (None, None) => "A lab".to_owned(),
     };
-    let failed = report.steps.iter().filter(|s| !s.ok).map(|s| format!("failed: {} ({})", s.name, s.detail));
+    let failed = report
+        .steps
+        .iter()
+        .filter(|s| !s.ok)
+        .map(|s| format!("failed: {} ({})", s.name, s.detail));
     let losses = Some(report.losses.clone()).filter(|losses| !losses.is_empty());
-    let findings = failed.chain(report.error_message()).chain(losses).chain(archive::findings(report)).collect();
+    let findings = failed
+        .chain(report.error_message())
+        .chain(losses)
+        .chain(archive::findings(report))
+        .collect();
     let learner = report.learner.as_ref().and_then(LearnerReport::verdict);
     let mut sections = report.learner.as_ref().map(LearnerReport::sections).unwrap_or_default();
     sections.extend(script.map(takeaways_section));
@@ -81,8 +94,13 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
     sections.extend(script.map(chapters_section));
     sections.push(steps_section(report));
     sections.extend(report.chaos.as_ref().map(chaos_rounds_section));
-    sections
-        .extend(report.group_reports().iter().zip(lab.iter()).map(|(of_group, model)| writes_section(of_group, model)));
+    sections.extend(
+        report
+            .group_reports()
+            .iter()
+            .zip(lab.iter())
+            .map(|(of_group, model)| writes_section(of_group, model)),
+    );
     sections.extend(lab.iter().map(reads_section));
     sections.extend(lab.shared.comparisons.iter().map(comparison_section));
     sections.extend([nodes_section(report), handovers_section(report), faults_section(report)]);
@@ -95,7 +113,13 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
         server_logs_section(lab),
     ]);
     sections.retain(|section| !section.rows.is_empty());
-    ReportDocument { title, learner, verdict: lab_durability_verdict(lab), findings, sections }
+    ReportDocument {
+        title,
+        learner,
+        verdict: lab_durability_verdict(lab),
+        findings,
+        sections,
+    }
 }
 
 fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {
@@ -105,17 +129,29 @@ fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {
             tone = if tone == Tone::Good { Tone::Warn } else { tone };
             text = format!("{text}, as far as known: {age}");
         }
-        (tone, model.group_name.as_ref().map_or(text.clone(), |group| format!("{group}: {text}")))
+        (
+            tone,
+            model
+                .group_name
+                .as_ref()
+                .map_or(text.clone(), |group| format!("{group}: {text}")),
+        )
     };
     let (tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(of).unzip();
-    let worst = [Tone::Bad, Tone::Warn].into_iter().find(|tone| tones.contains(tone)).unwrap_or(Tone::Good);
+    let worst = [Tone::Bad, Tone::Warn]
+        .into_iter()
+        .find(|tone| tones.contains(tone))
+        .unwrap_or(Tone::Good);
     (worst, texts.join("; "))
 }
 
 /// The durability guarantees, in the words and colours of the screen: lost writes are never shown in green.
 fn durability_verdict(verification: Option<&Verification>) -> (Tone, String) {
     let Some(v) = verification else {
-        return (Tone::Warn, "Unknown whether writes are lost: the nodes were not read".to_owned());
+        return (
+            Tone::Warn,
+            "Unknown whether writes are lost: the nodes were not read".to_owned(),
+        );
     };
     let tone = match v.verdict {
         Verdict::Sound if v.is_healthy() => Tone::Good,
@@ -138,43 +174,81 @@ fn to_string_or_empty(value: Option<&impl ToString>) -> String {
 }
 
 fn about_section(report: &Report, lab: &Lab) -> ReportSection {
-    let nodes = lab.iter().flat_map(|model| &model.group.nodes).map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
+    let nodes = lab
+        .iter()
+        .flat_map(|model| &model.group.nodes)
+        .map(|n| n.name.as_str())
+        .collect::<Vec<_>>()
+        .join(", ");
     let expectations = match (report.expectations.passed, report.expectations.failed) {
         (0, 0) => String::new(),
         (passed, failed) => format!("{passed} held, {failed} did not"),
     };
     let all = [
         ("Lesson", to_string_or_empty(report.scenario.as_ref())),
-        ("Summary", to_string_or_empty(lab.shared.lesson().map(|script| &script.summary))),
-        ("PostgreSQL", format!("{}, {}, {}", report.postgres, report.runtime, lab.shared.source)),
+        (
+            "Summary",
+            to_string_or_empty(lab.shared.lesson().map(|script| &script.summary)),
+        ),
+        (
+            "PostgreSQL",
+            format!("{}, {}, {}", report.postgres, report.runtime, lab.shared.source),
+        ),
         ("Nodes", nodes),
-        ("Startup", report.bring_up_ms.map_or("failed".to_owned(), |ms| format!("in {}", format_seconds(ms)))),
+        (
+            "Startup",
+            report
+                .bring_up_ms
+                .map_or("failed".to_owned(), |ms| format!("in {}", format_seconds(ms))),
+        ),
         ("Duration", format_stamp(lab.shared.now)),
         ("Expectations", expectations),
         ("replab", report.replab.clone()),
     ];
-    let row =
-        |(name, value): (&str, String)| ReportRow { prose: name == "Summary", ..ReportRow::plain([name, &value]) };
-    section("The lab", &["", ""], all.into_iter().filter(|(_, value)| !value.is_empty()).map(row))
+    let row = |(name, value): (&str, String)| ReportRow {
+        prose: name == "Summary",
+        ..ReportRow::plain([name, &value])
+    };
+    section(
+        "The lab",
+        &["", ""],
+        all.into_iter().filter(|(_, value)| !value.is_empty()).map(row),
+    )
 }
 
 /// The rules at the lesson's end, if it got so far.
 fn takeaways_section(script: &Script) -> ReportSection {
     const TITLE: &str = "What to remember";
     let reached = script.steps.iter().take(script.current_index() + 1);
-    let texts = reached.filter(|step| step.headline() == TITLE).filter_map(|step| match &step.kind {
-        StepKind::Say(text) => Some(text.split_once('\n')?.1),
-        _ => None,
-    });
-    let rules = texts.flat_map(|text| text.split("\n- ")).map(str::trim).filter(|rule| !rule.is_empty());
-    section(TITLE, &[""], rules.map(|rule| ReportRow { prose: true, ..ReportRow::plain([rule]) }))
+    let texts = reached
+        .filter(|step| step.headline() == TITLE)
+        .filter_map(|step| match &step.kind {
+            StepKind::Say(text) => Some(text.split_once('\n')?.1),
+            _ => None,
+        });
+    let rules = texts
+        .flat_map(|text| text.split("\n- "))
+        .map(str::trim)
+        .filter(|rule| !rule.is_empty());
+    section(
+        TITLE,
+        &[""],
+        rules.map(|rule| ReportRow {
+            prose: true,
+            ..ReportRow::plain([rule])
+        }),
+    )
 }
 
 fn chapters_section(script: &Script) -> ReportSection {
-    let rows = script.chapter_starts.iter().zip(&script.scenes).map(|((step, began), scene)| {
-        let name = script.chapter_of(*step).map_or("", |(_, name)| name);
-        ReportRow::plain([name, &format_stamp(*began), scene])
-    });
+    let rows = script
+        .chapter_starts
+        .iter()
+        .zip(&script.scenes)
+        .map(|((step, began), scene)| {
+            let name = script.chapter_of(*step).map_or("", |(_, name)| name);
+            ReportRow::plain([name, &format_stamp(*began), scene])
+        });
     section("Chapters", &["Chapter", "Started at", "The cluster then"], rows)
 }
 
@@ -185,34 +259,69 @@ fn questions_section(script: &Script) -> ReportSection {
             return None;
         }
         let question = script.question_at_step(step)?;
-        let tone =
-            script.is_answered_correctly(step).map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
-        let answer = script.answers.get(&step).map_or("–", |n| question.choices.get(*n).map_or("", String::as_str));
+        let tone = script
+            .is_answered_correctly(step)
+            .map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
+        let answer = script
+            .answers
+            .get(&step)
+            .map_or("–", |n| question.choices.get(*n).map_or("", String::as_str));
         let asked = question.text.trim_start_matches(['#', ' ']);
         Some(ReportRow {
             prose: true,
             ..ReportRow::new(tone, [asked, answer, question.correct_choice(), &question.why])
         })
     };
-    let revealed = script.steps.iter().take(script.results.len()).filter_map(Step::revealed_question_index);
-    section("Questions and answers", &["Question", "Answered", "Correct", "Why"], revealed.filter_map(row))
+    let revealed = script
+        .steps
+        .iter()
+        .take(script.results.len())
+        .filter_map(Step::revealed_question_index);
+    section(
+        "Questions and answers",
+        &["Question", "Answered", "Correct", "Why"],
+        revealed.filter_map(row),
+    )
 }
 
 fn steps_section(report: &Report) -> ReportSection {
     let row = |(number, step): (usize, &StepReport)| {
-        let (tone, result) = if step.ok { (Tone::Good, "ok") } else { (Tone::Bad, "FAILED") };
+        let (tone, result) = if step.ok {
+            (Tone::Good, "ok")
+        } else {
+            (Tone::Bad, "FAILED")
+        };
         let row = ReportRow::new(
             tone,
-            [&number.to_string(), &step.kind, &step.name, result, &format_seconds(step.ms), &step.detail],
+            [
+                &number.to_string(),
+                &step.kind,
+                &step.name,
+                result,
+                &format_seconds(step.ms),
+                &step.detail,
+            ],
         );
-        ReportRow { prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()), ..row }
+        ReportRow {
+            prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()),
+            ..row
+        }
     };
-    let shown = (1..).zip(&report.steps).filter(|(_, step)| step.kind != "say" || !step.ok);
-    section("Steps and expectations", &["#", "Kind", "Step", "Result", "Took", "Evidence"], shown.map(row))
+    let shown = (1..)
+        .zip(&report.steps)
+        .filter(|(_, step)| step.kind != "say" || !step.ok);
+    section(
+        "Steps and expectations",
+        &["#", "Kind", "Step", "Result", "Took", "Evidence"],
+        shown.map(row),
+    )
 }
 
 fn title_with_group_name(title: &str, model: Model) -> String {
-    model.group_name.as_ref().map_or(title.to_owned(), |group| format!("{title} of group {group}"))
+    model
+        .group_name
+        .as_ref()
+        .map_or(title.to_owned(), |group| format!("{title} of group {group}"))
 }
 
 /// Lost writes are on no node. Those that only the primary lacks may still be on a node that wasn't read.
@@ -227,12 +336,19 @@ fn writes_section(report: &Report, model: Model) -> ReportSection {
         ("acknowledged, not on the primary", w.lost, Tone::Warn),
         ("of those, still on another node", w.stranded, Tone::Warn),
     ];
-    let gone = model.verification.as_ref().and_then(Verification::count_writes_on_no_node);
+    let gone = model
+        .verification
+        .as_ref()
+        .and_then(Verification::count_writes_on_no_node);
     all.extend(gone.map(|gone| ("of those, lost, on no node", gone, Tone::Bad)));
     let row = |(name, count, tone): (&str, u64, Tone)| {
         ReportRow::new(if count > 0 { tone } else { Tone::Plain }, [name, &count.to_string()])
     };
-    section(&title_with_group_name("Writes", model), &["", "Writes"], all.into_iter().map(row))
+    section(
+        &title_with_group_name("Writes", model),
+        &["", "Writes"],
+        all.into_iter().map(row),
+    )
 }
 
 fn reads_section(model: Model) -> ReportSection {
@@ -241,7 +357,10 @@ fn reads_section(model: Model) -> ReportSection {
         let shown = t.visibility_delay_us(99).map_or("–".to_owned(), ms);
         let counts = [t.reads, t.stale, t.own, t.back, t.most].map(|n| n.to_string());
         let tone = if t.stale > 0 { Tone::Warn } else { Tone::Plain };
-        ReportRow::new(tone, once(node.to_string()).chain(counts).chain([ms(t.oldest_us), shown]))
+        ReportRow::new(
+            tone,
+            once(node.to_string()).chain(counts).chain([ms(t.oldest_us), shown]),
+        )
     };
     let head = [
         "Server",
@@ -253,7 +372,11 @@ fn reads_section(model: Model) -> ReportSection {
         "Oldest of them",
         "All writes visible after (p99)",
     ];
-    section(&title_with_group_name("Reads", model), &head, model.readers.nodes.iter().map(row))
+    section(
+        &title_with_group_name("Reads", model),
+        &head,
+        model.readers.nodes.iter().map(row),
+    )
 }
 
 /// A table of `compare`. Notes on how to read the numbers come last.
@@ -264,18 +387,45 @@ fn comparison_section(table: &ComparisonTable) -> ReportSection {
     };
     let note = |note: &String| ReportRow::plain(once(note.as_str()).chain(repeat_n("", columns.len())));
     let rows = table.cases.iter().map(row).chain(table.notes.iter().map(note));
-    let head: Vec<&str> = once("").chain(columns.iter().map(|column| column.description())).collect();
+    let head: Vec<&str> = once("")
+        .chain(columns.iter().map(|column| column.description()))
+        .collect();
     section(&format!("Compared: {}", table.subject.description()), &head, rows)
 }
 
 fn nodes_section(report: &Report) -> ReportSection {
     let row = |n: &NodeReport| {
-        let value = |count: u64| if n.unreadable.is_some() { "–".to_owned() } else { count.to_string() };
-        let tone = if n.missing > 0 || n.unreadable.is_some() { Tone::Warn } else { Tone::Plain };
+        let value = |count: u64| {
+            if n.unreadable.is_some() {
+                "–".to_owned()
+            } else {
+                count.to_string()
+            }
+        };
+        let tone = if n.missing > 0 || n.unreadable.is_some() {
+            Tone::Warn
+        } else {
+            Tone::Plain
+        };
         let unreadable = to_string_or_empty(n.unreadable.as_ref());
-        ReportRow::new(tone, [n.node.clone(), value(n.rows), value(n.present), value(n.missing), unreadable])
+        ReportRow::new(
+            tone,
+            [
+                n.node.clone(),
+                value(n.rows),
+                value(n.present),
+                value(n.missing),
+                unreadable,
+            ],
+        )
     };
-    let head = ["Node", "Rows of the writer", "Acknowledged and present", "Missing", "Could not be read"];
+    let head = [
+        "Node",
+        "Rows of the writer",
+        "Acknowledged and present",
+        "Missing",
+        "Could not be read",
+    ];
     section("Each node at the last reading", &head, report.nodes.iter().map(row))
 }
 
@@ -284,12 +434,34 @@ fn handovers_section(report: &Report) -> ReportSection {
     let row = |h: &HandoverReport| {
         let [old, new] = [&h.old, &h.new].map(|name| name.as_deref().unwrap_or("none"));
         let s = &h.split;
-        let mut cells = vec![h.kind.clone(), h.cause.clone(), format!("{old} → {new}"), h.from.clone()];
-        cells.extend([s.detection_ms, s.election_ms, s.promotion_ms, s.first_ack_ms, s.rto_ms, s.repoint_ms].map(part));
+        let mut cells = vec![
+            h.kind.clone(),
+            h.cause.clone(),
+            format!("{old} → {new}"),
+            h.from.clone(),
+        ];
+        cells.extend(
+            [
+                s.detection_ms,
+                s.election_ms,
+                s.promotion_ms,
+                s.first_ack_ms,
+                s.rto_ms,
+                s.repoint_ms,
+            ]
+            .map(part),
+        );
         cells.push(to_string_or_empty(h.failed.as_ref()));
         ReportRow::new(if h.failed.is_some() { Tone::Bad } else { Tone::Plain }, cells)
     };
-    let times = ["Detection", "Election", "Promotion", "First write", "RTO", "Others follow"];
+    let times = [
+        "Detection",
+        "Election",
+        "Promotion",
+        "First write",
+        "RTO",
+        "Others follow",
+    ];
     let head = [&["Kind", "Cause", "Primary", "Counted from"][..], &times, &["Failed"]].concat();
     section("Handovers", &head, report.handovers.iter().map(row))
 }
@@ -308,16 +480,25 @@ fn faults_section(report: &Report) -> ReportSection {
 
 fn timelines_section(report: &Report) -> ReportSection {
     let row = |t: &TimelineReport| {
-        let (parent, fork) = (to_string_or_empty(t.parent.as_ref()), to_string_or_empty(t.fork.as_ref()));
+        let (parent, fork) = (
+            to_string_or_empty(t.parent.as_ref()),
+            to_string_or_empty(t.fork.as_ref()),
+        );
         ReportRow::plain([t.id.to_string(), parent, fork, t.node.clone(), format_seconds(t.at_ms)])
     };
-    section("Timelines", &["Timeline", "Parent", "Forked at", "Node", "At"], report.timelines.iter().map(row))
+    section(
+        "Timelines",
+        &["Timeline", "Parent", "Forked at", "Node", "At"],
+        report.timelines.iter().map(row),
+    )
 }
 
 fn rejoins_section(report: &Report) -> ReportSection {
     let row = |r: &RejoinReport| {
-        let discarded =
-            r.discarded.as_ref().map_or("could not be counted".to_owned(), |ids| ledger::count(ids).to_string());
+        let discarded = r
+            .discarded
+            .as_ref()
+            .map_or("could not be counted".to_owned(), |ids| ledger::count(ids).to_string());
         ReportRow::plain([
             &r.node,
             &format_seconds(r.at_ms),
@@ -332,9 +513,20 @@ fn rejoins_section(report: &Report) -> ReportSection {
 
 fn split_brain_section(report: &Report) -> ReportSection {
     let row = |s: &SideReport| {
-        ReportRow::new(Tone::Warn, [s.node.clone(), ledger::count(&s.only).to_string(), s.lost_if_it_loses.to_string()])
+        ReportRow::new(
+            Tone::Warn,
+            [
+                s.node.clone(),
+                ledger::count(&s.only).to_string(),
+                s.lost_if_it_loses.to_string(),
+            ],
+        )
     };
-    let head = ["Primary", "Rows of the writer only it has", "Acknowledged ones lost if another wins"];
+    let head = [
+        "Primary",
+        "Rows of the writer only it has",
+        "Acknowledged ones lost if another wins",
+    ];
     section("Two primaries", &head, report.sides.iter().map(row))
 }
 
@@ -345,7 +537,11 @@ fn chaos_rounds_section(chaos: &ChaosReport) -> ReportSection {
             r.number.to_string(),
             format_seconds(r.at_ms),
             format!("{}, {}", r.rule, r.level),
-            r.actions.iter().map(|a| format!("{} ({})", a.command, a.outcome)).collect::<Vec<_>>().join("; "),
+            r.actions
+                .iter()
+                .map(|a| format!("{} ({})", a.command, a.outcome))
+                .collect::<Vec<_>>()
+                .join("; "),
             r.recovered_after_ms.map_or("never".to_owned(), format_seconds),
             to_string_or_empty(r.verdict.as_ref()),
         ],
@@ -356,9 +552,16 @@ fn chaos_rounds_section(chaos: &ChaosReport) -> ReportSection {
             .map(|a| format!("{} {}: {}", format_seconds(a.at_ms), a.command, a.outcome))
             .collect(),
     };
-    let failure = chaos.failure.as_deref().map(|why| ReportRow::new(Tone::Bad, ["failed", "", "", why, "", ""]));
+    let failure = chaos
+        .failure
+        .as_deref()
+        .map(|why| ReportRow::new(Tone::Bad, ["failed", "", "", why, "", ""]));
     let head = ["Round", "At", "Rule", "Faults", "Recovered after", "Verdict"];
-    section("Rounds of chaos", &head, chaos.rounds_with_failure().map(row).chain(failure))
+    section(
+        "Rounds of chaos",
+        &head,
+        chaos.rounds_with_failure().map(row).chain(failure),
+    )
 }
 
 fn journal_section(lab: &Lab) -> ReportSection {
@@ -366,7 +569,11 @@ fn journal_section(lab: &Lab) -> ReportSection {
         details: e.steps.iter().map(ToString::to_string).collect(),
         ..ReportRow::new(e.tone, [&format_stamp(e.at), e.actor.word(), &e.text])
     };
-    section("What happened", &["At", "Who", "What"], lab.shared.journal.entries().map(row))
+    section(
+        "What happened",
+        &["At", "Who", "What"],
+        lab.shared.journal.entries().map(row),
+    )
 }
 
 fn server_logs_section(lab: &Lab) -> ReportSection {
@@ -374,7 +581,10 @@ fn server_logs_section(lab: &Lab) -> ReportSection {
         ReportRow::plain([node.name.as_str(), &format_stamp(l.at), &l.line.severity, &l.line.text])
     };
     let rows = lab.iter().flat_map(|model| &model.group.nodes).flat_map(|node| {
-        node.logs.iter().skip(node.logs.len().saturating_sub(LOG_LINES)).map(move |logged| row(node, logged))
+        node.logs
+            .iter()
+            .skip(node.logs.len().saturating_sub(LOG_LINES))
+            .map(move |logged| row(node, logged))
     });
     section("What the nodes logged last", &["Node", "At", "Severity", "Line"], rows)
 }

@@ -25,7 +25,10 @@ pub(super) fn write_incidents(page: &mut Markup, model: Model) {
     if count == 0 && lanes.period.is_none() {
         return;
     }
-    let group_suffix = model.group_name.as_ref().map_or(String::new(), |group| format!(": group {group}"));
+    let group_suffix = model
+        .group_name
+        .as_ref()
+        .map_or(String::new(), |group| format!(": group {group}"));
     page.text_element("h2", &[], &format!("Timeline{group_suffix}"));
     let columns = (RIGHT - LEFT) as usize;
     if lanes.period.is_some() {
@@ -39,16 +42,31 @@ pub(super) fn write_incidents(page: &mut Markup, model: Model) {
     }
     for incident in &log.incidents[count.saturating_sub(MAX_INCIDENTS)..] {
         let diagram = log.diagram_with_archive(&lanes, Some(incident), None, columns, TICK_PIXELS);
-        draw(page, &diagram, &format!("The incident at {}", incident.from.format_elapsed()));
+        draw(
+            page,
+            &diagram,
+            &format!("The incident at {}", incident.from.format_elapsed()),
+        );
     }
 }
 
 fn draw(page: &mut Markup, diagram: &Diagram, title: &str) {
-    let (brackets, lanes_end) = (diagram.place_brackets(MAX_BRACKET_ROWS, CHARACTER), diagram.rows.len() as f64 * LANE);
+    let (brackets, lanes_end) = (
+        diagram.place_brackets(MAX_BRACKET_ROWS, CHARACTER),
+        diagram.rows.len() as f64 * LANE,
+    );
     let bottom = lanes_end + brackets.iter().map(|placed| placed.row + 1).max().unwrap_or(0) as f64 * BRACKET + 4.0;
     let (namespace, area) = ("http://www.w3.org/2000/svg", format!("0 0 {WIDTH} {}", bottom + 24.0));
     page.open("figure", &[("class", &"timeline")]);
-    page.open("svg", &[("xmlns", &namespace), ("viewBox", &area), ("role", &"img"), ("aria-label", &title)]);
+    page.open(
+        "svg",
+        &[
+            ("xmlns", &namespace),
+            ("viewBox", &area),
+            ("role", &"img"),
+            ("aria-label", &title),
+        ],
+    );
     draw_forks(page, &diagram.rows);
     for (n, row) in diagram.rows.iter().enumerate() {
         draw_lane(page, row, n as f64 * LANE);
@@ -86,12 +104,19 @@ fn css_class(state: LaneState) -> &'static str {
 
 fn draw_lane(page: &mut Markup, row: &LaneRow, y: f64) {
     let baseline = y + BAR - 6.0;
-    page.text_element("text", &[("x", &(LEFT - 8.0)), ("y", &baseline), ("text-anchor", &"end")], row.owner.name());
+    page.text_element(
+        "text",
+        &[("x", &(LEFT - 8.0)), ("y", &baseline), ("text-anchor", &"end")],
+        row.owner.name(),
+    );
     for (n, bar) in row.bars.iter().enumerate() {
         // A pixel stays free between two bars.
         let (x, width) = (LEFT + bar.columns.start as f64, (bar.columns.len() - 1).max(1));
         page.open("g", &[("class", &css_class(bar.span.state))]);
-        let (from, label) = (bar.span.from.format_elapsed(), bar.label(usize::MAX).unwrap_or_default());
+        let (from, label) = (
+            bar.span.from.format_elapsed(),
+            bar.label(usize::MAX).unwrap_or_default(),
+        );
         page.text_element("title", &[], &format!("{}, from {from}: {label}", row.owner.name()));
         if bar.span.state != LaneState::Backup {
             page.empty_element("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &BAR)]);
@@ -116,11 +141,19 @@ fn draw_lane(page: &mut Markup, row: &LaneRow, y: f64) {
 /// A line from the lane of the old primary to that of the promoted node.
 fn draw_forks(page: &mut Markup, rows: &[LaneRow]) {
     for (n, row) in rows.iter().enumerate() {
-        for bar in row.bars.iter().filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. })) {
-            let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else { continue };
+        for bar in row
+            .bars
+            .iter()
+            .filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. }))
+        {
+            let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else {
+                continue;
+            };
             let (from, to) = (parent.min(n) as f64 * LANE + BAR, parent.max(n) as f64 * LANE);
             let path = format!("M{} {from}V{to}", LEFT + bar.columns.start as f64 + 1.0);
-            page.open("g", &[("class", &"lane primary")]).empty_element("path", &[("d", &path)]).close();
+            page.open("g", &[("class", &"lane primary")])
+                .empty_element("path", &[("d", &path)])
+                .close();
         }
     }
 }
@@ -146,6 +179,12 @@ fn draw_bracket(page: &mut Markup, placed: &PlacedBracket, y: f64) {
         at if at < columns.end => (label_start.midpoint(label_end), "middle"),
         _ => (label_start + 5.0, "start"),
     };
-    page.open("g", &[("class", &class)]).empty_element("path", &[("d", &path)]);
-    page.text_element("text", &[("x", &x), ("y", &(middle + 4.0)), ("text-anchor", &anchor)], placed.label).close();
+    page.open("g", &[("class", &class)])
+        .empty_element("path", &[("d", &path)]);
+    page.text_element(
+        "text",
+        &[("x", &x), ("y", &(middle + 4.0)), ("text-anchor", &anchor)],
+        placed.label,
+    )
+    .close();
 }

@@ -139,7 +139,9 @@ impl DockerRuntime {
 
     /// The id of the template image; None before `prepare`.
     pub fn template_image_id(&self) -> Option<String> {
-        lock_ignoring_poison(&self.prepared).as_ref().map(|prepared| prepared.template.id.clone())
+        lock_ignoring_poison(&self.prepared)
+            .as_ref()
+            .map(|prepared| prepared.template.id.clone())
     }
 
     /// Bytes free where containers are, asked of the first container that answers.
@@ -165,7 +167,10 @@ impl DockerRuntime {
     }
 
     fn node_and_container(&self, name: &NodeName, operation: &str) -> Result<(ContainerNode, Container)> {
-        let node = self.nodes.get(name).ok_or_else(|| runtime_error(operation, format!("there is no node {name}")))?;
+        let node = self
+            .nodes
+            .get(name)
+            .ok_or_else(|| runtime_error(operation, format!("there is no node {name}")))?;
         let container = Container::new(&self.engine.docker, &node.id, operation);
         Ok((node, container))
     }

@@ -46,7 +46,13 @@ impl EventSender {
         lines.drain(..surplus);
         let left_out = std::mem::take(dropped_line_count) + surplus;
         if left_out > 0 {
-            lines.insert(0, LogLine { severity: String::new(), text: format!("… {left_out} lines left out here") });
+            lines.insert(
+                0,
+                LogLine {
+                    severity: String::new(),
+                    text: format!("… {left_out} lines left out here"),
+                },
+            );
         }
         drop(self.0.try_send(RuntimeEvent::Log(node.clone(), lines)));
     }
@@ -57,7 +63,13 @@ mod tests {
     use super::*;
 
     fn lines(count: usize) -> Vec<LogLine> {
-        vec![LogLine { severity: "LOG".to_owned(), text: "x".to_owned() }; count]
+        vec![
+            LogLine {
+                severity: "LOG".to_owned(),
+                text: "x".to_owned()
+            };
+            count
+        ]
     }
 
     #[tokio::test]
@@ -73,10 +85,21 @@ mod tests {
         while receiver.len() > 1 {
             receiver.recv().await;
         }
-        assert_eq!(receiver.recv().await, Some(RuntimeEvent::State(node.clone(), NodeState::Frozen)));
+        assert_eq!(
+            receiver.recv().await,
+            Some(RuntimeEvent::State(node.clone(), NodeState::Frozen))
+        );
         events.try_send_log(&node, lines(BATCH + 1), &mut thinned);
-        let Some(RuntimeEvent::Log(_, batch)) = receiver.recv().await else { panic!("a batch") };
+        let Some(RuntimeEvent::Log(_, batch)) = receiver.recv().await else {
+            panic!("a batch")
+        };
         assert_eq!(batch.len(), BATCH + 1);
-        assert!(batch[0].text.contains(&(2 * CAPACITY - RESERVED_FOR_STATES + 1).to_string()), "{}", batch[0].text);
+        assert!(
+            batch[0]
+                .text
+                .contains(&(2 * CAPACITY - RESERVED_FOR_STATES + 1).to_string()),
+            "{}",
+            batch[0].text
+        );
     }
 }

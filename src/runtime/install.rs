@@ -19,11 +19,15 @@ const MANAGERS: [PackageManager; 6] = [
 /// The path of a program that the shell would find.
 pub fn find_in_path(program: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())
+    env::split_paths(&path)
+        .map(|dir| dir.join(program))
+        .find(|file| file.is_file())
 }
 
 fn detect_package_manager() -> Option<PackageManager> {
-    MANAGERS.into_iter().find(|(program, ..)| find_in_path(program).is_some())
+    MANAGERS
+        .into_iter()
+        .find(|(program, ..)| find_in_path(program).is_some())
 }
 
 /// The command that installs PostgreSQL; None if the machine's packages lack that major version, or if that can't be found out.
@@ -39,8 +43,16 @@ pub fn postgres_install_command(major: Option<u32>) -> Option<String> {
 }
 
 fn has_package(package_manager: &str, package: &str) -> bool {
-    let (client, words) = if package_manager == "brew" { ("brew", "info") } else { ("apt-cache", "show") };
-    let answer = Command::new(client).args([words, package]).stdin(Stdio::null()).stderr(Stdio::null()).output();
+    let (client, words) = if package_manager == "brew" {
+        ("brew", "info")
+    } else {
+        ("apt-cache", "show")
+    };
+    let answer = Command::new(client)
+        .args([words, package])
+        .stdin(Stdio::null())
+        .stderr(Stdio::null())
+        .output();
     answer.is_ok_and(|answer| answer.status.success() && !answer.stdout.is_empty())
 }
 

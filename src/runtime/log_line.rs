@@ -7,15 +7,33 @@ use crate::model::nodes::sample::LogLine;
 const LINE_CHARS: usize = 4 * 1024;
 
 /// Severity labels (manual, "Message Severity Levels") and detail labels, besides DEBUG1 to DEBUG5.
-const SEVERITIES: [&str; 12] =
-    ["LOG", "WARNING", "ERROR", "FATAL", "PANIC", "NOTICE", "INFO", "DETAIL", "HINT", "CONTEXT", "STATEMENT", "QUERY"];
+const SEVERITIES: [&str; 12] = [
+    "LOG",
+    "WARNING",
+    "ERROR",
+    "FATAL",
+    "PANIC",
+    "NOTICE",
+    "INFO",
+    "DETAIL",
+    "HINT",
+    "CONTEXT",
+    "STATEMENT",
+    "QUERY",
+];
 
 /// Parses one line: the first severity word ends the prefix.
 pub fn parse_log_line(line: &str) -> LogLine {
     let line = truncate_line(line.trim_end_matches(['\n', '\r']));
     match split_severity(line) {
-        Some((severity, text)) => LogLine { severity: severity.to_owned(), text: escape_control_chars(text) },
-        None => LogLine { severity: String::new(), text: escape_control_chars(line) },
+        Some((severity, text)) => LogLine {
+            severity: severity.to_owned(),
+            text: escape_control_chars(text),
+        },
+        None => LogLine {
+            severity: String::new(),
+            text: escape_control_chars(line),
+        },
     }
 }
 
@@ -26,7 +44,10 @@ fn split_severity(line: &str) -> Option<(&str, &str)> {
     }
     line.match_indices(":  ").find_map(|(at, _)| {
         let front = &line[..at];
-        let word = front.rsplit(|c: char| !c.is_ascii_alphanumeric()).next().unwrap_or(front);
+        let word = front
+            .rsplit(|c: char| !c.is_ascii_alphanumeric())
+            .next()
+            .unwrap_or(front);
         is_severity(word).then(|| (word, &line[at + 3..]))
     })
 }
@@ -44,13 +65,20 @@ mod tests {
     use super::*;
 
     fn check(line: &str, severity: &str, text: &str) {
-        let want = LogLine { severity: severity.to_owned(), text: text.to_owned() };
+        let want = LogLine {
+            severity: severity.to_owned(),
+            text: text.to_owned(),
+        };
         assert_eq!(parse_log_line(line), want, "{line:?}");
     }
 
     #[test]
     fn prefix_is_stripped() {
-        check("2026-11-23 14:05:21.123 UTC [1] LOG:  listening on :  x\n", "LOG", "listening on :  x");
+        check(
+            "2026-11-23 14:05:21.123 UTC [1] LOG:  listening on :  x\n",
+            "LOG",
+            "listening on :  x",
+        );
         check("2026-11-23 14:05:21.123 UTC [7] postgres@app FATAL:  no", "FATAL", "no");
         check("LOG:  plain", "LOG", "plain");
         check("2026 [1] DEBUG2:  fine", "DEBUG2", "fine");
@@ -66,7 +94,11 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        check("LOG:  a\u{1b}[2J\u{202e}b\u{9b}\r", "LOG", "a\\u{1b}[2J\\u{202e}b\\u{9b}");
+        check(
+            "LOG:  a\u{1b}[2J\u{202e}b\u{9b}\r",
+            "LOG",
+            "a\\u{1b}[2J\\u{202e}b\\u{9b}",
+        );
     }
 
     #[test]

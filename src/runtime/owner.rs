@@ -91,7 +91,9 @@ fn runs_in_inner_namespace(proc_dir: &Path, owner: &Owner) -> bool {
         if innermost_namespace_pid(&read("status")) != Some(owner.pid) {
             return false;
         }
-        let Some(stat) = ProcStat::parse(&read("stat")).filter(|stat| !stat.is_dead()) else { return false };
+        let Some(stat) = ProcStat::parse(&read("stat")).filter(|stat| !stat.is_dead()) else {
+            return false;
+        };
         let namespace = || fs::read_link(one.path().join("ns/pid")).unwrap_or_default();
         stat.start == owner.pid_start || namespace().as_os_str() == owner.pid_ns.as_str()
     })
@@ -111,20 +113,30 @@ fn is_known_to_differ(theirs: &str, ours: &str) -> bool {
 /// A Mac's name changes with the network that it is on, so it doesn't identify the machine.
 static MAC_HARDWARE_ID: LazyLock<Option<String>> = LazyLock::new(|| {
     let device = output_on_macos("/usr/sbin/ioreg", &["-rd1", "-c", "IOPlatformExpertDevice"])?;
-    device.lines().find(|line| line.contains("IOPlatformUUID")).map(str::to_owned)
+    device
+        .lines()
+        .find(|line| line.contains("IOPlatformUUID"))
+        .map(str::to_owned)
 });
 static MAC_BOOT_ID: LazyLock<Option<String>> =
     LazyLock::new(|| output_on_macos("/usr/sbin/sysctl", &["-n", "kern.bootsessionuuid"]));
 
 /// What a program of macOS prints; None on other systems, or if it fails.
 fn output_on_macos(program: &str, args: &[&str]) -> Option<String> {
-    let output = cfg!(target_os = "macos").then(|| Command::new(program).args(args).output())?.ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    let output = cfg!(target_os = "macos")
+        .then(|| Command::new(program).args(args).output())?
+        .ok()?;
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// A hash of this machine's id (machine-id(5)), or else of its name: neither is for others to read.
 pub(super) fn hashed_machine_id() -> String {
-    let id = fs::read_to_string("/etc/machine-id").ok().filter(|id| !id.trim().is_empty());
+    let id = fs::read_to_string("/etc/machine-id")
+        .ok()
+        .filter(|id| !id.trim().is_empty());
     let id = id.or_else(|| MAC_HARDWARE_ID.clone());
     let id = id.unwrap_or_else(|| uname().nodename().to_string_lossy().into_owned());
     hex(&Sha256::digest(format!("replab {}", id.trim()))[..8])
@@ -161,17 +173,23 @@ pub fn from_labels<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<Own
 
 /// The kernel's boot id; empty if the system has none.
 pub fn boot_id() -> String {
-    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().or_else(|| MAC_BOOT_ID.clone());
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id")
+        .ok()
+        .or_else(|| MAC_BOOT_ID.clone());
     id.unwrap_or_default().trim().to_owned()
 }
 
 fn pid_namespace() -> String {
-    fs::read_link("/proc/self/ns/pid").map(|link| link.to_string_lossy().into_owned()).unwrap_or_default()
+    fs::read_link("/proc/self/ns/pid")
+        .map(|link| link.to_string_lossy().into_owned())
+        .unwrap_or_default()
 }
 
 /// Whether a process with this id exists, of any user.
 fn process_exists(pid: i32) -> bool {
-    let Some(pid) = Pid::from_raw(pid).filter(|pid| pid.as_raw_pid() > 0) else { return false };
+    let Some(pid) = Pid::from_raw(pid).filter(|pid| pid.as_raw_pid() > 0) else {
+        return false;
+    };
     matches!(test_kill_process(pid), Ok(()) | Err(rustix::io::Errno::PERM))
 }
 
@@ -229,11 +247,21 @@ mod tests {
         let me = this_process_as_owner(new_lab_id());
         assert!(is_alive(&me));
         if cfg!(target_os = "linux") {
-            assert!(!is_alive(&Owner { pid_start: me.pid_start + 1, ..me.clone() }));
-            assert!(!is_alive(&Owner { boot_id: "another".to_owned(), ..me.clone() }));
+            assert!(!is_alive(&Owner {
+                pid_start: me.pid_start + 1,
+                ..me.clone()
+            }));
+            assert!(!is_alive(&Owner {
+                boot_id: "another".to_owned(),
+                ..me.clone()
+            }));
         }
         assert!(!is_alive(&Owner { pid: -1, ..me.clone() }));
-        let elsewhere = Owner { boot_id: "another".to_owned(), machine: "another".to_owned(), ..me };
+        let elsewhere = Owner {
+            boot_id: "another".to_owned(),
+            machine: "another".to_owned(),
+            ..me
+        };
         assert!(is_alive(&elsewhere), "nothing is known of another machine's processes");
     }
 
@@ -253,8 +281,12 @@ mod tests {
 
     #[test]
     fn containerized_owner_is_found_by_inner_pid() {
-        let owner =
-            Owner { pid: 7, pid_start: 99, pid_ns: "pid:[5]".to_owned(), ..this_process_as_owner(new_lab_id()) };
+        let owner = Owner {
+            pid: 7,
+            pid_start: 99,
+            pid_ns: "pid:[5]".to_owned(),
+            ..this_process_as_owner(new_lab_id())
+        };
         let here = ("1", "1", 0, FIRST_NAMESPACE);
         for (other, lives) in [
             (("40", "40\t7", 99, "pid:[5]"), true),
@@ -272,7 +304,10 @@ mod tests {
             assert_eq!(runs_in_inner_namespace(proc.path(), &owner), lives, "{other:?}");
         }
         let hidden = processes(&[("40", "40", 3, FIRST_NAMESPACE)]);
-        assert!(runs_in_inner_namespace(hidden.path(), &owner), "where processes are hidden nothing is known");
+        assert!(
+            runs_in_inner_namespace(hidden.path(), &owner),
+            "where processes are hidden nothing is known"
+        );
         assert!(runs_in_inner_namespace(Path::new("/nowhere"), &owner));
     }
 
@@ -282,11 +317,27 @@ mod tests {
         if me.pid_ns.is_empty() {
             return;
         }
-        let elsewhere = Owner { pid: -1, pid_ns: "pid:[1]".to_owned(), ..me.clone() };
+        let elsewhere = Owner {
+            pid: -1,
+            pid_ns: "pid:[1]".to_owned(),
+            ..me.clone()
+        };
         assert_eq!(is_alive(&elsewhere), me.pid_ns != FIRST_NAMESPACE);
-        assert!(!is_alive(&Owner { boot_id: "another".to_owned(), ..elsewhere.clone() }));
-        assert!(!is_alive(&Owner { pid_ns: me.pid_ns, ..elsewhere.clone() }));
-        assert!(!is_alive(&Owner { pid_ns: String::new(), ..elsewhere }), "an earlier version's, looked for here");
+        assert!(!is_alive(&Owner {
+            boot_id: "another".to_owned(),
+            ..elsewhere.clone()
+        }));
+        assert!(!is_alive(&Owner {
+            pid_ns: me.pid_ns,
+            ..elsewhere.clone()
+        }));
+        assert!(
+            !is_alive(&Owner {
+                pid_ns: String::new(),
+                ..elsewhere
+            }),
+            "an earlier version's, looked for here"
+        );
     }
 
     #[test]
@@ -294,7 +345,9 @@ mod tests {
         let old = r#"{"lab": "0011aabb", "pid": 7, "pid_start": 99, "boot_id": "boot", "uid": 1000}"#;
         let old: Owner = serde_json::from_str(old).expect("an owner");
         let labels = to_labels(&old);
-        let of_old = labels.iter().filter(|(key, _)| key != label::PID_NS && key != label::MACHINE);
+        let of_old = labels
+            .iter()
+            .filter(|(key, _)| key != label::PID_NS && key != label::MACHINE);
         let value_of = |key: &str| of_old.clone().find(|(k, _)| k == key).map(|(_, value)| value.as_str());
         assert_eq!(from_labels(value_of), Some(old));
     }
@@ -312,7 +365,10 @@ mod tests {
     fn a_name_with_brackets_does_not_shift_the_fields() {
         let line = "7 (a) S 1) T 42 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 987 0 0";
         let stat = ProcStat::parse(line).expect("a stat line");
-        assert_eq!((stat.name.as_str(), stat.state, stat.parent, stat.start), ("a) S 1", 'T', 42, 987));
+        assert_eq!(
+            (stat.name.as_str(), stat.state, stat.parent, stat.start),
+            ("a) S 1", 'T', 42, 987)
+        );
         assert_eq!((stat.group, stat.session), (7, 7));
         assert_eq!(ProcStat::parse("7 (short) S 1"), None);
     }

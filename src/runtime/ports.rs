@@ -33,8 +33,16 @@ impl Ports {
     fn claim_in_range(&mut self, ports: Range<u16>) -> Result<u16> {
         let mut claimed = lock_ignoring_poison(&CLAIMED);
         let free = |port: &u16| !claimed.contains(port) && is_free(*port);
-        let found = std::iter::repeat_with(|| fastrand::u16(ports.clone())).take(TRIES).find(free);
-        let why = || format!("{TRIES} ports of 127.0.0.1 from {} to {} are all taken", ports.start, ports.end - 1);
+        let found = std::iter::repeat_with(|| fastrand::u16(ports.clone()))
+            .take(TRIES)
+            .find(free);
+        let why = || {
+            format!(
+                "{TRIES} ports of 127.0.0.1 from {} to {} are all taken",
+                ports.start,
+                ports.end - 1
+            )
+        };
         let port = found.ok_or_else(|| RuntimeError::new("find a free port", why()))?;
         claimed.insert(port);
         self.0.insert(port);
@@ -76,7 +84,11 @@ pub async fn wait_until_free(port: u16) {
 /// Ports below the range of outgoing connections, so that none of those takes one by chance.
 fn below_ephemeral_range() -> Range<u16> {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
-    let start = range.split_whitespace().next().and_then(|port| port.parse().ok()).unwrap_or(OUTGOING);
+    let start = range
+        .split_whitespace()
+        .next()
+        .and_then(|port| port.parse().ok())
+        .unwrap_or(OUTGOING);
     if start > 16_000 { 15_000..start } else { 15_000..65_535 }
 }
 
@@ -93,11 +105,15 @@ mod tests {
         let (mut one, mut other) = (Ports::default(), Ports::default());
         let claim = |lab: &mut Ports| lab.claim_in_range(five.clone()).map_err(|e| e.why);
         let first = claim(&mut one).unwrap();
-        let mut all: BTreeSet<u16> =
-            (0..3).map(|n| claim(if n < 2 { &mut other } else { &mut one }).unwrap()).collect();
+        let mut all: BTreeSet<u16> = (0..3)
+            .map(|n| claim(if n < 2 { &mut other } else { &mut one }).unwrap())
+            .collect();
         all.insert(first);
         assert_eq!(all, [14_990, 14_991, 14_993, 14_994].into());
-        assert_eq!(claim(&mut other), Err("500 ports of 127.0.0.1 from 14990 to 14994 are all taken".to_owned()));
+        assert_eq!(
+            claim(&mut other),
+            Err("500 ports of 127.0.0.1 from 14990 to 14994 are all taken".to_owned())
+        );
         other.release(first);
         assert!(claim(&mut other).is_err(), "it wasn't its own");
         one.release(first);

@@ -56,7 +56,10 @@ impl Machine {
     fn postgres_command(&self, data_dir: &Path, settings: &[&str]) -> Command {
         let mut command = self.account.command(&self.programs.path("postgres"), data_dir);
         command.arg("-D").arg(data_dir);
-        for setting in settings.iter().chain(&["logging_collector=off", "log_destination=stderr"]) {
+        for setting in settings
+            .iter()
+            .chain(&["logging_collector=off", "log_destination=stderr"])
+        {
             command.args(["-c", setting]);
         }
         command
@@ -100,7 +103,13 @@ impl ProcessRuntime {
         directories::create_empty_store(&lab, &account).failed("create the lab's store")?;
         let (events, receiver) = EventSender::new();
         Ok(Self {
-            machine: Arc::new(Machine { owner, programs, account, dirs, ports: Mutex::default() }),
+            machine: Arc::new(Machine {
+                owner,
+                programs,
+                account,
+                dirs,
+                ports: Mutex::default(),
+            }),
             lab,
             templates: Mutex::default(),
             nodes: Mutex::default(),
@@ -117,7 +126,10 @@ impl ProcessRuntime {
 
     fn node(&self, name: &NodeName) -> Result<Arc<ProcessNode>> {
         let nodes = lock_ignoring_poison(&self.nodes);
-        nodes.get(name).cloned().ok_or_else(|| runtime_error(format!("find {name}"), "this lab has no such node"))
+        nodes
+            .get(name)
+            .cloned()
+            .ok_or_else(|| runtime_error(format!("find {name}"), "this lab has no such node"))
     }
 }
 

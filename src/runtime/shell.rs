@@ -85,12 +85,24 @@ impl ShellPlace<'_> {
     /// `shell.sh` for this node. `path` is put before `PATH`, as a word of `sh`: the directory of PostgreSQL's programs.
     pub fn script_file(&self, path: &str) -> NodeFile {
         let (private, script) = (shell_quote(self.private), include_str!("shell.sh"));
-        private_file(SCRIPT, format!("#!/bin/sh\nprivate={private}\nprograms={path}\n{script}"))
+        private_file(
+            SCRIPT,
+            format!("#!/bin/sh\nprivate={private}\nprograms={path}\n{script}"),
+        )
     }
 
     /// The variables that the script reads each time, because the port may change.
     pub fn variables_file(&self) -> NodeFile {
-        let Self { node, data, store, port, listen, sockets, host, .. } = *self;
+        let Self {
+            node,
+            data,
+            store,
+            port,
+            listen,
+            sockets,
+            host,
+            ..
+        } = *self;
         let [data, store, listen, sockets, host] = [data, store, listen, sockets, host].map(shell_quote);
         let text = format!(
             "node={node}\ndata={data}\nstore={store}\nport={port}\nlisten={listen}\nsockets={sockets}\nhost={host}\n"
@@ -100,7 +112,10 @@ impl ShellPlace<'_> {
 }
 
 fn private_file(name: &str, text: String) -> NodeFile {
-    NodeFile { path: NodePath::Private(name.to_owned()), text }
+    NodeFile {
+        path: NodePath::Private(name.to_owned()),
+        text,
+    }
 }
 
 /// Quotes text as one word for a shell.
@@ -118,6 +133,8 @@ mod as_base64 {
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-        STANDARD.decode(String::deserialize(from)?).map_err(serde::de::Error::custom)
+        STANDARD
+            .decode(String::deserialize(from)?)
+            .map_err(serde::de::Error::custom)
     }
 }

@@ -53,7 +53,9 @@ pub fn check_major_with_warning(major: u32) -> Result<Option<String>, String> {
     if major < *oldest {
         Err(format!("PostgreSQL {major} is too old: replab needs {oldest} or newer"))
     } else if major > *newest {
-        Ok(Some(format!("PostgreSQL {major} is newer than what replab is made for ({oldest} to {newest})")))
+        Ok(Some(format!(
+            "PostgreSQL {major} is newer than what replab is made for ({oldest} to {newest})"
+        )))
     } else {
         Ok(None)
     }
@@ -82,13 +84,22 @@ mod tests {
                 && VersionRequirement::from(Some(17)).accepts(17)
                 && !VersionRequirement::from(Some(17)).accepts(18)
         );
-        let minimum = VersionRequirement { minimum: Some(18), ..VersionRequirement::default() };
+        let minimum = VersionRequirement {
+            minimum: Some(18),
+            ..VersionRequirement::default()
+        };
         assert!(!minimum.accepts(17) && minimum.accepts(18) && minimum.accepts(19));
     }
 
     #[test]
     fn major_version_is_parsed_from_any_release() {
-        for (version, major) in [("15.18", 15), ("18", 18), ("19rc1", 19), ("19beta2", 19), ("20devel", 20)] {
+        for (version, major) in [
+            ("15.18", 15),
+            ("18", 18),
+            ("19rc1", 19),
+            ("19beta2", 19),
+            ("20devel", 20),
+        ] {
             assert_eq!(major_of(version), Some(major), "{version}");
         }
         assert_eq!(major_of("devel"), None);

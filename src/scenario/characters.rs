@@ -20,16 +20,25 @@ fn find_lookalike_character(text: &str, error_span: &Span) -> Option<(Span, Stri
             _ => return None,
         };
         let at = start + offset;
-        Some((at..at + c.len_utf8(), format!("this is {name} (U+{:04X}): replace it with {replacement}", u32::from(c))))
+        Some((
+            at..at + c.len_utf8(),
+            format!("this is {name} (U+{:04X}): replace it with {replacement}", u32::from(c)),
+        ))
     })
 }
 
 /// The parser stops right after the backslash of `\dt`, and after the letter of `\x` or `\u`.
 fn find_unknown_escape(text: &str, error_span: &Span) -> Option<(Span, String)> {
     let before = text.get(..error_span.start)?;
-    let before = before.strip_suffix(['x', 'u', 'U']).unwrap_or(before).strip_suffix('\\')?;
+    let before = before
+        .strip_suffix(['x', 'u', 'U'])
+        .unwrap_or(before)
+        .strip_suffix('\\')?;
     let letter = text[before.len() + 1..].chars().next().filter(char::is_ascii_graphic)?;
-    Some((before.len()..before.len() + 2, format!("`\\{letter}` is no escape of TOML. {KEEP_BACKSLASHES}")))
+    Some((
+        before.len()..before.len() + 2,
+        format!("`\\{letter}` is no escape of TOML. {KEEP_BACKSLASHES}"),
+    ))
 }
 
 /// The first escape of a string that is probably the start of a word, as in `\timing` or `C:\notes`: its position, and a warning.

@@ -12,19 +12,30 @@ const ROUND_TRIP_MAX: u64 = 2_000;
 
 /// The cluster of a lesson, without its settings.
 pub fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topology {
-    let Some(cluster) = file.table("cluster") else { return Topology::primary_with_standbys(2) };
+    let Some(cluster) = file.table("cluster") else {
+        return Topology::primary_with_standbys(2);
+    };
     if cluster.has("node") {
         if let Some(key) = cluster.key_span("standbys") {
             reader.error(key, "either standbys = N or [[cluster.node]], not both");
         }
-    } else if let Some(key) = ["clients", "distance", "subscription"].iter().find_map(|field| cluster.key_span(field)) {
-        reader.error(key, "regions and groups belong to nodes: [[cluster.node]] with region = \"eu\" or group = \"a\"");
+    } else if let Some(key) = ["clients", "distance", "subscription"]
+        .iter()
+        .find_map(|field| cluster.key_span(field))
+    {
+        reader.error(
+            key,
+            "regions and groups belong to nodes: [[cluster.node]] with region = \"eu\" or group = \"a\"",
+        );
     }
     let topology = match cluster.number("standbys") {
         None if cluster.has("node") => read_explicit_topology(reader, &cluster),
         standbys => Topology::primary_with_standbys(standbys.unwrap_or(2).min(16)),
     };
-    let archive = cluster.text("archive").and_then(|word| word.text.parse().ok()).unwrap_or_default();
+    let archive = cluster
+        .text("archive")
+        .and_then(|word| word.text.parse().ok())
+        .unwrap_or_default();
     topology.clone().with_archive(archive).unwrap_or_else(|why| {
         reader.error(cluster.key_span("archive").unwrap_or(0..0), why);
         topology
@@ -37,8 +48,18 @@ pub fn read_explicit_topology(reader: &mut FileReader<'_>, cluster: &TomlTable<'
     let distances = read_region_distances(reader, cluster);
     let clients = cluster.text("clients").and_then(|text| parse_region_name(reader, text));
     let subscriptions = read_subscriptions(reader, cluster, &nodes);
-    let topology = Topology { nodes, clients, distances, subscriptions, ..Topology::default() };
-    let span = cluster.text("clients").map(|t| t.span).or_else(|| cluster.key_span("node")).unwrap_or(0..0);
+    let topology = Topology {
+        nodes,
+        clients,
+        distances,
+        subscriptions,
+        ..Topology::default()
+    };
+    let span = cluster
+        .text("clients")
+        .map(|t| t.span)
+        .or_else(|| cluster.key_span("node"))
+        .unwrap_or(0..0);
     check_distances(reader, &topology, &span);
     topology
 }
@@ -54,7 +75,10 @@ fn parse_region_name(reader: &mut FileReader<'_>, name: SpannedText) -> Option<R
         return reader.parse(name).map(|(region, _)| region);
     };
     if region.as_str() != name.text {
-        reader.error(name.span, format!("a region's name can't have capital letters: write `{region}`"));
+        reader.error(
+            name.span,
+            format!("a region's name can't have capital letters: write `{region}`"),
+        );
     }
     Some(region)
 }
@@ -65,18 +89,33 @@ fn read_subscriptions(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>, node
         let mut group = |field| {
             let (name, span) = read_name_field(reader, &item, field)?;
             if !nodes.iter().any(|node| node.group.as_ref() == Some(&name)) {
-                reader.error(span, format!("there is no group {name}: [[node]] with group = \"{name}\""));
+                reader.error(
+                    span,
+                    format!("there is no group {name}: [[node]] with group = \"{name}\""),
+                );
                 return None;
             }
             Some((name, span))
         };
-        let (Some((from, _)), Some((to, location))) = (group("from"), group("to")) else { continue };
+        let (Some((from, _)), Some((to, location))) = (group("from"), group("to")) else {
+            continue;
+        };
         if from == to {
-            reader.error(location, format!("{to} subscribes to {from}: a group can't subscribe to itself"));
+            reader.error(
+                location,
+                format!("{to} subscribes to {from}: a group can't subscribe to itself"),
+            );
         } else if found.iter().any(|s| s.from == from && s.to == to) {
-            reader.error(location, format!("{to} subscribes to {from}: that subscription is already defined"));
+            reader.error(
+                location,
+                format!("{to} subscribes to {from}: that subscription is already defined"),
+            );
         } else {
-            found.push(Subscription { from, to, forwards: item.text("origin").is_some_and(|t| t.text == "any") });
+            found.push(Subscription {
+                from,
+                to,
+                forwards: item.text("origin").is_some_and(|t| t.text == "any"),
+            });
         }
     }
     found
@@ -86,8 +125,10 @@ fn read_region_distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -
     let mut found: Vec<Distance> = Vec::new();
     for item in cluster.tables("distance") {
         let (texts, span) = (item.texts("between"), item.value_span("between").unwrap_or(0..0));
-        let regions: Vec<RegionName> =
-            texts.iter().filter_map(|text| parse_region_name(reader, text.clone())).collect();
+        let regions: Vec<RegionName> = texts
+            .iter()
+            .filter_map(|text| parse_region_name(reader, text.clone()))
+            .collect();
         let Ok([a, b]) = <[RegionName; 2]>::try_from(regions) else {
             if texts.len() != 2 {
                 reader.error(span, "a distance is between two regions: between = [\"eu\", \"us\"]");
@@ -100,7 +141,10 @@ fn read_region_distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -
             reader.error(span, format!("{a} and {b}: their distance is already defined"));
         } else if let Some(round_trip) = item.text("round_trip") {
             match table::parse_duration_ms(&round_trip.text) {
-                Some(ms @ 1..=ROUND_TRIP_MAX) => found.push(Distance { between: [a, b], round_trip_us: ms * 1_000 }),
+                Some(ms @ 1..=ROUND_TRIP_MAX) => found.push(Distance {
+                    between: [a, b],
+                    round_trip_us: ms * 1_000,
+                }),
                 Some(_) => reader.error(round_trip.span, "a round trip must be between 1ms and 2s"),
                 None => {}
             }
@@ -112,19 +156,40 @@ fn read_region_distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -
 /// If regions are used, every node has one, and every two of them a distance.
 fn check_distances(reader: &mut FileReader<'_>, topology: &Topology, at: &Span) {
     let mut regions: Vec<&RegionName> = Vec::new();
-    for region in topology.nodes.iter().filter_map(|n| n.region.as_ref()).chain(&topology.clients) {
+    for region in topology
+        .nodes
+        .iter()
+        .filter_map(|n| n.region.as_ref())
+        .chain(&topology.clients)
+    {
         if !regions.contains(&region) {
             regions.push(region);
         }
     }
-    let without_region = topology.nodes.iter().find(|n| n.region.is_none()).filter(|_| !regions.is_empty());
+    let without_region = topology
+        .nodes
+        .iter()
+        .find(|n| n.region.is_none())
+        .filter(|_| !regions.is_empty());
     if let Some(node) = without_region {
-        reader.error(at.clone(), format!("other nodes have a region, so {} needs one too: region = \"…\"", node.name));
+        reader.error(
+            at.clone(),
+            format!(
+                "other nodes have a region, so {} needs one too: region = \"…\"",
+                node.name
+            ),
+        );
     }
-    let pairs = regions.iter().enumerate().flat_map(|(i, a)| regions[i + 1..].iter().map(move |b| (*a, *b)));
+    let pairs = regions
+        .iter()
+        .enumerate()
+        .flat_map(|(i, a)| regions[i + 1..].iter().map(move |b| (*a, *b)));
     for (a, b) in pairs.filter(|(a, b)| !topology.distances.iter().any(|d| d.is_between(a, b))) {
         let example = format!("[[distance]] with between = [\"{a}\", \"{b}\"], round_trip = \"80ms\"");
-        reader.error(at.clone(), format!("the distance between {a} and {b} is missing: add {example}"));
+        reader.error(
+            at.clone(),
+            format!("the distance between {a} and {b} is missing: add {example}"),
+        );
     }
 }
 
@@ -135,9 +200,10 @@ fn read_node_plans(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<
         return plans;
     }
     for item in cluster.tables("node") {
-        let (Some((node, span)), follows) =
-            (read_name_field(reader, &item, "name"), read_name_field(reader, &item, "follows"))
-        else {
+        let (Some((node, span)), follows) = (
+            read_name_field(reader, &item, "name"),
+            read_name_field(reader, &item, "follows"),
+        ) else {
             continue;
         };
         if plans.iter().any(|p| p.name == node) {
@@ -147,7 +213,10 @@ fn read_node_plans(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<
         let upstream = follows.as_ref().map(|(up, _)| up.clone());
         let above = plans.iter().find(|p| Some(&p.name) == upstream.as_ref());
         let own_group = read_name_field(reader, &item, "group");
-        let group = own_group.as_ref().map(|(group, _)| group.clone()).or_else(|| above?.group.clone());
+        let group = own_group
+            .as_ref()
+            .map(|(group, _)| group.clone())
+            .or_else(|| above?.group.clone());
         if item.text("follows").is_none() {
             if plans.iter().any(|p| p.upstream.is_none() && p.group == group) {
                 let why = "and its group already has a primary: add follows = \"…\", or another group = \"…\"";
@@ -161,11 +230,21 @@ fn read_node_plans(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<
             reader.error(up_span, format!("{node} follows {up}, which is not a node above it"));
         }
         if let (Some((own, group_span)), Some(up)) = (own_group, above.filter(|up| up.group != group)) {
-            reader.error(group_span, format!("{node} follows {}, which is not in the group {own}", up.name));
+            reader.error(
+                group_span,
+                format!("{node} follows {}, which is not in the group {own}", up.name),
+            );
         }
-        let region =
-            item.text("region").and_then(|text| parse_region_name(reader, text)).or_else(|| above?.region.clone());
-        plans.push(NodePlan { name: node, upstream, group, region });
+        let region = item
+            .text("region")
+            .and_then(|text| parse_region_name(reader, text))
+            .or_else(|| above?.region.clone());
+        plans.push(NodePlan {
+            name: node,
+            upstream,
+            group,
+            region,
+        });
     }
     plans
 }

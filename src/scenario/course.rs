@@ -55,7 +55,10 @@ impl CourseLesson {
         if let Ok(number) = name.parse::<u32>() {
             return number == self.number;
         }
-        let words = self.name.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix('-');
+        let words = self
+            .name
+            .trim_start_matches(|c: char| c.is_ascii_digit())
+            .strip_prefix('-');
         (!name.contains('/') && toml_file_stem(name) == self.name) || words == Some(name)
     }
 }
@@ -69,23 +72,45 @@ impl Course {
 
     /// Like [`Self::open`], with the warnings. The course is None if its file has errors.
     pub fn check(path: &Path) -> Result<(Option<Self>, Diagnostics), LoadError> {
-        let dir = if is_course_file(path) { path.parent().unwrap_or(path) } else { path };
-        let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
+        let dir = if is_course_file(path) {
+            path.parent().unwrap_or(path)
+        } else {
+            path
+        };
+        let dir = if dir.as_os_str().is_empty() {
+            Path::new(".")
+        } else {
+            dir
+        };
         let file = dir.join(COURSE_FILE);
-        let unreadable = |why: String| LoadError::Unreadable { path: dir.display().to_string(), why };
+        let unreadable = |why: String| LoadError::Unreadable {
+            path: dir.display().to_string(),
+            why,
+        };
         if !dir.is_dir() {
-            return Err(unreadable(format!("there is no such folder; a course is a folder with a {COURSE_FILE}")));
+            return Err(unreadable(format!(
+                "there is no such folder; a course is a folder with a {COURSE_FILE}"
+            )));
         }
         if !file.exists() {
             let is_misnamed = |name: &String| name.to_lowercase().starts_with(COURSE_FILE);
             if let Some(name) = file_names_in(dir).find(is_misnamed) {
-                return Err(unreadable(format!("it has `{}`: rename that to {COURSE_FILE}", name.escape_debug())));
+                return Err(unreadable(format!(
+                    "it has `{}`: rename that to {COURSE_FILE}",
+                    name.escape_debug()
+                )));
             }
             let file = quote_shell_word(&file.to_string_lossy());
-            return Err(unreadable(format!("it has no {COURSE_FILE}; `replab new {file}` writes one")));
+            return Err(unreadable(format!(
+                "it has no {COURSE_FILE}; `replab new {file}` writes one"
+            )));
         }
         file::check_inside(dir, &file).map_err(|why| unreadable(format!("{COURSE_FILE} {why}")))?;
-        Ok(file::parse(&file.display().to_string(), &scenario::read(&file, "a course")?, Some(dir)))
+        Ok(file::parse(
+            &file.display().to_string(),
+            &scenario::read(&file, "a course")?,
+            Some(dir),
+        ))
     }
 
     /// The lesson with this number or name.
@@ -100,12 +125,15 @@ impl Course {
 
     /// What [`scenario::load`] takes for a lesson that the user named. Fails for a number that an own course doesn't have.
     pub fn resolve(&self, name: &str) -> Result<String, LoadError> {
-        let Some(dir) = &self.dir else { return Ok(name.to_owned()) };
+        let Some(dir) = &self.dir else {
+            return Ok(name.to_owned());
+        };
         match self.find(name) {
             Some(lesson) => Ok(lesson.source.clone()),
-            None if name.parse::<u32>().is_ok() => {
-                Err(LoadError::NotInCourse { name: name.to_owned(), dir: dir.display().to_string() })
-            }
+            None if name.parse::<u32>().is_ok() => Err(LoadError::NotInCourse {
+                name: name.to_owned(),
+                dir: dir.display().to_string(),
+            }),
             None => Ok(name.to_owned()),
         }
     }
@@ -121,7 +149,11 @@ impl Course {
         match (self.lesson_of(source), &self.dir) {
             (Some(lesson), None) => format!("play {:02}", lesson.number),
             (Some(lesson), Some(dir)) => {
-                format!("play {:02} --course {}", lesson.number, quote_shell_word(&dir.to_string_lossy()))
+                format!(
+                    "play {:02} --course {}",
+                    lesson.number,
+                    quote_shell_word(&dir.to_string_lossy())
+                )
             }
             (None, _) => format!("play {}", quote_shell_word(source)),
         }
@@ -155,7 +187,9 @@ fn file_names_in(dir: &Path) -> impl Iterator<Item = String> + use<> {
 }
 
 pub(super) fn has_toml_extension(name: &str) -> bool {
-    Path::new(name).extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
+    Path::new(name)
+        .extension()
+        .is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
 }
 
 fn leading_number(name: &str) -> Option<u32> {

@@ -49,9 +49,20 @@ impl Diagnostic {
         let first = before.rfind('\n').map_or(0, |at| at + 1);
         let column = text[first..start].chars().count() + 1;
         let end = text[start..].find('\n').map_or(text.len(), |at| start + at);
-        let snippet = render_snippet(line, &text[first..end], start - first..span.end.clamp(start, end) - first);
+        let snippet = render_snippet(
+            line,
+            &text[first..end],
+            start - first..span.end.clamp(start, end) - first,
+        );
         // A message may quote the file: TOML's escapes turn harmless bytes into control characters.
-        Self { severity, file: sanitize(file), line, column, message: sanitize(message), snippet }
+        Self {
+            severity,
+            file: sanitize(file),
+            line,
+            column,
+            message: sanitize(message),
+            snippet,
+        }
     }
 }
 
@@ -85,8 +96,16 @@ fn sanitize(text: &str) -> String {
 
 impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let prefix = if self.severity == Severity::Warning { "warning: " } else { "" };
-        writeln!(f, "{}:{}:{}: {prefix}{}", self.file, self.line, self.column, self.message)?;
+        let prefix = if self.severity == Severity::Warning {
+            "warning: "
+        } else {
+            ""
+        };
+        writeln!(
+            f,
+            "{}:{}:{}: {prefix}{}",
+            self.file, self.line, self.column, self.message
+        )?;
         f.write_str(&self.snippet)
     }
 }
@@ -103,14 +122,24 @@ pub struct Diagnostics {
 impl Diagnostics {
     /// Whether one of them is an error, so that the file can't be played.
     pub fn has_errors(&self) -> bool {
-        self.shown.iter().any(|diagnostic| diagnostic.severity == Severity::Error)
+        self.shown
+            .iter()
+            .any(|diagnostic| diagnostic.severity == Severity::Error)
     }
 
     /// How many there are of each kind, in words; None if there are none.
     pub fn count_summary(&self) -> Option<String> {
-        let count = |severity| self.shown.iter().filter(|diagnostic| diagnostic.severity == severity).count();
+        let count = |severity| {
+            self.shown
+                .iter()
+                .filter(|diagnostic| diagnostic.severity == severity)
+                .count()
+        };
         let some = |n: usize, word: &str| (n > 0).then(|| count_with_noun(n as u64, word));
-        let shown = [some(count(Severity::Error), "error"), some(count(Severity::Warning), "warning")];
+        let shown = [
+            some(count(Severity::Error), "error"),
+            some(count(Severity::Warning), "warning"),
+        ];
         let unshown = (self.more > 0).then(|| format!("{} more not shown", self.more));
         let all: Vec<String> = shown.into_iter().chain([unshown]).flatten().collect();
         (!all.is_empty()).then(|| all.join(", "))
@@ -123,7 +152,11 @@ impl fmt::Display for Diagnostics {
             write!(f, "{diagnostic}\n\n")?;
         }
         let file = self.shown.first().map_or("", |diagnostic| &diagnostic.file);
-        write!(f, "{file}: {}", self.count_summary().unwrap_or_else(|| "no errors".to_owned()))
+        write!(
+            f,
+            "{file}: {}",
+            self.count_summary().unwrap_or_else(|| "no errors".to_owned())
+        )
     }
 }
 

@@ -58,12 +58,16 @@ impl Draft {
             let (text, lines) = self.toml_and_step_line_numbers(&left_out);
             let diagnostics = check("export", &text).shown;
             let Some(error) = diagnostics.iter().find(|c| c.severity == Severity::Error) else {
-                let reasons = left_out.iter().map(|(n, why)| format!("{}: {why}", describe(&self.entries[*n])));
+                let reasons = left_out
+                    .iter()
+                    .map(|(n, why)| format!("{}: {why}", describe(&self.entries[*n])));
                 return Ok((text, reasons.collect()));
             };
             // The last entry that starts before the error. Each is left out once, so the loop ends.
             let entry = lines.partition_point(|first| *first <= error.line).checked_sub(1);
-            let entry = entry.filter(|n| !left_out.contains_key(n)).ok_or_else(|| error.to_string())?;
+            let entry = entry
+                .filter(|n| !left_out.contains_key(n))
+                .ok_or_else(|| error.to_string())?;
             left_out.insert(entry, error.message.clone());
         }
     }
@@ -75,7 +79,11 @@ impl Draft {
         for (n, entry) in self.entries.iter().enumerate() {
             let piece = match omitted_step_reasons.get(&n) {
                 Some(why) => {
-                    format!("# left out: {}\n# {}\n\n", collapse_whitespace(&describe(entry)), collapse_whitespace(why))
+                    format!(
+                        "# left out: {}\n# {}\n\n",
+                        collapse_whitespace(&describe(entry)),
+                        collapse_whitespace(why)
+                    )
                 }
                 None => step_toml(entry, self.command_within_ms),
             };
@@ -103,9 +111,14 @@ impl Draft {
         text.extend(self.topology.nodes.iter().map(node_toml));
         text.extend(self.topology.distances.iter().map(distance_toml));
         text.extend(self.topology.subscriptions.iter().map(subscription_toml));
-        let settings = self.topology.settings.iter().filter(|(name, _)| settings::is_setting_allowed(name));
-        let settings: String =
-            settings.map(|(name, value)| format!("{} = {}\n", toml_key(name), quote_toml_string(value))).collect();
+        let settings = self
+            .topology
+            .settings
+            .iter()
+            .filter(|(name, _)| settings::is_setting_allowed(name));
+        let settings: String = settings
+            .map(|(name, value)| format!("{} = {}\n", toml_key(name), quote_toml_string(value)))
+            .collect();
         if !settings.is_empty() {
             text.push_str(&format!("[settings]\n{settings}\n"));
         }
@@ -115,7 +128,12 @@ impl Draft {
 
 fn node_toml(plan: &NodePlan) -> String {
     let line = |field, name: &Option<NodeName>| name.as_ref().map_or(String::new(), |n| format!("{field} = \"{n}\"\n"));
-    let lines = [line("follows", &plan.upstream), line("group", &plan.group), line("region", &plan.region)].concat();
+    let lines = [
+        line("follows", &plan.upstream),
+        line("group", &plan.group),
+        line("region", &plan.region),
+    ]
+    .concat();
     format!("[[cluster.node]]\nname = \"{}\"\n{lines}\n", plan.name)
 }
 
@@ -131,7 +149,11 @@ fn subscription_toml(of: &Subscription) -> String {
 
 /// The name of an extension's setting has a dot in it.
 fn toml_key(name: &str) -> String {
-    if name.contains('.') { quote_toml_string(name) } else { name.to_owned() }
+    if name.contains('.') {
+        quote_toml_string(name)
+    } else {
+        name.to_owned()
+    }
 }
 
 fn writer_toml(plan: &WriterPlan) -> String {
@@ -147,7 +169,11 @@ fn step_toml(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
     let body = match entry {
         DraftStep::Say(text) => format!("say = {}", quote_toml_string(text)),
         DraftStep::Pause(ms) => format!("pause = \"{ms}ms\""),
-        DraftStep::Do { commands, together, may_fail } => {
+        DraftStep::Do {
+            commands,
+            together,
+            may_fail,
+        } => {
             let flag = |on: &bool, name: &str| if *on { format!("\n{name} = true") } else { String::new() };
             let within = command_within_ms.map_or(String::new(), |ms| format!("\nwithin = \"{ms}ms\""));
             format!(
@@ -168,7 +194,13 @@ fn step_toml(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
 fn format_commands(commands: &[Command]) -> String {
     match commands {
         [one] => quote_toml_string(&one.to_string()),
-        many => format!("[{}]", many.iter().map(|c| quote_toml_string(&c.to_string())).collect::<Vec<_>>().join(", ")),
+        many => format!(
+            "[{}]",
+            many.iter()
+                .map(|c| quote_toml_string(&c.to_string()))
+                .collect::<Vec<_>>()
+                .join(", ")
+        ),
     }
 }
 
@@ -197,8 +229,11 @@ mod tests {
     use crate::scenario::{Diagnostics, parse};
 
     fn draft(commands: &[&str]) -> Draft {
-        let entry =
-            |text: &&str| DraftStep::Do { commands: vec![text.parse().unwrap()], together: false, may_fail: false };
+        let entry = |text: &&str| DraftStep::Do {
+            commands: vec![text.parse().unwrap()],
+            together: false,
+            may_fail: false,
+        };
         Draft {
             title: "T".into(),
             summary: "S".into(),
@@ -210,15 +245,24 @@ mod tests {
 
     #[test]
     fn invalid_steps_are_omitted_and_reported() {
-        let draft =
-            draft(&["set work_mem '8MB'", "start s1", "kill s1", "start s1", "set archive_command 'x'", "verify"]);
+        let draft = draft(&[
+            "set work_mem '8MB'",
+            "start s1",
+            "kill s1",
+            "start s1",
+            "set archive_command 'x'",
+            "verify",
+        ]);
         let (text, out) = draft.to_valid_toml_and_omissions().unwrap();
         assert_eq!(check("export", &text), Diagnostics::default(), "{text}");
         assert!(
             out.len() == 2 && out[0].starts_with("start s1: ") && out[1].starts_with("set archive_command"),
             "{out:?}"
         );
-        assert!(text.contains("# left out: start s1\n") && text.matches("do = \"start s1\"").count() == 1, "{text}");
+        assert!(
+            text.contains("# left out: start s1\n") && text.matches("do = \"start s1\"").count() == 1,
+            "{text}"
+        );
     }
 
     #[test]
@@ -227,11 +271,18 @@ mod tests {
         let command: Command = "sql p SELECT '${x}', E'\\n' \"q\"".parse().unwrap();
         let entries = vec![
             DraftStep::Say(narration.to_owned()),
-            DraftStep::Do { commands: vec![command.clone()], together: false, may_fail: true },
+            DraftStep::Do {
+                commands: vec![command.clone()],
+                together: false,
+                may_fail: true,
+            },
         ];
         let text = Draft { entries, ..draft(&[]) }.to_toml();
         let lesson = parse("t", &text).unwrap_or_else(|e| panic!("{e}"));
         let kinds: Vec<_> = lesson.script.steps.iter().map(|s| s.kind.clone()).collect();
-        assert_eq!(kinds, [StepKind::Say(narration.to_owned()), StepKind::Do(vec![command])]);
+        assert_eq!(
+            kinds,
+            [StepKind::Say(narration.to_owned()), StepKind::Do(vec![command])]
+        );
     }
 }

@@ -29,7 +29,10 @@ pub struct Edition {
 
 impl Default for Edition {
     fn default() -> Self {
-        Self { major: POSTGRES, solution: 1 }
+        Self {
+            major: POSTGRES,
+            solution: 1,
+        }
     }
 }
 
@@ -44,7 +47,9 @@ impl Edition {
     pub(super) fn all_editions_self_first(self, majors: &BTreeSet<u32>, solution_total: u32) -> Vec<Self> {
         let majors = once(self.major).chain(majors.iter().copied().filter(|major| *major != self.major));
         let solutions = once(self.solution).chain((1..=solution_total).filter(|solution| *solution != self.solution));
-        solutions.flat_map(|solution| majors.clone().map(move |major| Self { major, solution })).collect()
+        solutions
+            .flat_map(|solution| majors.clone().map(move |major| Self { major, solution }))
+            .collect()
     }
 }
 
@@ -53,16 +58,26 @@ pub(super) fn majors_where_steps_differ(reader: &mut FileReader<'_>, steps: &[To
     let mut majors = BTreeSet::new();
     for step in steps {
         let (since, until) = (step.number("since"), step.number("until"));
-        let span = step.key_span(if until.is_some() { "until" } else { "since" }).unwrap_or(0..0);
+        let span = step
+            .key_span(if until.is_some() { "until" } else { "since" })
+            .unwrap_or(0..0);
         if since.zip(until).is_some_and(|(since, until)| since > until) {
             reader.error(span, "this step never runs: `until` is earlier than `since`");
             continue;
         }
         // A number that is not a version was already reported by `check_shape`.
         let version = |number: &u32| (10..100).contains(number);
-        majors.extend(since.filter(version).into_iter().chain(until.filter(version).map(|last| last + 1)));
+        majors.extend(
+            since
+                .filter(version)
+                .into_iter()
+                .chain(until.filter(version).map(|last| last + 1)),
+        );
         if majors.len() > CHANGES_MAX {
-            reader.error(span, format!("the steps change with {CHANGES_MAX} versions of PostgreSQL at most"));
+            reader.error(
+                span,
+                format!("the steps change with {CHANGES_MAX} versions of PostgreSQL at most"),
+            );
             return BTreeSet::new();
         }
     }
@@ -76,11 +91,16 @@ pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>
     let numbers: BTreeSet<u32> = steps.iter().flat_map(|step| step.numbers("solution")).collect();
     let last = numbers.last().copied().unwrap_or(0).min(SOLUTIONS_MAX);
     if let Some(missing) = (1..last).find(|solution| !numbers.contains(solution)) {
-        reader
-            .error(first("solution").unwrap_or(0..0), format!("there is a solution {last} but no solution {missing}"));
+        reader.error(
+            first("solution").unwrap_or(0..0),
+            format!("there is a solution {last} but no solution {missing}"),
+        );
     }
     if let (0, Some(task), false) = (last, first("task"), is_student_copy) {
-        reader.warning(task, "this task has no solution: add the steps that solve it, with solution = 1");
+        reader.warning(
+            task,
+            "this task has no solution: add the steps that solve it, with solution = 1",
+        );
     }
     last
 }
@@ -97,8 +117,15 @@ pub(super) fn read_steps_per_edition(
         reader.error(more.span(), too_many);
         return Vec::new();
     }
-    let mut sequences: Vec<_> = editions.iter().map(|edition| (*edition, StepSequence::default())).collect();
-    for table in file.tables("step").iter().filter(|step| editions.iter().any(|edition| edition.includes_step(step))) {
+    let mut sequences: Vec<_> = editions
+        .iter()
+        .map(|edition| (*edition, StepSequence::default()))
+        .collect();
+    for table in file
+        .tables("step")
+        .iter()
+        .filter(|step| editions.iter().any(|edition| edition.includes_step(step)))
+    {
         for round in steps::read_repetitions(reader, table) {
             let sequence = sequences.iter().find(|(edition, _)| edition.includes_step(table));
             let goal = sequence.and_then(|(_, sequence)| sequence.goal.as_ref());
@@ -110,14 +137,20 @@ pub(super) fn read_steps_per_edition(
                     return Vec::new();
                 }
                 if sequence.bytes > TEXT_MAX {
-                    let why = format!("with its repetitions a lesson has at most {} MiB of text", TEXT_MAX >> 20);
+                    let why = format!(
+                        "with its repetitions a lesson has at most {} MiB of text",
+                        TEXT_MAX >> 20
+                    );
                     reader.error(table.heading.clone(), why);
                     return Vec::new();
                 }
             }
         }
     }
-    sequences.into_iter().map(|(edition, sequence)| (edition, sequence.finish(reader))).collect()
+    sequences
+        .into_iter()
+        .map(|(edition, sequence)| (edition, sequence.finish(reader)))
+        .collect()
 }
 
 /// The steps of one edition so far, and the items still to be inserted.
@@ -140,18 +173,26 @@ impl StepSequence {
         if !parsed.has_action {
             return;
         }
-        let Annotations { chapter, hints, notes, .. } = take(&mut self.annotations);
+        let Annotations {
+            chapter, hints, notes, ..
+        } = take(&mut self.annotations);
         let Some(mut placed) = parsed.placed else { return };
         let step = &mut placed.step;
         (step.chapter, step.hints, step.note) = (chapter, hints, (!notes.is_empty()).then(|| notes.join("\n\n")));
         if !step.is_solution {
             self.steps.extend(self.goal.take());
         } else if self.goal.is_none() {
-            reader.error(placed.span.clone(), "this step is part of a solution, but there is no task before it");
+            reader.error(
+                placed.span.clone(),
+                "this step is part of a solution, but there is no task before it",
+            );
         }
         if step.is_text() {
             if step.is_solution {
-                reader.error(placed.span.clone(), "a text in a solution is never shown: put it after the goal");
+                reader.error(
+                    placed.span.clone(),
+                    "a text in a solution is never shown: put it after the goal",
+                );
             }
             self.reveal(Some(&placed.span));
         }
@@ -168,7 +209,12 @@ impl StepSequence {
     /// Adds the answer to the open question, if there is one. It has the position of the text that follows, or else of the question.
     fn reveal(&mut self, next: Option<&Span>) {
         let Some(asked) = self.question.take() else { return };
-        let SpannedStep { step: question, marks, span, .. } = &mut self.steps[asked];
+        let SpannedStep {
+            step: question,
+            marks,
+            span,
+            ..
+        } = &mut self.steps[asked];
         let step = Step {
             show: question.show.clone(),
             // What the question points at is shown only after the fault.
@@ -176,16 +222,27 @@ impl StepSequence {
             holds: question.holds.take(),
             ..Step::new(format!("answer to: {}", question.name), StepKind::Reveal(asked))
         };
-        let answer = SpannedStep { marks: marks.clone(), ..SpannedStep::implied_by_text(step, next.unwrap_or(span)) };
+        let answer = SpannedStep {
+            marks: marks.clone(),
+            ..SpannedStep::implied_by_text(step, next.unwrap_or(span))
+        };
         self.steps.push(answer);
     }
 
     fn finish(mut self, reader: &mut FileReader<'_>) -> Vec<SpannedStep> {
         self.steps.extend(self.goal.take());
         self.reveal(None);
-        let Annotations { chapter, hints, notes, heading } = self.annotations;
+        let Annotations {
+            chapter,
+            hints,
+            notes,
+            heading,
+        } = self.annotations;
         if chapter.is_some() || !hints.is_empty() || !notes.is_empty() {
-            reader.error(heading, "a chapter, hint or note belongs to the step after it, and there is none");
+            reader.error(
+                heading,
+                "a chapter, hint or note belongs to the step after it, and there is none",
+            );
         }
         self.steps
     }

@@ -83,11 +83,23 @@ impl TableSchema {
 }
 
 const fn required_field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field { name, kind, required: true, with: &[], help }
+    Field {
+        name,
+        kind,
+        required: true,
+        with: &[],
+        help,
+    }
 }
 
 const fn optional_field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field { name, kind, required: false, with: &[], help }
+    Field {
+        name,
+        kind,
+        required: false,
+        with: &[],
+        help,
+    }
 }
 
 const fn action_specific_field(
@@ -96,7 +108,13 @@ const fn action_specific_field(
     kind: FieldKind,
     help: &'static str,
 ) -> Field {
-    Field { name, kind, required: false, with, help }
+    Field {
+        name,
+        kind,
+        required: false,
+        with,
+        help,
+    }
 }
 
 /// Released field names and their standard names. Files may use either.
@@ -129,15 +147,35 @@ pub static LESSON: TableSchema = TableSchema {
             FieldKind::Integer(10, 99),
             "the major version of PostgreSQL that it needs at least",
         ),
-        optional_field("cluster", FieldKind::Table(&CLUSTER), "the nodes; p with two standbys when left out"),
+        optional_field(
+            "cluster",
+            FieldKind::Table(&CLUSTER),
+            "the nodes; p with two standbys when left out",
+        ),
         optional_field("settings", FieldKind::Scalars, "PostgreSQL settings of every node"),
         optional_field("writer", FieldKind::Table(&WRITER), "the writer's initial settings"),
-        optional_field("vars", FieldKind::Scalars, "what ${name} stands for in the texts of the steps"),
+        optional_field(
+            "vars",
+            FieldKind::Scalars,
+            "what ${name} stands for in the texts of the steps",
+        ),
         optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
-        optional_field("own_server", FieldKind::Texts, "the recipes of the cheat sheet that the lesson ends with"),
-        optional_field("see_also", FieldKind::Texts, "more recipes: the last text names them, and a key shows them"),
+        optional_field(
+            "own_server",
+            FieldKind::Texts,
+            "the recipes of the cheat sheet that the lesson ends with",
+        ),
+        optional_field(
+            "see_also",
+            FieldKind::Texts,
+            "more recipes: the last text names them, and a key shows them",
+        ),
         OWN_RECIPES,
-        optional_field("student_copy", FieldKind::Text, "the original's fingerprint; `replab student-copy` sets it"),
+        optional_field(
+            "student_copy",
+            FieldKind::Text,
+            "the original's fingerprint; `replab student-copy` sets it",
+        ),
         optional_field(
             "original_has_sql",
             FieldKind::Flag,
@@ -152,9 +190,21 @@ pub static COURSE: TableSchema = TableSchema {
     fields: &[
         required_field("title", FieldKind::Text, "what it is called"),
         optional_field("summary", FieldKind::Text, "what it teaches, in a line"),
-        optional_field("language", FieldKind::Text, "the language tag of its lessons; default: en"),
-        optional_field("core", FieldKind::Texts, "the lessons that a beginner should play first"),
-        optional_field("class", FieldKind::Texts, "the lessons that `replab class` plays by default"),
+        optional_field(
+            "language",
+            FieldKind::Text,
+            "the language tag of its lessons; default: en",
+        ),
+        optional_field(
+            "core",
+            FieldKind::Texts,
+            "the lessons that a beginner should play first",
+        ),
+        optional_field(
+            "class",
+            FieldKind::Texts,
+            "the lessons that `replab class` plays by default",
+        ),
         optional_field("part", FieldKind::Tables(&PART), "the parts, in order"),
     ],
 };
@@ -163,12 +213,19 @@ static PART: TableSchema = TableSchema {
     what: "a part",
     fields: &[
         required_field("title", FieldKind::Text, "its subject"),
-        required_field("lessons", FieldKind::Texts, "files in the course's folder or built-in lessons, in order"),
+        required_field(
+            "lessons",
+            FieldKind::Texts,
+            "files in the course's folder or built-in lessons, in order",
+        ),
     ],
 };
 
 /// The file of the shipped recipes.
-pub static RECIPES: TableSchema = TableSchema { what: "a list of recipes", fields: &[OWN_RECIPES] };
+pub static RECIPES: TableSchema = TableSchema {
+    what: "a list of recipes",
+    fields: &[OWN_RECIPES],
+};
 
 const OWN_RECIPES: Field = optional_field(
     "recipe",
@@ -182,7 +239,11 @@ static RECIPE: TableSchema = TableSchema {
         optional_field("name", FieldKind::Text, "what `own_server` calls a shipped recipe"),
         required_field("title", FieldKind::Text, "what it achieves"),
         optional_field("text", FieldKind::Text, "what to know first, in markdown"),
-        optional_field("needs", FieldKind::Texts, "the recipes of the cheat sheet that must be followed before it"),
+        optional_field(
+            "needs",
+            FieldKind::Texts,
+            "the recipes of the cheat sheet that must be followed before it",
+        ),
         required_field("commands", FieldKind::Text, "what to type"),
         optional_field("query", FieldKind::Text, "the query that shows the effect"),
         optional_field("manual", FieldKind::Text, "the address of a page of the manual"),
@@ -203,7 +264,11 @@ pub static TOPOLOGY: TableSchema = TableSchema {
 static CLUSTER: TableSchema = TableSchema {
     what: "the cluster",
     fields: &[
-        optional_field("standbys", FieldKind::Integer(0, 16), "primary p and this many standbys s1, s2, ..."),
+        optional_field(
+            "standbys",
+            FieldKind::Integer(0, 16),
+            "primary p and this many standbys s1, s2, ...",
+        ),
         optional_field("node", FieldKind::Tables(&NODE), "or node by node, upstream first"),
         optional_field(
             "archive",
@@ -235,9 +300,16 @@ static SUBSCRIPTION: TableSchema = TableSchema {
     ],
 };
 
-const CLIENTS: Field =
-    optional_field("clients", FieldKind::Text, "the clients' region; default: that of the initial primary");
-const DISTANCES: Field = optional_field("distance", FieldKind::Tables(&DISTANCE), "the distances between regions");
+const CLIENTS: Field = optional_field(
+    "clients",
+    FieldKind::Text,
+    "the clients' region; default: that of the initial primary",
+);
+const DISTANCES: Field = optional_field(
+    "distance",
+    FieldKind::Tables(&DISTANCE),
+    "the distances between regions",
+);
 
 static DISTANCE: TableSchema = TableSchema {
     what: "a distance",
@@ -265,8 +337,16 @@ static WRITER: TableSchema = TableSchema {
     what: "the writer",
     fields: &[
         optional_field("clients", FieldKind::Integer(0, 64), "how many clients write"),
-        optional_field("rate", FieldKind::Rate, "writes per second over all clients, or \"max\""),
-        optional_field("commit", FieldKind::Word(CommitLevel::WORDS), "synchronous_commit of its sessions"),
+        optional_field(
+            "rate",
+            FieldKind::Rate,
+            "writes per second over all clients, or \"max\"",
+        ),
+        optional_field(
+            "commit",
+            FieldKind::Word(CommitLevel::WORDS),
+            "synchronous_commit of its sessions",
+        ),
         optional_field("paused", FieldKind::Flag, "whether it starts paused"),
     ],
 };
@@ -274,8 +354,16 @@ static WRITER: TableSchema = TableSchema {
 pub static GOAL_QUERY: TableSchema = TableSchema {
     what: "a goal's query",
     fields: &[
-        optional_field("shell", FieldKind::Text, "instead of sql and value: a line of sh that must exit with 0"),
-        optional_field("sql", FieldKind::Text, "the query; the lab repeats it, read-only, as the lesson's role"),
+        optional_field(
+            "shell",
+            FieldKind::Text,
+            "instead of sql and value: a line of sh that must exit with 0",
+        ),
+        optional_field(
+            "sql",
+            FieldKind::Text,
+            "the query; the lab repeats it, read-only, as the lesson's role",
+        ),
         required_field("on", FieldKind::Text, "the node that runs it"),
         optional_field("value", FieldKind::Scalar, "it must give one row with this one value"),
         optional_field("name", FieldKind::Text, "what the screen calls it; default: its text"),
@@ -285,10 +373,22 @@ pub static GOAL_QUERY: TableSchema = TableSchema {
 static FEEDBACK: TableSchema = TableSchema {
     what: "feedback",
     fields: &[
-        optional_field("when", FieldKind::Texts, "conditions: it applies only while all of them hold"),
+        optional_field(
+            "when",
+            FieldKind::Texts,
+            "conditions: it applies only while all of them hold",
+        ),
         optional_field("say", FieldKind::Text, "the sentence"),
-        optional_field("sql", FieldKind::Text, "instead of say: a query that gives the sentence, or NULL"),
-        optional_field("shell", FieldKind::Text, "instead of say: a line of sh that prints the sentence, or nothing"),
+        optional_field(
+            "sql",
+            FieldKind::Text,
+            "instead of say: a query that gives the sentence, or NULL",
+        ),
+        optional_field(
+            "shell",
+            FieldKind::Text,
+            "instead of say: a line of sh that prints the sentence, or nothing",
+        ),
         optional_field("on", FieldKind::Text, "the node that runs sql or shell"),
     ],
 };
@@ -296,7 +396,11 @@ static FEEDBACK: TableSchema = TableSchema {
 pub static STEP: TableSchema = TableSchema {
     what: "a step",
     fields: &[
-        optional_field("say", FieldKind::Text, "narration in markdown; the first line is its heading"),
+        optional_field(
+            "say",
+            FieldKind::Text,
+            "narration in markdown; the first line is its heading",
+        ),
         optional_field(
             "observe",
             FieldKind::Text,
@@ -357,7 +461,11 @@ pub static STEP: TableSchema = TableSchema {
             FieldKind::Integer(1, 1000),
             "the step runs this many times; ${n} is the number, from 1",
         ),
-        optional_field("each", FieldKind::List, "the step runs once for each; ${it} is the text"),
+        optional_field(
+            "each",
+            FieldKind::List,
+            "the step runs once for each; ${it} is the text",
+        ),
         action_specific_field(
             &TEXTS,
             "at",
@@ -443,7 +551,12 @@ pub static STEP: TableSchema = TableSchema {
             FieldKind::Time,
             "the time it may take; of do: each command; of task: the goal, after the last step of a solution",
         ),
-        action_specific_field(&["expect", "task"], "during", FieldKind::Time, "how long it must then hold"),
+        action_specific_field(
+            &["expect", "task"],
+            "during",
+            FieldKind::Time,
+            "how long it must then hold",
+        ),
         action_specific_field(
             &["ask", "task"],
             "points",
@@ -451,15 +564,30 @@ pub static STEP: TableSchema = TableSchema {
             "what a right first answer, or the learner's own solution, is worth; default: 1",
         ),
         action_specific_field(&["ask"], "choices", FieldKind::List, "what can be answered, 2 to 9"),
-        action_specific_field(&["ask"], "answer", FieldKind::Integer(1, 9), "which of them is right, from 1"),
-        action_specific_field(&["ask"], "why", FieldKind::Text, "the explanation, in markdown: shown with the answer"),
+        action_specific_field(
+            &["ask"],
+            "answer",
+            FieldKind::Integer(1, 9),
+            "which of them is right, from 1",
+        ),
+        action_specific_field(
+            &["ask"],
+            "why",
+            FieldKind::Text,
+            "the explanation, in markdown: shown with the answer",
+        ),
         action_specific_field(
             &["ask"],
             "encoded_answer",
             FieldKind::Text,
             "answer and why in a student's copy; `replab student-copy` sets it",
         ),
-        action_specific_field(&["sql"], "on", FieldKind::Text, "the node; a session that is open knows it"),
+        action_specific_field(
+            &["sql"],
+            "on",
+            FieldKind::Text,
+            "the node; a session that is open knows it",
+        ),
         action_specific_field(
             &["sql"],
             "session",
@@ -472,9 +600,19 @@ pub static STEP: TableSchema = TableSchema {
             FieldKind::Flag,
             "the lesson continues while it runs; needs a session",
         ),
-        action_specific_field(&["sql"], "value", FieldKind::Scalar, "it must give one row with this one value"),
+        action_specific_field(
+            &["sql"],
+            "value",
+            FieldKind::Scalar,
+            "it must give one row with this one value",
+        ),
         action_specific_field(&["sql"], "rows", FieldKind::Rows, "it must give exactly these rows"),
         action_specific_field(&["sql"], "error", FieldKind::Text, "it must fail with this SQLSTATE"),
-        action_specific_field(&["sql"], "notice", FieldKind::Text, "a notice or warning must have this in it"),
+        action_specific_field(
+            &["sql"],
+            "notice",
+            FieldKind::Text,
+            "a notice or warning must have this in it",
+        ),
     ],
 };

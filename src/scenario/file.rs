@@ -21,7 +21,11 @@ pub fn parse_scenario(name: &str, source: &str, edition: Edition, consent: Conse
     reader.allows_shell = is_trusted || consent == Consent::Given;
     let tree = reader.parse_and_check_toml(&fields::LESSON);
     let lesson = tree.and_then(|tree| {
-        let file = TomlTable { source, fields: &tree, heading: 0..0 };
+        let file = TomlTable {
+            source,
+            fields: &tree,
+            heading: 0..0,
+        };
         let (mut lesson, uses) = read_lesson(&mut reader, name, &file, edition)?;
         for script in lesson.by_version.values_mut().chain([&mut lesson.script]) {
             script.limits_learner_sql = !is_trusted && uses.limits_learner_sql(consent);
@@ -57,7 +61,11 @@ impl Uses {
 pub fn parse_topology(name: &str, source: &str) -> Result<Topology, Diagnostics> {
     let mut reader = FileReader::new(name, source);
     let topology = reader.parse_and_check_toml(&fields::TOPOLOGY).map(|tree| {
-        let file = TomlTable { source, fields: &tree, heading: 0..0 };
+        let file = TomlTable {
+            source,
+            fields: &tree,
+            heading: 0..0,
+        };
         let topology = cluster::read_explicit_topology(&mut reader, &file);
         if topology.nodes.is_empty() && !reader.has_errors() {
             reader.error(0..0, "a topology has at least one [[node]]");
@@ -88,10 +96,16 @@ fn read_lesson(
     }
     let closing = recipes::ClosingRecipes::read(reader, file);
     let mut scripts = BTreeMap::new();
-    let mut uses = Uses { sql: file.flag(student_copy::SQL_FIELD), ..Uses::default() };
-    for (edition, mut steps) in
-        edition::read_steps_per_edition(reader, file, &vars, requested.all_editions_self_first(&majors, solutions))
-    {
+    let mut uses = Uses {
+        sql: file.flag(student_copy::SQL_FIELD),
+        ..Uses::default()
+    };
+    for (edition, mut steps) in edition::read_steps_per_edition(
+        reader,
+        file,
+        &vars,
+        requested.all_editions_self_first(&majors, solutions),
+    ) {
         flow::check(reader, &topology, &mut steps);
         for placed in &steps {
             uses.add(&placed.step);
@@ -99,14 +113,24 @@ fn read_lesson(
         if edition.solution == requested.solution {
             let mut steps = steps.into_iter().map(|placed| placed.step).collect();
             closing.append_to(&mut steps);
-            scripts.insert(edition.major, Script { is_student_copy, ..Script::new(name, &title, &summary, steps) });
+            scripts.insert(
+                edition.major,
+                Script {
+                    is_student_copy,
+                    ..Script::new(name, &title, &summary, steps)
+                },
+            );
         }
     }
     if steps.is_empty() && !reader.has_errors() {
         reader.error(0..0, "a lesson without a [[step]] shows nothing");
     }
     let lesson = Scenario {
-        by_version: scripts.clone().into_iter().filter(|(major, _)| majors.contains(major)).collect(),
+        by_version: scripts
+            .clone()
+            .into_iter()
+            .filter(|(major, _)| majors.contains(major))
+            .collect(),
         script: scripts.remove(&requested.major)?,
         topology,
         writer: read_writer_plan(file),
@@ -121,8 +145,13 @@ fn read_lesson(
 
 /// Adds the file's `[settings]` to its cluster, and checks them.
 fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, topology: Topology) -> Topology {
-    let Some(given) = file.table("settings") else { return topology };
-    let topology = Topology { settings: given.scalar_fields_as_text(), ..topology };
+    let Some(given) = file.table("settings") else {
+        return topology;
+    };
+    let topology = Topology {
+        settings: given.scalar_fields_as_text(),
+        ..topology
+    };
     let too_low = topology.too_low_settings();
     for (key, value) in given.fields {
         let (name, span) = (key.get_ref(), span_without_quotes(file.source, value.span()));
@@ -148,7 +177,9 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
 
 fn read_writer_plan(file: &TomlTable<'_>) -> WriterPlan {
     let mut plan = WriterPlan::default();
-    let Some(writer) = file.table("writer") else { return plan };
+    let Some(writer) = file.table("writer") else {
+        return plan;
+    };
     plan.paused = writer.flag("paused");
     plan.clients = writer.number("clients").unwrap_or(plan.clients);
     if writer.has("rate") {

@@ -34,8 +34,14 @@ struct FlowChecker<'r, 'a> {
 /// Checks the steps. A step that names only its session gets the session's node.
 pub fn check(reader: &mut FileReader<'_>, topology: &Topology, steps: &mut [SpannedStep]) {
     let run = DryRun::new(topology);
-    let mut checker =
-        FlowChecker { reader, topology, run, since_wait: None, sessions: BTreeMap::new(), closed: BTreeSet::new() };
+    let mut checker = FlowChecker {
+        reader,
+        topology,
+        run,
+        since_wait: None,
+        sessions: BTreeMap::new(),
+        closed: BTreeSet::new(),
+    };
     for placed in steps.iter_mut() {
         checker.check_step(placed);
     }
@@ -55,8 +61,10 @@ fn check_learner_has_action(reader: &mut FileReader<'_>, steps: &[SpannedStep]) 
 
 /// Whether the step waits until the cluster is in some state, so that a lesson may count on the learner to bring it there.
 fn waits_for_learner(step: &Step) -> bool {
-    matches!(step.kind, StepKind::Wait { .. } | StepKind::Goal { .. } | StepKind::Expect { within_ms: 1.., .. })
-        || step.query().is_some_and(|query| query.within_ms.is_some())
+    matches!(
+        step.kind,
+        StepKind::Wait { .. } | StepKind::Goal { .. } | StepKind::Expect { within_ms: 1.., .. }
+    ) || step.query().is_some_and(|query| query.within_ms.is_some())
 }
 
 impl FlowChecker<'_, '_> {
@@ -70,7 +78,11 @@ impl FlowChecker<'_, '_> {
         let may_be_wrong = placed.step.refused.is_some();
         for target in &mut placed.step.highlights {
             if matches!(target, HighlightTarget::Part(part) if part.yields_to_node())
-                && let Some(node) = self.run.all_nodes.iter().find(|node| node.as_str() == target.to_string())
+                && let Some(node) = self
+                    .run
+                    .all_nodes
+                    .iter()
+                    .find(|node| node.as_str() == target.to_string())
             {
                 *target = HighlightTarget::Node(node.clone());
             }
@@ -105,7 +117,11 @@ impl FlowChecker<'_, '_> {
             }
             StepKind::Sql(query) => {
                 let [on, at] = [0, 1].map(|n| placed.spans.get(n).cloned().unwrap_or(span.clone()));
-                if let Sql { node, session: Some(session), .. } = &mut query.sql
+                if let Sql {
+                    node,
+                    session: Some(session),
+                    ..
+                } = &mut query.sql
                     && !(may_be_wrong && placed.names_node)
                 {
                     self.open_session_or_fill_in_node(node, session, placed.names_node, &at);
@@ -126,7 +142,10 @@ impl FlowChecker<'_, '_> {
                 self.check_condition(condition, &span);
                 self.runs().for_each(|run| run.assume_condition_holds(condition));
                 if !placed.timed {
-                    self.reader.warning(span, "a wait without a deadline: add within = \"10s\", or what it may take");
+                    self.reader.warning(
+                        span,
+                        "a wait without a deadline: add within = \"10s\", or what it may take",
+                    );
                 }
             }
             StepKind::Expect { condition, .. } => {
@@ -151,12 +170,21 @@ impl FlowChecker<'_, '_> {
 
     /// The queries of a goal, what it forbids, the target state of a "Your turn", and their feedback.
     fn check_goal_parts(&mut self, SpannedStep { step, marks, .. }: &SpannedStep) {
-        let queries = step.queries.iter().chain(step.feedback.iter().filter_map(Feedback::query));
+        let queries = step
+            .queries
+            .iter()
+            .chain(step.feedback.iter().filter_map(Feedback::query));
         for (query, span) in queries.zip(&marks.queries) {
             self.check_node_exists(&query.node, span, true);
         }
         let of_feedback = step.feedback.iter().flat_map(|entry| &entry.when);
-        for (condition, span) in step.done.iter().chain(&step.forbidden).chain(of_feedback).zip(&marks.conditions) {
+        for (condition, span) in step
+            .done
+            .iter()
+            .chain(&step.forbidden)
+            .chain(of_feedback)
+            .zip(&marks.conditions)
+        {
             self.check_condition(condition, span);
         }
         for condition in &step.done {
@@ -182,7 +210,10 @@ impl FlowChecker<'_, '_> {
                     || "its first step says where: on = \"p\"".to_owned(),
                     |n| format!("did you mean `{n}`?"),
                 );
-                self.reader.error(span.clone(), format!("session {session} is used before it is opened; {hint}"));
+                self.reader.error(
+                    span.clone(),
+                    format!("session {session} is used before it is opened; {hint}"),
+                );
                 // One diagnostic is enough: assume from here on that it is on the primary.
                 if let Some(primary) = self.topology.primary() {
                     node.clone_from(primary);
@@ -199,14 +230,18 @@ impl FlowChecker<'_, '_> {
         let closed = self.closed.remove(session);
         match self.sessions.get(session) {
             Some(at) if at != node && self.run.is_certainly_running(at) && !closed => {
-                self.reader.error(span.clone(), format!("session {session} is on {at}, not on {node}"));
+                self.reader
+                    .error(span.clone(), format!("session {session} is on {at}, not on {node}"));
             }
             _ => drop(self.sessions.insert(session.clone(), node.clone())),
         }
     }
 
     fn check_condition(&mut self, condition: &Condition, span: &Range<usize>) {
-        if let Some(why) = condition.why_always_true_or_false().or_else(|| self.condition_group_error(condition)) {
+        if let Some(why) = condition
+            .why_always_true_or_false()
+            .or_else(|| self.condition_group_error(condition))
+        {
             self.reader.error(span.clone(), why);
         }
         let node = condition.node().map(NodeName::as_str);
@@ -218,7 +253,8 @@ impl FlowChecker<'_, '_> {
         if let Some(session) = condition.session_argument() {
             if !self.sessions.contains_key(session) {
                 let name_span = self.reader.span_of_word_within(span, session.as_str());
-                self.reader.error(name_span, format!("session {session} is queried before it is opened"));
+                self.reader
+                    .error(name_span, format!("session {session} is queried before it is opened"));
             } else if condition.expected_word() == Some("closed") {
                 self.closed.insert(session.clone());
             }
@@ -228,7 +264,12 @@ impl FlowChecker<'_, '_> {
     /// What is wrong with the group that a condition names, or doesn't name.
     fn condition_group_error(&self, condition: &Condition) -> Option<String> {
         let groups = self.topology.groups();
-        let names: Vec<&str> = groups.iter().flatten().filter(|_| groups.len() > 1).map(NodeName::as_str).collect();
+        let names: Vec<&str> = groups
+            .iter()
+            .flatten()
+            .filter(|_| groups.len() > 1)
+            .map(NodeName::as_str)
+            .collect();
         let quantity = condition.quantity_name();
         match condition.group().map(NodeName::as_str) {
             Some(_) if names.is_empty() => Some(format!("`{quantity}` takes no node")),
@@ -251,7 +292,10 @@ impl FlowChecker<'_, '_> {
         let node: String = node.chars().take(40).collect();
         let gone = self.run.all_nodes.iter().any(|known| known.as_str() == node);
         let gone = if gone { "no longer a node" } else { "no node" };
-        self.reader.error(name_span, format!("there is {gone} {node}; the nodes are {}{near}", names.join(", ")));
+        self.reader.error(
+            name_span,
+            format!("there is {gone} {node}; the nodes are {}{near}", names.join(", ")),
+        );
     }
 
     /// A command that may fail may name a node that was removed.
@@ -271,15 +315,27 @@ impl FlowChecker<'_, '_> {
             return;
         }
         if !may_fail && let Some(why) = refusal::reason_if_certainly_refused(&self.run, command) {
-            if self.since_wait.as_ref().is_none_or(|run| refusal::reason_if_certainly_refused(run, command).is_some()) {
+            if self
+                .since_wait
+                .as_ref()
+                .is_none_or(|run| refusal::reason_if_certainly_refused(run, command).is_some())
+            {
                 return self.reader.error(span.clone(), why);
             }
-            self.reader.warning(span.clone(), format!("refused unless the learner acts while the lesson waits: {why}"));
+            self.reader.warning(
+                span.clone(),
+                format!("refused unless the learner acts while the lesson waits: {why}"),
+            );
         }
         if *command == Command::HEAL && self.run.is_fault_free() {
             self.reader.warning(span.clone(), "there is no fault to heal here");
         }
-        if let Some(Sql { node, session: Some(session), .. }) = command.sql() {
+        if let Some(Sql {
+            node,
+            session: Some(session),
+            ..
+        }) = command.sql()
+        {
             self.check_session_node(node, session, span);
         }
         if *command == Command::RESET {

@@ -18,10 +18,22 @@ pub fn events(text: &str) -> Parser<'_> {
 
 /// The address of a link that may be shown and followed; None for any other link or tag.
 pub fn link_address(tag: &Tag<'_>) -> Option<String> {
-    let Tag::Link { link_type, dest_url, .. } = tag else { return None };
-    let address = if *link_type == LinkType::Email { format!("mailto:{dest_url}") } else { dest_url.to_string() };
-    let has_scheme =
-        |scheme: &&str| address.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme));
+    let Tag::Link {
+        link_type, dest_url, ..
+    } = tag
+    else {
+        return None;
+    };
+    let address = if *link_type == LinkType::Email {
+        format!("mailto:{dest_url}")
+    } else {
+        dest_url.to_string()
+    };
+    let has_scheme = |scheme: &&str| {
+        address
+            .get(..scheme.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(scheme))
+    };
     (LINK_SCHEMES.iter().any(has_scheme) && !address.contains(is_terminal_control_char)).then_some(address)
 }
 
@@ -43,26 +55,41 @@ pub fn plain_text(markdown: &str) -> String {
 /// Removes the indentation that all lines of a text have in common: Markdown would make a code block of it. A single line stays as it is.
 pub(super) fn remove_common_indentation(text: &str) -> String {
     let indentation = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
-    let common = text.lines().filter(|line| !line.trim().is_empty()).map(indentation).min().unwrap_or(0);
+    let common = text
+        .lines()
+        .filter(|line| !line.trim().is_empty())
+        .map(indentation)
+        .min()
+        .unwrap_or(0);
     if common == 0 || !text.contains('\n') {
         return text.to_owned();
     }
-    text.split_inclusive('\n').map(|line| &line[common.min(indentation(line))..]).collect()
+    text.split_inclusive('\n')
+        .map(|line| &line[common.min(indentation(line))..])
+        .collect()
 }
 
 /// Warns of the images and links that learners won't get.
 pub(super) fn check_steps(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) {
-    let texts = steps.iter().flat_map(|step| FIELDS.into_iter().flat_map(move |field| step.texts(field)));
+    let texts = steps
+        .iter()
+        .flat_map(|step| FIELDS.into_iter().flat_map(move |field| step.texts(field)));
     for text in texts.filter(|text| text.text.contains([']', '<'])) {
         for event in events(&text.text) {
             let Event::Start(tag) = event else { continue };
             let (address, message) = if let Tag::Image { dest_url, .. } = &tag {
-                (dest_url, "an image isn't shown, only its description: link to it instead")
+                (
+                    dest_url,
+                    "an image isn't shown, only its description: link to it instead",
+                )
             } else if let Tag::Link { dest_url, .. } = &tag
                 && link_address(&tag).is_none()
                 && !dest_url.contains("${")
             {
-                (dest_url, "only this link's text is shown: an address must begin with https://, http:// or mailto:")
+                (
+                    dest_url,
+                    "only this link's text is shown: an address must begin with https://, http:// or mailto:",
+                )
             } else {
                 continue;
             };

@@ -36,7 +36,13 @@ pub static SHIPPED_RECIPES: LazyLock<Vec<Recipe>> = LazyLock::new(|| {
     let source = include_str!("../../assets/recipes.toml");
     let mut reader = FileReader::new("assets/recipes.toml", source);
     let tree = reader.parse_and_check_toml(&fields::RECIPES);
-    let all = tree.map(|tree| Recipe::all_in(&TomlTable { source, fields: &tree, heading: 0..0 }));
+    let all = tree.map(|tree| {
+        Recipe::all_in(&TomlTable {
+            source,
+            fields: &tree,
+            heading: 0..0,
+        })
+    });
     let (all, diagnostics) = reader.finish(all);
     all.unwrap_or_else(|| unreachable!("the tests read this file: {diagnostics}"))
 });
@@ -46,12 +52,20 @@ impl Recipe {
         let read = |table: &TomlTable<'_>| {
             let [name, title, text, commands, query, manual] = ["name", "title", "text", "commands", "query", "manual"]
                 .map(|field| {
-                    table
-                        .text(field)
-                        .map_or(String::new(), |value| remove_common_indentation(&value.text).trim().to_owned())
+                    table.text(field).map_or(String::new(), |value| {
+                        remove_common_indentation(&value.text).trim().to_owned()
+                    })
                 });
             let needs = table.texts("needs").into_iter().map(|name| name.text).collect();
-            Self { name, title, text, needs, commands, query, manual }
+            Self {
+                name,
+                title,
+                text,
+                needs,
+                commands,
+                query,
+                manual,
+            }
         };
         file.tables("recipe").iter().map(read).collect()
     }
@@ -68,23 +82,39 @@ impl Recipe {
 
     /// Its text, its code and its link, in markdown.
     pub fn markdown(&self) -> String {
-        let needed =
-            self.needs.iter().filter_map(|name| Self::shipped(name)).map(|recipe| format!("\"{}\"", recipe.title));
-        let first = if self.needs.is_empty() { String::new() } else { format!("After {}. ", joined(needed, " and ")) };
+        let needed = self
+            .needs
+            .iter()
+            .filter_map(|name| Self::shipped(name))
+            .map(|recipe| format!("\"{}\"", recipe.title));
+        let first = if self.needs.is_empty() {
+            String::new()
+        } else {
+            format!("After {}. ", joined(needed, " and "))
+        };
 
         let code = format!("{}\n{}", self.commands, self.query);
         let longest_run = code.split(|c| c != '`').map(str::len).max().unwrap_or(0);
         let fence = "`".repeat(longest_run.max(2) + 1);
 
         let is_address = self.manual.starts_with("http") && !self.manual.contains([' ', '<', '>']);
-        let manual = if is_address { format!("<{}>", self.manual) } else { self.manual.clone() };
-        format!("{first}{}\n\n{fence}\n{}\n{fence}\n\n{manual}", self.text, code.trim()).trim_end().to_owned()
+        let manual = if is_address {
+            format!("<{}>", self.manual)
+        } else {
+            self.manual.clone()
+        };
+        format!("{first}{}\n\n{fence}\n{}\n{fence}\n\n{manual}", self.text, code.trim())
+            .trim_end()
+            .to_owned()
     }
 }
 
 /// The recipes that the text on the screen only names.
 pub fn related_recipes(script: &Script) -> impl Iterator<Item = &'static Recipe> {
-    let names = script.displayed_text_step().into_iter().flat_map(|step| &step.related_recipes);
+    let names = script
+        .displayed_text_step()
+        .into_iter()
+        .flat_map(|step| &step.related_recipes);
     names.filter_map(|name| Recipe::shipped(name))
 }
 
@@ -101,30 +131,49 @@ impl ClosingRecipes {
     pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Self {
         let count = file.texts("own_server").len() + file.items("recipe").len();
         if count > RECIPES_MAX {
-            let span = file.key_span("own_server").or_else(|| file.key_span("recipe")).unwrap_or(0..0);
+            let span = file
+                .key_span("own_server")
+                .or_else(|| file.key_span("recipe"))
+                .unwrap_or(0..0);
             reader.error(span, format!("a lesson ends with at most {RECIPES_MAX} recipes"));
             return Self::default();
         }
 
         let mut shown: Vec<Recipe> = find_shipped(reader, file, "own_server").into_iter().cloned().collect();
         let mut related = find_shipped(reader, file, "see_also");
-        related.extend(shown.iter().flat_map(|recipe| &recipe.needs).filter_map(|name| Recipe::shipped(name)));
+        related.extend(
+            shown
+                .iter()
+                .flat_map(|recipe| &recipe.needs)
+                .filter_map(|name| Recipe::shipped(name)),
+        );
         for own in file.tables("recipe") {
             related.extend(find_shipped(reader, &own, "needs"));
         }
         let needed: Vec<&String> = related.iter().flat_map(|recipe| &recipe.needs).collect();
         let is_related =
             |recipe: &&Recipe| (related.contains(recipe) || needed.contains(&&recipe.name)) && !shown.contains(recipe);
-        let related = SHIPPED_RECIPES.iter().filter(is_related).map(|recipe| recipe.name.clone()).collect();
+        let related = SHIPPED_RECIPES
+            .iter()
+            .filter(is_related)
+            .map(|recipe| recipe.name.clone())
+            .collect();
 
         shown.extend(Recipe::all_in(file));
         // The list of steps shows headings, so the title stays out of them: it could give an exercise away.
         let step = |(number, recipe): (usize, &Recipe)| {
-            let part = if count > 1 { format!(" ({number} of {count})") } else { String::new() };
+            let part = if count > 1 {
+                format!(" ({number} of {count})")
+            } else {
+                String::new()
+            };
             let text = format!("# {RECIPE_HEADING}{part}\n\n{}", recipe.markdown_with_title());
             Step::new(format!("{RECIPE_HEADING}{part}"), StepKind::Say(text))
         };
-        Self { steps: (1..).zip(&shown).map(step).collect(), related }
+        Self {
+            steps: (1..).zip(&shown).map(step).collect(),
+            related,
+        }
     }
 
     /// Ends a lesson with them.
@@ -148,7 +197,10 @@ fn find_shipped(reader: &mut FileReader<'_>, table: &TomlTable<'_>, field: &str)
             let names = || SHIPPED_RECIPES.iter().map(|recipe| recipe.name.as_str());
             let hint = match closest_spelling(&name.text, names()) {
                 Some(near) => format!("did you mean `{near}`?"),
-                None => format!("write a [[recipe]], or name one of {}", names().collect::<Vec<_>>().join(", ")),
+                None => format!(
+                    "write a [[recipe]], or name one of {}",
+                    names().collect::<Vec<_>>().join(", ")
+                ),
             };
             reader.error(name.span, format!("there is no recipe `{:.40}`; {hint}", name.text));
         }

@@ -9,7 +9,10 @@ use std::path::Path;
 pub fn open(path: &Path) -> io::Result<File> {
     let kind = fs::metadata(path)?.file_type();
     if !kind.is_file() {
-        return Err(io::Error::other(format!("it is {}, not a regular file", describe_file_type(kind))));
+        return Err(io::Error::other(format!(
+            "it is {}, not a regular file",
+            describe_file_type(kind)
+        )));
     }
     File::open(path)
 }
@@ -25,5 +28,8 @@ fn describe_file_type(kind: FileType) -> &'static str {
 
 /// Whether a file's bytes begin as UTF-16 text does: with a byte order mark, or with an ASCII character in two bytes.
 pub fn is_utf16(bytes: &[u8]) -> bool {
-    matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..0x80, 0, ..] | [0, 1..0x80, ..])
+    matches!(
+        bytes,
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..0x80, 0, ..] | [0, 1..0x80, ..]
+    )
 }

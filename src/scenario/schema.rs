@@ -4,8 +4,12 @@ use serde_json::{Map, Value, json};
 
 use super::fields::{ACTIONS, ALIASES, Field, FieldKind, GOAL_QUERY, LESSON, TableSchema};
 
-const NEEDS: [(&str, &[&str]); 4] =
-    [("ask", &["choices", "answer", "why"]), ("background", &["session"]), ("task", &["goal"]), ("done", &["you"])];
+const NEEDS: [(&str, &[&str]); 4] = [
+    ("ask", &["choices", "answer", "why"]),
+    ("background", &["session"]),
+    ("task", &["goal"]),
+    ("done", &["you"]),
+];
 
 /// The schema of a lesson, in draft 7: taplo and other editors of TOML read no later one.
 pub fn lesson_json_schema() -> Value {
@@ -17,8 +21,11 @@ pub fn lesson_json_schema() -> Value {
 }
 
 fn table_json_schema(shape: &TableSchema) -> Value {
-    let mut properties: Map<String, Value> =
-        shape.fields.iter().map(|f| (f.name.to_owned(), field_json_schema(f))).collect();
+    let mut properties: Map<String, Value> = shape
+        .fields
+        .iter()
+        .map(|f| (f.name.to_owned(), field_json_schema(f)))
+        .collect();
     for (alias, standard) in ALIASES {
         if let Some(mut property) = properties.get(standard).cloned() {
             property["description"] = json!(format!("deprecated: use `{standard}`"));
@@ -42,8 +49,15 @@ fn table_json_schema(shape: &TableSchema) -> Value {
 /// A step has one action, or none and belongs to the next step. Some fields go with some actions only.
 fn add_step_rules(schema: &mut Value, shape: &TableSchema) {
     let each = |names: &[&str]| -> Vec<Value> {
-        let aliases = ALIASES.iter().filter(|(_, standard)| names.contains(standard)).map(|(alias, _)| alias);
-        names.iter().chain(aliases).map(|name| json!({ "required": [name] })).collect()
+        let aliases = ALIASES
+            .iter()
+            .filter(|(_, standard)| names.contains(standard))
+            .map(|(alias, _)| alias);
+        names
+            .iter()
+            .chain(aliases)
+            .map(|name| json!({ "required": [name] }))
+            .collect()
     };
     let mut exactly_one = each(&ACTIONS);
     exactly_one.push(json!({ "not": { "anyOf": each(&ACTIONS) } }));

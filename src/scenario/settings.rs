@@ -71,7 +71,17 @@ fn parse_setting_info_line(line: &str) -> Option<(&str, SettingInfo<'_>)> {
     let [name, kind, unit, least, greatest, change, words] = line.split('\t').collect::<Vec<_>>()[..] else {
         return None;
     };
-    Some((name, SettingInfo { kind, unit, min: least.parse().ok(), max: greatest.parse().ok(), change, words }))
+    Some((
+        name,
+        SettingInfo {
+            kind,
+            unit,
+            min: least.parse().ok(),
+            max: greatest.parse().ok(),
+            change,
+            words,
+        },
+    ))
 }
 
 /// Like `check_name`, but doesn't search for a similar name, which takes time.
@@ -87,7 +97,9 @@ pub fn check_name(name: &str) -> Result<(), String> {
     }
     let lower = name.to_ascii_lowercase();
     if FORBIDDEN_SETTINGS.contains(&lower.as_str()) {
-        return Err(format!("`{name}` can't be set by a lesson: it runs programs, loads code or moves the server"));
+        return Err(format!(
+            "`{name}` can't be set by a lesson: it runs programs, loads code or moves the server"
+        ));
     }
     Err(match closest_spelling(&lower, SETTINGS.keys().copied()) {
         Some(near) => format!("PostgreSQL has no setting `{name:.40}`; did you mean `{near}`?"),
@@ -98,7 +110,9 @@ pub fn check_name(name: &str) -> Result<(), String> {
 /// Checks a value, as far as that is possible without a server.
 pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), (Severity, String)> {
     let name = name.to_ascii_lowercase();
-    let Some(setting) = SETTINGS.get(name.as_str()) else { return Ok(()) };
+    let Some(setting) = SETTINGS.get(name.as_str()) else {
+        return Ok(());
+    };
     let error = |why: &str| Err((Severity::Error, format!("`{name}` {why}")));
     match (setting.change, when, setting.kind) {
         ("fixed", ..) => error("can't be set: it is fixed when a server is built or initialised"),
@@ -106,14 +120,17 @@ pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), 
             error("changes with a restart only; give it in [settings], for the whole lesson")
         }
         (.., "bool") if !is_bool(value) => error(&format!("is on or off, not `{value:.30}`")),
-        (.., "integer" | "real") => {
-            setting.check_number(value.trim()).or_else(|expected| error(&format!("is {expected}, not `{value:.30}`")))
-        }
+        (.., "integer" | "real") => setting
+            .check_number(value.trim())
+            .or_else(|expected| error(&format!("is {expected}, not `{value:.30}`"))),
         // Only a warning: servers accept words that they don't list.
         (.., "enum") if !is_bool(value) && !setting.words.split(',').any(|word| word.eq_ignore_ascii_case(value)) => {
             Err((
                 Severity::Warning,
-                format!("`{name}` is one of {}, not `{value:.30}`", setting.words.replace(',', ", ")),
+                format!(
+                    "`{name}` is one of {}, not `{value:.30}`",
+                    setting.words.replace(',', ", ")
+                ),
             ))
         }
         _ => Ok(()),
@@ -142,22 +159,34 @@ impl SettingInfo<'_> {
         let (digits, unit) = units::split_number_and_unit(value);
         // Some sizes are counted in pages of 8 kB.
         let (base, pages) = if self.unit == "8kB" { ("kB", 8) } else { (self.unit, 1) };
-        let known =
-            [SIZES, TIMES].into_iter().find(|known| units::unit_factor(known, base).is_some()).unwrap_or_default();
+        let known = [SIZES, TIMES]
+            .into_iter()
+            .find(|known| units::unit_factor(known, base).is_some())
+            .unwrap_or_default();
         let scale = match (unit, units::unit_factor(known, unit), units::unit_factor(known, base)) {
             ("", ..) => 1.0,
             (_, Some(this), Some(base)) => this as f64 / (base * pages) as f64,
             _ if known.is_empty() => return Err("a plain number".to_owned()),
             _ => return Err(format!("a number with one of {}", units::list_unit_names(known))),
         };
-        let Ok(number) = digits.parse::<f64>() else { return Err("a number".to_owned()) };
+        let Ok(number) = digits.parse::<f64>() else {
+            return Err("a number".to_owned());
+        };
         // PostgreSQL rounds integers.
         let (number, tolerance) = (number * scale, if self.kind == "integer" { 0.5 } else { 0.0 });
         let below = self.min.is_some_and(|least| number < least - tolerance);
         let above = self.max.is_some_and(|greatest| number > greatest + tolerance);
         let [least, greatest] = [self.min, self.max].map(|n| n.map_or(String::new(), |n| n.to_string()));
-        let unit = if self.unit.is_empty() { String::new() } else { format!(" (in {})", self.unit) };
-        if below || above { Err(format!("from {least} to {greatest}{unit}")) } else { Ok(()) }
+        let unit = if self.unit.is_empty() {
+            String::new()
+        } else {
+            format!(" (in {})", self.unit)
+        };
+        if below || above {
+            Err(format!("from {least} to {greatest}{unit}"))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -167,11 +196,18 @@ mod tests {
 
     #[test]
     fn settings_table_is_well_formed() {
-        assert_eq!(SETTINGS.len(), TABLE.lines().count(), "a line is no row, or a name comes twice");
+        assert_eq!(
+            SETTINGS.len(),
+            TABLE.lines().count(),
+            "a line is no row, or a name comes twice"
+        );
         for line in TABLE.lines() {
             let fields: Vec<&str> = line.split('\t').collect();
             assert_eq!(fields.len(), 7, "{line}");
-            assert!(["bool", "enum", "integer", "real", "string"].contains(&fields[1]), "{line}");
+            assert!(
+                ["bool", "enum", "integer", "real", "string"].contains(&fields[1]),
+                "{line}"
+            );
             assert!(["", "restart", "fixed"].contains(&fields[5]), "{line}");
         }
         assert!(TABLE.lines().count() > 400);
@@ -181,7 +217,11 @@ mod tests {
     fn values_are_checked_for_type_unit_and_range() {
         for (name, value, part) in [
             ("wal_sender_timeout", "5s", None),
-            ("wal_sender_timeout", "banana", Some("one of us, ms, s, min, h, d, not `banana`")),
+            (
+                "wal_sender_timeout",
+                "banana",
+                Some("one of us, ms, s, min, h, d, not `banana`"),
+            ),
             ("wal_sender_timeout", "5MB", Some("one of us, ms")),
             ("WORK_MEM", "8MB", None),
             ("work_mem", "1.5GB", None),
@@ -207,11 +247,16 @@ mod tests {
             ("cpu_tuple_cost", "1e-2", None),
             ("seq_page_cost", "fast", Some("a plain number")),
         ] {
-            let message = check_value(name, value, SettingContext::Reload).err().map(|(_, why)| why);
+            let message = check_value(name, value, SettingContext::Reload)
+                .err()
+                .map(|(_, why)| why);
             match part {
                 None => assert_eq!(message, None, "{name} = {value}"),
                 Some(part) => {
-                    assert!(message.as_ref().is_some_and(|s| s.contains(part)), "{name} = {value}: {message:?}");
+                    assert!(
+                        message.as_ref().is_some_and(|s| s.contains(part)),
+                        "{name} = {value}: {message:?}"
+                    );
                 }
             }
         }

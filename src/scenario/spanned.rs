@@ -25,7 +25,15 @@ impl SpannedStep {
     /// A step that the file has only as a part of this text.
     pub fn implied_by_text(step: Step, span: &Span) -> Self {
         let (span, spans, marks) = (span.clone(), Vec::new(), TextSpans::default());
-        Self { step, span, spans, marks, named: true, timed: true, names_node: false }
+        Self {
+            step,
+            span,
+            spans,
+            marks,
+            named: true,
+            timed: true,
+            names_node: false,
+        }
     }
 }
 
@@ -57,11 +65,19 @@ impl TextSpans {
         for (spot, span) in step.highlights.iter().zip(&self.at) {
             if let HighlightTarget::Node(node) = spot {
                 let part = closest_spelling(node.as_str(), SCREEN_PARTS.iter().map(|(word, _)| *word));
-                named.push(NodeRef { node: node.to_string(), span: span.clone(), part });
+                named.push(NodeRef {
+                    node: node.to_string(),
+                    span: span.clone(),
+                    part,
+                });
             }
         }
         for (metric, span) in step.show.iter().zip(&self.show) {
-            named.extend(metric.node().map(|node| NodeRef { node: node.to_string(), span: span.clone(), part: None }));
+            named.extend(metric.node().map(|node| NodeRef {
+                node: node.to_string(),
+                span: span.clone(),
+                part: None,
+            }));
         }
         named
     }

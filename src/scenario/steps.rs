@@ -64,13 +64,20 @@ pub fn read_repetitions(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Ve
             Vec::new()
         }
         // One more than a lesson may have is enough for the diagnostic.
-        (Some(n), None) => (1..=n).take(STEPS_MAX + 1).map(|n| Some(("n", n.to_string()))).collect(),
+        (Some(n), None) => (1..=n)
+            .take(STEPS_MAX + 1)
+            .map(|n| Some(("n", n.to_string())))
+            .collect(),
         (None, Some(_)) => {
             let texts = step.texts("each");
             for text in &texts {
                 vars::refuse_nested_variable(reader, text);
             }
-            texts.into_iter().take(STEPS_MAX + 1).map(|t| Some(("it", t.text))).collect()
+            texts
+                .into_iter()
+                .take(STEPS_MAX + 1)
+                .map(|t| Some(("it", t.text)))
+                .collect()
         }
         (None, None) => vec![None],
     }
@@ -86,7 +93,13 @@ pub fn parse(
 ) -> ParsedStep {
     let mut vars = vars.clone();
     vars.extend(round.map(|(name, value)| (name.into(), value.into())));
-    let mut parser = StepParser { reader, table, vars, task_hints, bytes: 0 };
+    let mut parser = StepParser {
+        reader,
+        table,
+        vars,
+        task_hints,
+        bytes: 0,
+    };
     let annotations = Annotations {
         hints: parser.expanded_texts("hint").into_iter().map(|t| t.text).collect(),
         notes: parser.expanded_string("note").into_iter().collect(),
@@ -94,9 +107,17 @@ pub fn parse(
         heading: table.heading.clone(),
     };
     let placed = parser.parse_step();
-    let task = placed.as_ref().filter(|placed| matches!(placed.step.kind, StepKind::Task(_)));
+    let task = placed
+        .as_ref()
+        .filter(|placed| matches!(placed.step.kind, StepKind::Task(_)));
     let goal = task.map(|task| parser.parse_task_goal(&task.span));
-    ParsedStep { annotations, has_action: ACTIONS.iter().any(|a| table.has(a)), placed, goal, bytes: parser.bytes }
+    ParsedStep {
+        annotations,
+        has_action: ACTIONS.iter().any(|a| table.has(a)),
+        placed,
+        goal,
+        bytes: parser.bytes,
+    }
 }
 
 /// Reads the fields of one step, with variables replaced.
@@ -151,7 +172,10 @@ impl StepParser<'_, '_> {
         let text = self.expanded_text(field)?;
         let time = table::parse_duration_ms(&text.text);
         if time.is_none() && has_variables {
-            self.reader.error(text.span, format!("`{field}` is {}", FieldKind::Time.describe_expected_value()));
+            self.reader.error(
+                text.span,
+                format!("`{field}` is {}", FieldKind::Time.describe_expected_value()),
+            );
         }
         time
     }
@@ -167,14 +191,21 @@ impl StepParser<'_, '_> {
             let only_annotations = !keys.is_empty() && keys.iter().all(|key| ANNOTATIONS.contains(key));
             if !misspelt && !only_annotations {
                 let second = actions.get(1).and_then(|action| table.key_span(action));
-                let what = if actions.is_empty() { "none of them".to_owned() } else { actions.join(" and ") };
+                let what = if actions.is_empty() {
+                    "none of them".to_owned()
+                } else {
+                    actions.join(" and ")
+                };
                 let message = format!("a step is exactly one of {}; this one has {what}", ACTIONS.join(", "));
                 self.reader.error(second.unwrap_or(table.heading.clone()), message);
             }
             return None;
         };
         for key in table.fields.keys() {
-            if let Some(field) = STEP.field(key.get_ref()).filter(|f| !f.with.is_empty() && !f.with.contains(&action)) {
+            if let Some(field) = STEP
+                .field(key.get_ref())
+                .filter(|f| !f.with.is_empty() && !f.with.contains(&action))
+            {
                 let message = format!("`{}` belongs to {}, not to {action}", field.name, field.with.join(", "));
                 self.reader.error(key.span(), message);
             }
@@ -198,7 +229,11 @@ impl StepParser<'_, '_> {
             "do" => {
                 let commands;
                 (commands, spans) = self.parse_commands()?;
-                if table.flag("together") { StepKind::Together(commands) } else { StepKind::Do(commands) }
+                if table.flag("together") {
+                    StepKind::Together(commands)
+                } else {
+                    StepKind::Do(commands)
+                }
             }
             "wait" => StepKind::Wait {
                 condition: self.parse_field("wait")?,
@@ -211,7 +246,9 @@ impl StepParser<'_, '_> {
             },
             "ask" => StepKind::Ask(self.parse_question(&span)?),
             "sql" => {
-                spans = ["on", "session"].map(|field| table.text(field).map_or(span.clone(), |t| t.span)).to_vec();
+                spans = ["on", "session"]
+                    .map(|field| table.text(field).map_or(span.clone(), |t| t.span))
+                    .to_vec();
                 StepKind::Sql(self.parse_query(&span)?)
             }
             "task" => StepKind::Task(self.trimmed_string("task")?),
@@ -221,7 +258,11 @@ impl StepParser<'_, '_> {
         let mut step = Step {
             refused: self.expanded_string("refused"),
             may_fail: table.flag("may_fail"),
-            within_ms: if action == "do" { self.parse_duration_ms("within") } else { None },
+            within_ms: if action == "do" {
+                self.parse_duration_ms("within")
+            } else {
+                None
+            },
             holds: self.parse_field("holds"),
             by_learner: table.flag("you"),
             tool: self.expanded_string("tool"),
@@ -230,13 +271,24 @@ impl StepParser<'_, '_> {
             points: table.number("points"),
             ..Step::new(name, kind)
         };
-        let mut marks = TextSpans { holds: table.text("holds").map_or(0..0, |text| text.span), ..TextSpans::default() };
+        let mut marks = TextSpans {
+            holds: table.text("holds").map_or(0..0, |text| text.span),
+            ..TextSpans::default()
+        };
         self.parse_target_state(&mut step, &mut marks, &span);
         let (at, show) = (self.expanded_texts("at"), self.expanded_texts("show"));
         (step.highlights, marks.at) = self.parse_texts(at);
         (step.show, marks.show) = self.parse_texts(show);
         let [named, timed, names_node] = ["name", "within", "on"].map(|field| table.has(field));
-        Some(SpannedStep { step, span, spans, marks, named, timed, names_node })
+        Some(SpannedStep {
+            step,
+            span,
+            spans,
+            marks,
+            named,
+            timed,
+            names_node,
+        })
     }
 
     fn parse_commands(&mut self) -> Option<(Vec<Command>, Vec<Span>)> {
@@ -248,7 +300,8 @@ impl StepParser<'_, '_> {
             }
         }
         if let Some(more) = texts.get(STEPS_MAX) {
-            self.reader.error(more.span.clone(), format!("a step has at most {STEPS_MAX} commands"));
+            self.reader
+                .error(more.span.clone(), format!("a step has at most {STEPS_MAX} commands"));
             return None;
         }
         let count = texts.len();
@@ -258,8 +311,13 @@ impl StepParser<'_, '_> {
 
     /// In a solution, "hint 3" stands for the shell commands that the task's third hint shows. Any other text stands for itself.
     fn expand_hint_reference(&mut self, text: SpannedText) -> Option<Vec<SpannedText>> {
-        let number = text.text.strip_prefix("hint ").and_then(|number| number.trim().parse::<usize>().ok());
-        let (Some(number), true) = (number, self.table.has("solution")) else { return Some(vec![text]) };
+        let number = text
+            .text
+            .strip_prefix("hint ")
+            .and_then(|number| number.trim().parse::<usize>().ok());
+        let (Some(number), true) = (number, self.table.has("solution")) else {
+            return Some(vec![text]);
+        };
         let hint = number.checked_sub(1).and_then(|index| self.task_hints.get(index));
         let lines = hint.map(|hint| ShellLine::all_in(hint)).unwrap_or_default();
         if lines.is_empty() {
@@ -269,7 +327,10 @@ impl StepParser<'_, '_> {
         }
 
         self.bytes += hint.map_or(0, String::len);
-        let as_command = |line| SpannedText { text: Command::from(line).to_string(), span: text.span.clone() };
+        let as_command = |line| SpannedText {
+            text: Command::from(line).to_string(),
+            span: text.span.clone(),
+        };
         Some(lines.into_iter().map(as_command).collect())
     }
 
@@ -293,7 +354,8 @@ impl StepParser<'_, '_> {
         if let Err(why) = settings::check_name(name) {
             self.reader.error(self.reader.span_of_word_within(span, name), why);
         } else if !may_be_wrong && let Err((severity, why)) = settings::check_value(name, value, when) {
-            self.reader.report(self.reader.span_of_word_within(span, value), why, severity);
+            self.reader
+                .report(self.reader.span_of_word_within(span, value), why, severity);
         }
     }
 
@@ -304,15 +366,29 @@ impl StepParser<'_, '_> {
         if text.is_empty() {
             self.reader.error(span.clone(), "the question is empty");
         }
-        let missing: Vec<&str> = ["choices", "answer", "why"].into_iter().filter(|f| !self.table.has(f)).collect();
+        let missing: Vec<&str> = ["choices", "answer", "why"]
+            .into_iter()
+            .filter(|f| !self.table.has(f))
+            .collect();
         if let Some(encoded) = self.table.value_span(answers::FIELD) {
-            self.reader.error(encoded, "this was edited, and can't be decoded: get the student's copy again");
+            self.reader.error(
+                encoded,
+                "this was edited, and can't be decoded: get the student's copy again",
+            );
         } else if !missing.is_empty() {
-            self.reader.error(span.clone(), format!("a question without {}", missing.join(", ")));
+            self.reader
+                .error(span.clone(), format!("a question without {}", missing.join(", ")));
         }
         if let Some(choices_span) = self.table.value_span("choices") {
-            if let Some((_, twice)) = choices.iter().enumerate().find(|(n, choice)| choices[..*n].contains(choice)) {
-                self.reader.error(self.reader.span_of_word_within(&choices_span, twice), "two choices are the same");
+            if let Some((_, twice)) = choices
+                .iter()
+                .enumerate()
+                .find(|(n, choice)| choices[..*n].contains(choice))
+            {
+                self.reader.error(
+                    self.reader.span_of_word_within(&choices_span, twice),
+                    "two choices are the same",
+                );
             }
             if !(2..=9).contains(&choices.len()) {
                 self.reader.error(choices_span, "a question has 2 to 9 choices");
@@ -325,7 +401,12 @@ impl StepParser<'_, '_> {
             self.reader.error(self.table.value_span("answer")?, message);
             return None;
         }
-        Some(QuizQuestion { text, choices, answer, why })
+        Some(QuizQuestion {
+            text,
+            choices,
+            answer,
+            why,
+        })
     }
 
     fn parse_query(&mut self, span: &Span) -> Option<LessonQuery> {
@@ -346,7 +427,9 @@ impl StepParser<'_, '_> {
             return None;
         }
         let wanted = self.expected_result(span);
-        let expects = ["value", "rows", "error", "notice", "within"].iter().find_map(|field| table.key_span(field));
+        let expects = ["value", "rows", "error", "notice", "within"]
+            .iter()
+            .find_map(|field| table.key_span(field));
         if background && let Some(key_span) = expects {
             let why = "check the result of background SQL in a later step: expect = \"session_value(a) = …\"";
             self.reader.error(key_span, why);
@@ -363,36 +446,60 @@ impl StepParser<'_, '_> {
 
     fn parse_session_name(&mut self) -> Option<NodeName> {
         let SpannedText { text, span } = self.expanded_text("session")?;
-        text.parse().map_err(|_| self.reader.error(span, SESSION_NAME_RULE)).ok()
+        text.parse()
+            .map_err(|_| self.reader.error(span, SESSION_NAME_RULE))
+            .ok()
     }
 
     fn expected_result(&mut self, span: &Span) -> ExpectedResult {
-        let (one, many) = (self.table.value("value"), self.table.value("rows").and_then(DeValue::as_array));
+        let (one, many) = (
+            self.table.value("value"),
+            self.table.value("rows").and_then(DeValue::as_array),
+        );
         if one.is_some() && many.is_some() {
             self.reader.error(span.clone(), "either value or rows, not both");
         }
         let cells = |row: &DeValue<'_>| -> Vec<String> {
-            row.as_array().into_iter().flatten().filter_map(|cell| table::scalar_as_sql_text(cell.get_ref())).collect()
+            row.as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(|cell| table::scalar_as_sql_text(cell.get_ref()))
+                .collect()
         };
         let mut rows = match one.and_then(table::scalar_as_sql_text) {
             Some(value) => Some(vec![vec![value]]),
             None => many.map(|rows| rows.iter().map(|row| cells(row.get_ref())).collect()),
         };
-        let value_span = self.table.value_span("value").or(self.table.value_span("rows")).unwrap_or(span.clone());
+        let value_span = self
+            .table
+            .value_span("value")
+            .or(self.table.value_span("rows"))
+            .unwrap_or(span.clone());
         for cell in rows.iter_mut().flatten().flatten() {
-            let text = SpannedText { text: std::mem::take(cell), span: value_span.clone() };
+            let text = SpannedText {
+                text: std::mem::take(cell),
+                span: value_span.clone(),
+            };
             *cell = self.expand_vars(text).map_or(String::new(), |t| t.text);
         }
         let error = self.expanded_text("error");
         if let Some(SpannedText { text, span }) = &error {
             if rows.is_some() {
-                self.reader.error(span.clone(), "a failing statement returns no rows: either error or value and rows");
+                self.reader.error(
+                    span.clone(),
+                    "a failing statement returns no rows: either error or value and rows",
+                );
             }
             if !is_sqlstate(text) {
-                self.reader.error(span.clone(), "an SQLSTATE has five of 0-9 and A-Z, like \"25006\"");
+                self.reader
+                    .error(span.clone(), "an SQLSTATE has five of 0-9 and A-Z, like \"25006\"");
             }
         }
-        ExpectedResult { rows, error: error.map(|t| t.text), notice: self.expanded_string("notice") }
+        ExpectedResult {
+            rows,
+            error: error.map(|t| t.text),
+            notice: self.expanded_string("notice"),
+        }
     }
 }
 
@@ -401,7 +508,10 @@ fn without_indentation(field: &str, text: SpannedText) -> SpannedText {
     if field != "note" && !markdown::FIELDS.contains(&field) {
         return text;
     }
-    SpannedText { text: markdown::remove_common_indentation(&text.text), span: text.span }
+    SpannedText {
+        text: markdown::remove_common_indentation(&text.text),
+        span: text.span,
+    }
 }
 
 fn is_sqlstate(text: &str) -> bool {

@@ -40,14 +40,20 @@ impl StudentCopy {
         let mut original = read_values(text);
         let fingerprint = fingerprint_of(&original);
 
-        let solution_hints = change_steps(&mut original, |steps| hints::limit(steps, max_hints.unwrap_or(usize::MAX)));
+        let solution_hints = change_steps(&mut original, |steps| {
+            hints::limit(steps, max_hints.unwrap_or(usize::MAX))
+        });
         let mut copy = without_solutions(original);
         change_steps(&mut copy, |steps| steps.iter_mut().for_each(answers::encode));
         copy.insert(FIELD.to_owned(), Value::String(fingerprint.clone()));
         if lesson.has_own_sql {
             copy.insert(SQL_FIELD.to_owned(), Value::Boolean(true));
         }
-        Ok(Self { text: format!("{HEADING}{copy}"), fingerprint, solution_hints })
+        Ok(Self {
+            text: format!("{HEADING}{copy}"),
+            fingerprint,
+            solution_hints,
+        })
     }
 
     /// Makes the copy of a lesson that is found as by [`super::load`].
@@ -65,7 +71,10 @@ pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
     let mut copy = read_values(text);
     copy.retain(|field, _| field != FIELD && field != SQL_FIELD);
     let digest = digest_of(&copy);
-    if include_str!("../../assets/released-lessons.txt").lines().any(|line| line.starts_with(&digest)) {
+    if include_str!("../../assets/released-lessons.txt")
+        .lines()
+        .any(|line| line.starts_with(&digest))
+    {
         return true;
     }
 
@@ -77,11 +86,17 @@ pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
 
 /// The values of a lesson, under their standard names; empty if it isn't TOML.
 fn read_values(text: &str) -> Table {
-    FileReader::new("", text).parse_and_check_toml(&LESSON).map(|tree| to_table(&tree)).unwrap_or_default()
+    FileReader::new("", text)
+        .parse_and_check_toml(&LESSON)
+        .map(|tree| to_table(&tree))
+        .unwrap_or_default()
 }
 
 fn to_table(table: &DeTable<'_>) -> Table {
-    table.iter().map(|(key, value)| (key.get_ref().to_string(), to_value(value.get_ref()))).collect()
+    table
+        .iter()
+        .map(|(key, value)| (key.get_ref().to_string(), to_value(value.get_ref())))
+        .collect()
 }
 
 fn to_value(value: &DeValue<'_>) -> Value {
@@ -90,7 +105,9 @@ fn to_value(value: &DeValue<'_>) -> Value {
         DeValue::Boolean(flag) => Value::Boolean(*flag),
         DeValue::Array(items) => Value::Array(items.iter().map(|item| to_value(item.get_ref())).collect()),
         DeValue::Table(table) => Value::Table(to_table(table)),
-        DeValue::Integer(_) => text().parse::<i64>().map_or_else(|_| Value::String(text()), Value::Integer),
+        DeValue::Integer(_) => text()
+            .parse::<i64>()
+            .map_or_else(|_| Value::String(text()), Value::Integer),
         // Results are compared as text, so 1.50 must not become 1.5.
         DeValue::String(_) | DeValue::Float(_) | DeValue::Datetime(_) => Value::String(text()),
     }
@@ -112,7 +129,11 @@ fn without_solutions(mut lesson: Table) -> Table {
 }
 
 fn without_hints(mut lesson: Table) -> Table {
-    change_steps(&mut lesson, |steps| steps.iter_mut().for_each(|step| step.retain(|field, _| field != "hint")));
+    change_steps(&mut lesson, |steps| {
+        steps
+            .iter_mut()
+            .for_each(|step| step.retain(|field, _| field != "hint"))
+    });
     without_unused_variables(lesson)
 }
 
@@ -156,12 +177,19 @@ fn digest_of(lesson: &Table) -> String {
         if let Some(items) = value.as_array() {
             return format!("[{}]", items.iter().map(canonical).collect::<Vec<_>>().join(","));
         }
-        let Some(table) = value.as_table() else { return serde_json::json!(value).to_string() };
+        let Some(table) = value.as_table() else {
+            return serde_json::json!(value).to_string();
+        };
         let is_points = |name: &str| name == "points" && (table.contains_key("ask") || table.contains_key("task"));
         let fields = table.iter().filter(|(name, _)| !is_points(name));
-        let mut fields: Vec<String> = fields.map(|(name, value)| format!("{name}={}", canonical(value))).collect();
+        let mut fields: Vec<String> = fields
+            .map(|(name, value)| format!("{name}={}", canonical(value)))
+            .collect();
         fields.sort();
         format!("{{{}}}", fields.join(","))
     }
-    Sha256::digest(canonical(&Value::Table(lesson.clone()))).iter().map(|byte| format!("{byte:02x}")).collect()
+    Sha256::digest(canonical(&Value::Table(lesson.clone())))
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }

@@ -47,8 +47,13 @@ impl<'t> TomlTable<'t> {
 
     /// The items of an array, or the one value of a field that is no array.
     fn items_or_single_value(&self, field: &str) -> &'t [Spanned<DeValue<'t>>] {
-        let Some(value) = self.fields.get(field) else { return &[] };
-        value.get_ref().as_array().map_or(std::slice::from_ref(value), |items| items)
+        let Some(value) = self.fields.get(field) else {
+            return &[];
+        };
+        value
+            .get_ref()
+            .as_array()
+            .map_or(std::slice::from_ref(value), |items| items)
     }
 
     /// The items of an array.
@@ -62,16 +67,26 @@ impl<'t> TomlTable<'t> {
 
     /// The tables with the heading `[[field]]`.
     pub fn tables(&self, field: &str) -> Vec<Self> {
-        self.items(field).iter().filter_map(|item| self.as_table(item)).collect()
+        self.items(field)
+            .iter()
+            .filter_map(|item| self.as_table(item))
+            .collect()
     }
 
     /// The tables among the values of a field that has one or several.
     pub fn inline_tables(&self, field: &str) -> Vec<Self> {
-        self.items_or_single_value(field).iter().filter_map(|item| self.as_table(item)).collect()
+        self.items_or_single_value(field)
+            .iter()
+            .filter_map(|item| self.as_table(item))
+            .collect()
     }
 
     fn as_table(&self, value: &'t Spanned<DeValue<'t>>) -> Option<Self> {
-        Some(Self { source: self.source, fields: value.get_ref().as_table()?, heading: value.span() })
+        Some(Self {
+            source: self.source,
+            fields: value.get_ref().as_table()?,
+            heading: value.span(),
+        })
     }
 
     pub fn text(&self, field: &str) -> Option<SpannedText> {
@@ -80,13 +95,19 @@ impl<'t> TomlTable<'t> {
 
     /// One text, or several.
     pub fn texts(&self, field: &str) -> Vec<SpannedText> {
-        self.items_or_single_value(field).iter().filter_map(|item| self.as_text(item)).collect()
+        self.items_or_single_value(field)
+            .iter()
+            .filter_map(|item| self.as_text(item))
+            .collect()
     }
 
     fn as_text(&self, value: &Spanned<DeValue<'_>>) -> Option<SpannedText> {
         // The file may have been written on Windows.
         let text = value.get_ref().as_str()?.replace("\r\n", "\n");
-        Some(SpannedText { text, span: span_without_quotes(self.source, value.span()) })
+        Some(SpannedText {
+            text,
+            span: span_without_quotes(self.source, value.span()),
+        })
     }
 
     pub fn number(&self, field: &str) -> Option<u32> {
@@ -95,7 +116,10 @@ impl<'t> TomlTable<'t> {
 
     /// One number, or several.
     pub fn numbers(&self, field: &str) -> Vec<u32> {
-        self.items_or_single_value(field).iter().filter_map(|item| value_as_u32(item.get_ref())).collect()
+        self.items_or_single_value(field)
+            .iter()
+            .filter_map(|item| value_as_u32(item.get_ref()))
+            .collect()
     }
 
     /// False if the field is missing.
@@ -138,7 +162,9 @@ pub fn scalar_as_setting_text(value: &DeValue<'_>) -> Option<String> {
 
 /// A result of SQL as text; true and false become t and f, as PostgreSQL shows them.
 pub fn scalar_as_sql_text(value: &DeValue<'_>) -> Option<String> {
-    let Some(yes) = value.as_bool() else { return scalar_as_setting_text(value) };
+    let Some(yes) = value.as_bool() else {
+        return scalar_as_setting_text(value);
+    };
     Some(if yes { "t" } else { "f" }.to_owned())
 }
 
@@ -149,6 +175,9 @@ pub fn value_as_u32(value: &DeValue<'_>) -> Option<u32> {
 
 /// A time in milliseconds, less than a day.
 pub fn parse_duration_ms(text: &str) -> Option<u64> {
-    let time = text.parse::<jiff::SignedDuration>().ok().filter(|d| !d.is_negative() && d.as_hours() < 24)?;
+    let time = text
+        .parse::<jiff::SignedDuration>()
+        .ok()
+        .filter(|d| !d.is_negative() && d.as_hours() < 24)?;
     time.as_millis().try_into().ok()
 }

@@ -34,7 +34,13 @@ pub struct FileReader<'a> {
 
 impl<'a> FileReader<'a> {
     pub fn new(name: &'a str, text: &'a str) -> Self {
-        Self { name, text, diagnostics: Diagnostics::default(), seen: BTreeSet::new(), allows_shell: false }
+        Self {
+            name,
+            text,
+            diagnostics: Diagnostics::default(),
+            seen: BTreeSet::new(),
+            allows_shell: false,
+        }
     }
 
     /// The file's tree, checked against `shape`. None if it isn't TOML, with a diagnostic for each syntax error.
@@ -62,7 +68,10 @@ impl<'a> FileReader<'a> {
     pub fn require_shell_consent(&mut self, span: Span, script: &str) {
         if !self.allows_shell {
             let script = escape_control_chars(script.trim());
-            self.error(span, format!("this runs `{script}` in a shell; if you trust the file, pass --allow-shell"));
+            self.error(
+                span,
+                format!("this runs `{script}` in a shell; if you trust the file, pass --allow-shell"),
+            );
         }
     }
 
@@ -85,7 +94,9 @@ impl<'a> FileReader<'a> {
             }
             self.diagnostics.shown.pop();
         }
-        self.diagnostics.shown.push(Diagnostic::new(severity, self.name, self.text, span, &key.1));
+        self.diagnostics
+            .shown
+            .push(Diagnostic::new(severity, self.name, self.text, span, &key.1));
         // Only those that are shown: a damaged file may have very many long ones.
         self.seen.insert(key);
     }
@@ -116,13 +127,20 @@ impl<'a> FileReader<'a> {
 
     /// Parses a text, or reports an error. Returns the value with the text's position.
     pub fn parse<T: FromStr<Err: ToString>>(&mut self, SpannedText { text, span }: SpannedText) -> Option<(T, Span)> {
-        let value = text.parse().map_err(|why: T::Err| self.error(span.clone(), why.to_string())).ok()?;
+        let value = text
+            .parse()
+            .map_err(|why: T::Err| self.error(span.clone(), why.to_string()))
+            .ok()?;
         Some((value, span))
     }
 
     /// The position of a word in a text; that of the whole text if the file doesn't have the word like this.
     pub fn span_of_word_within(&self, span: &Span, word: &str) -> Span {
-        let found = self.text.get(span.clone()).filter(|_| !word.is_empty()).and_then(|raw| raw.find(word));
+        let found = self
+            .text
+            .get(span.clone())
+            .filter(|_| !word.is_empty())
+            .and_then(|raw| raw.find(word));
         found.map_or(span.clone(), |at| span.start + at..span.start + at + word.len())
     }
 
@@ -143,8 +161,15 @@ impl<'a> FileReader<'a> {
                 }
             }
         }
-        for field in shape.fields.iter().filter(|f| f.required && !table.contains_key(f.name)) {
-            self.error(heading.clone(), format!("{} needs `{}`: {}", shape.what, field.name, field.help));
+        for field in shape
+            .fields
+            .iter()
+            .filter(|f| f.required && !table.contains_key(f.name))
+        {
+            self.error(
+                heading.clone(),
+                format!("{} needs `{}`: {}", shape.what, field.name, field.help),
+            );
         }
     }
 
@@ -176,7 +201,10 @@ impl<'a> FileReader<'a> {
                 for item in table.values() {
                     self.check_printable(item.get_ref(), item.span());
                     if scalar_as_setting_text(item.get_ref()).is_none() {
-                        self.error(item.span(), format!("expected {}", FieldKind::Scalar.describe_expected_value()));
+                        self.error(
+                            item.span(),
+                            format!("expected {}", FieldKind::Scalar.describe_expected_value()),
+                        );
                     }
                 }
             }
@@ -184,13 +212,20 @@ impl<'a> FileReader<'a> {
             (FieldKind::Texts | FieldKind::List, DeValue::Array(items))
                 if let Some(item) = items.iter().find(|item| !item.get_ref().is_str()) =>
             {
-                let message =
-                    format!("each item of `{}` is a text in quotes, not {}", field.name, display_value(item.get_ref()));
+                let message = format!(
+                    "each item of `{}` is a text in quotes, not {}",
+                    field.name,
+                    display_value(item.get_ref())
+                );
                 self.error(item.span(), message);
             }
             (kind, value) => {
-                let message =
-                    format!("`{}` is {}, not {}", field.name, kind.describe_expected_value(), display_value(value));
+                let message = format!(
+                    "`{}` is {}, not {}",
+                    field.name,
+                    kind.describe_expected_value(),
+                    display_value(value)
+                );
                 self.error(span_without_quotes(self.text, span), message);
             }
         }
@@ -200,14 +235,29 @@ impl<'a> FileReader<'a> {
     fn check_printable(&mut self, value: &DeValue<'_>, span: Span) {
         let text = value.as_str().unwrap_or_default();
         let harmless = |rest: &str| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n");
-        if let Some((_, c)) =
-            text.char_indices().find(|(at, c)| is_terminal_control_char(*c) && !harmless(&text[*at..]))
+        if let Some((_, c)) = text
+            .char_indices()
+            .find(|(at, c)| is_terminal_control_char(*c) && !harmless(&text[*at..]))
         {
             let position = self.span_of_word_within(&span, &c.to_string());
             let is_escaped = position == span && "\u{8}\u{c}\u{1b}\r".contains(c);
-            let position = if position == span { span_without_quotes(self.text, span) } else { position };
-            let why = format!("a terminal would act on U+{:04X} instead of showing it: leave it out", u32::from(c));
-            self.error(position, if is_escaped { format!("{why}. {KEEP_BACKSLASHES}") } else { why });
+            let position = if position == span {
+                span_without_quotes(self.text, span)
+            } else {
+                position
+            };
+            let why = format!(
+                "a terminal would act on U+{:04X} instead of showing it: leave it out",
+                u32::from(c)
+            );
+            self.error(
+                position,
+                if is_escaped {
+                    format!("{why}. {KEEP_BACKSLASHES}")
+                } else {
+                    why
+                },
+            );
         } else if let Some((position, why)) = characters::find_accidental_escape(self.text, &span) {
             self.warning(position, why);
         }
@@ -257,13 +307,15 @@ fn value_matches_kind(kind: FieldKind, value: &DeValue<'_>) -> bool {
             value_matches_kind(FieldKind::Integer(from, to), value) || list_of(FieldKind::Integer(from, to))
         }
         FieldKind::Flag => value.is_bool(),
-        FieldKind::Time => value.as_str().is_some_and(|t| t.contains("${") || parse_duration_ms(t).is_some()),
+        FieldKind::Time => value
+            .as_str()
+            .is_some_and(|t| t.contains("${") || parse_duration_ms(t).is_some()),
         FieldKind::Scalar => scalar_as_setting_text(value).is_some(),
         FieldKind::Word(words) => value.as_str().is_some_and(|t| words.contains(&t)),
         FieldKind::Rate => value.as_str() == Some("max") || value_matches_kind(FieldKind::Integer(1, 1_000_000), value),
-        FieldKind::Rows => {
-            is_array_where_all(value, |row| is_array_where_all(row, |cell| scalar_as_setting_text(cell).is_some()))
-        }
+        FieldKind::Rows => is_array_where_all(value, |row| {
+            is_array_where_all(row, |cell| scalar_as_setting_text(cell).is_some())
+        }),
         FieldKind::Goals => {
             let is_goal = |item: &DeValue<'_>| item.is_str() || item.is_table();
             is_goal(value)
@@ -275,7 +327,9 @@ fn value_matches_kind(kind: FieldKind, value: &DeValue<'_>) -> bool {
 }
 
 fn is_array_where_all(value: &DeValue<'_>, predicate: impl Fn(&DeValue<'_>) -> bool) -> bool {
-    value.as_array().is_some_and(|items| items.iter().all(|item| predicate(item.get_ref())))
+    value
+        .as_array()
+        .is_some_and(|items| items.iter().all(|item| predicate(item.get_ref())))
 }
 
 fn describe_value_type(value: &DeValue<'_>) -> &'static str {

@@ -15,21 +15,32 @@ const VARS_MAX: usize = 100;
 const MAX_EXPANDED_LEN: usize = 64 * 1024;
 
 pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
-    let Some(vars) = file.table("vars") else { return Vars::new() };
+    let Some(vars) = file.table("vars") else {
+        return Vars::new();
+    };
     if vars.fields.len() > VARS_MAX {
-        reader.error(file.key_span("vars").unwrap_or(0..0), format!("a lesson has at most {VARS_MAX} variables"));
+        reader.error(
+            file.key_span("vars").unwrap_or(0..0),
+            format!("a lesson has at most {VARS_MAX} variables"),
+        );
         return Vars::new();
     }
     for value in vars.fields.keys().filter_map(|name| vars.text(name.get_ref())) {
         refuse_nested_variable(reader, &value);
     }
-    vars.scalar_fields_as_text().into_iter().map(|(name, value)| (name.into(), value.into())).collect()
+    vars.scalar_fields_as_text()
+        .into_iter()
+        .map(|(name, value)| (name.into(), value.into()))
+        .collect()
 }
 
 /// Reports an error if the value of a variable names another one.
 pub fn refuse_nested_variable(reader: &mut FileReader<'_>, SpannedText { text, span }: &SpannedText) {
     if text.match_indices("${").any(|(at, _)| !text[..at].ends_with('$')) {
-        reader.error(span.clone(), "a variable is not expanded inside another one: write its value out");
+        reader.error(
+            span.clone(),
+            "a variable is not expanded inside another one: write its value out",
+        );
     }
 }
 
@@ -46,7 +57,10 @@ pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String
         let Some((name, after)) = after.split_once('}') else {
             return Err(("${", "a variable is written ${name}; the } is missing".to_owned()));
         };
-        out.push_str(vars.get(name).ok_or_else(|| (name, unknown_variable_message(name, vars)))?);
+        out.push_str(
+            vars.get(name)
+                .ok_or_else(|| (name, unknown_variable_message(name, vars)))?,
+        );
         if out.len() > MAX_EXPANDED_LEN {
             return Err((name, "the text is too long with its variables".to_owned()));
         }

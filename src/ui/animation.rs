@@ -24,7 +24,11 @@ pub struct Animation {
 impl Animation {
     /// An empty animation for dark and light pages. The first frame is sent in full.
     pub fn new(themes: [Theme; 2]) -> Self {
-        Self { themes, styles: Vec::new(), before: Vec::new() }
+        Self {
+            themes,
+            styles: Vec::new(),
+            before: Vec::new(),
+        }
     }
 
     /// Forgets the last frame, so that the next one is sent in full.
@@ -45,7 +49,14 @@ impl Animation {
                 self.styles.push([own, cell_style(&drawn.content[n], &self.themes[1])]);
                 self.styles.len() - 1
             });
-            now.push((if covered { COVERED } else { cell.symbol().chars().next().unwrap_or(' ') }, number));
+            now.push((
+                if covered {
+                    COVERED
+                } else {
+                    cell.symbol().chars().next().unwrap_or(' ')
+                },
+                number,
+            ));
             covered = !covered && cell.symbol().width() > 1;
         }
         self.before.resize(now.len(), (' ', usize::MAX));
@@ -57,8 +68,11 @@ impl Animation {
     /// The colours and text attributes that frames refer to by number.
     pub fn style_table_json(&self) -> Vec<Value> {
         let one = |[a, b]: &[CellStyle; 2]| {
-            let kind: u8 =
-                MODIFIERS.iter().enumerate().map(|(n, (one, ..))| u8::from(a.modifier.contains(*one)) << n).sum();
+            let kind: u8 = MODIFIERS
+                .iter()
+                .enumerate()
+                .map(|(n, (one, ..))| u8::from(a.modifier.contains(*one)) << n)
+                .sum();
             json!([a.fg, a.bg, b.fg, b.bg, kind])
         };
         self.styles.iter().map(one).collect()
@@ -94,7 +108,11 @@ mod tests {
 
     #[test]
     fn only_changed_cells_are_sent() {
-        let cells = |text: &str| text.chars().map(|c| (c, usize::from(c.is_uppercase()))).collect::<Vec<_>>();
+        let cells = |text: &str| {
+            text.chars()
+                .map(|c| (c, usize::from(c.is_uppercase())))
+                .collect::<Vec<_>>()
+        };
         for (before, now, sent) in [
             ("abcdef", "abcdef", json!([])),
             ("abcdef", "xbcdef", json!([0, 0, "x"])),

@@ -34,9 +34,13 @@ const DIGITS: &[Key] = &[C('2'), C('3'), C('4'), C('5'), C('6'), C('7'), C('8'),
 
 /// All keys of the main screen.
 pub const TABLE: &[KeyBinding] = &[
-    Node.new_binding(&[C('k')], "kill", Action(|m, v| Ok(PowerAction::Kill.command_for(selected_node_name(m, v)?))))
-        .hint(2)
-        .help("kill it, as a crash would (SIGKILL)"),
+    Node.new_binding(
+        &[C('k')],
+        "kill",
+        Action(|m, v| Ok(PowerAction::Kill.command_for(selected_node_name(m, v)?))),
+    )
+    .hint(2)
+    .help("kill it, as a crash would (SIGKILL)"),
     Node.new_binding(&[C('f')], "freeze", Action(toggle_freeze))
         .hint(3)
         .help("freeze it (connected, but silent), or thaw it"),
@@ -51,13 +55,23 @@ pub const TABLE: &[KeyBinding] = &[
         .help("off and on: shut it down cleanly, or start it"),
     Node.new_binding(&[C('z')], "replay", Action(toggle_replay_pause))
         .help("create lag: pause replay on this standby (it keeps receiving), or resume it"),
-    Node.new_binding(&[C('n')], "link", Open(|m, v| Ok(Box::new(LinkWindow::new(selected_node_name(m, v)?)))))
-        .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
-        .help("its links: cut one way, refuse, slow or throttle (creates lag), isolate, heal; their traffic"),
+    Node.new_binding(
+        &[C('n')],
+        "link",
+        Open(|m, v| Ok(Box::new(LinkWindow::new(selected_node_name(m, v)?)))),
+    )
+    .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
+    .help("its links: cut one way, refuse, slow or throttle (creates lag), isolate, heal; their traffic"),
     Node.new_binding(
         &[C('j')],
         "rejoin",
-        Action(|m, v| Ok(MemberCommand::Rejoin { node: selected_node_name(m, v)?, method: None }.into())),
+        Action(|m, v| {
+            Ok(MemberCommand::Rejoin {
+                node: selected_node_name(m, v)?,
+                method: None,
+            }
+            .into())
+        }),
     )
     .help("rejoin it as a standby: by pg_rewind, else by pg_basebackup (asks)"),
     Node.new_binding(
@@ -66,25 +80,42 @@ pub const TABLE: &[KeyBinding] = &[
         Action(|m, v| Ok(HandoverCommand::Switchover(selected_node_name(m, v)?).into())),
     )
     .help("planned switchover to this standby: no write is lost"),
-    Node.new_binding(&[C('F')], "follow", Open(FollowWindow::open)).help("repoint this standby to another upstream"),
+    Node.new_binding(&[C('F')], "follow", Open(FollowWindow::open))
+        .help("repoint this standby to another upstream"),
     Node.new_binding(&[C('a')], "add", Action(add_standby))
         .hint(14)
         .help("add a standby that follows it, by pg_basebackup"),
-    Node.new_binding(&[C('d')], "remove", Action(|m, v| Ok(MemberCommand::Remove(selected_node_name(m, v)?).into())))
-        .help("remove it and all its data (asks)"),
-    Node.new_binding(&[C('i')], "SQL", Open(|m, v| Ok(Box::new(SqlWindow::new(selected_node_name(m, v)?)))))
-        .hint(16)
-        .help("run SQL on it"),
+    Node.new_binding(
+        &[C('d')],
+        "remove",
+        Action(|m, v| Ok(MemberCommand::Remove(selected_node_name(m, v)?).into())),
+    )
+    .help("remove it and all its data (asks)"),
+    Node.new_binding(
+        &[C('i')],
+        "SQL",
+        Open(|m, v| Ok(Box::new(SqlWindow::new(selected_node_name(m, v)?)))),
+    )
+    .hint(16)
+    .help("run SQL on it"),
     Node.new_binding(&[C('$')], "shell", Send(super::shell::open))
         .hint(11)
         .help("a shell on it, or on the node of a lesson's step; Ctrl-] leaves the shell running"),
     Node.new_binding(&[C('e')], "files", Send(FilesWindow::open))
         .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
-    Node.new_binding(&[C('L')], "logs", Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, false)))))
-        .hint(15)
-        .help("its server log"),
-    Node.new_binding(&[C('/')], "find", Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, true)))))
-        .help("its server log, filtered"),
+    Node.new_binding(
+        &[C('L')],
+        "logs",
+        Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, false)))),
+    )
+    .hint(15)
+    .help("its server log"),
+    Node.new_binding(
+        &[C('/')],
+        "find",
+        Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, true)))),
+    )
+    .help("its server log, filtered"),
     Rule.new_binding(&[C('S')], "rule", Action(cycle_sync_standby_rule))
         .hint(6)
         .help("cycle synchronous_standby_names: off, FIRST 1, FIRST 2, ANY 1"),
@@ -105,9 +136,15 @@ pub const TABLE: &[KeyBinding] = &[
         .hint(7)
         .offers(&["clients", "rate", "commit"])
         .help("clients, rate and level of the writer"),
-    Writes.new_binding(&[C('W')], "pause", Action(|m, _| Ok(pause(m)))).help("pause or resume the writer"),
     Writes
-        .new_binding(&[C('1')], "one write", Action(|_, _| Ok(WorkloadCommand::Write(1).into())))
+        .new_binding(&[C('W')], "pause", Action(|m, _| Ok(pause(m))))
+        .help("pause or resume the writer"),
+    Writes
+        .new_binding(
+            &[C('1')],
+            "one write",
+            Action(|_, _| Ok(WorkloadCommand::Write(1).into())),
+        )
         .hint(13)
         .help("one write now"),
     Writes
@@ -115,7 +152,11 @@ pub const TABLE: &[KeyBinding] = &[
         .hint(8)
         .help("trace one commit: its sequence diagram with measured times; ↓ steps through the arrows"),
     Writes
-        .new_binding(&[C('!')], "burst", Action(|_, _| Ok(WorkloadCommand::Write(100).into())))
+        .new_binding(
+            &[C('!')],
+            "burst",
+            Action(|_, _| Ok(WorkloadCommand::Write(100).into())),
+        )
         .help("a burst of 100 writes"),
     Writes
         .new_binding(&[C('v')], "verify", Action(|_, _| Ok(Command::VERIFY)))
@@ -132,14 +173,29 @@ pub const TABLE: &[KeyBinding] = &[
         .offers(&["diff", "conflict", "resolve", "conflict-policy"])
         .help("the rows that groups share: compare them, create a conflict, resolve it"),
     Writes
-        .new_binding(&[C('D')], "watch", Open(|m, _| Ok(Box::new(CommandWindow::for_watch(m)))))
+        .new_binding(
+            &[C('D')],
+            "watch",
+            Open(|m, _| Ok(Box::new(CommandWindow::for_watch(m)))),
+        )
         .help("watch a query: its rows on every server side by side, with differences marked; or stop watching"),
-    Lesson.new_binding(&[C(' '), C('.')], "next", Send(next_step)).continuing_lesson().help("continue the lesson"),
     Lesson
-        .new_binding(DIGITS, "answer", Send(|_, _| Err("no question is asked now".to_owned())))
+        .new_binding(&[C(' '), C('.')], "next", Send(next_step))
+        .continuing_lesson()
+        .help("continue the lesson"),
+    Lesson
+        .new_binding(
+            DIGITS,
+            "answer",
+            Send(|_, _| Err("no question is asked now".to_owned())),
+        )
         .help("answer the lesson's question; while one is asked, 1 does that too"),
-    Lesson.new_binding(&[C('H')], "hint", Send(show_next_hint)).help("a hint, where the lesson has one for this step"),
-    Lesson.new_binding(&[Key::Backspace], "reread", Send(reread_previous_text)).help("go back to the previous text"),
+    Lesson
+        .new_binding(&[C('H')], "hint", Send(show_next_hint))
+        .help("a hint, where the lesson has one for this step"),
+    Lesson
+        .new_binding(&[Key::Backspace], "reread", Send(reread_previous_text))
+        .help("go back to the previous text"),
     Lesson
         .new_binding(
             &[C('['), C(']')],
@@ -177,7 +233,9 @@ pub const TABLE: &[KeyBinding] = &[
     Navigation
         .new_binding(&[Key::PageDown], "page down", Navigate(|m, v| scroll_by_page(m, v, 1)))
         .help("a page down; during a lesson, in its text"),
-    Navigation.new_binding(&[Key::Home], "first", Navigate(|m, v| move_cursor(m, v, -10_000))).help("the first one"),
+    Navigation
+        .new_binding(&[Key::Home], "first", Navigate(|m, v| move_cursor(m, v, -10_000)))
+        .help("the first one"),
     Navigation
         .new_binding(&[Key::End], "last", Navigate(|m, v| move_cursor(m, v, 10_000)))
         .help("the last one, and follow new entries"),
@@ -215,19 +273,31 @@ pub const TABLE: &[KeyBinding] = &[
     Navigation
         .new_binding(&[C('m')], "mouse", Send(|_, v| Ok(Some(toggle_mouse_capture(v)))))
         .help("release the mouse to select text, or capture it again"),
-    Lab.new_binding(&[C(':')], "command", Open(|_, _| Ok(Box::new(CommandWindow::default()))))
-        .hint(9)
-        .help("type a command; ↑ recalls earlier ones"),
-    Lab.new_binding(&[C('O')], "failover", Action(|_, _| Ok(HandoverCommand::Failover { allow_loss: false }.into())))
-        .help("fail over: promote the most advanced standby, and repoint the others to it"),
+    Lab.new_binding(
+        &[C(':')],
+        "command",
+        Open(|_, _| Ok(Box::new(CommandWindow::default()))),
+    )
+    .hint(9)
+    .help("type a command; ↑ recalls earlier ones"),
+    Lab.new_binding(
+        &[C('O')],
+        "failover",
+        Action(|_, _| Ok(HandoverCommand::Failover { allow_loss: false }.into())),
+    )
+    .help("fail over: promote the most advanced standby, and repoint the others to it"),
     Lab.new_binding(&[C('B')], "heal all", Action(heal_all))
         .hint(8)
         .help("heal everything: thaw, start, restore links, resume replay"),
     Lab.new_binding(&[C('t')], "time", Send(open_history))
         .hint(10)
         .help("go back in time while the lab keeps running: arrows move, space plays, t returns to now"),
-    Lab.new_binding(&[C('h')], "heartbeat", Action(|m, _| Ok(LabCommand::Heartbeat(!m.heartbeat).into())))
-        .help("switch the lab's small write every 100 ms off, or on"),
+    Lab.new_binding(
+        &[C('h')],
+        "heartbeat",
+        Action(|m, _| Ok(LabCommand::Heartbeat(!m.heartbeat).into())),
+    )
+    .help("switch the lab's small write every 100 ms off, or on"),
     Lab.new_binding(&[C('R')], "reset", Action(|_, _| Ok(Command::RESET)))
         .help("reset the lab to its initial state (asks)"),
     Lab.new_binding(
@@ -242,12 +312,17 @@ pub const TABLE: &[KeyBinding] = &[
         .help("after --join: tell the teacher that you are stuck, or no longer are"),
     Lab.new_binding(&[C('?')], "help", Open(|_, _| Ok(Box::new(HelpWindow::new(TABLE)))))
         .help("all keys and commands, with the reason why a key is unavailable now; Tab: the glossary"),
-    Lab.new_binding(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw)))).help("redraw the screen"),
+    Lab.new_binding(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw))))
+        .help("redraw the screen"),
     Lab.new_binding(&[Key::Ctrl('z')], "suspend", Send(|_, _| Ok(Some(Intent::Suspend))))
         .help("suspend replab (`fg` resumes); links and the writer are frozen meanwhile"),
-    Lab.new_binding(&[C('q'), Key::Ctrl('c')], "quit", Open(|m, v| Ok(Box::new(ConfirmWindow::quit(m, v)))))
-        .hint(18)
-        .help("quit, or go back to the start screen; asks what should happen to the servers"),
+    Lab.new_binding(
+        &[C('q'), Key::Ctrl('c')],
+        "quit",
+        Open(|m, v| Ok(Box::new(ConfirmWindow::quit(m, v)))),
+    )
+    .hint(18)
+    .help("quit, or go back to the start screen; asks what should happen to the servers"),
 ];
 
 /// The row of a key.
@@ -259,7 +334,15 @@ pub(super) fn binding_for(key: Key) -> Option<&'static KeyBinding> {
 pub fn markdown_table() -> String {
     let line = |row: &KeyBinding| format!("| {} | {} |\n", row.format_keys(|key| format!("`{key}`")), row.help);
     let part = |rows: &[KeyBinding]| {
-        format!("| {} | |\n|---|---|\n{}", rows[0].group.title(), rows.iter().map(line).collect::<String>())
+        format!(
+            "| {} | |\n|---|---|\n{}",
+            rows[0].group.title(),
+            rows.iter().map(line).collect::<String>()
+        )
     };
-    TABLE.chunk_by(|a, b| a.group == b.group).map(part).collect::<Vec<_>>().join("\n")
+    TABLE
+        .chunk_by(|a, b| a.group == b.group)
+        .map(part)
+        .collect::<Vec<_>>()
+        .join("\n")
 }

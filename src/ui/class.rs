@@ -57,7 +57,13 @@ impl Schedule {
             0 => String::new(),
             late => format!(" · {late} min late"),
         };
-        let Self { lesson, lessons, from_min, to_min, .. } = self;
+        let Self {
+            lesson,
+            lessons,
+            from_min,
+            to_min,
+            ..
+        } = self;
         format!("lesson {lesson} of {lessons} · minute {minute}, planned {from_min} to {to_min}{late}")
     }
 }
@@ -120,7 +126,13 @@ impl Poll {
     /// Each choice's text in Markdown, its votes, and whether it is the right one.
     pub fn choices(&self) -> impl Iterator<Item = (&str, usize, bool)> {
         let choices = self.question.choices.iter().enumerate();
-        choices.map(|(n, text)| (text.as_str(), self.votes.get(&n).copied().unwrap_or(0), n == self.question.answer))
+        choices.map(|(n, text)| {
+            (
+                text.as_str(),
+                self.votes.get(&n).copied().unwrap_or(0),
+                n == self.question.answer,
+            )
+        })
     }
 
     /// The question, and below it a line for each choice.
@@ -128,7 +140,9 @@ impl Poll {
         let choice = |(text, votes, is_right): (&str, usize, bool)| {
             format!("{votes:>5} {} {}", if is_right { "✔" } else { " " }, plain_text(text))
         };
-        std::iter::once(plain_text(&self.question.text)).chain(self.choices().map(choice)).collect()
+        std::iter::once(plain_text(&self.question.text))
+            .chain(self.choices().map(choice))
+            .collect()
     }
 }
 
@@ -136,9 +150,16 @@ impl ClassStatus {
     /// The votes on the question that is asked or answered now, and whether its answer is shown. None if nobody voted.
     pub fn current_poll(&self, script: &Script) -> Option<(Poll, bool)> {
         let at = script.displayed_text_index()?;
-        let step = if let StepKind::Reveal(of) = script.steps.get(at)?.kind { of } else { at };
+        let step = if let StepKind::Reveal(of) = script.steps.get(at)?.kind {
+            of
+        } else {
+            at
+        };
         Some((
-            Poll { question: script.question_at_step(step)?.clone(), votes: self.votes.get(&step)?.clone() },
+            Poll {
+                question: script.question_at_step(step)?.clone(),
+                votes: self.votes.get(&step)?.clone(),
+            },
             step != at,
         ))
     }
@@ -157,7 +178,10 @@ impl ClassStatus {
                 if is_right { " ✔" } else { "" }
             )
         };
-        Some(format!("{all}: {}", poll.choices().map(choice).collect::<Vec<_>>().join(", ")))
+        Some(format!(
+            "{all}: {}",
+            poll.choices().map(choice).collect::<Vec<_>>().join(", ")
+        ))
     }
 
     /// How many follow, and how many are stuck.
@@ -176,7 +200,11 @@ impl ClassStatus {
     /// The teacher's list: who is stuck, as numbers alone, then each pair.
     pub fn teacher_overview_lines(&self) -> Vec<String> {
         let stuck = |count: usize, who: &str, text: usize| {
-            let position = if text == 0 { String::new() } else { format!(" at text {text}") };
+            let position = if text == 0 {
+                String::new()
+            } else {
+                format!(" at text {text}")
+            };
             format!(
                 "{} {} stuck{position}",
                 count_with_noun(count as u64, who),
@@ -184,19 +212,29 @@ impl ClassStatus {
             )
         };
         let mut positions: BTreeMap<(&str, usize), usize> = BTreeMap::new();
-        self.stuck_pairs().for_each(|pair| *positions.entry((&pair.lesson, pair.text)).or_default() += 1);
+        self.stuck_pairs()
+            .for_each(|pair| *positions.entry((&pair.lesson, pair.text)).or_default() += 1);
         let viewers = self.stuck.iter().map(|(text, count)| stuck(*count, "viewer", *text));
-        let pairs =
-            positions.iter().map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
-        viewers.chain(pairs).chain(self.pair_lines()).map(|line| escape_control_chars(&line)).collect()
+        let pairs = positions
+            .iter()
+            .map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
+        viewers
+            .chain(pairs)
+            .chain(self.pair_lines())
+            .map(|line| escape_control_chars(&line))
+            .collect()
     }
 
     /// For each pair: its results in earlier lessons, and where it is now.
     pub fn pair_lines(&self) -> impl Iterator<Item = String> {
         (1_usize..).zip(&self.pairs).flat_map(|(number, pair)| {
-            let earlier =
-                pair.results.iter().filter(move |kept| kept.lesson != pair.lesson || kept.is_better_than(pair));
-            earlier.chain([pair]).map(move |result| format!("pair {number}  {}", result.describe()))
+            let earlier = pair
+                .results
+                .iter()
+                .filter(move |kept| kept.lesson != pair.lesson || kept.is_better_than(pair));
+            earlier
+                .chain([pair])
+                .map(move |result| format!("pair {number}  {}", result.describe()))
         })
     }
 }
@@ -208,8 +246,18 @@ impl PairProgress {
     }
 
     fn describe(&self) -> String {
-        let Self { lesson, text, reached, goals, .. } = self;
-        let solution = if self.saw_solution { "the lab's solution".to_owned() } else { self.commands.join("; ") };
+        let Self {
+            lesson,
+            text,
+            reached,
+            goals,
+            ..
+        } = self;
+        let solution = if self.saw_solution {
+            "the lab's solution".to_owned()
+        } else {
+            self.commands.join("; ")
+        };
         let away = if self.is_away { " (away)" } else { "" };
         match reached {
             _ if lesson.is_empty() => format!("has no lesson open{away}"),

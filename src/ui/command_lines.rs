@@ -23,8 +23,14 @@ enum Quoting {
 pub(super) fn render(label: Span<'static>, command: &ShellLine, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let prompt = Span::styled(format!("{}$ ", command.node), theme.dim);
     let mut parts = wrap(&command.script, label.width() + prompt.width(), width).into_iter();
-    let first = Line::from(vec![label, prompt, Span::styled(parts.next().unwrap_or_default(), theme.key)]);
-    std::iter::once(first).chain(parts.map(|part| Line::styled(part, theme.key))).collect()
+    let first = Line::from(vec![
+        label,
+        prompt,
+        Span::styled(parts.next().unwrap_or_default(), theme.key),
+    ]);
+    std::iter::once(first)
+        .chain(parts.map(|part| Line::styled(part, theme.key)))
+        .collect()
 }
 
 /// The lines of a script, of which the first follows `used` columns.
@@ -95,21 +101,40 @@ mod tests {
         let script = r#"psql -c "ALTER SYSTEM SET x = 'FIRST 1 (s1)'" -c "SELECT 1""#;
         let expected = [r#"psql -c "ALTER SYSTEM SET x = \"#, r#"'FIRST 1 (s1)'" -c "SELECT 1""#];
         assert_eq!(wrap(script, 0, 42), expected);
-        assert_eq!(wrap("echo 'a b' >> $PGDATA/file", 4, 24), ["echo 'a b' >> \\", "    $PGDATA/file"]);
+        assert_eq!(
+            wrap("echo 'a b' >> $PGDATA/file", 4, 24),
+            ["echo 'a b' >> \\", "    $PGDATA/file"]
+        );
     }
 
     #[test]
     fn wrapped_command_gives_the_same_arguments() {
-        let words =
-            ["plain", "'two  words'", "\"a 'b c' $HOME\"", r"back\ slash", "\"it\\\"s\"", "'é \\ \"'", "x=$HOME/y"];
-        let run = |script: &str| Command::new("sh").args(["-c", script]).output().expect("sh runs").stdout;
+        let words = [
+            "plain",
+            "'two  words'",
+            "\"a 'b c' $HOME\"",
+            r"back\ slash",
+            "\"it\\\"s\"",
+            "'é \\ \"'",
+            "x=$HOME/y",
+        ];
+        let run = |script: &str| {
+            Command::new("sh")
+                .args(["-c", script])
+                .output()
+                .expect("sh runs")
+                .stdout
+        };
         let mut rng = fastrand::Rng::with_seed(55);
         for _ in 0..100 {
             let arguments: Vec<&str> = (0..8).map(|_| words[rng.usize(..words.len())]).collect();
             let script = format!("printf '<%s>' {}", arguments.join(if rng.bool() { " " } else { "" }));
             let width = rng.usize(12..60);
             let lines = wrap(&script, 0, width);
-            assert!(lines.iter().all(|line| prose::width(line) <= width), "{width}: {lines:#?}");
+            assert!(
+                lines.iter().all(|line| prose::width(line) <= width),
+                "{width}: {lines:#?}"
+            );
             assert_eq!(run(&lines.join("\n")), run(&script), "{lines:#?}");
         }
     }

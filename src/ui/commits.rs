@@ -19,21 +19,33 @@ use crate::ui::{detection, metrics, prose, rule_text};
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let (theme, waits) = (&view.theme, model.blocked_commits());
-    let group = model.group_name.as_ref().map_or(String::new(), |group| format!(" in {group}"));
+    let group = model
+        .group_name
+        .as_ref()
+        .map_or(String::new(), |group| format!(" in {group}"));
     let server = rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" on {server}"));
     let mut title = line![format!("Commits waiting{group}{server}")];
     if !waits.is_empty() {
         title.extend([Span::raw(": "), span!(theme.warn; "{}", waits.len())]);
     }
     let inner = widgets::draw_panel_frame(buf, area, title, view.focus == Panel::Commits, theme);
-    let Some(oldest) = waits.first() else { return draw_idle(buf, inner, model, theme) };
+    let Some(oldest) = waits.first() else {
+        return draw_idle(buf, inner, model, theme);
+    };
     let footer_lines = wait_outlook_lines(model, inner.width, theme);
     let tall = (footer_lines.len() as u16).min(inner.height.saturating_sub(1));
-    let list = Rect { height: inner.height - tall, ..inner };
+    let list = Rect {
+        height: inner.height - tall,
+        ..inner
+    };
     let awaited = model.required_standbys().describe();
     if list.height < 2 && waits.len() > 1 {
         let longest = span!(theme.warn; "longest {}", metrics::format_elapsed(oldest.age_us / 1_000));
-        widgets::line(buf, list, line![longest, ", ", describe_wait_reason(oldest, &awaited, model, false)]);
+        widgets::line(
+            buf,
+            list,
+            line![longest, ", ", describe_wait_reason(oldest, &awaited, model, false)],
+        );
     } else {
         draw_blocked_commits(buf, list, &waits, &awaited, model, view);
     }
@@ -63,12 +75,23 @@ fn draw_blocked_commits(
         theme,
     );
     for (wait, row) in shown {
-        let what = wait.seq.map_or_else(|| wait.query.clone(), |seq| format!("write {}", metrics::format_count(seq)));
+        let what = wait.seq.map_or_else(
+            || wait.query.clone(),
+            |seq| format!("write {}", metrics::format_count(seq)),
+        );
         let cells = [
             Cell::new(who, &wait.client, theme.strong),
             Cell::right_aligned(age, metrics::format_elapsed(wait.age_us / 1_000), theme.warn),
-            Cell::new(local, local_flush_label(wait, wide), if wait.listed { theme.good } else { theme.dim }),
-            Cell::new(rest, describe_wait_reason(wait, awaited_standbys, model, wide), Style::new()),
+            Cell::new(
+                local,
+                local_flush_label(wait, wide),
+                if wait.listed { theme.good } else { theme.dim },
+            ),
+            Cell::new(
+                rest,
+                describe_wait_reason(wait, awaited_standbys, model, wide),
+                Style::new(),
+            ),
             Cell::new(end, what, theme.dim),
         ];
         widgets::draw_row(buf, row, &cells);
@@ -90,7 +113,10 @@ fn describe_wait_reason(wait: &BlockedCommit, awaited_standbys: &str, model: Mod
         _ if !wait.listed => format!("waits for an answer from {}", server_name(model)),
         (true, _) => "no longer blocked by a rule".to_owned(),
         (false, true) => {
-            format!("waits for {awaited_standbys} to {}", confirmation_verb(model.writer.plan.level, false))
+            format!(
+                "waits for {awaited_standbys} to {}",
+                confirmation_verb(model.writer.plan.level, false)
+            )
         }
         (false, false) => format!("needs {awaited_standbys}"),
     }
@@ -110,7 +136,11 @@ fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
     };
     let mut spans = Vec::new();
     for (i, step) in steps.iter().enumerate() {
-        let style = if step.contains("answer") { theme.good } else { Style::new() };
+        let style = if step.contains("answer") {
+            theme.good
+        } else {
+            Style::new()
+        };
         spans.push(Span::styled(if i > 0 { " ▸ " } else { "" }, theme.key));
         spans.push(Span::styled(step.as_str(), style));
     }
@@ -123,7 +153,10 @@ fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
 }
 
 fn describe_commit_steps(model: Model) -> Vec<String> {
-    let (flush, answer) = (format!("{} flushes it", server_name(model)), "answer to the client".to_owned());
+    let (flush, answer) = (
+        format!("{} flushes it", server_name(model)),
+        "answer to the client".to_owned(),
+    );
     let level = model.writer.plan.level;
     let rule = model.write_target_rule().unwrap_or_default();
     let asked = || match model.sync_candidates(&rule).as_slice() {
@@ -138,14 +171,32 @@ fn describe_commit_steps(model: Model) -> Vec<String> {
             .chain(model.has_connected_standby().then(|| "standbys follow".into()))
             .collect(),
         (_, SyncRule::Any(k, _)) => {
-            vec![commit, flush, format!("{k} of {} {}", asked(), confirmation_verb(level, *k == 1)), answer]
+            vec![
+                commit,
+                flush,
+                format!("{k} of {} {}", asked(), confirmation_verb(level, *k == 1)),
+                answer,
+            ]
         }
         _ => {
             let k = rule.required_confirmations() as usize;
-            let sync = model.sync_candidates(&rule).into_iter().filter(|c| c.counts).map(|c| c.name);
+            let sync = model
+                .sync_candidates(&rule)
+                .into_iter()
+                .filter(|c| c.counts)
+                .map(|c| c.name);
             let sync: Vec<String> = sync.take(k).collect();
-            let names = if sync.len() < k { format!("{k} of {}", asked()) } else { sync.join(" and ") };
-            vec![commit, flush, format!("{names} {}", confirmation_verb(level, k == 1)), answer]
+            let names = if sync.len() < k {
+                format!("{k} of {}", asked())
+            } else {
+                sync.join(" and ")
+            };
+            vec![
+                commit,
+                flush,
+                format!("{names} {}", confirmation_verb(level, k == 1)),
+                answer,
+            ]
         }
     }
 }
@@ -162,7 +213,9 @@ fn confirmation_verb(level: CommitLevel, is_singular: bool) -> &'static str {
 }
 
 fn explain_no_waiting_commits(model: Model) -> String {
-    let Some(server) = model.write_target_node() else { return "There is no primary.".to_owned() };
+    let Some(server) = model.write_target_node() else {
+        return "There is no primary.".to_owned();
+    };
     let name = &server.name;
     let is_off =
         || model.write_target_rule().is_some_and(|rule| !rule.is_on()) || !model.writer.plan.level.waits_for_standbys();
@@ -178,7 +231,10 @@ fn explain_no_waiting_commits(model: Model) -> String {
 
 /// How long commits will wait, or until what.
 fn wait_outlook_lines(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
-    let Some((drop, ms)) = model.sync_standby_countdown().and_then(|c| c.left_ms().map(|ms| (c, ms))) else {
+    let Some((drop, ms)) = model
+        .sync_standby_countdown()
+        .and_then(|c| c.left_ms().map(|ms| (c, ms)))
+    else {
         return blocked_reason(model).map_or_else(Vec::new, |text| prose::wrap(&text, theme.warn, usize::from(width)));
     };
     let wide = width >= 60;
@@ -197,11 +253,16 @@ fn wait_outlook_lines(model: Model, width: u16, theme: &Theme) -> Vec<Line<'stat
 }
 
 fn describe_after_standby_drop(model: Model, dropped_standby: &str) -> String {
-    let Some(rule) = model.write_target_rule() else { return "then the rule decides".to_owned() };
+    let Some(rule) = model.write_target_rule() else {
+        return "then the rule decides".to_owned();
+    };
     let k = rule.required_confirmations() as usize;
     let stays = |c: &SyncCandidate| {
         !c.name.eq_ignore_ascii_case(dropped_standby)
-            && !matches!(c.state, None | Some(CandidateState::Disconnected | CandidateState::CatchingUp))
+            && !matches!(
+                c.state,
+                None | Some(CandidateState::Disconnected | CandidateState::CatchingUp)
+            )
     };
     let mut here: Vec<SyncCandidate> = model.sync_candidates(&rule).into_iter().filter(stays).collect();
     let is_healthy = |c: &SyncCandidate| c.state == Some(CandidateState::Healthy);
@@ -213,7 +274,10 @@ fn describe_after_standby_drop(model: Model, dropped_standby: &str) -> String {
     let names = here.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(" and ");
     match here.iter().find(|c| !is_healthy(c)) {
         _ if here.len() < k => "and then commits still wait: too few standbys are left".to_owned(),
-        Some(next) => format!("and then commits still wait: {} comes next and does not answer", next.name),
+        Some(next) => format!(
+            "and then commits still wait: {} comes next and does not answer",
+            next.name
+        ),
         None if matches!(rule, SyncRule::First(1, _)) => format!("then {names} takes over"),
         None => format!("then {names} are enough"),
     }
@@ -223,11 +287,18 @@ fn describe_after_standby_drop(model: Model, dropped_standby: &str) -> String {
 fn blocked_reason(model: Model) -> Option<String> {
     let server = model.write_target_node()?;
     if !server.is_responding() {
-        return Some(format!("{} does not answer. Clients that waited have had no answer yet.", server.name));
+        return Some(format!(
+            "{} does not answer. Clients that waited have had no answer yet.",
+            server.name
+        ));
     }
     let rule = model.write_target_rule()?;
     let there = |s: &CandidateState| *s != CandidateState::Disconnected;
-    let here = model.sync_candidates(&rule).iter().filter(|c| c.state.as_ref().is_some_and(there)).count();
+    let here = model
+        .sync_candidates(&rule)
+        .iter()
+        .filter(|c| c.state.as_ref().is_some_and(there))
+        .count();
     (here < rule.required_confirmations() as usize).then(|| {
         "They wait until enough standbys are back, the rule is changed (S, s) or they are cancelled (c).".to_owned()
     })

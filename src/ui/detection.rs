@@ -5,11 +5,20 @@ use crate::ui::metrics;
 
 /// `p gives up on s1 in 0.9 s (wal_sender_timeout 5 s)`, or without the setting.
 pub(super) fn describe_countdown(countdown: &TimeoutCountdown, with_setting: bool) -> String {
-    let TimeoutCountdown { by, on, setting, timeout_ms, .. } = countdown;
+    let TimeoutCountdown {
+        by,
+        on,
+        setting,
+        timeout_ms,
+        ..
+    } = countdown;
     let left = countdown.left_ms().map(metrics::format_elapsed);
     match (left, with_setting) {
         (Some(left), true) => {
-            format!("{by} gives up on {on} in {left} ({setting} {})", metrics::format_duration_setting(*timeout_ms))
+            format!(
+                "{by} gives up on {on} in {left} ({setting} {})",
+                metrics::format_duration_setting(*timeout_ms)
+            )
         }
         (Some(left), false) => format!("{by} gives up on {on} in {left}"),
         (None, true) => format!("{by} never gives up on {on} ({setting} is 0)"),
@@ -19,8 +28,16 @@ pub(super) fn describe_countdown(countdown: &TimeoutCountdown, with_setting: boo
 
 /// All countdowns where they fit; else the first, and the number of the others.
 pub(super) fn countdowns_line(countdowns: &[TimeoutCountdown], width: usize) -> String {
-    let joined = |long| countdowns.iter().map(|c| describe_countdown(c, long)).collect::<Vec<_>>().join(" · ");
-    let fits = [joined(true), joined(false)].into_iter().find(|text| text.chars().count() <= width);
+    let joined = |long| {
+        countdowns
+            .iter()
+            .map(|c| describe_countdown(c, long))
+            .collect::<Vec<_>>()
+            .join(" · ")
+    };
+    let fits = [joined(true), joined(false)]
+        .into_iter()
+        .find(|text| text.chars().count() <= width);
     fits.unwrap_or_else(|| match countdowns {
         [] => String::new(),
         [only] => describe_countdown(only, false),

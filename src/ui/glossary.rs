@@ -17,7 +17,9 @@ pub struct Term {
 impl Term {
     /// Whether a search for this, in lower case, finds it.
     pub(crate) fn matches(&self, query: &str) -> bool {
-        format!("{} {} {}", self.word, self.meaning, self.group).to_lowercase().contains(query)
+        format!("{} {} {}", self.word, self.meaning, self.group)
+            .to_lowercase()
+            .contains(query)
     }
 }
 

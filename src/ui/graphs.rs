@@ -45,11 +45,18 @@ struct GraphData<'a> {
 type DrawGraph = fn(&mut Buffer, Rect, &GraphData, &View);
 
 pub(super) fn lag_title(view: &View) -> &'static str {
-    if view.lag_as_time { "Lag · as time" } else { "Lag · in bytes" }
+    if view.lag_as_time {
+        "Lag · as time"
+    } else {
+        "Lag · in bytes"
+    }
 }
 
 pub(super) fn show_lag_or_switch_unit(lab: &Lab, view: &mut View) {
-    if layout::layout_at_last_size(lab.group_at(view.group), view).pane(Panel::Lag).is_some() {
+    if layout::layout_at_last_size(lab.group_at(view.group), view)
+        .pane(Panel::Lag)
+        .is_some()
+    {
         view.lag_as_time = !view.lag_as_time;
     } else {
         view.focus_on(Panel::Lag);
@@ -80,14 +87,34 @@ fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs
         return;
     }
     let now = model.shared.now;
-    let age_us = model.group.history.recent_points().next().map_or(0, |oldest| now.us_since(oldest.at));
+    let age_us = model
+        .group
+        .history
+        .recent_points()
+        .next()
+        .map_or(0, |oldest| now.us_since(oldest.at));
     let window_us = WINDOWS_US.into_iter().find(|us| *us >= age_us).unwrap_or(WINDOWS_US[2]);
     let from = Stamp(now.0 - window_us.min(age_us));
     let axis_row = widgets::last_row(plot_area(inner));
-    let axis = TimeAxis::covering(from, Stamp(from.0.saturating_add(window_us)), axis_row.width.into(), TICK_COLUMNS);
+    let axis = TimeAxis::covering(
+        from,
+        Stamp(from.0.saturating_add(window_us)),
+        axis_row.width.into(),
+        TICK_COLUMNS,
+    );
     let start = axis.period().start;
-    let points: Vec<&ChartPoint> = model.group.history.recent_points().skip_while(|point| point.at < start).collect();
-    let data = GraphData { model, moments: points.iter().map(|point| point.at).collect(), points, axis };
+    let points: Vec<&ChartPoint> = model
+        .group
+        .history
+        .recent_points()
+        .skip_while(|point| point.at < start)
+        .collect();
+    let data = GraphData {
+        model,
+        moments: points.iter().map(|point| point.at).collect(),
+        points,
+        axis,
+    };
     let mut marks = event_marks(model, start);
     let mut rest = widgets::top_rows(inner, inner.height - 1);
     for (n, draw) in graphs.iter().enumerate() {
@@ -104,17 +131,30 @@ fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs
 
 /// Below the legend, and right of the labels.
 fn plot_area(area: Rect) -> Rect {
-    Rect { x: area.x + GUTTER, width: area.width - GUTTER - 1, ..widgets::skip_top_rows(area, 1) }
+    Rect {
+        x: area.x + GUTTER,
+        width: area.width - GUTTER - 1,
+        ..widgets::skip_top_rows(area, 1)
+    }
 }
 
 impl GraphData<'_> {
     fn series<'a>(&self, name: &'a str, style: Style, value: &dyn Fn(&ChartPoint) -> Option<f64>) -> Series<'a> {
-        Series { name, values: self.points.iter().map(|point| value(point)).collect(), style, is_filled: false }
+        Series {
+            name,
+            values: self.points.iter().map(|point| value(point)).collect(),
+            style,
+            is_filled: false,
+        }
     }
 
     /// Draws a plot below the entries of its legend that fit.
     fn draw(&self, buf: &mut Buffer, area: Rect, legend: Vec<[Span<'static>; 2]>, plot: &Plot, view: &View) {
-        widgets::line(buf, area, widgets::hint_line(legend.into_iter(), usize::from(area.width) + 2));
+        widgets::line(
+            buf,
+            area,
+            widgets::hint_line(legend.into_iter(), usize::from(area.width) + 2),
+        );
         plot.draw(buf, plot_area(area), self.axis, view);
     }
 }
@@ -125,7 +165,14 @@ fn legend_entry(name: &str, style: Style, value: &str, theme: &Theme) -> [Span<'
 
 fn lag(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
     let (theme, model) = (&view.theme, data.model);
-    let colours = [theme.info, theme.warn, theme.good, theme.steps[3], theme.bad, theme.steps[1]];
+    let colours = [
+        theme.info,
+        theme.warn,
+        theme.good,
+        theme.steps[3],
+        theme.bad,
+        theme.steps[1],
+    ];
     let (scale, format): (Scale, fn(f64) -> String) = if view.lag_as_time {
         (Scale::Decimal(10_000.0), format_axis_micros)
     } else {
@@ -135,7 +182,9 @@ fn lag(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
     for (n, node) in model.nodes.iter().enumerate() {
         // The first node is the primary, mostly: the first standby gets the first colour.
         let style = colours[(n + colours.len() - 1) % colours.len()];
-        let series = data.series(node.name.as_str(), style, &|point| lag_of(point, &node.name, position, view));
+        let series = data.series(node.name.as_str(), style, &|point| {
+            lag_of(point, &node.name, position, view)
+        });
         let is_standby = node.upstream.is_some() && !node.is_primary();
         if is_standby {
             let value = match series.values.last().copied().flatten() {
@@ -151,7 +200,18 @@ fn lag(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
         lines.push(series);
     }
     lines.reverse();
-    data.draw(buf, area, legend, &Plot { moments: &data.moments, series: &lines, scale, format }, view);
+    data.draw(
+        buf,
+        area,
+        legend,
+        &Plot {
+            moments: &data.moments,
+            series: &lines,
+            scale,
+            format,
+        },
+        view,
+    );
 }
 
 /// A standby's lag at a point. It is at the `expected` position among the point's lags, unless standbys have changed.
@@ -166,10 +226,17 @@ fn latency(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
     let lines = [
         data.series("", theme.info, &|point| point.p99_us.map(|us| us as f64)),
         data.series("", theme.good, &|point| point.p50_us.map(|us| us as f64)),
-        data.series("waiting", theme.warn, &|p| (p.oldest_us > LONG_WAIT_US).then_some(p.oldest_us as f64)),
+        data.series("waiting", theme.warn, &|p| {
+            (p.oldest_us > LONG_WAIT_US).then_some(p.oldest_us as f64)
+        }),
     ];
     let entry = |name, style, us: Option<u64>| {
-        legend_entry(name, style, &us.map_or_else(|| "–".to_owned(), metrics::format_micros), theme)
+        legend_entry(
+            name,
+            style,
+            &us.map_or_else(|| "–".to_owned(), metrics::format_micros),
+            theme,
+        )
     };
     let oldest = pulse.waiting.iter().map(|write| write.age_us).max();
     let waiting = oldest.map(|us| legend_entry("waiting", theme.warn, &metrics::format_elapsed(us / 1_000), theme));
@@ -178,25 +245,52 @@ fn latency(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
         entry("p99", theme.info, pulse.p99_us),
         entry("max", theme.dim, pulse.max_us),
     ];
-    let plot =
-        Plot { moments: &data.moments, series: &lines, scale: Scale::Logarithmic(100.0), format: format_axis_micros };
+    let plot = Plot {
+        moments: &data.moments,
+        series: &lines,
+        scale: Scale::Logarithmic(100.0),
+        format: format_axis_micros,
+    };
     data.draw(buf, area, waiting.into_iter().chain(percentiles).collect(), &plot, view);
 }
 
 fn throughput(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
     let theme = &view.theme;
-    let line = Series { is_filled: true, ..data.series("", theme.good, &|point| Some(point.commits_per_s)) };
+    let line = Series {
+        is_filled: true,
+        ..data.series("", theme.good, &|point| Some(point.commits_per_s))
+    };
     let now = metrics::format_rate(writes::commits_per_second(data.model));
-    let format: fn(f64) -> String =
-        |rate| if rate < 10_000.0 { metrics::format_rate(rate) } else { format!("{}k/s", rate / 1e3) };
-    let plot = Plot { moments: &data.moments, series: &[line], scale: Scale::Decimal(20.0), format };
-    data.draw(buf, area, vec![legend_entry("commits", theme.good, &now, theme)], &plot, view);
+    let format: fn(f64) -> String = |rate| {
+        if rate < 10_000.0 {
+            metrics::format_rate(rate)
+        } else {
+            format!("{}k/s", rate / 1e3)
+        }
+    };
+    let plot = Plot {
+        moments: &data.moments,
+        series: &[line],
+        scale: Scale::Decimal(20.0),
+        format,
+    };
+    data.draw(
+        buf,
+        area,
+        vec![legend_entry("commits", theme.good, &now, theme)],
+        &plot,
+        view,
+    );
 }
 
 /// A round number of microseconds, without needless digits.
 fn format_axis_micros(us: f64) -> String {
     let us = us.round();
-    if us < 1e6 { format!("{} ms", us / 1e3) } else { format!("{} s", us / 1e6) }
+    if us < 1e6 {
+        format!("{} ms", us / 1e3)
+    } else {
+        format!("{} s", us / 1e6)
+    }
 }
 
 /// The latest events from `start` on, oldest first: commands that the journal shows, and promotions and stops that no command explains.
@@ -204,25 +298,42 @@ fn event_marks(model: Model, start: Stamp) -> Vec<(Stamp, String)> {
     let journal = &model.shared.journal;
     let hidden = model.shared.script.as_ref().map(Script::hidden_journal_entries);
     let newest_first = (0..journal.total_entries_written()).rev().zip(journal.entries().rev());
-    let commands = newest_first.take_while(|(_, entry)| entry.at >= start).filter(|(n, entry)| {
-        let is_command = entry.actor != Actor::Lab && entry.tone == Tone::Plain && !entry.text.starts_with("sql ");
-        is_command && !hidden.as_ref().is_some_and(|hidden| hidden.contains(*n))
-    });
+    let commands = newest_first
+        .take_while(|(_, entry)| entry.at >= start)
+        .filter(|(n, entry)| {
+            let is_command = entry.actor != Actor::Lab && entry.tone == Tone::Plain && !entry.text.starts_with("sql ");
+            is_command && !hidden.as_ref().is_some_and(|hidden| hidden.contains(*n))
+        });
     let label = |text: &str| {
-        let group = model.group_name.as_ref().and_then(|name| text.strip_prefix(name.as_str())?.strip_prefix(": "));
+        let group = model
+            .group_name
+            .as_ref()
+            .and_then(|name| text.strip_prefix(name.as_str())?.strip_prefix(": "));
         let text = group.unwrap_or(text);
-        prose::clip(text.split_once(": ").map_or(text, |(command, _)| command), MAX_MARK_WIDTH)
+        prose::clip(
+            text.split_once(": ").map_or(text, |(command, _)| command),
+            MAX_MARK_WIDTH,
+        )
     };
     let mut marks: Vec<(Stamp, String)> = commands.take(MAX_MARKS).map(|(_, e)| (e.at, label(&e.text))).collect();
     let commanded = marks.len();
     for lane in &model.incidents.lanes {
-        for span in lane.spans.iter().rev().take_while(|span| span.from >= start).take(MAX_MARKS) {
+        for span in lane
+            .spans
+            .iter()
+            .rev()
+            .take_while(|span| span.from >= start)
+            .take(MAX_MARKS)
+        {
             let what = match (span.state, span.detail) {
                 (LaneState::Primary, SpanDetail::Fork { .. }) => "promoted",
                 (LaneState::Down, _) => "down",
                 _ => continue,
             };
-            if !marks[..commanded].iter().any(|(at, _)| *at <= span.from && span.from.ms_since(*at) < 1_000) {
+            if !marks[..commanded]
+                .iter()
+                .any(|(at, _)| *at <= span.from && span.from.ms_since(*at) < 1_000)
+            {
                 marks.push((span.from, format!("{} {what}", lane.owner.name())));
             }
         }

@@ -12,8 +12,16 @@ use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::{prose, topology, widgets};
 
-const DOUBLE: [(&str, &str); 8] =
-    [("─━═", "═"), ("│┃║", "║"), ("╭┏╔", "╔"), ("╮┓╗", "╗"), ("╰┗╚", "╚"), ("╯┛╝", "╝"), ("├", "╠"), ("┤", "╣")];
+const DOUBLE: [(&str, &str); 8] = [
+    ("─━═", "═"),
+    ("│┃║", "║"),
+    ("╭┏╔", "╔"),
+    ("╮┓╗", "╗"),
+    ("╰┗╚", "╚"),
+    ("╯┛╝", "╝"),
+    ("├", "╠"),
+    ("┤", "╣"),
+];
 
 /// The areas on the screen that the text points at.
 pub(super) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> Vec<Rect> {
@@ -29,9 +37,17 @@ pub(super) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -
 pub(super) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
     let style = theme.highlight;
     let screen = buf.area;
-    for area in areas.iter().map(|area| area.intersection(screen)).filter(|area| !area.is_empty()) {
+    for area in areas
+        .iter()
+        .map(|area| area.intersection(screen))
+        .filter(|area| !area.is_empty())
+    {
         // A node in the list has no frame.
-        if area.height > 2 { mark_frame(buf, area, style) } else { mark_row(buf, area, style) }
+        if area.height > 2 {
+            mark_frame(buf, area, style)
+        } else {
+            mark_row(buf, area, style)
+        }
     }
 }
 
@@ -44,8 +60,15 @@ fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
         }
     }
     let (below, above) = (area.bottom() - 1, area.y);
-    let labels = [(below, " ▲ look here "), (above, " ▼ look here "), (below, " ▲ here "), (above, " ▼ here ")];
-    let found = labels.into_iter().find_map(|(y, text)| Some((label_position(buf, inside, y, text, "═")?, text)));
+    let labels = [
+        (below, " ▲ look here "),
+        (above, " ▼ look here "),
+        (below, " ▲ here "),
+        (above, " ▼ here "),
+    ];
+    let found = labels
+        .into_iter()
+        .find_map(|(y, text)| Some((label_position(buf, inside, y, text, "═")?, text)));
     if let Some((at, text)) = found {
         widgets::line(buf, at, Line::styled(text, style.reversed()));
     }
@@ -53,7 +76,11 @@ fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
 
 fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
     let text = " ◀ here ";
-    if let Some(at) = area.rows().rev().find_map(|row| label_position(buf, area, row.y, text, " ")) {
+    if let Some(at) = area
+        .rows()
+        .rev()
+        .find_map(|row| label_position(buf, area, row.y, text, " "))
+    {
         widgets::line(buf, at, Line::styled(text, style));
     } else {
         // The first column is for marks.
@@ -64,6 +91,8 @@ fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
 /// The last position in a row, within the columns of `area`, where a text covers only cells with this symbol.
 fn label_position(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
     let width = prose::width(text) as u16;
-    let mut candidates = (area.x..=area.right().checked_sub(width)?).rev().map(|x| Rect::new(x, y, width, 1));
+    let mut candidates = (area.x..=area.right().checked_sub(width)?)
+        .rev()
+        .map(|x| Rect::new(x, y, width, 1));
     candidates.find(|rect| rect.positions().all(|at| buf[at].symbol() == symbol))
 }

@@ -17,7 +17,9 @@ impl View {
         if let KeyInput::Key(key) = input
             && let Some(first) = self.first_letter_of_word(lab.group_at(self.group), key)
         {
-            let undone = self.undo_letter(first).and_then(|key| self.dispatch_input(lab, KeyInput::Key(key)));
+            let undone = self
+                .undo_letter(first)
+                .and_then(|key| self.dispatch_input(lab, KeyInput::Key(key)));
             self.catch_typing(format!("{first}{key}"));
             return undone;
         }
@@ -25,19 +27,34 @@ impl View {
     }
 
     fn dispatch_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
-        let Some(live) = self.past.as_ref().map(|past| past.live) else { return self.input(lab, input) };
-        let key = if let KeyInput::Key(key) = input { Some(key).filter(|_| self.windows.is_empty()) } else { None };
+        let Some(live) = self.past.as_ref().map(|past| past.live) else {
+            return self.input(lab, input);
+        };
+        let key = if let KeyInput::Key(key) = input {
+            Some(key).filter(|_| self.windows.is_empty())
+        } else {
+            None
+        };
         if let Some(seek) = key.and_then(|key| past::seek_for_key(key, live)) {
             self.toast = None;
             return Some(Intent::Seek(seek));
         }
         // Refuse action keys before consulting the model: being in the past is the main reason.
-        let is_action = key.and_then(binding_for).is_some_and(|row| matches!(row.handler, KeyHandler::Action(_)));
+        let is_action = key
+            .and_then(binding_for)
+            .is_some_and(|row| matches!(row.handler, KeyHandler::Action(_)));
         let intent = if is_action { None } else { self.input(lab, input) };
         if is_action
-            || matches!(intent, Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_) | Intent::Shell(_)))
+            || matches!(
+                intent,
+                Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_) | Intent::Shell(_))
+            )
         {
-            let why = if live { "this is the past: t returns to now" } else { "a recording can't be changed" };
+            let why = if live {
+                "this is the past: t returns to now"
+            } else {
+                "a recording can't be changed"
+            };
             return self.show_refusal(why);
         }
         intent
@@ -80,7 +97,9 @@ impl View {
     }
 
     fn handle_click(&mut self, lab: &Lab, x: u16, y: u16) {
-        let Some(pane) = self.focus_at(lab, x, y).filter(|pane| pane.panel == self.focus) else { return };
+        let Some(pane) = self.focus_at(lab, x, y).filter(|pane| pane.panel == self.focus) else {
+            return;
+        };
         if pane.panel == Panel::Journal {
             self.journal = journal::entry_number_at(pane.area, lab.group_at(self.group), self, y).or(self.journal);
         } else if pane.panel == Panel::Cluster
@@ -123,7 +142,10 @@ impl View {
 
     /// Ctrl-C asks once; the second one quits.
     fn handle_ctrl_c(&mut self, model: Model) -> Option<Intent> {
-        if self.top_window::<ConfirmWindow>().is_some_and(|window| window.question == Confirmation::Quit) {
+        if self
+            .top_window::<ConfirmWindow>()
+            .is_some_and(|window| window.question == Confirmation::Quit)
+        {
             return Some(Intent::Quit(if self.keep { QuitMode::Keep } else { QuitMode::Destroy }));
         }
         self.windows.push(Box::new(ConfirmWindow::quit(model, self)));
@@ -133,7 +155,10 @@ impl View {
     /// A key that can do nothing with the selected node acts on the node that the key line names with it.
     fn run_on_step_node_or_selection(&mut self, lab: &Lab, binding: &KeyBinding) -> Option<Intent> {
         let model = lab.group_at(self.group);
-        let offered = next_steps(model).into_iter().find(|step| binding.keys.contains(&step.key)).and_then(|s| s.node);
+        let offered = next_steps(model)
+            .into_iter()
+            .find(|step| binding.keys.contains(&step.key))
+            .and_then(|s| s.node);
         let Some(node) = offered.filter(|_| binding.unavailable_reason(model, self).is_some()) else {
             return self.run_binding(lab, binding);
         };

@@ -37,13 +37,16 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 /// The number of the entry in this row of the screen; `area` is the panel's.
 pub(super) fn entry_number_at(area: Rect, model: Model, view: &View, y: u16) -> Option<usize> {
     let inner = widgets::inside_border(area);
-    let mut rows =
-        visible_entries(inner, model, view).into_iter().flat_map(|(n, _, text)| std::iter::repeat_n(n, text.len()));
+    let mut rows = visible_entries(inner, model, view)
+        .into_iter()
+        .flat_map(|(n, _, text)| std::iter::repeat_n(n, text.len()));
     rows.nth(usize::from(y.checked_sub(inner.y)?))
 }
 
 fn selected_entry_number(model: Model, view: &View) -> Option<usize> {
-    view.journal.and_then(|n| model.visible_journal_entry(n)).map(|(n, _)| n)
+    view.journal
+        .and_then(|n| model.visible_journal_entry(n))
+        .map(|(n, _)| n)
 }
 
 /// The entries that fit, the newest at the bottom; a cursor further back scrolls to its entry.
@@ -57,8 +60,10 @@ fn visible_entries<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<Visibl
     let until_full = |entries: &mut dyn Iterator<Item = (usize, &'a JournalEntry)>| {
         let (mut fits, mut used) = (Vec::new(), 0);
         for (n, entry) in entries.filter(|(n, _)| !hidden.as_ref().is_some_and(|hidden| hidden.contains(*n))) {
-            let text =
-                wrap_entry_text(&without_answer(model, &entry.text), text_and_steps_widths(entry, inner.width).0);
+            let text = wrap_entry_text(
+                &without_answer(model, &entry.text),
+                text_and_steps_widths(entry, inner.width).0,
+            );
             used += text.len();
             if used > usize::from(inner.height) && !fits.is_empty() {
                 break;
@@ -91,7 +96,11 @@ fn text_and_steps_widths(entry: &JournalEntry, width: u16) -> (u16, u16) {
 }
 
 fn wrap_entry_text(text: &str, width: u16) -> Vec<String> {
-    if prose::width(text) <= width.into() { vec![text.to_owned()] } else { prose::wrap_plain(text, width.into()) }
+    if prose::width(text) <= width.into() {
+        vec![text.to_owned()]
+    } else {
+        prose::wrap_plain(text, width.into())
+    }
 }
 
 fn draw_entry(buf: &mut Buffer, area: Rect, entry: &JournalEntry, text: &[String], theme: &Theme) {

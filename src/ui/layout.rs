@@ -49,20 +49,45 @@ impl ScreenLayout {
     pub fn area_above_instructions(&self, model: Model) -> Option<Rect> {
         let step = model.shared.script.as_ref()?.current_step()?;
         let rows = self.pane(Panel::Lesson)?.area.y - self.header.y;
-        (step.by_learner && rows >= WINDOW_HEIGHT).then_some(Rect { height: rows, ..self.header })
+        (step.by_learner && rows >= WINDOW_HEIGHT).then_some(Rect {
+            height: rows,
+            ..self.header
+        })
     }
 }
 
 /// Divides the screen.
 pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
     let line = |y| top_rows(skip_top_rows(area, y), 1);
-    let status = Rect { height: if area.height >= 24 && area.width >= MIN_SIZE.0 { 2 } else { 1 }, ..line(1) };
+    let status = Rect {
+        height: if area.height >= 24 && area.width >= MIN_SIZE.0 {
+            2
+        } else {
+            1
+        },
+        ..line(1)
+    };
     let lines = 2 + status.height + u16::from(view.past.is_some());
-    let body = top_rows(skip_top_rows(area, 1 + status.height), area.height.saturating_sub(lines));
-    let (large, body) = split_rows(body, if view.large { large_text::needed_height(body, model, view) } else { 0 });
+    let body = top_rows(
+        skip_top_rows(area, 1 + status.height),
+        area.height.saturating_sub(lines),
+    );
+    let (large, body) = split_rows(
+        body,
+        if view.large {
+            large_text::needed_height(body, model, view)
+        } else {
+            0
+        },
+    );
     let lesson = view.has_lesson(model);
-    let mut all =
-        PaneAllocator { panes: Vec::new(), model, view, status, terminal_rows: body.height.saturating_sub(1) };
+    let mut all = PaneAllocator {
+        panes: Vec::new(),
+        model,
+        view,
+        status,
+        terminal_rows: body.height.saturating_sub(1),
+    };
     match (body.width, body.height) {
         // The lesson's text, choices and hints belong to the large sentence.
         (_, 20..) if view.large && lesson => all.lay_out_lesson(body),
@@ -110,7 +135,14 @@ fn split_rows(area: Rect, height: u16) -> (Rect, Rect) {
 /// The first `width` columns, and the others.
 fn split_columns(area: Rect, width: u16) -> (Rect, Rect) {
     let width = width.min(area.width);
-    (Rect { width, ..area }, Rect { x: area.x + width, width: area.width - width, ..area })
+    (
+        Rect { width, ..area },
+        Rect {
+            x: area.x + width,
+            width: area.width - width,
+            ..area
+        },
+    )
 }
 
 /// The panes assigned so far.
@@ -125,7 +157,11 @@ struct PaneAllocator<'a> {
 
 impl PaneAllocator<'_> {
     fn place_panel(&mut self, panel: Panel, area: Rect) {
-        self.panes.push(Pane { panel, area, deck: Vec::new() });
+        self.panes.push(Pane {
+            panel,
+            area,
+            deck: Vec::new(),
+        });
     }
 
     /// Panels that are there only because the user asked for them: they come first.
@@ -138,7 +174,9 @@ impl PaneAllocator<'_> {
     /// The panels that have no pane yet, the requested ones first. The cluster and the lesson's text never share a pane.
     fn unplaced_panels(&self) -> Vec<Panel> {
         let mut deck: Vec<Panel> = self.requested_panels().collect();
-        let others = Panel::all_available(self.model).into_iter().filter(|panel| !deck.contains(panel));
+        let others = Panel::all_available(self.model)
+            .into_iter()
+            .filter(|panel| !deck.contains(panel));
         deck.extend(others.collect::<Vec<_>>());
         deck.retain(|panel| !matches!(panel, Panel::Cluster | Panel::Lesson) && !self.is_placed(*panel));
         deck

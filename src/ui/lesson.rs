@@ -46,7 +46,10 @@ struct LessonPage {
 impl LessonPage {
     fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
         let inner = widgets::inset_horizontally(widgets::skip_top_rows(area, 1), 2);
-        let inner = Rect { width: inner.width.min(MAX_TEXT_WIDTH), ..inner };
+        let inner = Rect {
+            width: inner.width.min(MAX_TEXT_WIDTH),
+            ..inner
+        };
         let width = usize::from(inner.width);
         let mut lines = mistake::text_lines(script, model, width, &view.theme)
             .unwrap_or_else(|| narration_lines(script, model, width, &view.theme));
@@ -58,7 +61,10 @@ impl LessonPage {
         let full_height = lines.len().max(2) + 1 + foot.len();
         let has_rule = squeeze_text(&mut lines, usize::from(inner.height).saturating_sub(foot.len()));
         let tall = (foot.len() as u16 + u16::from(has_rule)).min(inner.height.saturating_sub(2));
-        let mut text = Rect { height: inner.height - tall, ..inner };
+        let mut text = Rect {
+            height: inner.height - tall,
+            ..inner
+        };
         // The choices stand right below their question.
         if text::current_question(script).is_some() {
             text.height = text.height.min(lines.len().max(2) as u16);
@@ -66,14 +72,29 @@ impl LessonPage {
         let height = usize::from(text.height);
         // A hint is below the text: the end is shown.
         let hinted = script.hints > 0 && script.reread.is_none();
-        let unscrolled = || if hinted { usize::MAX } else { autoplay_first_line(script, model, lines.len(), height) };
+        let unscrolled = || {
+            if hinted {
+                usize::MAX
+            } else {
+                autoplay_first_line(script, model, lines.len(), height)
+            }
+        };
         let first = view.scroll.get(&Panel::Lesson).copied().unwrap_or_else(unscrolled);
         let first = first.min(lines.len().saturating_sub(height));
-        Self { text, foot, lines, first, has_rule, full_height }
+        Self {
+            text,
+            foot,
+            lines,
+            first,
+            has_rule,
+            full_height,
+        }
     }
 
     fn lines_below_page(&self) -> usize {
-        self.lines.len().saturating_sub(self.first + usize::from(self.text.height))
+        self.lines
+            .len()
+            .saturating_sub(self.first + usize::from(self.text.height))
     }
 }
 
@@ -82,9 +103,15 @@ fn narration_lines(script: &Script, model: Model, width: usize, theme: &Theme) -
 
     // The first line of an answer says whether the learner's was right.
     let revealed = script.displayed_text_step().and_then(Step::revealed_question_index);
-    if let Some((first, is_right)) = lines.first_mut().zip(revealed.and_then(|at| script.is_answered_correctly(at))) {
+    if let Some((first, is_right)) = lines
+        .first_mut()
+        .zip(revealed.and_then(|at| script.is_answered_correctly(at)))
+    {
         let colour = if is_right { theme.good } else { theme.bad };
-        first.spans.iter_mut().for_each(|span| span.style = span.style.patch(colour));
+        first
+            .spans
+            .iter_mut()
+            .for_each(|span| span.style = span.style.patch(colour));
     }
 
     if script.is_text_stale(model.shared.now) && script.reread.is_none() {
@@ -125,7 +152,9 @@ pub(super) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
 pub(super) fn essential_height(area: Rect, model: Model, view: &View) -> u16 {
     let Some(script) = &model.shared.script else { return 0 };
     let page = LessonPage::of(area, script, model, view);
-    let last_hint = script.current_step().and_then(|step| step.hints.get(script.hints.checked_sub(1)?));
+    let last_hint = script
+        .current_step()
+        .and_then(|step| step.hints.get(script.hints.checked_sub(1)?));
     let text_height = match last_hint {
         Some(hint) if script.has_open_task() => {
             markdown::render(&text::as_hint(hint), usize::from(page.text.width), &view.theme).len() + 1
@@ -143,7 +172,11 @@ pub(super) fn next_page_start(area: Rect, model: Model, view: &View) -> Option<u
 
 /// The first line of the text that is shown in this area.
 pub(super) fn first_line_shown(area: Rect, model: Model, view: &View) -> usize {
-    model.shared.script.as_ref().map_or(0, |script| LessonPage::of(area, script, model, view).first)
+    model
+        .shared
+        .script
+        .as_ref()
+        .map_or(0, |script| LessonPage::of(area, script, model, view).first)
 }
 
 /// How far a page scrolls: two lines are seen again.
@@ -153,7 +186,9 @@ fn page_scroll_lines(height: usize) -> usize {
 
 /// The first line shown in autoplay, where pages turn automatically as the reading time passes.
 fn autoplay_first_line(script: &Script, model: Model, line_count: usize, height: usize) -> usize {
-    let Some((left, whole)) = script.autoplay_left_and_total_ms(model.shared.now).filter(|(_, whole)| *whole > 0)
+    let Some((left, whole)) = script
+        .autoplay_left_and_total_ms(model.shared.now)
+        .filter(|(_, whole)| *whole > 0)
     else {
         return 0;
     };
@@ -170,27 +205,44 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let whole = chapter.map_or_else(|| script.title.clone(), |name| format!("{} · {name}", script.title));
     // The chapter says better where the lesson is. And the lesson's title could give away the answer to a question.
     let asks = text::current_question(script).is_some();
-    let title =
-        if prose::width(&whole) <= available && !asks { whole } else { chapter.unwrap_or(&script.title).to_owned() };
+    let title = if prose::width(&whole) <= available && !asks {
+        whole
+    } else {
+        chapter.unwrap_or(&script.title).to_owned()
+    };
     let is_focused = view.focus == Panel::Lesson;
     // The line may lie on the lower frame of the panel above.
     widgets::clear_area(buf, widgets::top_rows(area, 1), theme);
     let block = widgets::panel_block(prose::clip(&title, available), is_focused, theme).borders(Borders::TOP);
-    block.border_style(if is_focused { theme.focus } else { theme.base }).render(area, buf);
+    block
+        .border_style(if is_focused { theme.focus } else { theme.base })
+        .render(area, buf);
     widgets::draw_top_corner_note(buf, area, corner);
     let page = LessonPage::of(area, script, model, view);
     let (hidden, text) = (page.lines_below_page(), page.text);
     let shown = usize::from(text.height).saturating_sub(usize::from(hidden > 0));
     widgets::lines(buf, text, page.lines.into_iter().skip(page.first).take(shown));
     if hidden > 0 {
-        let more = Rect { y: text.bottom().saturating_sub(1), height: 1, ..text };
+        let more = Rect {
+            y: text.bottom().saturating_sub(1),
+            height: 1,
+            ..text
+        };
         let text = format!("▼ {} more", metrics::plural(hidden + 1, "line"));
         widgets::line(buf, more, Line::styled(text, theme.key));
     }
-    let below = Rect { y: text.bottom(), height: page.foot.len() as u16 + 1, ..text };
+    let below = Rect {
+        y: text.bottom(),
+        height: page.foot.len() as u16 + 1,
+        ..text
+    };
     let has_prompts =
         script.displayed_text_step().is_some_and(Step::is_recipe) && text::current_narration(script).contains("=# ");
-    let legend = if has_prompts { "── HOST$ is a shell of the user postgres, HOST=# is psql " } else { "" };
+    let legend = if has_prompts {
+        "── HOST$ is a shell of the user postgres, HOST=# is psql "
+    } else {
+        ""
+    };
     let line = format!("{legend:─<width$}", width = usize::from(text.width));
     let rule = page.has_rule.then(|| Line::styled(line, theme.border));
     widgets::lines(buf, below.intersection(area), rule.into_iter().chain(page.foot));
@@ -201,7 +253,11 @@ fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
     let step = span!(theme.dim; "text {at} of {of}");
     let is_auto = script.autoplay_since.is_some() && !script.is_over();
     if is_auto {
-        line![span!(theme.key; "▶ auto ×{}", script.reading_speed_factor()), "  ", step]
+        line![
+            span!(theme.key; "▶ auto ×{}", script.reading_speed_factor()),
+            "  ",
+            step
+        ]
     } else {
         step.into()
     }
@@ -210,8 +266,16 @@ fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
 fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let answered = script.displayed_text_index().and_then(|at| script.answers.get(&at));
     let one = |(digit, choice): (usize, &String)| {
-        let (sign, style) = if answered == Some(&(digit - 1)) { ("▸", theme.strong) } else { (" ", Style::new()) };
-        prose::wrap_spans(&[span!(theme.key; "{sign}{digit}  "), Span::styled(choice, style)], width, 4)
+        let (sign, style) = if answered == Some(&(digit - 1)) {
+            ("▸", theme.strong)
+        } else {
+            (" ", Style::new())
+        };
+        prose::wrap_spans(
+            &[span!(theme.key; "{sign}{digit}  "), Span::styled(choice, style)],
+            width,
+            4,
+        )
     };
     text::choices(script).flat_map(one).collect()
 }
@@ -221,16 +285,30 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
     let theme = &view.theme;
     let goal = script.current_goal_conditions();
     // Those of a question belong to its answer.
-    let shown =
-        script.displayed_text_step().filter(|step| step.kind_name() != "ask").map_or(&[][..], |step| &step.show);
+    let shown = script
+        .displayed_text_step()
+        .filter(|step| step.kind_name() != "ask")
+        .map_or(&[][..], |step| &step.show);
     let shown = shown
         .iter()
         .filter(|metric| !script.has_open_task() || goal.iter().all(|condition| condition.metric() != *metric));
-    let sign = |is_met: bool| if is_met { ("✔\u{a0}", theme.good) } else { ("○\u{a0}", theme.warn) };
-    let all = goal::parts(script, model, view).into_iter().map(|(is_met, text)| (sign(is_met), text));
+    let sign = |is_met: bool| {
+        if is_met {
+            ("✔\u{a0}", theme.good)
+        } else {
+            ("○\u{a0}", theme.warn)
+        }
+    };
+    let all = goal::parts(script, model, view)
+        .into_iter()
+        .map(|(is_met, text)| (sign(is_met), text));
     let mut spans = Vec::new();
     let current = |metric: &Metric| {
-        let sign = if metric.reports_loss(model) { ("✖\u{a0}", theme.bad) } else { ("◆\u{a0}", theme.key) };
+        let sign = if metric.reports_loss(model) {
+            ("✖\u{a0}", theme.bad)
+        } else {
+            ("◆\u{a0}", theme.key)
+        };
         (sign, view.metric(metric, model))
     };
     for ((sign, style), text) in all.chain(shown.map(current)) {
@@ -238,13 +316,21 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
             spans.push(Span::raw("  "));
         }
         // Blanks that don't break keep a metric on one line, if it fits into one.
-        let text = if prose::width(&text) + 2 <= width { text.replace(' ', "\u{a0}") } else { text };
+        let text = if prose::width(&text) + 2 <= width {
+            text.replace(' ', "\u{a0}")
+        } else {
+            text
+        };
         spans.extend([
             Span::styled(sign, style),
             Span::styled(text, if style == theme.bad { style.bold() } else { theme.strong }),
         ]);
     }
-    let mut lines = if spans.is_empty() { Vec::new() } else { prose::wrap_spans(&spans, width, 0) };
+    let mut lines = if spans.is_empty() {
+        Vec::new()
+    } else {
+        prose::wrap_spans(&spans, width, 0)
+    };
     for span in lines.iter_mut().flat_map(|line| &mut line.spans) {
         span.content = span.content.replace('\u{a0}', " ").into();
     }
@@ -266,12 +352,20 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
     if view.focused_shell().is_none() || !script.is_learners_turn() {
         lines.extend(quiz_choice_lines(script, width, theme));
     }
-    let vote = view.audience.as_ref().and_then(|audience| audience.describe_votes(script, false));
+    let vote = view
+        .audience
+        .as_ref()
+        .and_then(|audience| audience.describe_votes(script, false));
     lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));
     let above = lines.len();
     // A check that held is no news to a learner. A failed one gets more lines where the lesson stopped for it: the text above is over then.
     let checked = |step: &Step| !step.is_text() && (step.has_check() || step.kind_name() == "wait");
-    let last = script.steps.iter().zip(&script.results).rev().find(|(step, result)| !result.ok || checked(step));
+    let last = script
+        .steps
+        .iter()
+        .zip(&script.results)
+        .rev()
+        .find(|(step, result)| !result.ok || checked(step));
     if let Some((step, result)) = last.filter(|(_, result)| !result.ok) {
         let most = if script.fatal_step_index().is_some() {
             usize::from(height.saturating_sub(5).max(1))
@@ -291,7 +385,10 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
     }
     lines.extend(related_recipes_lines(script, width, view));
     if script.is_text_stale(model.shared.now) && script.suspending_command(model.shared.now).is_none() {
-        lines.push(Line::styled("▲ Out of date: the cluster has changed since.", theme.warn));
+        lines.push(Line::styled(
+            "▲ Out of date: the cluster has changed since.",
+            theme.warn,
+        ));
     }
     match (script.fatal_step_index(), script.reread) {
         (Some(_), None) => lines.extend(failed_step_lines(width, theme)),
@@ -330,7 +427,10 @@ fn failed_step_lines(width: usize, theme: &Theme) -> Vec<Line<'static>> {
     match width {
         ..60 => vec![Line::from(badge), line!["", Span::styled(offer, theme.key)]],
         60..100 => vec![line![badge, span!(theme.key; " {offer}")]],
-        _ => vec![line![badge, span!(theme.key; " The remaining text does not apply. {offer}")]],
+        _ => vec![line![
+            badge,
+            span!(theme.key; " The remaining text does not apply. {offer}")
+        ]],
     }
 }
 
@@ -338,18 +438,35 @@ fn failed_step_lines(width: usize, theme: &Theme) -> Vec<Line<'static>> {
 fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (good, bad) = script.passed_and_failed_counts();
-    let (sign, style) = if bad == 0 { ("✔", theme.badge_good) } else { ("✖", theme.badge_bad) };
+    let (sign, style) = if bad == 0 {
+        ("✔", theme.badge_good)
+    } else {
+        ("✖", theme.badge_bad)
+    };
     let learner = script.interactive.then(|| LearnerReport::from_script(script, Stamp(0)));
     let mut parts = learner.map(|learner| learner.summary_parts("you")).unwrap_or_default();
     if (bad > 0 && !script.has_given_up) || parts.is_empty() {
         parts.insert(0, format!("{good} of {} checks passed", good + bad));
     }
-    let next = if view.next_lesson_name(script).is_ok() { "N next lesson  " } else { "" };
+    let next = if view.next_lesson_name(script).is_ok() {
+        "N next lesson  "
+    } else {
+        ""
+    };
     let whole = format!("{sign} Finished: {}.", parts.join(", "));
     if width >= 60 && whole.chars().count() + 2 <= width {
-        let keys = line!["", span!(theme.key; " {next}X leaves, the lab stays  q then b: start screen")];
+        let keys = line![
+            "",
+            span!(theme.key; " {next}X leaves, the lab stays  q then b: start screen")
+        ];
         return vec![Line::from(widgets::badge(&whole, style)), keys];
     }
-    let below = line![format!(" {}", parts[1..].join(", ")), span!(theme.key; "  {next}X leaves")];
-    vec![Line::from(widgets::badge(&format!("{sign} Finished: {}", parts[0]), style)), below]
+    let below = line![
+        format!(" {}", parts[1..].join(", ")),
+        span!(theme.key; "  {next}X leaves")
+    ];
+    vec![
+        Line::from(widgets::badge(&format!("{sign} Finished: {}", parts[0]), style)),
+        below,
+    ]
 }

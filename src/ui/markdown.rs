@@ -13,7 +13,11 @@ use table::Table;
 mod table;
 
 pub(super) fn render(text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let mut out = MarkdownRenderer { width, theme: *theme, ..MarkdownRenderer::default() };
+    let mut out = MarkdownRenderer {
+        width,
+        theme: *theme,
+        ..MarkdownRenderer::default()
+    };
     for event in markdown::events(text) {
         out.event(event);
     }
@@ -69,7 +73,10 @@ impl MarkdownRenderer {
             Tag::Link { .. } => self.link = markdown::link_address(tag).map(|address| (address, self.spans.len())),
             Tag::Table(alignments) => {
                 self.finish_list_item();
-                self.table = Table { alignments: alignments.clone(), rows: Vec::new() };
+                self.table = Table {
+                    alignments: alignments.clone(),
+                    rows: Vec::new(),
+                };
             }
             Tag::TableHead => {
                 self.push_style(self.theme.strong);
@@ -134,7 +141,9 @@ impl MarkdownRenderer {
 
     /// A terminal can't hide an address behind a text, so it follows the text.
     fn finish_link(&mut self) {
-        let Some((address, first)) = self.link.take() else { return };
+        let Some((address, first)) = self.link.take() else {
+            return;
+        };
         let text: String = self.spans.iter().skip(first).map(|span| &*span.content).collect();
         if text != address.trim_start_matches("mailto:") {
             self.spans.push(span!(self.theme.dim; " ({address})"));
@@ -145,9 +154,16 @@ impl MarkdownRenderer {
         for line in text.trim_end_matches('\n').split('\n') {
             // A clipped command would be a wrong one.
             let width = self.width.saturating_sub(4);
-            let parts =
-                if prose::width(line) <= width { vec![line.to_owned()] } else { prose::wrap_plain(line, width) };
-            self.lines.extend(parts.iter().map(|part| line![Span::raw("  "), span!(self.theme.code; " {part} ")]));
+            let parts = if prose::width(line) <= width {
+                vec![line.to_owned()]
+            } else {
+                prose::wrap_plain(line, width)
+            };
+            self.lines.extend(
+                parts
+                    .iter()
+                    .map(|part| line![Span::raw("  "), span!(self.theme.code; " {part} ")]),
+            );
         }
     }
 
@@ -173,7 +189,8 @@ impl MarkdownRenderer {
         }
         let mut spans = vec![Span::styled(first_line_prefix.to_owned(), self.theme.dim)];
         spans.append(&mut self.spans);
-        self.lines.extend(prose::wrap_spans(&spans, self.width, prose::width(first_line_prefix)));
+        self.lines
+            .extend(prose::wrap_spans(&spans, self.width, prose::width(first_line_prefix)));
     }
 
     fn ensure_blank_line(&mut self) {

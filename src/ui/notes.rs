@@ -97,11 +97,18 @@ impl Notes {
 
     /// As plain lines; `now` as for `clock`.
     pub fn to_plain_text(&self, lab_age_us: u64) -> String {
-        let mut text =
-            format!("{}  {}\n", self.format_running_time(lab_age_us), escape_control_chars(&self.describe_position()));
+        let mut text = format!(
+            "{}  {}\n",
+            self.format_running_time(lab_age_us),
+            escape_control_chars(&self.describe_position())
+        );
         let mut part = |word: &str, what: &str| {
             for (n, line) in what.lines().enumerate() {
-                text.push_str(&format!("  {:<5} {}\n", if n == 0 { word } else { "" }, escape_control_chars(line)));
+                text.push_str(&format!(
+                    "  {:<5} {}\n",
+                    if n == 0 { word } else { "" },
+                    escape_control_chars(line)
+                ));
             }
         };
         if let Some(class) = &self.class {
@@ -122,7 +129,12 @@ fn describe_step(script: &Script, step_index: usize) -> Option<String> {
     let step = script.steps.get(step_index)?;
     let text = match &step.kind {
         StepKind::Ask(question) => {
-            format!("ask {} (right is {}: {})", step.headline(), question.answer + 1, question.correct_choice())
+            format!(
+                "ask {} (right is {}: {})",
+                step.headline(),
+                question.answer + 1,
+                question.correct_choice()
+            )
         }
         StepKind::Reveal(of) => format!("answer to text {}", script.page_number_of_step(*of)),
         StepKind::Observe(_) => format!("observe {}", step.headline()),
@@ -163,20 +175,28 @@ pub fn render_waiting(frame: &mut Frame, why: &str, view: &View) {
 fn draw_header(buf: &mut Buffer, text: &str, theme: &Theme) {
     let head = widgets::top_rows(buf.area, 1);
     buf.set_style(head, theme.badge);
-    widgets::line(buf, head, prose::clipped_line(text, theme.strong, usize::from(head.width).saturating_sub(9)));
+    widgets::line(
+        buf,
+        head,
+        prose::clipped_line(text, theme.strong, usize::from(head.width).saturating_sub(9)),
+    );
 }
 
 /// Draws the last lines, and returns the area between them and the head.
 fn draw_footer(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
     let (area, above) = (buf.area, buf.area.height.saturating_sub(texts.len() as u16));
-    let lines = texts.iter().map(|text| prose::clipped_line(text, style, usize::from(area.width)));
+    let lines = texts
+        .iter()
+        .map(|text| prose::clipped_line(text, style, usize::from(area.width)));
     widgets::lines(buf, widgets::skip_top_rows(area, above), lines);
     widgets::inset_horizontally(widgets::skip_top_rows(widgets::top_rows(area, above), 2), 2)
 }
 
 /// Draws the notes. `now` is the lab's age in microseconds.
 pub fn render(frame: &mut Frame, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64, view: &View) {
-    super::draw_with_screen_setup(frame.buffer_mut(), view, |buf| draw(buf, lab_name, notes, lab_age_us, &view.theme));
+    super::draw_with_screen_setup(frame.buffer_mut(), view, |buf| {
+        draw(buf, lab_name, notes, lab_age_us, &view.theme)
+    });
 }
 
 fn draw(buf: &mut Buffer, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64, theme: &Theme) {
@@ -185,7 +205,11 @@ fn draw(buf: &mut Buffer, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64
         "  projector: Z large  t past  J steps  i SQL  Tab panel  U share  N next lesson",
     ];
     let title = notes.map_or("no lesson is running", |notes| &notes.title);
-    draw_header(buf, &format!(" notes · {title} · lab {}", escape_control_chars(lab_name)), theme);
+    draw_header(
+        buf,
+        &format!(" notes · {title} · lab {}", escape_control_chars(lab_name)),
+        theme,
+    );
     let Some(notes) = notes else { return };
     widgets::draw_right_aligned(
         buf,
@@ -195,7 +219,11 @@ fn draw(buf: &mut Buffer, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64
     let body = match &notes.shows {
         Some(shows) => {
             let shows = format!("  The projector shows {}.", escape_control_chars(shows));
-            draw_footer(buf, &[&shows, "  All keys go there. Ctrl-C quits the notes."], theme.warn)
+            draw_footer(
+                buf,
+                &[&shows, "  All keys go there. Ctrl-C quits the notes."],
+                theme.warn,
+            )
         }
         None => draw_footer(buf, &KEYS, theme.dim),
     };
@@ -225,10 +253,18 @@ fn body_lines(notes: &Notes, lab_age_us: u64, width: usize, theme: &Theme) -> Ve
     }
     lines.push(Line::default());
     if let Some(next) = &notes.next {
-        lines.extend(prose::wrap_spans(&[Span::styled("next  ", theme.key), Span::raw(next)], width, 6));
+        lines.extend(prose::wrap_spans(
+            &[Span::styled("next  ", theme.key), Span::raw(next)],
+            width,
+            6,
+        ));
     }
     if let Some((step, note)) = &notes.coming {
-        lines.extend(prose::wrap_spans(&[span!(theme.dim; "note at text {step}  {note}")], width, 6));
+        lines.extend(prose::wrap_spans(
+            &[span!(theme.dim; "note at text {step}  {note}")],
+            width,
+            6,
+        ));
     }
     lines.extend(list.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines

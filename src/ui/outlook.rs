@@ -17,7 +17,9 @@ pub(super) fn render(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view
         return;
     }
     let Some(area) = free_frame(screen) else { return };
-    let Some((texts, style)) = sentences(model, &view.theme) else { return };
+    let Some((texts, style)) = sentences(model, &view.theme) else {
+        return;
+    };
     if let Some(text) = prose::first_fitting(texts, usize::from(area.width).saturating_sub(4)) {
         let style = Style::reset().patch(view.theme.base).patch(style);
         widgets::draw_text_at(buf, area, area.x + 1, area.bottom() - 1, &format!(" {text} "), style);
@@ -26,21 +28,38 @@ pub(super) fn render(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view
 
 /// A wide pane, or two side by side, whose lower frame has no note.
 fn free_frame(screen: &ScreenLayout) -> Option<Rect> {
-    let area = |panel| screen.pane(panel).filter(|pane| pane.deck.is_empty()).map(|pane| pane.area);
+    let area = |panel| {
+        screen
+            .pane(panel)
+            .filter(|pane| pane.deck.is_empty())
+            .map(|pane| pane.area)
+    };
     let beside = area(Panel::Commits).or_else(|| area(Panel::Lag));
-    let pair = area(Panel::Words).zip(beside).filter(|(a, b)| a.y == b.y && a.bottom() == b.bottom());
+    let pair = area(Panel::Words)
+        .zip(beside)
+        .filter(|(a, b)| a.y == b.y && a.bottom() == b.bottom());
     let wide = area(Panel::Replication).filter(|area| area.width >= 80);
     let found = pair.map(|(words, beside)| words.union(beside)).or(wide);
-    let found =
-        found.or_else(|| area(Panel::Commits).into_iter().chain(area(Panel::Writes)).max_by_key(|area| area.width));
+    let found = found.or_else(|| {
+        area(Panel::Commits)
+            .into_iter()
+            .chain(area(Panel::Writes))
+            .max_by_key(|area| area.width)
+    });
     found.or_else(|| area(Panel::Cluster)).filter(|area| area.height > 2)
 }
 
 /// The line, in a long and a short form.
 fn sentences(model: Model, theme: &Theme) -> Option<([String; 2], Style)> {
-    let primary = model.primary_node().filter(|_| model.rival_primaries().next().is_none())?;
+    let primary = model
+        .primary_node()
+        .filter(|_| model.rival_primaries().next().is_none())?;
     let p = &primary.name;
-    let lead = if primary.is_down() { format!("{p} is down") } else { format!("If {p} died now") };
+    let lead = if primary.is_down() {
+        format!("{p} is down")
+    } else {
+        format!("If {p} died now")
+    };
     let (long, short, style) = match model.takeover()? {
         Takeover::WaitsFor(names) => {
             let long = format!("a failover would wait for {}", names.join(", "));
@@ -49,9 +68,18 @@ fn sentences(model: Model, theme: &Theme) -> Option<([String; 2], Style)> {
         // What the primary wrote after its last sample isn't known.
         Takeover::By { node, .. } if !primary.is_responding() => {
             let short = format!("a failover would promote {node}");
-            (format!("{short}; no standby that answers has more WAL"), short, theme.warn)
+            (
+                format!("{short}; no standby that answers has more WAL"),
+                short,
+                theme.warn,
+            )
         }
-        Takeover::By { node, missing_writes, may_lack_more, missing_bytes } => {
+        Takeover::By {
+            node,
+            missing_writes,
+            may_lack_more,
+            missing_bytes,
+        } => {
             let (long, short, is_loss) = match missing_writes {
                 0 if may_lack_more => {
                     let bytes = format!("{} of WAL", metrics::format_bytes(missing_bytes));
@@ -61,11 +89,19 @@ fn sentences(model: Model, theme: &Theme) -> Option<([String; 2], Style)> {
                 n => {
                     let (word, sign) = if may_lack_more { ("over", ">") } else { ("about", "~") };
                     let count = |noun| metrics::plural(n as usize, noun);
-                    (format!("{word} {}", count("acknowledged write")), format!("{sign}{}", count("write")), true)
+                    (
+                        format!("{word} {}", count("acknowledged write")),
+                        format!("{sign}{}", count("write")),
+                        true,
+                    )
                 }
             };
             let style = if is_loss { theme.warn } else { theme.good };
-            (format!("{node} would take over; it lacks {long}"), format!("{node} takes over, lacks {short}"), style)
+            (
+                format!("{node} would take over; it lacks {long}"),
+                format!("{node} takes over, lacks {short}"),
+                style,
+            )
         }
     };
     Some(([long, short].map(|text| format!("{lead}: {text}")), style))

@@ -21,12 +21,20 @@ impl Pane {
     fn visible_tabs(&self) -> impl Iterator<Item = Panel> {
         let available = usize::from(self.area.width).saturating_sub(3);
         let full: usize = self.deck.iter().copied().map(tab_width).sum();
-        let first = if full <= available { 0 } else { self.deck.iter().position(|p| *p == self.panel).unwrap_or(0) };
+        let first = if full <= available {
+            0
+        } else {
+            self.deck.iter().position(|p| *p == self.panel).unwrap_or(0)
+        };
         let mut used = 0;
-        self.deck[first..].iter().chain(&self.deck[..first]).copied().take_while(move |panel| {
-            used += tab_width(*panel);
-            used <= available
-        })
+        self.deck[first..]
+            .iter()
+            .chain(&self.deck[..first])
+            .copied()
+            .take_while(move |panel| {
+                used += tab_width(*panel);
+                used <= available
+            })
     }
 
     /// Draws the tabs on the lower frame.
@@ -34,11 +42,23 @@ impl Pane {
         let mut line = line![if view.focus == self.panel { "▸" } else { " " }];
         for panel in self.visible_tabs() {
             let (title, theme) = (panel.tab_label(), &view.theme);
-            let tab = if panel == self.panel { span!(theme.title; "[{title}]") } else { span!(theme.dim; " {title} ") };
+            let tab = if panel == self.panel {
+                span!(theme.title; "[{title}]")
+            } else {
+                span!(theme.dim; " {title} ")
+            };
             line.extend([tab, Span::raw(" ")]);
         }
         let width = (line.width() as u16).min(self.area.width.saturating_sub(2));
-        widgets::line(buf, Rect { x: self.area.x + 1, width, ..widgets::last_row(self.area) }, line);
+        widgets::line(
+            buf,
+            Rect {
+                x: self.area.x + 1,
+                width,
+                ..widgets::last_row(self.area)
+            },
+            line,
+        );
     }
 
     /// The panel whose tab is at this column and row; else the one shown.

@@ -30,7 +30,11 @@ pub(super) fn replay_clock_line(past: &Past, theme: &Theme) -> Line<'static> {
         (false, true) => ("◀", "the past"),
         (false, false) => ("■", "replay"),
     };
-    let speed = if past.speed == NORMAL_SPEED { String::new() } else { format!(" ×{}", SPEEDS[past.speed]) };
+    let speed = if past.speed == NORMAL_SPEED {
+        String::new()
+    } else {
+        format!(" ×{}", SPEEDS[past.speed])
+    };
     span!(theme.badge_warn; " {glyph} {word} {} of {}{speed} ", past.at.format_elapsed(), past.end.format_elapsed())
         .into()
 }
@@ -43,15 +47,32 @@ pub(super) fn draw_time_bar(buf: &mut Buffer, area: Rect, past: &Past, theme: &T
     let column = |share: u16| usize::from(share) * available.saturating_sub(1) / 1_000;
     let here = column(position_per_mille(past.at, past.end));
     let mut cells: Vec<&str> = (0..available).map(|at| if at < here { "━" } else { "─" }).collect();
-    for mark in past.marks.iter().map(|mark| column(*mark)).filter(|mark| *mark < available) {
+    for mark in past
+        .marks
+        .iter()
+        .map(|mark| column(*mark))
+        .filter(|mark| *mark < available)
+    {
         cells[mark] = if mark < here { "╋" } else { "┼" };
     }
-    let Some((before, after)) = cells.split_at_checked(here).filter(|(_, after)| !after.is_empty()) else { return };
-    let (before, after) = (Span::styled(before.concat(), theme.key), Span::styled(after[1..].concat(), theme.dim));
+    let Some((before, after)) = cells.split_at_checked(here).filter(|(_, after)| !after.is_empty()) else {
+        return;
+    };
+    let (before, after) = (
+        Span::styled(before.concat(), theme.key),
+        Span::styled(after[1..].concat(), theme.dim),
+    );
     widgets::line(
         buf,
         area,
-        line![" ", before, Span::styled("●", theme.strong), after, "  ", Span::styled(last, theme.dim)],
+        line![
+            " ",
+            before,
+            Span::styled("●", theme.strong),
+            after,
+            "  ",
+            Span::styled(last, theme.dim)
+        ],
     );
 }
 
@@ -76,12 +97,22 @@ pub(super) struct SeekBinding {
 }
 
 const fn seek_binding(keys: &'static [Key], label: &'static str, help: &'static str, seek: Seek) -> SeekBinding {
-    SeekBinding { keys, label, help, seek }
+    SeekBinding {
+        keys,
+        label,
+        help,
+        seek,
+    }
 }
 
 /// All rows, in the order of the hint line.
 pub(super) const PAST: &[SeekBinding] = &[
-    seek_binding(&[C('t'), Key::Esc], "back to now", "back to now; closes a recording (`q` too)", Seek::Leave),
+    seek_binding(
+        &[C('t'), Key::Esc],
+        "back to now",
+        "back to now; closes a recording (`q` too)",
+        Seek::Leave,
+    ),
     seek_binding(&[C(' ')], "play", "play or pause", Seek::Play),
     seek_binding(&[Key::Left], "5 s back", "five seconds back", Seek::By(-5)),
     seek_binding(&[Key::Right], "fwd", "five seconds forward", Seek::By(5)),
@@ -91,10 +122,25 @@ pub(super) const PAST: &[SeekBinding] = &[
         "to the previous action: a command from the user or a lesson",
         Seek::Mark { forward: false },
     ),
-    seek_binding(&[C(']')], "next action", "to the next action", Seek::Mark { forward: true }),
+    seek_binding(
+        &[C(']')],
+        "next action",
+        "to the next action",
+        Seek::Mark { forward: true },
+    ),
     seek_binding(&[C('.')], "next event", "to the next event", Seek::Step),
-    seek_binding(&[C('>')], "faster", "faster, up to 64 times", Seek::Pace { faster: true }),
-    seek_binding(&[C('<')], "slower", "slower, down to a quarter", Seek::Pace { faster: false }),
+    seek_binding(
+        &[C('>')],
+        "faster",
+        "faster, up to 64 times",
+        Seek::Pace { faster: true },
+    ),
+    seek_binding(
+        &[C('<')],
+        "slower",
+        "slower, down to a quarter",
+        Seek::Pace { faster: false },
+    ),
     seek_binding(&[Key::Home], "start", "the beginning", Seek::Home),
     seek_binding(&[Key::End], "end", "the end", Seek::End),
     seek_binding(&[Key::PageUp], "minute back", "a minute back", Seek::By(-60)),

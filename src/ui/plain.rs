@@ -88,7 +88,10 @@ pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
                 continue;
             }
         }
-        let replacement = ASCII.iter().find(|(from, _)| from.contains(first)).map_or("?", |(_, to)| to);
+        let replacement = ASCII
+            .iter()
+            .find(|(from, _)| from.contains(first))
+            .map_or("?", |(_, to)| to);
         cell.set_symbol(replacement);
     }
 }
@@ -101,7 +104,11 @@ pub(super) fn strip_control_chars(buf: &mut Buffer) {
         _ => symbol.chars().any(is_terminal_control_char),
     };
     for cell in buf.content.iter_mut().filter(|cell| has_control_char(cell.symbol())) {
-        let rest: String = cell.symbol().chars().filter(|c| !is_terminal_control_char(*c)).collect();
+        let rest: String = cell
+            .symbol()
+            .chars()
+            .filter(|c| !is_terminal_control_char(*c))
+            .collect();
         cell.set_symbol(if rest.is_empty() { "\u{fffd}" } else { &rest });
     }
 }

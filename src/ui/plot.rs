@@ -71,16 +71,31 @@ impl ValueAxis {
         // The top row has two dots above its tick.
         let least_step = |top: f64| greatest.max(top) * f64::from(rows_apart) / (f64::from(above) + 0.5);
         match scale {
-            Scale::Binary(top) => Self { rows_apart, step: least_step(top).log2().ceil().exp2(), log_base: None },
+            Scale::Binary(top) => Self {
+                rows_apart,
+                step: least_step(top).log2().ceil().exp2(),
+                log_base: None,
+            },
             Scale::Decimal(top) => {
                 let (least, power) = (least_step(top), 10_f64.powf(least_step(top).log10().floor()));
-                let step = [1.0, 2.0, 5.0].into_iter().map(|n| n * power).find(|step| *step >= least);
-                Self { rows_apart, step: step.unwrap_or(10.0 * power), log_base: None }
+                let step = [1.0, 2.0, 5.0]
+                    .into_iter()
+                    .map(|n| n * power)
+                    .find(|step| *step >= least);
+                Self {
+                    rows_apart,
+                    step: step.unwrap_or(10.0 * power),
+                    log_base: None,
+                }
             }
             Scale::Logarithmic(base) => {
                 let decades = ((greatest / base).log10().ceil() as u16).max(2);
                 let step = f64::from(decades.div_ceil(above.max(1)));
-                Self { rows_apart: (above / decades).max(1), step, log_base: Some(base) }
+                Self {
+                    rows_apart: (above / decades).max(1),
+                    step,
+                    log_base: Some(base),
+                }
             }
         }
     }
@@ -107,7 +122,9 @@ struct Canvas {
 
 impl Canvas {
     fn set_column(&mut self, x: i64, from_y: i64, to_y: i64, series: usize) {
-        let Some(x) = usize::try_from(x).ok().filter(|x| *x < self.width * 2) else { return };
+        let Some(x) = usize::try_from(x).ok().filter(|x| *x < self.width * 2) else {
+            return;
+        };
         let top = self.height as i64 * 4 - 1;
         for y in from_y.min(to_y).clamp(0, top) as usize..=from_y.max(to_y).clamp(0, top) as usize {
             let cell = &mut self.cells[y / 4 * self.width + x / 2];
@@ -119,7 +136,11 @@ impl Canvas {
     fn join(&mut self, (x0, y0): (i64, i64), (x1, y1): (i64, i64), series: usize, is_filled: bool) {
         let mut before = y0;
         for x in (x0 + 1).min(x1).max(0)..=x1 {
-            let y = if x == x1 { y1 } else { y0 + (y1 - y0) * (x - x0) / (x1 - x0) };
+            let y = if x == x1 {
+                y1
+            } else {
+                y0 + (y1 - y0) * (x - x0) / (x1 - x0)
+            };
             self.set_column(x, if is_filled { 1 } else { before + (y - before).signum() }, y, series);
             before = y;
         }
@@ -146,11 +167,19 @@ impl Plot<'_> {
         if area.is_empty() {
             return;
         }
-        let greatest = self.series.iter().flat_map(|series| series.values.iter().flatten()).fold(0.0, |a, b| b.max(a));
+        let greatest = self
+            .series
+            .iter()
+            .flat_map(|series| series.values.iter().flatten())
+            .fold(0.0, |a, b| b.max(a));
         let values = ValueAxis::new(self.scale, greatest, area.height);
         self.draw_value_axis(buf, area, values, &view.theme);
         let (width, height) = (usize::from(area.width), usize::from(area.height));
-        let mut canvas = Canvas { width, height, cells: vec![(0, 0); width * height] };
+        let mut canvas = Canvas {
+            width,
+            height,
+            cells: vec![(0, 0); width * height],
+        };
         let xs: Vec<i64> = self.moments.iter().map(|at| axis.position(*at, 2)).collect();
         let mut peaks = Vec::new();
         for (number, series) in self.series.iter().enumerate() {
@@ -170,22 +199,40 @@ impl Plot<'_> {
             let (x, y) = (area.x + (n % width) as u16, area.bottom() - 1 - (n / width) as u16);
             fill_row(buf, x..x + 1, y, glyph(*dots, view.glyphs), self.series[*series].style);
         }
-        for (series, (x, y)) in
-            self.series.iter().zip(peaks).filter(|(series, (_, y))| *y >= 4 && !series.name.is_empty())
+        for (series, (x, y)) in self
+            .series
+            .iter()
+            .zip(peaks)
+            .filter(|(series, (_, y))| *y >= 4 && !series.name.is_empty())
         {
             let y = area.bottom() - 1 - (y / 4).min(height as i64 - 1) as u16;
-            let ends = (x / 2 - 8..x / 2).rev().filter_map(|end| u16::try_from(end - series.name.len() as i64).ok());
-            if let Some(start) = ends.into_iter().find(|x| is_blank(buf, area, area.x + x, y, series.name.len() + 1)) {
+            let ends = (x / 2 - 8..x / 2)
+                .rev()
+                .filter_map(|end| u16::try_from(end - series.name.len() as i64).ok());
+            if let Some(start) = ends
+                .into_iter()
+                .find(|x| is_blank(buf, area, area.x + x, y, series.name.len() + 1))
+            {
                 draw_text_at(buf, area, area.x + start, y, series.name, series.style.bold());
             }
         }
     }
 
     fn draw_value_axis(&self, buf: &mut Buffer, area: Rect, values: ValueAxis, theme: &Theme) {
-        let gutter = Rect { x: area.x.saturating_sub(GUTTER), width: GUTTER, ..area };
+        let gutter = Rect {
+            x: area.x.saturating_sub(GUTTER),
+            width: GUTTER,
+            ..area
+        };
         for (row, y) in (0_u16..).zip((area.top()..area.bottom()).rev()) {
             let is_tick = row.is_multiple_of(values.rows_apart);
-            fill_row(buf, gutter.right() - 1..gutter.right(), y, if is_tick { '┤' } else { '│' }, theme.border);
+            fill_row(
+                buf,
+                gutter.right() - 1..gutter.right(),
+                y,
+                if is_tick { '┤' } else { '│' },
+                theme.border,
+            );
             if is_tick {
                 let label = (self.format)(values.tick_value(row / values.rows_apart));
                 draw_text_at(buf, gutter, gutter.x, y, &format!("{label:>7}"), theme.dim);
@@ -202,7 +249,11 @@ fn is_blank(buf: &Buffer, area: Rect, x: u16, y: u16, width: usize) -> bool {
 
 /// Marks events, oldest first, with vertical lines behind the plots in `area`. Its top row gets the labels that fit, the latest first.
 pub(super) fn draw_marks(buf: &mut Buffer, area: Rect, axis: TimeAxis, marks: &[(Stamp, String)], theme: &Theme) {
-    let placed = || marks.iter().filter_map(|(at, label)| Some((area.x + axis.column(*at)? as u16, label)));
+    let placed = || {
+        marks
+            .iter()
+            .filter_map(|(at, label)| Some((area.x + axis.column(*at)? as u16, label)))
+    };
     for (x, _) in placed() {
         for y in area.top()..area.bottom() {
             if is_blank(buf, area, x, y, 1) {
@@ -213,16 +264,23 @@ pub(super) fn draw_marks(buf: &mut Buffer, area: Rect, axis: TimeAxis, marks: &[
     for (x, label) in placed().rev().filter(|(_, label)| !label.is_empty()) {
         let width = crate::ui::prose::width(label);
         let sides = [Some(x + 1), x.checked_sub(width as u16).filter(|x| *x >= area.x)];
-        let spots =
-            || (area.top()..area.bottom()).take(3).flat_map(move |y| sides.into_iter().flatten().map(move |x| (x, y)));
+        let spots = || {
+            (area.top()..area.bottom())
+                .take(3)
+                .flat_map(move |y| sides.into_iter().flatten().map(move |x| (x, y)))
+        };
         // Where no place is empty, a label may cross the lines of other marks.
         let is_free = |x: u16, y: u16| buf.cell((x, y)).is_some_and(|cell| [" ", "┊"].contains(&cell.symbol()));
         let crossing = |&(x, y): &(u16, u16)| (x..x + width as u16).all(|x| x < area.right() && is_free(x, y));
         // Two labels must not read as one word.
-        let is_text =
-            |x: u16, y: u16| buf.cell((x, y)).is_some_and(|cell| cell.symbol().is_ascii() && cell.symbol() != " ");
+        let is_text = |x: u16, y: u16| {
+            buf.cell((x, y))
+                .is_some_and(|cell| cell.symbol().is_ascii() && cell.symbol() != " ")
+        };
         let spots = || spots().filter(|&(x, y)| !is_text(x.saturating_sub(1), y) && !is_text(x + width as u16, y));
-        let found = spots().find(|(x, y)| is_blank(buf, area, *x, *y, width)).or_else(|| spots().find(crossing));
+        let found = spots()
+            .find(|(x, y)| is_blank(buf, area, *x, *y, width))
+            .or_else(|| spots().find(crossing));
         if let Some((x, y)) = found {
             draw_text_at(buf, area, x, y, label, theme.dim);
         }
@@ -254,5 +312,10 @@ pub(super) fn fill_row(buf: &mut Buffer, columns: Range<u16>, y: u16, symbol: ch
 
 /// The frame of the panel that has this inside.
 pub(super) fn frame_around(inner: Rect) -> Rect {
-    Rect::new(inner.x.saturating_sub(1), inner.y.saturating_sub(1), inner.width + 2, inner.height + 2)
+    Rect::new(
+        inner.x.saturating_sub(1),
+        inner.y.saturating_sub(1),
+        inner.width + 2,
+        inner.height + 2,
+    )
 }

@@ -73,7 +73,10 @@ pub(crate) fn wrap(text: &str, style: Style, max_width: usize) -> Vec<Line<'stat
 
 /// Wraps text that has no style.
 pub(super) fn wrap_plain(text: &str, max_width: usize) -> Vec<String> {
-    wrap(text, Style::new(), max_width).iter().map(ToString::to_string).collect()
+    wrap(text, Style::new(), max_width)
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 /// The words of a text, with one blank between them.
@@ -84,7 +87,13 @@ pub(super) fn collapse_whitespace(text: &str) -> String {
 /// Wraps at blanks, so that a word of several styles stays together, and indents the wrapped lines. Line feeds break, too.
 pub(crate) fn wrap_spans(spans: &[Span<'_>], max_width: usize, indent: usize) -> Vec<Line<'static>> {
     let max = max_width.max(1);
-    let mut out = Wrapper { max, indent: indent.min(max / 2), lines: Vec::new(), line: Vec::new(), used: 0 };
+    let mut out = Wrapper {
+        max,
+        indent: indent.min(max / 2),
+        lines: Vec::new(),
+        line: Vec::new(),
+        used: 0,
+    };
     let mut word: Vec<(&str, Style)> = Vec::new();
     for span in spans {
         for (i, piece) in span.content.split('\n').enumerate() {
@@ -180,7 +189,10 @@ mod tests {
     fn words_wrap_and_long_ones_break() {
         let lines = wrap("a frozen one still blocks", Style::new(), 10);
         assert_eq!(plain(&lines), ["a frozen ", "one still ", "blocks"]);
-        assert_eq!(plain(&wrap("abcdefgh ij", Style::new(), 3)), ["abc", "def", "gh ", "ij"]);
+        assert_eq!(
+            plain(&wrap("abcdefgh ij", Style::new(), 3)),
+            ["abc", "def", "gh ", "ij"]
+        );
         let glued = [
             Span::raw("it is "),
             Span::styled("so", Style::new().add_modifier(ratatui::style::Modifier::BOLD)),
@@ -188,7 +200,10 @@ mod tests {
         ];
         assert_eq!(plain(&wrap_spans(&glued, 8, 0)), ["it is ", "so, and"]);
         assert_eq!(plain(&wrap("a\nb", Style::new(), 3)), ["a", "b"]);
-        assert_eq!((clip("日本語", 5), fitting_suffix("日本語", 5)), ("日本…".to_owned(), "本語"));
+        assert_eq!(
+            (clip("日本語", 5), fitting_suffix("日本語", 5)),
+            ("日本…".to_owned(), "本語")
+        );
     }
 
     proptest! {

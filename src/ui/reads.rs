@@ -29,10 +29,24 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     };
     let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
-    let from = model.readers.targets.nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-    let from = if from.is_empty() { "(no server answers)".to_owned() } else { format!("from {from}") };
-    let latency =
-        model.readers.pulse.p50_us.map_or(String::new(), |us| format!(" · p50 {}", metrics::format_micros(us)));
+    let from = model
+        .readers
+        .targets
+        .nodes
+        .iter()
+        .map(NodeName::as_str)
+        .collect::<Vec<_>>()
+        .join(", ");
+    let from = if from.is_empty() {
+        "(no server answers)".to_owned()
+    } else {
+        format!("from {from}")
+    };
+    let latency = model
+        .readers
+        .pulse
+        .p50_us
+        .map_or(String::new(), |us| format!(" · p50 {}", metrics::format_micros(us)));
     let head = [
         Span::styled(metrics::format_rate(model.readers.reads_per_second()), theme.strong),
         span!(theme.dim; " {from} ({}){latency}", plan.route),
@@ -40,13 +54,21 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let mut top = prose::wrap_spans(&head, width, 0);
     if let Some(why) = &model.readers.pulse.last_error {
         let is_of = |node: &&Node| why.starts_with(&format!("{}: ", node.name)) && model.is_starting(node);
-        let starting = model.nodes.iter().find(is_of).map(|node| format!("{} is starting", node.name));
+        let starting = model
+            .nodes
+            .iter()
+            .find(is_of)
+            .map(|node| format!("{} is starting", node.name));
         let text = format!("▲ {}", starting.as_ref().unwrap_or(why));
         top.push(prose::clipped_line(&text, theme.warn, width));
     }
     let rest = widgets::lines(buf, inner, top);
     let rest = draw_server_table(buf, rest, model, view);
-    widgets::line(buf, rest, stale_reads_chart(&model.readers, model.shared.now.0, width, theme));
+    widgets::line(
+        buf,
+        rest,
+        stale_reads_chart(&model.readers, model.shared.now.0, width, theme),
+    );
 }
 
 /// The last column is left out in a narrow panel.
@@ -57,11 +79,21 @@ const HEADS: [&str; 7] = ["", "reads", "stale", "lacks", "oldest", "back", "99% 
 fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Rect {
     let (theme, nodes) = (&view.theme, &model.readers.nodes);
     let widths = if area.width >= 52 { &WIDTHS } else { &WIDTHS[..6] };
-    widgets::draw_row(buf, area, &widgets::table_row_cells(widths, 1, HEADS.map(|head| Span::styled(head, theme.dim))));
+    widgets::draw_row(
+        buf,
+        area,
+        &widgets::table_row_cells(widths, 1, HEADS.map(|head| Span::styled(head, theme.dim))),
+    );
     let body = widgets::skip_top_rows(area, 1);
-    let first = view.scroll_offset(Panel::Reads).min(nodes.len().saturating_sub(body.height.into()));
+    let first = view
+        .scroll_offset(Panel::Reads)
+        .min(nodes.len().saturating_sub(body.height.into()));
     for ((name, tally), row) in nodes.iter().skip(first).zip(body.rows()) {
-        widgets::draw_row(buf, row, &widgets::table_row_cells(widths, 1, server_row_spans(name, tally, theme)));
+        widgets::draw_row(
+            buf,
+            row,
+            &widgets::table_row_cells(widths, 1, server_row_spans(name, tally, theme)),
+        );
     }
     widgets::skip_top_rows(body, nodes.len() as u16)
 }
@@ -71,7 +103,13 @@ fn server_row_spans<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) ->
     let is = |some: bool, style: Style| if some { style } else { theme.dim };
     let stale = is(tally.stale > 0, theme.warn);
     let if_stale = |text: String| if tally.stale > 0 { text } else { dash() };
-    let shown = |us| if us == 0 { "at once".to_owned() } else { format!("in ≤{}", metrics::format_micros(us)) };
+    let shown = |us| {
+        if us == 0 {
+            "at once".to_owned()
+        } else {
+            format!("in ≤{}", metrics::format_micros(us))
+        }
+    };
     [
         Span::styled(name.as_str(), theme.strong),
         Span::raw(metrics::format_count(tally.reads)),
@@ -107,8 +145,13 @@ fn stale_reads_chart(readers: &Readers, now: u64, width: usize, theme: &Theme) -
         let column = columns - 1 - (age as usize * (columns - 1) / WINDOW_US as usize);
         sums[column] = (sums[column].0 + reads, sums[column].1 + stale);
     }
-    let height =
-        |(reads, stale): &(u64, u64)| if *reads == 0 { 0 } else { (stale * 8).div_ceil(*reads).min(8) as usize };
+    let height = |(reads, stale): &(u64, u64)| {
+        if *reads == 0 {
+            0
+        } else {
+            (stale * 8).div_ceil(*reads).min(8) as usize
+        }
+    };
     let bars: String = sums.iter().map(|sum| EIGHTHS[height(sum)]).collect();
     line![Span::styled(WORD, theme.dim), Span::styled(bars, theme.warn)]
 }

@@ -19,8 +19,13 @@ use crate::ui::view::{Panel, View};
 use crate::ui::{detection, metrics, node_badge, prose, subscriptions, widgets};
 
 /// The bar's pieces, from the beginning of the log to its end.
-const PIECES: [(&str, &str); 5] =
-    [("█", "replayed"), ("▓", "flushed"), ("▒", "written"), ("░", "sent"), ("·", "not sent")];
+const PIECES: [(&str, &str); 5] = [
+    ("█", "replayed"),
+    ("▓", "flushed"),
+    ("▒", "written"),
+    ("░", "sent"),
+    ("·", "not sent"),
+];
 
 /// The bar shows at least this many bytes, so that a few don't look like a lot.
 const SMALLEST_SPAN: u64 = 64 * 1024;
@@ -33,16 +38,34 @@ const STAGES: [&str; 4] = ["sent", "write", "flush", "replay"];
 pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let theme = &view.theme;
     // A lesson may ask which standby is ahead.
-    let positions = model.shared.script.is_none().then(|| model.lags_without_primary()).flatten();
+    let positions = model
+        .shared
+        .script
+        .is_none()
+        .then(|| model.lags_without_primary())
+        .flatten();
     let compares = positions.is_some();
     let standbys = positions.unwrap_or_else(|| model.lags());
-    let inner =
-        widgets::draw_panel_frame(buf, pane.area, title(model, &standbys), view.focus == Panel::Replication, theme);
+    let inner = widgets::draw_panel_frame(
+        buf,
+        pane.area,
+        title(model, &standbys),
+        view.focus == Panel::Replication,
+        theme,
+    );
     // Below the standbys, the subscriptions between groups.
-    let standby_lines = if standbys.is_empty() { 0 } else { 1 + 2 * standbys.len() as u16 };
+    let standby_lines = if standbys.is_empty() {
+        0
+    } else {
+        1 + 2 * standbys.len() as u16
+    };
     let table = subscriptions::table_height(model).min(inner.height.saturating_sub(standby_lines));
     if standbys.is_empty() && table <= 1 {
-        let advice = if model.shared.script.is_some() { "" } else { " Press a to add one." };
+        let advice = if model.shared.script.is_some() {
+            ""
+        } else {
+            " Press a to add one."
+        };
         return widgets::draw_placeholder(buf, inner, &format!("No standby follows anything.{advice}"), theme);
     }
     let (inner, at) = (
@@ -60,7 +83,11 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let body = widgets::skip_top_rows(inner, 1);
     let deep = standbys.len() * 2 <= usize::from(body.height);
     let whole = view.zoom && body.height >= ZOOMED_LINES;
-    let each = if whole { usize::from(ZOOMED_LINES) } else { 1 + usize::from(deep) };
+    let each = if whole {
+        usize::from(ZOOMED_LINES)
+    } else {
+        1 + usize::from(deep)
+    };
     let mentions = Mentions::in_current_lesson(model);
     let is_mentioned = |standby: &StandbyStatus| mentions.contains(standby.name.as_str());
     let span = bar_range_bytes(&standbys);
@@ -77,7 +104,11 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
         if whole {
             widgets::lines(
                 buf,
-                Rect { height: ZOOMED_LINES - 2, ..under(4, 4) }.intersection(body),
+                Rect {
+                    height: ZOOMED_LINES - 2,
+                    ..under(4, 4)
+                }
+                .intersection(body),
                 stage_lines(standby, theme),
             );
         } else if deep && columns.bar == 0 {
@@ -101,7 +132,13 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     if area.width < 80 && standbys.len() * each < usize::from(body.height) {
         let countdowns = detection::countdowns_line(&model.link_timeout_countdowns(), usize::from(body.width));
         let silent = (!countdowns.is_empty()).then(|| Line::styled(countdowns, theme.warn));
-        let danger = || model.slots().iter().filter(|s| s.fresh).find_map(|s| slot_warning_line(s, body.width, theme));
+        let danger = || {
+            model
+                .slots()
+                .iter()
+                .filter(|s| s.fresh)
+                .find_map(|s| slot_warning_line(s, body.width, theme))
+        };
         widgets::lines(buf, widgets::last_row(body), silent.or_else(danger));
     }
 }
@@ -109,26 +146,56 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
 /// What matters more than the lag: which end will give up on a silent link, and when; else that WAL which the standby needs may be removed.
 fn warning_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let node = model.node(standby)?;
-    let both: Vec<_> = model.sender_countdown(node).into_iter().chain(model.receiver_countdown(node)).collect();
+    let both: Vec<_> = model
+        .sender_countdown(node)
+        .into_iter()
+        .chain(model.receiver_countdown(node))
+        .collect();
     if !both.is_empty() {
-        return Some(Line::styled(detection::countdowns_line(&both, usize::from(width)), theme.warn));
+        return Some(Line::styled(
+            detection::countdowns_line(&both, usize::from(width)),
+            theme.warn,
+        ));
     }
     // What a silent upstream reported last may be stale.
     let upstream = model.node(node.upstream.as_ref()?).filter(|up| up.is_responding())?;
-    if model.counted_foreign_senders(upstream).iter().any(|row| node.connects_as(&row.name)) {
-        let text =
-            format!("another connection is also named {}: either one may confirm a commit", node.application_name());
+    if model
+        .counted_foreign_senders(upstream)
+        .iter()
+        .any(|row| node.connects_as(&row.name))
+    {
+        let text = format!(
+            "another connection is also named {}: either one may confirm a commit",
+            node.application_name()
+        );
         return Some(prose::clipped_line(&text, theme.warn, usize::from(width)));
     }
-    let slot = model.slot_of(node).and_then(|slot| slot_warning_line(&slot, width, theme));
-    slot.or_else(|| Some(prose::clipped_line(&describe_recovery_settings(node)?, theme.info, usize::from(width))))
+    let slot = model
+        .slot_of(node)
+        .and_then(|slot| slot_warning_line(&slot, width, theme));
+    slot.or_else(|| {
+        Some(prose::clipped_line(
+            &describe_recovery_settings(node)?,
+            theme.info,
+            usize::from(width),
+        ))
+    })
 }
 
 /// Why a standby stays behind on purpose.
 fn describe_recovery_settings(node: &Node) -> Option<String> {
-    let stops = if node.is_at_recovery_target() { "paused at" } else { "replays until" };
+    let stops = if node.is_at_recovery_target() {
+        "paused at"
+    } else {
+        "replays until"
+    };
     let target = node.recovery_target().map(|target| format!("{stops} {target}"));
-    target.or_else(|| Some(format!("delayed: recovery_min_apply_delay = {}", format_delay(node.apply_delay_ms()?))))
+    target.or_else(|| {
+        Some(format!(
+            "delayed: recovery_min_apply_delay = {}",
+            format_delay(node.apply_delay_ms()?)
+        ))
+    })
 }
 
 fn slot_warning_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
@@ -136,11 +203,19 @@ fn slot_warning_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'sta
     let text = match (status, slot.retained_wal_bytes(), slot.limit) {
         (WalStatus::Lost, ..) => format!("slot {name} is lost: {name} must be rebuilt"),
         (WalStatus::Unreserved, Some(kept), Some(limit)) => {
-            format!("slot {name} unreserved: keeps {} of {}", metrics::format_bytes(kept), metrics::format_bytes(limit))
+            format!(
+                "slot {name} unreserved: keeps {} of {}",
+                metrics::format_bytes(kept),
+                metrics::format_bytes(limit)
+            )
         }
         _ => return None,
     };
-    let style = if status == WalStatus::Lost { theme.bad } else { theme.warn };
+    let style = if status == WalStatus::Lost {
+        theme.bad
+    } else {
+        theme.warn
+    };
     Some(prose::clipped_line(&text, style, usize::from(width)))
 }
 
@@ -148,12 +223,21 @@ fn slot_warning_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'sta
 fn title(model: Model, standbys: &[StandbyStatus]) -> String {
     let upstreams = || standbys.iter().filter_map(|r| r.upstream.as_ref());
     let mut from: Vec<&str> = Vec::new();
-    for upstream in model.write_target_name().into_iter().filter(|n| upstreams().any(|u| u == *n)).chain(upstreams()) {
+    for upstream in model
+        .write_target_name()
+        .into_iter()
+        .filter(|n| upstreams().any(|u| u == *n))
+        .chain(upstreams())
+    {
         if !from.contains(&upstream.as_str()) {
             from.push(upstream.as_str());
         }
     }
-    if from.is_empty() { "Replication".to_owned() } else { format!("Replication from {}", from.join(", ")) }
+    if from.is_empty() {
+        "Replication".to_owned()
+    } else {
+        format!("Replication from {}", from.join(", "))
+    }
 }
 
 /// The standby's name; with its upstream, where that isn't the server that the clients write to.
@@ -168,14 +252,23 @@ fn standby_row_label(standby: &StandbyStatus, model: Model) -> String {
 fn lag_bar_legend(theme: &Theme, stage_indices: &[usize]) -> Line<'static> {
     let piece = |n: &usize| {
         let (glyph, word) = PIECES[*n];
-        [Span::raw(" "), Span::styled(glyph, theme.steps[*n]), span!(theme.dim; " {word}")]
+        [
+            Span::raw(" "),
+            Span::styled(glyph, theme.steps[*n]),
+            span!(theme.dim; " {word}"),
+        ]
     };
     stage_indices.iter().flat_map(piece).skip(1).collect()
 }
 
 /// Bytes that the bar's last three quarters stand for.
 fn bar_range_bytes(standbys: &[StandbyStatus]) -> u64 {
-    let gaps = standbys.iter().flat_map(|r| r.stages.iter().flatten().filter_map(|s| Some(r.wal?.bytes_ahead_of(*s))));
+    let gaps = standbys.iter().flat_map(|r| {
+        r.stages
+            .iter()
+            .flatten()
+            .filter_map(|s| Some(r.wal?.bytes_ahead_of(*s)))
+    });
     gaps.fold(SMALLEST_SPAN, u64::max)
 }
 
@@ -193,10 +286,22 @@ struct StandbyColumns {
 
 impl StandbyColumns {
     fn of(width: u16, standbys: &[StandbyStatus], model: Model, compares: bool) -> Self {
-        let longest =
-            standbys.iter().map(|r| prose::width(&standby_row_label(r, model)) + 2).max().unwrap_or(9).min(14) as u16;
+        let longest = standbys
+            .iter()
+            .map(|r| prose::width(&standby_row_label(r, model)) + 2)
+            .max()
+            .unwrap_or(9)
+            .min(14) as u16;
         let (state, sync) = if compares { (14, 12) } else { (17, 9) };
-        let mut c = Self { name: longest.max(8), state, sync, bar: 0, behind: 8, lag: 0, compares };
+        let mut c = Self {
+            name: longest.max(8),
+            state,
+            sync,
+            bar: 0,
+            behind: 8,
+            lag: 0,
+            compares,
+        };
         if width < c.used_width() {
             c.name = (c.name + width).saturating_sub(c.used_width()).min(longest).max(6);
         }
@@ -250,15 +355,23 @@ impl StandbyColumns {
         theme: &Theme,
     ) {
         let value = value_style(standby, theme);
-        let badge = model.node(&standby.name).map(|node| node_badge::badge_for_node(model, node, theme));
+        let badge = model
+            .node(&standby.name)
+            .map(|node| node_badge::badge_for_node(model, node, theme));
         let (glyph, style) = badge.map_or(("?", value), |face| (face.glyph, face.style));
-        let lag =
-            if standby.idle { "idle".to_owned() } else { standby.lag_us.map_or_else(|| "?".to_owned(), format_lag) };
+        let lag = if standby.idle {
+            "idle".to_owned()
+        } else {
+            standby.lag_us.map_or_else(|| "?".to_owned(), format_lag)
+        };
         let (third, behind) = match (self.compares, standby.behind) {
             (true, behind) => {
                 let at = standby.received().map_or_else(|| "?".to_owned(), |lsn| lsn.to_string());
-                let style =
-                    if model.node(&standby.name).is_some_and(Node::is_responding) { Style::new() } else { theme.dim };
+                let style = if model.node(&standby.name).is_some_and(Node::is_responding) {
+                    Style::new()
+                } else {
+                    theme.dim
+                };
                 let behind = if behind == Some(0) {
                     Span::styled("most WAL", theme.good)
                 } else {
@@ -266,7 +379,10 @@ impl StandbyColumns {
                 };
                 (Span::styled(at, style), behind)
             }
-            (false, behind) => (sync_state_span(standby, theme), Span::styled(format_behind(behind), value)),
+            (false, behind) => (
+                sync_state_span(standby, theme),
+                Span::styled(format_behind(behind), value),
+            ),
         };
         let texts = [
             span!(style; "{glyph} {}", standby_row_label(standby, model)),
@@ -278,7 +394,11 @@ impl StandbyColumns {
         ];
         widgets::draw_row(buf, row, &widgets::table_row_cells(&self.widths(), 4, texts));
         if self.bar > 0 {
-            let at = Rect { x: row.x + self.name + self.state + self.sync + 3, width: self.bar, ..row };
+            let at = Rect {
+                x: row.x + self.name + self.state + self.sync + 3,
+                width: self.bar,
+                ..row
+            };
             widgets::line(buf, at, lag_bar_line(standby, self.bar, bar_span_bytes, theme));
         }
     }
@@ -340,18 +460,27 @@ fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme:
     let width = u64::from(width);
     let reach = |lsn: Lsn| {
         width
-            - (wal.bytes_ahead_of(lsn).min(bar_span_bytes) * (width * 3 / 4)).div_ceil(bar_span_bytes.max(1)).min(width)
+            - (wal.bytes_ahead_of(lsn).min(bar_span_bytes) * (width * 3 / 4))
+                .div_ceil(bar_span_bytes.max(1))
+                .min(width)
     };
     let [sent, write, flush, replay] = standby.stages;
     let mut from = 0;
     let mut spans = Vec::with_capacity(5);
     for (i, step) in [replay, flush, write, sent].into_iter().enumerate() {
         let to = step.map_or(from, reach).max(from);
-        let style = if is_connected(standby) { theme.steps[i] } else { theme.dim };
+        let style = if is_connected(standby) {
+            theme.steps[i]
+        } else {
+            theme.dim
+        };
         spans.push(Span::styled(PIECES[i].0.repeat((to - from) as usize), style));
         from = to;
     }
-    spans.push(Span::styled(PIECES[4].0.repeat((width - from) as usize), theme.steps[4]));
+    spans.push(Span::styled(
+        PIECES[4].0.repeat((width - from) as usize),
+        theme.steps[4],
+    ));
     Line::from(spans)
 }
 
@@ -360,10 +489,15 @@ fn stage_lines(standby: &StandbyStatus, theme: &Theme) -> Vec<Line<'static>> {
     let value = value_style(standby, theme);
     let lags = [None, standby.lags_us[0], standby.lags_us[1], standby.lag_us];
     let line = |((word, lsn), lag_us): ((&str, Option<Lsn>), Option<i64>)| {
-        let behind = lsn.zip(standby.wal).map(|(lsn, wal)| metrics::format_bytes(wal.bytes_ahead_of(lsn)));
+        let behind = lsn
+            .zip(standby.wal)
+            .map(|(lsn, wal)| metrics::format_bytes(wal.bytes_ahead_of(lsn)));
         let known = [lsn.map(|lsn| lsn.to_string()), behind, lag_us.map(format_lag)];
         let [at, behind, time] = known.map(|text| text.unwrap_or_else(|| "–".to_owned()));
-        line![span!(theme.dim; "{word:<8}"), span!(value; "{at:<14} {behind:>10} behind {time:>10}")]
+        line![
+            span!(theme.dim; "{word:<8}"),
+            span!(value; "{at:<14} {behind:>10} behind {time:>10}")
+        ]
     };
     STAGES.into_iter().zip(standby.stages).zip(lags).map(line).collect()
 }

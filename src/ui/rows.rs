@@ -17,14 +17,21 @@ pub(super) struct Mentions(BTreeSet<String>);
 impl Mentions {
     /// What the lesson mentions now.
     pub fn in_current_lesson(model: Model) -> Self {
-        let Some(script) = &model.shared.script else { return Self(BTreeSet::new()) };
+        let Some(script) = &model.shared.script else {
+            return Self(BTreeSet::new());
+        };
         let mut words = word_set(&text::text(script));
         // An article, and no group's name.
         words.remove("a");
         words.extend(script.highlights().iter().map(ToString::to_string));
         let shown = script.displayed_text_step().into_iter().flat_map(|step| &step.show);
         words.extend(shown.flat_map(|metric| word_set(&metric.to_string())));
-        words.extend(script.current_goal_conditions().iter().flat_map(|condition| word_set(&condition.text)));
+        words.extend(
+            script
+                .current_goal_conditions()
+                .iter()
+                .flat_map(|condition| word_set(&condition.text)),
+        );
         Self(words)
     }
 
@@ -48,7 +55,10 @@ pub(super) fn lay_out_visible_items<'a, T>(
     is_mentioned: impl Fn(&T) -> bool,
     theme: &Theme,
 ) -> Vec<(&'a T, Rect)> {
-    let (rows, all) = (area.rows().step_by(lines_per_item), usize::from(area.height) / lines_per_item);
+    let (rows, all) = (
+        area.rows().step_by(lines_per_item),
+        usize::from(area.height) / lines_per_item,
+    );
     if items.len() <= all {
         return items.iter().zip(rows).collect();
     }
@@ -56,10 +66,24 @@ pub(super) fn lay_out_visible_items<'a, T>(
     let first = scrolled.min(items.len() - all);
     let last_page = first + all >= items.len();
     // The line that says how many are left takes the place of a row, unless there is only one.
-    let visible = if last_page { all } else { (usize::from(area.height).saturating_sub(1) / lines_per_item).max(1) };
+    let visible = if last_page {
+        all
+    } else {
+        (usize::from(area.height).saturating_sub(1) / lines_per_item).max(1)
+    };
     let left = items.len().saturating_sub(first + visible);
     if left > 0 && area.height > 1 {
-        widgets::line(buf, widgets::last_row(area), Line::styled(format!("▼ {left} more"), theme.key));
+        widgets::line(
+            buf,
+            widgets::last_row(area),
+            Line::styled(format!("▼ {left} more"), theme.key),
+        );
     }
-    mentioned.into_iter().chain(others).skip(first).take(visible).zip(rows).collect()
+    mentioned
+        .into_iter()
+        .chain(others)
+        .skip(first)
+        .take(visible)
+        .zip(rows)
+        .collect()
 }

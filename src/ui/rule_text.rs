@@ -11,13 +11,28 @@ use crate::ui::view::{Panel, View};
 use crate::ui::{prose, widgets};
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
-    let title = model.group_name.as_ref().map_or("In words".to_owned(), |group| format!("Rule of {group}"));
+    let title = model
+        .group_name
+        .as_ref()
+        .map_or("In words".to_owned(), |group| format!("Rule of {group}"));
     let inner = widgets::draw_panel_frame(buf, area, title, view.focus == Panel::Words, &view.theme);
-    let beat = if model.heartbeat { "heartbeat every 100 ms" } else { "heartbeat off" };
+    let beat = if model.heartbeat {
+        "heartbeat every 100 ms"
+    } else {
+        "heartbeat off"
+    };
     let level = format!("synchronous_commit {}", model.writer.plan.level);
-    let note = if area.width >= 64 { format!("{beat} · {level}") } else { level };
+    let note = if area.width >= 64 {
+        format!("{beat} · {level}")
+    } else {
+        level
+    };
     widgets::draw_top_corner_note(buf, area, Line::styled(note, view.theme.dim));
-    let inner = if inner.width > 40 { widgets::inset_horizontally(inner, 1) } else { inner };
+    let inner = if inner.width > 40 {
+        widgets::inset_horizontally(inner, 1)
+    } else {
+        inner
+    };
     let words = model.describe_commit_wait();
     let wrapped = prose::wrap(&without_answer(model, &words), Style::new(), usize::from(inner.width));
     widgets::draw_scrolled_text(buf, inner, wrapped, view.scroll_offset(Panel::Words));

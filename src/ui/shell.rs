@@ -40,7 +40,10 @@ pub struct ShellScreen {
 /// Prints no content, which may hold passwords.
 impl fmt::Debug for ShellScreen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ShellScreen").field("node", &self.node).field("ended", &self.ended).finish_non_exhaustive()
+        f.debug_struct("ShellScreen")
+            .field("node", &self.node)
+            .field("ended", &self.ended)
+            .finish_non_exhaustive()
     }
 }
 
@@ -129,7 +132,11 @@ fn prepare_to_shrink(parser: &mut vt100::Parser, columns: u16, rows: u16) {
             parser.process(format!("\x1b[{excess}S\x1b[{excess}A").as_bytes());
         }
 
-        let to_other_screen = if parser.screen().alternate_screen() { b"\x1b[?47l" } else { b"\x1b[?47h" };
+        let to_other_screen = if parser.screen().alternate_screen() {
+            b"\x1b[?47l"
+        } else {
+            b"\x1b[?47h"
+        };
         parser.process(to_other_screen);
     }
 }
@@ -162,7 +169,8 @@ impl View {
 
     /// The shell that gets the keys, if one does.
     pub fn focused_shell(&self) -> Option<&ShellScreen> {
-        self.shown_shell().filter(|_| self.focus == Panel::Shell && self.windows.is_empty())
+        self.shown_shell()
+            .filter(|_| self.focus == Panel::Shell && self.windows.is_empty())
     }
 
     /// Shows this node's shell, and gives it the keys.
@@ -188,7 +196,8 @@ impl View {
 
     /// The columns and rows of the pane's terminal while it has the keys. Otherwise the pane may be smaller, and shows a part of it.
     pub fn focused_shell_size(&self, lab: &Lab) -> Option<(u16, u16)> {
-        self.focused_shell().filter(|_| self.size.0 >= MIN_SIZE.0 && self.size.1 >= MIN_SIZE.1)?;
+        self.focused_shell()
+            .filter(|_| self.size.0 >= MIN_SIZE.0 && self.size.1 >= MIN_SIZE.1)?;
         let screen = layout::layout_at_last_size(lab.group_at(self.group), self);
         Some((screen.pane(Panel::Shell)?.area.width, screen.terminal_rows))
     }
@@ -196,7 +205,10 @@ impl View {
     /// Scrolls the lesson's text down by so many lines, or up.
     pub fn scroll_lesson(&mut self, lab: &Lab, lines: isize) {
         let model = lab.group_at(self.group);
-        let Some(area) = layout::layout_at_last_size(model, self).pane(Panel::Lesson).map(|pane| pane.area) else {
+        let Some(area) = layout::layout_at_last_size(model, self)
+            .pane(Panel::Lesson)
+            .map(|pane| pane.area)
+        else {
             return;
         };
         let first = super::lesson::first_line_shown(area, model, self);
@@ -205,14 +217,28 @@ impl View {
 
     /// Scrolls with the wheel, without moving the keys into a shell or out of it. Returns whether it took the input.
     pub(super) fn handle_wheel_near_shell(&mut self, lab: &Lab, input: &KeyInput) -> bool {
-        let KeyInput::Wheel(up, x, y) = *input else { return false };
-        let Some(node) = self.shown_shell().filter(|_| self.windows.is_empty()).map(|shell| shell.node.clone()) else {
+        let KeyInput::Wheel(up, x, y) = *input else {
+            return false;
+        };
+        let Some(node) = self
+            .shown_shell()
+            .filter(|_| self.windows.is_empty())
+            .map(|shell| shell.node.clone())
+        else {
             return false;
         };
         let panes = layout::layout_at_last_size(lab.group_at(self.group), self).panes;
         let lines = if up { -1 } else { 1 };
-        match panes.iter().find(|pane| pane.area.contains((x, y).into())).map(|pane| pane.panel) {
-            Some(Panel::Shell) => self.shell.screen_mut(&node).into_iter().for_each(|shell| shell.scroll_back(-lines)),
+        match panes
+            .iter()
+            .find(|pane| pane.area.contains((x, y).into()))
+            .map(|pane| pane.panel)
+        {
+            Some(Panel::Shell) => self
+                .shell
+                .screen_mut(&node)
+                .into_iter()
+                .for_each(|shell| shell.scroll_back(-lines)),
             Some(Panel::Lesson) => self.scroll_lesson(lab, lines),
             _ => return self.focus == Panel::Shell,
         }
@@ -228,7 +254,9 @@ pub(super) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if model.shared.stage != LabStage::Live {
         return Err("the lab is not running yet".to_owned());
     }
-    Ok(Some(Intent::Shell(view.node_for_shell(model).ok_or("there is no node for a shell")?)))
+    Ok(Some(Intent::Shell(
+        view.node_for_shell(model).ok_or("there is no node for a shell")?,
+    )))
 }
 
 /// Draws a title line and the terminal. There is no frame at the sides: programs get the full width, and copied text is clean.
@@ -236,7 +264,9 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let Some(shell) = view.shown_shell() else { return };
     let (theme, terminal, focused) = (&view.theme, shell.terminal(), view.focused_shell().is_some());
     widgets::clear_area(buf, area, theme);
-    widgets::panel_block(format!("Shell on {}", shell.node), focused, theme).borders(Borders::TOP).render(area, buf);
+    widgets::panel_block(format!("Shell on {}", shell.node), focused, theme)
+        .borders(Borders::TOP)
+        .render(area, buf);
     let needed = lesson::needed_instead_of(&shell.node, model);
     let note = match (&shell.ended, terminal.scrollback(), view.node_for_shell(model)) {
         (Some(why), ..) => span!(theme.bad; "{why}"),
@@ -257,11 +287,19 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     // A pane that is smaller than the terminal shows the rows up to the cursor.
     let inside = widgets::skip_top_rows(area, 1);
     let first = (terminal.cursor_position().0 + 1).saturating_sub(inside.height);
-    let or_theme = |colour, base: Option<Color>| if colour == Color::Reset { base.unwrap_or(colour) } else { colour };
+    let or_theme = |colour, base: Option<Color>| {
+        if colour == Color::Reset {
+            base.unwrap_or(colour)
+        } else {
+            colour
+        }
+    };
     for at in inside.positions() {
         if let Some(cell) = whole.cell((at.x - inside.x, at.y - inside.y + first)) {
             buf[at] = cell.clone();
-            buf[at].set_fg(or_theme(cell.fg, theme.base.fg)).set_bg(or_theme(cell.bg, theme.base.bg));
+            buf[at]
+                .set_fg(or_theme(cell.fg, theme.base.fg))
+                .set_bg(or_theme(cell.bg, theme.base.bg));
             // On the pane's type of terminal, the code for italics means highlighted.
             if cell.modifier.contains(Modifier::ITALIC) {
                 buf[at].set_style(Style::new().not_italic().reversed());
@@ -305,6 +343,8 @@ pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
             add("exit", "ends it");
         }
     }
-    let spans = hints.into_iter().map(|(key, label)| [span!(view.theme.key; "{key}"), span!(" {label}  ")]);
+    let spans = hints
+        .into_iter()
+        .map(|(key, label)| [span!(view.theme.key; "{key}"), span!(" {label}  ")]);
     widgets::line(buf, area, widgets::hint_line(spans, usize::from(area.width) + 2));
 }

@@ -12,7 +12,9 @@ const STALLED_MS: u64 = 1_000;
 
 /// Its orders, and below them its errors; nothing if it hasn't run.
 pub(super) fn activity_lines(model: Model, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let Some(shop) = &model.shared.shop else { return Vec::new() };
+    let Some(shop) = &model.shared.shop else {
+        return Vec::new();
+    };
     let mut orders = vec![span!(theme.strong; "shop: {} saved", metrics::plural(shop.orders as usize, "order"))];
     if shop.idle_ms >= STALLED_MS {
         orders.push(span!(theme.warn; ", then none for {}", metrics::format_elapsed(shop.idle_ms)));

@@ -19,19 +19,31 @@ const GAUGE_MIN: u16 = 6;
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let slots = model.slots();
-    let list = Rect { height: inner.height.saturating_sub(1), ..inner };
+    let list = Rect {
+        height: inner.height.saturating_sub(1),
+        ..inner
+    };
     if slots.is_empty() {
         widgets::line(buf, inner, Line::styled("No slot keeps any WAL.", theme.dim));
     }
     let columns = SlotColumns::of(inner.width, &slots, model);
     let mentions = Mentions::in_current_lesson(model);
     let is_mentioned = |slot: &Slot| mentions.contains(&slot.row.name);
-    for (slot, row) in
-        rows::lay_out_visible_items(buf, list, &slots, (1, view.scroll_offset(Panel::Slots)), is_mentioned, theme)
-    {
+    for (slot, row) in rows::lay_out_visible_items(
+        buf,
+        list,
+        &slots,
+        (1, view.scroll_offset(Panel::Slots)),
+        is_mentioned,
+        theme,
+    ) {
         columns.row(buf, row, slot, model, theme);
     }
-    widgets::line(buf, widgets::last_row(inner), disk_space_line(model, usize::from(inner.width), theme));
+    widgets::line(
+        buf,
+        widgets::last_row(inner),
+        disk_space_line(model, usize::from(inner.width), theme),
+    );
 }
 
 /// Widths; 0 where a column doesn't fit.
@@ -45,8 +57,19 @@ struct SlotColumns {
 
 impl SlotColumns {
     fn of(width: u16, slots: &[Slot], model: Model) -> Self {
-        let name = slots.iter().map(|s| prose::width(&slot_name(s, model))).max().unwrap_or(2).clamp(2, 12) as u16;
-        let mut columns = Self { name, status: 12, kept: 7, gauge: 0, limit: 0 };
+        let name = slots
+            .iter()
+            .map(|s| prose::width(&slot_name(s, model)))
+            .max()
+            .unwrap_or(2)
+            .clamp(2, 12) as u16;
+        let mut columns = Self {
+            name,
+            status: 12,
+            kept: 7,
+            gauge: 0,
+            limit: 0,
+        };
         let rest = width.saturating_sub(columns.name + columns.status + columns.kept + 3);
         columns.limit = if rest >= 11 { 11 } else { 0 };
         let rest = rest.saturating_sub(columns.limit + 1);
@@ -61,8 +84,12 @@ impl SlotColumns {
             Some(false) => "copying",
             None => slot.row.wal_status.map_or("empty", WalStatus::word),
         };
-        let kept = slot.retained_wal_bytes().map_or_else(|| "–".to_owned(), metrics::format_bytes);
-        let limit = slot.limit.map_or_else(|| "no limit".to_owned(), |l| format!("of {}", metrics::format_bytes(l)));
+        let kept = slot
+            .retained_wal_bytes()
+            .map_or_else(|| "–".to_owned(), metrics::format_bytes);
+        let limit = slot
+            .limit
+            .map_or_else(|| "no limit".to_owned(), |l| format!("of {}", metrics::format_bytes(l)));
         let value = if slot.fresh { Style::new() } else { theme.dim };
         let cells = [
             Cell::new(self.name, slot_name(slot, model), value),
@@ -73,7 +100,11 @@ impl SlotColumns {
         ];
         widgets::draw_row(buf, row, &cells);
         if self.gauge > 0 {
-            let at = Rect { x: row.x + self.name + self.status + self.kept + 3, width: self.gauge, ..row };
+            let at = Rect {
+                x: row.x + self.name + self.status + self.kept + 3,
+                width: self.gauge,
+                ..row
+            };
             widgets::line(buf, at, retention_gauge(slot, self.gauge, style, theme));
         }
     }
@@ -82,7 +113,11 @@ impl SlotColumns {
 /// The slot's name, which is its standby's; and the server it is on, if that isn't the primary.
 fn slot_name(slot: &Slot, model: Model) -> String {
     let name = &slot.row.name;
-    if model.primary.as_ref() == Some(&slot.on) { name.clone() } else { format!("{name}@{}", slot.on) }
+    if model.primary.as_ref() == Some(&slot.on) {
+        name.clone()
+    } else {
+        format!("{name}@{}", slot.on)
+    }
 }
 
 fn status_style(slot: &Slot, theme: &Theme) -> (&'static str, Style) {
@@ -98,8 +133,12 @@ fn status_style(slot: &Slot, theme: &Theme) -> (&'static str, Style) {
 
 /// The used part of the limit; empty where there is no limit.
 fn retention_gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line<'static> {
-    let Some((kept, limit)) = slot.retained_wal_bytes().zip(slot.limit) else { return Line::default() };
-    let used = (kept.min(limit) * u64::from(width)).div_ceil(limit.max(1)).min(u64::from(width)) as usize;
+    let Some((kept, limit)) = slot.retained_wal_bytes().zip(slot.limit) else {
+        return Line::default();
+    };
+    let used = (kept.min(limit) * u64::from(width))
+        .div_ceil(limit.max(1))
+        .min(u64::from(width)) as usize;
     Span::styled("█".repeat(used), style) + Span::styled("░".repeat(usize::from(width) - used), theme.border)
 }
 

@@ -138,25 +138,36 @@ impl StartMenu {
     fn select_group(&mut self, forwards: bool) {
         let is_first = |at: &usize| *at == 0 || self.entries[*at - 1].group != self.entries[*at].group;
         let mut firsts = (0..self.entries.len()).filter(is_first);
-        let found =
-            if forwards { firsts.find(|at| *at > self.selected) } else { firsts.rfind(|at| *at < self.selected) };
+        let found = if forwards {
+            firsts.find(|at| *at > self.selected)
+        } else {
+            firsts.rfind(|at| *at < self.selected)
+        };
         self.selected = found.unwrap_or(self.selected);
     }
 
     /// "08" goes to lesson 8 in its part, and so does "8"; to its recording where that comes first.
     fn select_by_typed_number(&mut self, mut typed: String, digits: impl IntoIterator<Item = char>) {
         let has_number = |e: &MenuEntry, n| e.number == Some(n) && !matches!(e.target, MenuTarget::CoreLesson(_));
-        let lesson = |text: &str| text.parse().ok().and_then(|n| self.entries.iter().position(|e| has_number(e, n)));
+        let lesson = |text: &str| {
+            text.parse()
+                .ok()
+                .and_then(|n| self.entries.iter().position(|e| has_number(e, n)))
+        };
         for digit in digits {
             let both = format!("{typed}{digit}");
-            self.selected = lesson(&both).or_else(|| lesson(&digit.to_string())).unwrap_or(self.selected);
+            self.selected = lesson(&both)
+                .or_else(|| lesson(&digit.to_string()))
+                .unwrap_or(self.selected);
             typed = if both.len() < 2 { both } else { String::new() };
             self.typed.clone_from(&typed);
         }
     }
 
     fn open_selected(&self) -> Option<StartIntent> {
-        self.entries.get(self.selected).map(|e| StartIntent::Open(e.target.clone()))
+        self.entries
+            .get(self.selected)
+            .map(|e| StartIntent::Open(e.target.clone()))
     }
 }
 
@@ -171,25 +182,57 @@ pub fn render(frame: &mut Frame, menu: &StartMenu, view: &View) {
 
 fn content_list_and_notes_areas(area: Rect, menu: &StartMenu) -> (Rect, Rect, Rect) {
     let inner = widgets::inset_horizontally(widgets::centred_area(area, (WIDEST, area.height)), 2);
-    let wanted: usize =
-        menu.notes.iter().map(|(tone, text)| note_lines(*tone, text, inner.width, Style::new()).len()).sum();
+    let wanted: usize = menu
+        .notes
+        .iter()
+        .map(|(tone, text)| note_lines(*tone, text, inner.width, Style::new()).len())
+        .sum();
     let foot = (wanted as u16).min(inner.height / 3);
-    let list = Rect { y: inner.y + 4, height: inner.height.saturating_sub(4 + foot + 3), ..inner };
-    (inner, list, Rect { y: list.bottom() + 1, height: foot, ..inner })
+    let list = Rect {
+        y: inner.y + 4,
+        height: inner.height.saturating_sub(4 + foot + 3),
+        ..inner
+    };
+    (
+        inner,
+        list,
+        Rect {
+            y: list.bottom() + 1,
+            height: foot,
+            ..inner
+        },
+    )
 }
 
 fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
     let (inner, list, notes_area) = content_list_and_notes_areas(buf.area, menu);
     let what = match &menu.course {
         Some(title) => span!(theme.title; "  {title}"),
-        None => Span::styled("  a PostgreSQL replication lab: real servers, broken on purpose", theme.dim),
+        None => Span::styled(
+            "  a PostgreSQL replication lab: real servers, broken on purpose",
+            theme.dim,
+        ),
     };
     let machine = prose::clipped_line(&menu.machine, theme.dim, usize::from(inner.width));
-    widgets::lines(buf, widgets::skip_top_rows(inner, 1), [Span::styled("replab", theme.primary) + what, machine]);
+    widgets::lines(
+        buf,
+        widgets::skip_top_rows(inner, 1),
+        [Span::styled("replab", theme.primary) + what, machine],
+    );
     draw_entries(buf, list, menu, theme);
-    let lines = menu.notes.iter().flat_map(|(t, text)| note_lines(*t, text, inner.width, widgets::tone(theme, *t)));
+    let lines = menu
+        .notes
+        .iter()
+        .flat_map(|(t, text)| note_lines(*t, text, inner.width, widgets::tone(theme, *t)));
     widgets::lines(buf, notes_area, lines);
-    let keys = [("↑↓", "select"), ("←→", "part"), ("0-9", "number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
+    let keys = [
+        ("↑↓", "select"),
+        ("←→", "part"),
+        ("0-9", "number"),
+        ("Enter", "open"),
+        ("?", "help"),
+        ("q", "quit"),
+    ];
     let fits = |(key, _): &(&str, &str)| inner.width >= 64 || *key != "←→";
     let spans = keys
         .into_iter()
@@ -199,7 +242,11 @@ fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
 }
 
 fn note_lines(tone: Tone, text: &str, width: u16, style: Style) -> Vec<Line<'static>> {
-    prose::wrap_spans(&[span!(style; "{} {text}", widgets::tone_glyph(tone))], usize::from(width), 2)
+    prose::wrap_spans(
+        &[span!(style; "{} {text}", widgets::tone_glyph(tone))],
+        usize::from(width),
+        2,
+    )
 }
 
 /// A line of the list.
@@ -230,7 +277,10 @@ fn rows_and_first_visible<'a>(
             if !rows.is_empty() {
                 rows.push((MenuRow::Text(Line::default()), None));
             }
-            rows.push((MenuRow::Text(Line::styled(group_heading(menu, &entry.group), theme.title)), None));
+            rows.push((
+                MenuRow::Text(Line::styled(group_heading(menu, &entry.group), theme.title)),
+                None,
+            ));
             group = &entry.group;
         }
         rows.push((MenuRow::Entry(entry), Some(at)));
@@ -242,7 +292,9 @@ fn rows_and_first_visible<'a>(
     }
     let last = rows.iter().rposition(|(_, at)| *at == Some(menu.selected)).unwrap_or(0);
     // The selected entry stands in the middle, so that the rest of its part is seen.
-    let first = (last + usize::from(area.height / 2).max(1)).min(rows.len()).saturating_sub(usize::from(area.height));
+    let first = (last + usize::from(area.height / 2).max(1))
+        .min(rows.len())
+        .saturating_sub(usize::from(area.height));
     (rows, first)
 }
 
@@ -272,7 +324,11 @@ fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, t
     let cells = [
         Cell::new(1, if entry.done { "✔" } else { " " }, theme.good),
         Cell::right_aligned(2, &number, theme.dim),
-        Cell::new(line.width.saturating_sub(BELOW as u16 + 16).min(LONGEST), &entry.title, Style::new()),
+        Cell::new(
+            line.width.saturating_sub(BELOW as u16 + 16).min(LONGEST),
+            &entry.title,
+            Style::new(),
+        ),
         Cell::right_aligned(6, &remark, style),
         Cell::new(1, if entry.is_core { CORE_MARK } else { " " }, theme.key),
     ];

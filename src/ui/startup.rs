@@ -27,28 +27,51 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         lines.push(advice("replab doctor", "checks engine, image, programs and paths"));
         lines.push(advice("q", "quits; nothing is left behind"));
     } else {
-        let what = if model.shared.phase.is_empty() { "getting ready" } else { model.shared.phase.as_str() };
+        let what = if model.shared.phase.is_empty() {
+            "getting ready"
+        } else {
+            model.shared.phase.as_str()
+        };
         let spin = span!(theme.info; "{} ", spinner_frame(model.shared.now));
-        lines.push(line![spin, Span::raw(prose::clip(what, usize::from(width.saturating_sub(8))))]);
+        lines.push(line![
+            spin,
+            Span::raw(prose::clip(what, usize::from(width.saturating_sub(8))))
+        ]);
     }
     let at = widgets::centred_area(area, (width, lines.len() as u16 + 4));
-    let title = if failed { "The lab did not start" } else { "Starting a real PostgreSQL cluster" };
+    let title = if failed {
+        "The lab did not start"
+    } else {
+        "Starting a real PostgreSQL cluster"
+    };
     let inner = widgets::draw_panel_frame(buf, at, title, true, theme);
     if !failed {
         let elapsed = metrics::format_elapsed(model.shared.now.0 / 1_000);
         widgets::draw_top_corner_note(buf, at, Line::styled(elapsed, theme.dim));
     }
-    widgets::lines(buf, widgets::inset_horizontally(widgets::skip_top_rows(inner, 1), 1), lines);
+    widgets::lines(
+        buf,
+        widgets::inset_horizontally(widgets::skip_top_rows(inner, 1), 1),
+        lines,
+    );
 }
 
 fn startup_headline(model: Model) -> String {
-    let from = if model.shared.source.is_empty() { String::new() } else { format!(" from {}", model.shared.source) };
+    let from = if model.shared.source.is_empty() {
+        String::new()
+    } else {
+        format!(" from {}", model.shared.source)
+    };
     let groups = match model.shared.group_names.len() {
         0 => String::new(),
         count => format!(" in {}", metrics::plural(count, "group")),
     };
     let servers = metrics::plural(model.shared.topology.nodes.len().max(model.nodes.len()), "server");
-    let runtime = if model.shared.runtime.is_empty() { "this machine" } else { &model.shared.runtime };
+    let runtime = if model.shared.runtime.is_empty() {
+        "this machine"
+    } else {
+        &model.shared.runtime
+    };
     format!("{servers}{groups} on {runtime}{from}")
 }
 
@@ -61,7 +84,10 @@ fn node<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
         (None, NodeState::Running) => (spinner, "starting", theme.info),
         _ => ("·", "waiting", theme.dim),
     };
-    let follows = node.upstream.as_ref().map_or_else(|| "primary".to_owned(), |u| format!("follows {u}"));
+    let follows = node
+        .upstream
+        .as_ref()
+        .map_or_else(|| "primary".to_owned(), |u| format!("follows {u}"));
     line![
         span!(style; "{glyph} "),
         span!(theme.strong; "{:<10} ", node.name),

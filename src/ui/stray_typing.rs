@@ -46,8 +46,12 @@ impl View {
     }
 
     fn top_window_expects(&mut self, letter: char) -> bool {
-        self.top_window::<ConfirmWindow>().is_some_and(|window| window.is_answered_by(letter))
-            || self.windows.last_mut().is_some_and(|window| window.input_line().is_some())
+        self.top_window::<ConfirmWindow>()
+            .is_some_and(|window| window.is_answered_by(letter))
+            || self
+                .windows
+                .last_mut()
+                .is_some_and(|window| window.input_line().is_some())
     }
 
     /// Closes what the first letter has opened. Returns the key that undoes what else it did.
@@ -75,9 +79,19 @@ impl Window for StrayTypingWindow {
 
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
         let theme = &view.theme;
-        let inner = draw_window_frame(buf, (66, 6), "You are typing outside the shell", "Enter or Esc closes", theme);
+        let inner = draw_window_frame(
+            buf,
+            (66, 6),
+            "You are typing outside the shell",
+            "Enter or Esc closes",
+            theme,
+        );
         let width = usize::from(inner.width);
-        let mut lines = vec![prose::clipped_line(prose::fitting_suffix(&self.typed, width), theme.code, width)];
+        let mut lines = vec![prose::clipped_line(
+            prose::fitting_suffix(&self.typed, width),
+            theme.code,
+            width,
+        )];
         let text = "This goes nowhere. Close this notice, and press $ for a shell, or i for SQL. Then type it again.";
         lines.extend(prose::wrap(text, Style::new(), width));
         widgets::lines(buf, inner, lines);

@@ -36,9 +36,10 @@ pub(super) struct SubscriptionArrow {
 impl SubscriptionArrow {
     /// A subscription as it is now.
     pub fn of(lab: &Shared, subscription: &SubscriptionStatus, theme: &Theme) -> Self {
-        let cut = lab
-            .links
-            .is_cut(&LinkEnd::Node(subscription.publisher.clone()), &LinkEnd::Node(subscription.subscriber.clone()));
+        let cut = lab.links.is_cut(
+            &LinkEnd::Node(subscription.publisher.clone()),
+            &LinkEnd::Node(subscription.subscriber.clone()),
+        );
         let (line, ends, style) = match subscription.state {
             _ if cut => ("━", ["╳"; 2], theme.bad),
             State::Streaming => ("━", ["▶", "◀"], theme.good),
@@ -53,7 +54,13 @@ impl SubscriptionArrow {
             (State::Silent, Some(age)) => format!("silent {}", metrics::format_micros(age)),
             (state, _) => state.word().to_owned(),
         };
-        Self { word, line, ends, style, is_healthy: subscription.state.is_healthy() && !cut }
+        Self {
+            word,
+            line,
+            ends,
+            style,
+            is_healthy: subscription.state.is_healthy() && !cut,
+        }
     }
 }
 
@@ -71,7 +78,11 @@ pub(super) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         39.. => [9, 12, 7, 8, 0, 0, 0],
         _ => [6, 12, 7, 8, 0, 0, 0],
     };
-    let late = if area.width >= EXTRA_WIDE { "not arrived" } else { "missing" };
+    let late = if area.width >= EXTRA_WIDE {
+        "not arrived"
+    } else {
+        "missing"
+    };
     let direction = if area.width < NARROW { "link" } else { "from → to" };
     let heads = [direction, "state", "newest", late, "errors", "no row", "origin differs"];
     widgets::draw_row(
@@ -97,7 +108,9 @@ pub(super) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         let texts = [
             span!("{} → {}", subscription.from, subscription.to),
             Span::styled(arrow.word, arrow.style),
-            subscription.age_us.map_or(Span::raw("?"), |age| metrics::format_micros(age).into()),
+            subscription
+                .age_us
+                .map_or(Span::raw("?"), |age| metrics::format_micros(age).into()),
             match subscription.missing {
                 Some((at, n)) if model.shared.now.ms_since(at) < LIVE_MS => marked(n, theme.warn),
                 Some((at, n)) if area.width >= EXTRA_WIDE => span!(theme.dim; "{n} at {}", at.format_elapsed()),

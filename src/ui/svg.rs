@@ -57,7 +57,9 @@ pub fn render_svg(buffer: &Buffer, theme: &Theme) -> String {
 
 /// A looping animation of frames of one size, each shown for `seconds`.
 pub fn animated_svg(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
-    let Some(first) = buffers.first() else { return String::new() };
+    let Some(first) = buffers.first() else {
+        return String::new();
+    };
     let (count, whole) = (buffers.len() as u32, buffers.len() as u32 * seconds);
     let mut page = start_svg_document(first, theme);
     // One share of the time each: `step-end` has nothing between visible and hidden.
@@ -79,11 +81,26 @@ fn start_svg_document(buffer: &Buffer, theme: &Theme) -> Markup {
     let (columns, rows) = (f64::from(buffer.area.width), f64::from(buffer.area.height));
     let mut page = Markup::with_prologue("");
     let view_box = format!("0 0 {:.1} {:.1}", columns * WIDTH, rows * HEIGHT);
-    let (space, fonts) = ("http://www.w3.org/2000/svg", "DejaVu Sans Mono, Menlo, Consolas, monospace");
-    page.open("svg", &[("xmlns", &space), ("viewBox", &view_box), ("font-family", &fonts), ("font-size", &14)]);
+    let (space, fonts) = (
+        "http://www.w3.org/2000/svg",
+        "DejaVu Sans Mono, Menlo, Consolas, monospace",
+    );
+    page.open(
+        "svg",
+        &[
+            ("xmlns", &space),
+            ("viewBox", &view_box),
+            ("font-family", &fonts),
+            ("font-size", &14),
+        ],
+    );
     page.empty_element(
         "rect",
-        &[("width", &"100%"), ("height", &"100%"), ("fill", &hex_colour(background_rgb(theme)))],
+        &[
+            ("width", &"100%"),
+            ("height", &"100%"),
+            ("fill", &hex_colour(background_rgb(theme))),
+        ],
     );
     page
 }
@@ -112,11 +129,16 @@ struct CellRun<'a> {
 
 fn same_style_runs<'a>(row: &'a [Cell], theme: &'a Theme) -> impl Iterator<Item = CellRun<'a>> {
     let mut first = 0;
-    row.chunk_by(move |a, b| cell_style(a, theme) == cell_style(b, theme)).map(move |cells| {
-        let run = CellRun { first, style: cell_style(&cells[0], theme), cells };
-        first += cells.len();
-        run
-    })
+    row.chunk_by(move |a, b| cell_style(a, theme) == cell_style(b, theme))
+        .map(move |cells| {
+            let run = CellRun {
+                first,
+                style: cell_style(&cells[0], theme),
+                cells,
+            };
+            first += cells.len();
+            run
+        })
 }
 
 impl CellRun<'_> {
@@ -124,9 +146,22 @@ impl CellRun<'_> {
         if self.style.bg == default_bg {
             return;
         }
-        let (x, y, width, fill) =
-            (x_position(self.first), y as f64 * HEIGHT, x_position(self.cells.len()), hex_colour(self.style.bg));
-        page.empty_element("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &HEIGHT), ("fill", &fill)]);
+        let (x, y, width, fill) = (
+            x_position(self.first),
+            y as f64 * HEIGHT,
+            x_position(self.cells.len()),
+            hex_colour(self.style.bg),
+        );
+        page.empty_element(
+            "rect",
+            &[
+                ("x", &x),
+                ("y", &y),
+                ("width", &width),
+                ("height", &HEIGHT),
+                ("fill", &fill),
+            ],
+        );
     }
 
     /// Word by word: a renderer may know only the first of an element's positions (librsvg does).
@@ -134,7 +169,12 @@ impl CellRun<'_> {
         let mut first = self.first;
         for cells in self.cells.chunk_by(|a, b| is_blank(a) == is_blank(b)) {
             if !is_blank(&cells[0]) {
-                CellRun { first, style: self.style, cells }.draw_word(page, y);
+                CellRun {
+                    first,
+                    style: self.style,
+                    cells,
+                }
+                .draw_word(page, y);
             }
             first += cells.len();
         }
@@ -149,10 +189,16 @@ impl CellRun<'_> {
             positions.extend(std::iter::repeat_n(here, cell.symbol().chars().count()));
             text.push_str(cell.symbol());
         }
-        let (positions, baseline, fill) =
-            (positions.join(" "), y as f64 * HEIGHT + BASELINE, hex_colour(self.style.fg));
+        let (positions, baseline, fill) = (
+            positions.join(" "),
+            y as f64 * HEIGHT + BASELINE,
+            hex_colour(self.style.fg),
+        );
         let mut attributes: Vec<Attribute<'_>> = vec![("x", &positions), ("y", &baseline), ("fill", &fill)];
-        for (_, name, value) in MODIFIERS.iter().filter(|(kind, ..)| self.style.modifier.contains(*kind)) {
+        for (_, name, value) in MODIFIERS
+            .iter()
+            .filter(|(kind, ..)| self.style.modifier.contains(*kind))
+        {
             attributes.push((name, value));
         }
         page.text_element("text", &attributes, &text);
@@ -166,8 +212,16 @@ fn is_blank(cell: &Cell) -> bool {
 pub(super) fn cell_style(cell: &Cell, theme: &Theme) -> CellStyle {
     let fg = colour(Some(cell.fg), colour(theme.base.fg, 0xd7_dee8));
     let bg = colour(Some(cell.bg), background_rgb(theme));
-    let (fg, bg) = if cell.modifier.contains(Modifier::REVERSED) { (bg, fg) } else { (fg, bg) };
-    CellStyle { fg, bg, modifier: cell.modifier }
+    let (fg, bg) = if cell.modifier.contains(Modifier::REVERSED) {
+        (bg, fg)
+    } else {
+        (fg, bg)
+    };
+    CellStyle {
+        fg,
+        bg,
+        modifier: cell.modifier,
+    }
 }
 
 fn x_position(column: usize) -> String {

@@ -22,8 +22,14 @@ impl ColourMode {
             return Self::None;
         }
         let few = term.is_empty()
-            || is_one_of(&["linux", "screen", "ansi", "cons", "cygwin", "rxvt-16", "xterm-16", "xterm-c"]);
-        if !few && ["truecolor", "24bit"].contains(&colorterm) { Self::Full } else { Self::Sixteen }
+            || is_one_of(&[
+                "linux", "screen", "ansi", "cons", "cygwin", "rxvt-16", "xterm-16", "xterm-c",
+            ]);
+        if !few && ["truecolor", "24bit"].contains(&colorterm) {
+            Self::Full
+        } else {
+            Self::Sixteen
+        }
     }
 }
 
@@ -358,24 +364,40 @@ mod tests {
 
     /// How much light a colour has, from 0 to 1 (WCAG 2, relative luminance).
     fn luminance(colour: Option<Color>) -> f64 {
-        let Some(Color::Rgb(r, g, b)) = colour else { panic!("no colour of its own") };
+        let Some(Color::Rgb(r, g, b)) = colour else {
+            panic!("no colour of its own")
+        };
         let part = |value: u8| {
             let value = f64::from(value) / 255.0;
-            if value <= 0.040_45 { value / 12.92 } else { ((value + 0.055) / 1.055).powf(2.4) }
+            if value <= 0.040_45 {
+                value / 12.92
+            } else {
+                ((value + 0.055) / 1.055).powf(2.4)
+            }
         };
         0.2126 * part(r) + 0.7152 * part(g) + 0.0722 * part(b)
     }
 
     #[test]
     fn all_styles_have_enough_contrast() {
-        for (shade, least) in
-            [(Shade::Dark, 4.5), (Shade::Light, 4.5), (Shade::Contrast, 7.0), (Shade::ColourBlind, 4.5)]
-        {
+        for (shade, least) in [
+            (Shade::Dark, 4.5),
+            (Shade::Light, 4.5),
+            (Shade::Contrast, 7.0),
+            (Shade::ColourBlind, 4.5),
+        ] {
             let theme = Theme::new(ColourMode::Full, shade);
             let background = luminance(theme.base.bg);
-            for style in
-                [theme.base, theme.dim, theme.good, theme.warn, theme.bad, theme.info, theme.key, theme.highlight]
-            {
+            for style in [
+                theme.base,
+                theme.dim,
+                theme.good,
+                theme.warn,
+                theme.bad,
+                theme.info,
+                theme.key,
+                theme.highlight,
+            ] {
                 let own = luminance(style.fg);
                 let ratio = (own.max(background) + 0.05) / (own.min(background) + 0.05);
                 assert!(ratio >= least, "{shade:?} {style:?}: {ratio:.1}");

@@ -36,11 +36,18 @@ pub(super) fn needed_height(model: Model) -> u16 {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let (theme, now) = (&view.theme, model.shared.now);
     let (frame, inner) = (plot::frame_around(inner), draw_reach(buf, inner, model, theme));
-    let later = view.latest_incidents.get(model.number).filter(|log| view.past.is_some() && log.now >= now);
+    let later = view
+        .latest_incidents
+        .get(model.number)
+        .filter(|log| view.past.is_some() && log.now >= now);
     let (log, cursor) = (later.unwrap_or(&model.group.incidents), later.map(|_| now));
     let longest = log.lanes.iter().map(|lane| lane.owner.name().len()).max().unwrap_or(0);
     let gutter = GUTTER.max(longest.min(MAX_NAME_WIDTH) as u16 + 2);
-    let area = Rect { x: inner.x + gutter, width: inner.width.saturating_sub(gutter + 1), ..inner };
+    let area = Rect {
+        x: inner.x + gutter,
+        width: inner.width.saturating_sub(gutter + 1),
+        ..inner
+    };
     if area.width < 2 || area.height < 2 {
         return;
     }
@@ -51,9 +58,22 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         return widgets::draw_placeholder(buf, inner, "No node has been observed yet.", theme);
     }
     let lines = usize::from(area.height) - 1;
-    let nodes = diagram.rows.iter().filter(|row| matches!(row.owner, LaneOwner::Node(_))).count();
-    let reserved = if archive.lanes.is_empty() { 0 } else { diagram.rows.len() - nodes + nodes.min(MIN_NODE_ROWS) };
-    let least = diagram.brackets.len().min(BRACKET_ROWS).min(lines / 3).min(lines.saturating_sub(reserved));
+    let nodes = diagram
+        .rows
+        .iter()
+        .filter(|row| matches!(row.owner, LaneOwner::Node(_)))
+        .count();
+    let reserved = if archive.lanes.is_empty() {
+        0
+    } else {
+        diagram.rows.len() - nodes + nodes.min(MIN_NODE_ROWS)
+    };
+    let least = diagram
+        .brackets
+        .len()
+        .min(BRACKET_ROWS)
+        .min(lines / 3)
+        .min(lines.saturating_sub(reserved));
     let rows = visible_rows(&diagram.rows, lines - least, view.scroll_offset(Panel::Timeline));
     let spacing = if lines >= rows.len() * 2 + BRACKET_ROWS { 2 } else { 1 };
     let lanes_height = (rows.len() - 1) * spacing + 1;
@@ -61,8 +81,24 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let top = area.y + ((lines - lanes_height - bracket_rows) / 2) as u16;
     let lane_y = |n: usize| top + (n * spacing) as u16;
     for (n, row) in rows.iter().enumerate() {
-        draw_text_at(buf, inner, inner.x + 1, lane_y(n), &prose::clip(row.owner.name(), MAX_NAME_WIDTH), theme.strong);
-        draw_lane(buf, Rect { y: lane_y(n), height: 1, ..area }, &row.bars, theme);
+        draw_text_at(
+            buf,
+            inner,
+            inner.x + 1,
+            lane_y(n),
+            &prose::clip(row.owner.name(), MAX_NAME_WIDTH),
+            theme.strong,
+        );
+        draw_lane(
+            buf,
+            Rect {
+                y: lane_y(n),
+                height: 1,
+                ..area
+            },
+            &row.bars,
+            theme,
+        );
     }
     if spacing == 1 && view.glyphs == Glyphs::All {
         separate_primaries(buf, area, &rows, top, theme);
@@ -73,13 +109,33 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         draw_bracket(buf, Rect { y, height: 1, ..area }, &placed, theme);
     }
     let axis_y = top + (lanes_height + bracket_rows) as u16;
-    plot::draw_time_axis(buf, Rect { y: axis_y, height: 1, ..area }, diagram.axis, theme);
+    plot::draw_time_axis(
+        buf,
+        Rect {
+            y: axis_y,
+            height: 1,
+            ..area
+        },
+        diagram.axis,
+        theme,
+    );
     if let Some(column) = cursor.and_then(|at| diagram.axis.column(at)) {
-        draw_cursor(buf, Rect { y: top, height: axis_y + 1 - top, ..area }, column as u16, theme);
+        draw_cursor(
+            buf,
+            Rect {
+                y: top,
+                height: axis_y + 1 - top,
+                ..area
+            },
+            column as u16,
+            theme,
+        );
     }
     let hidden = diagram.rows.len() - rows.len();
     let more = (hidden > 0).then(|| format!("▼ {hidden} more"));
-    let unchanged = diagram.unchanged_since.map(|at| format!("no change since {}", at.format_elapsed()));
+    let unchanged = diagram
+        .unchanged_since
+        .map(|at| format!("no change since {}", at.format_elapsed()));
     if let Some(note) = more.or(unchanged.filter(|_| cursor.is_none())) {
         widgets::draw_top_corner_note(buf, frame, Line::styled(note, theme.dim));
     }
@@ -88,14 +144,26 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 /// Writes how far the archive restores into the last line, if the lab has one. Returns the lines above.
 fn draw_reach(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) -> Rect {
     let width = usize::from(inner.width.saturating_sub(2));
-    let Some(text) = archive::describe_reach(model, width).filter(|_| inner.height > 3) else { return inner };
+    let Some(text) = archive::describe_reach(model, width).filter(|_| inner.height > 3) else {
+        return inner;
+    };
     let style = match model.restorable() {
         Some(found) if found.ends_at_hole => theme.bad,
         Some(found) if found.backup.is_some() => theme.strong,
         _ => theme.warn,
     };
-    draw_text_at(buf, inner, inner.x + 1, inner.bottom() - 1, &prose::clip(&text, width), style);
-    Rect { height: inner.height - 1, ..inner }
+    draw_text_at(
+        buf,
+        inner,
+        inner.x + 1,
+        inner.bottom() - 1,
+        &prose::clip(&text, width),
+        style,
+    );
+    Rect {
+        height: inner.height - 1,
+        ..inner
+    }
 }
 
 /// At most so many rows, but one at least. If not all fit, standbys that nothing happened to come last; the newest restored copy comes first,
@@ -156,12 +224,25 @@ fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
         let is_solid = matches!(fill, '█' | '▓');
         // Many fonts leave gaps between blocks.
         let background = style.fg.filter(|_| is_solid && theme.mode == ColourMode::Full);
-        plot::fill_row(buf, x..x + width as u16, row.y, fill, background.map_or(style, |colour| style.bg(colour)));
+        plot::fill_row(
+            buf,
+            x..x + width as u16,
+            row.y,
+            fill,
+            background.map_or(style, |colour| style.bg(colour)),
+        );
         // Two bars of one colour would look like one.
         let repeats = n > 0 && width > 1 && fill != ' ' && bars[n - 1].span.state == bar.span.state;
         if repeats {
             let sign = if is_solid { "│" } else { "┼" };
-            draw_label(buf, row, x, sign, if is_solid { style.reversed() } else { style }, theme);
+            draw_label(
+                buf,
+                row,
+                x,
+                sign,
+                if is_solid { style.reversed() } else { style },
+                theme,
+            );
         } else if !bar.is_clipped && sign != fill {
             plot::fill_row(buf, x..x + 1, row.y, sign, style.bold());
         }
@@ -170,7 +251,11 @@ fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
         } else {
             (bar.label(width.saturating_sub(2)), style)
         };
-        let after = if n + 1 == bars.len() { usize::from(row.width).saturating_sub(bar.columns.end + 1) } else { 0 };
+        let after = if n + 1 == bars.len() {
+            usize::from(row.width).saturating_sub(bar.columns.end + 1)
+        } else {
+            0
+        };
         let beside = (after > width).then(|| bar.label(after)).flatten();
         match (inside, beside) {
             (inside, Some(label)) if inside.as_ref().is_none_or(|inside| inside.len() < label.len()) => {
@@ -200,7 +285,8 @@ fn separate_primaries(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], top: u16,
     for (below, y) in rows.iter().skip(1).zip(top..) {
         for x in below.bars.iter().filter(is_primary).flat_map(|bar| bar.columns.clone()) {
             if let Some(cell) = buf.cell_mut((area.x + x as u16, y)).filter(|cell| cell.symbol() == "█") {
-                cell.set_symbol("▁").set_style(theme.base.patch(theme.primary).reversed());
+                cell.set_symbol("▁")
+                    .set_style(theme.base.patch(theme.primary).reversed());
             }
         }
     }
@@ -209,8 +295,14 @@ fn separate_primaries(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], top: u16,
 /// A line from the lane of the old primary to that of the promoted node. It covers no label, and no solid bar.
 fn draw_forks(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], lane_y: &dyn Fn(usize) -> u16, theme: &Theme) {
     for (n, row) in rows.iter().enumerate() {
-        for bar in row.bars.iter().filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. })) {
-            let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else { continue };
+        for bar in row
+            .bars
+            .iter()
+            .filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. }))
+        {
+            let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else {
+                continue;
+            };
             let (x, from, to) = (area.x + bar.columns.start as u16, lane_y(parent), lane_y(n));
             for y in (from.min(to)..=from.max(to)).filter(|y| *y != to) {
                 let sign = match (y == from, from < to) {
@@ -220,7 +312,10 @@ fn draw_forks(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], lane_y: &dyn Fn(u
                     (false, false) if y == to + 1 => '▲',
                     _ => '│',
                 };
-                if buf.cell((x, y)).is_some_and(|cell| [" ", "·", "─", "╌"].contains(&cell.symbol())) {
+                if buf
+                    .cell((x, y))
+                    .is_some_and(|cell| [" ", "·", "─", "╌"].contains(&cell.symbol()))
+                {
                     plot::fill_row(buf, x..x + 1, y, sign, theme.primary);
                 }
             }
@@ -235,7 +330,10 @@ fn draw_bracket(buf: &mut Buffer, row: Rect, placed: &PlacedBracket, theme: &The
         BracketKind::NoLoss => theme.good.bold(),
         BracketKind::Fork => theme.dim,
     };
-    let (start, end) = (row.x + placed.bracket.columns.start as u16, row.x + placed.bracket.columns.end as u16);
+    let (start, end) = (
+        row.x + placed.bracket.columns.start as u16,
+        row.x + placed.bracket.columns.end as u16,
+    );
     if end - start == 1 {
         plot::fill_row(buf, start..end, row.y, '↑', style);
     } else {
@@ -243,18 +341,34 @@ fn draw_bracket(buf: &mut Buffer, row: Rect, placed: &PlacedBracket, theme: &The
         plot::fill_row(buf, start..start + 1, row.y, '└', style);
         plot::fill_row(buf, end - 1..end, row.y, '┘', style);
     }
-    draw_label(buf, row, row.x + placed.label_columns.start as u16, &format!(" {} ", placed.label), style, theme);
+    draw_label(
+        buf,
+        row,
+        row.x + placed.label_columns.start as u16,
+        &format!(" {} ", placed.label),
+        style,
+        theme,
+    );
 }
 
 /// The moment that time travel shows. It covers no letter, and what came later is grey.
 fn draw_cursor(buf: &mut Buffer, area: Rect, column: u16, theme: &Theme) {
     let (x, grey) = (area.x + column, theme.dim.fg.unwrap_or_default());
-    let later = Rect { x: x + 1, width: area.right() - x - 1, height: area.height - 1, ..area };
+    let later = Rect {
+        x: x + 1,
+        width: area.right() - x - 1,
+        height: area.height - 1,
+        ..area
+    };
     buf.set_style(later, theme.base);
     plain::grey_out(buf, later, grey);
     for y in area.top()..area.bottom() {
         let is_axis = y + 1 == area.bottom();
-        if is_axis || !buf.cell((x, y)).is_some_and(|cell| cell.symbol().contains(char::is_alphanumeric)) {
+        if is_axis
+            || !buf
+                .cell((x, y))
+                .is_some_and(|cell| cell.symbol().contains(char::is_alphanumeric))
+        {
             let style = theme.base.patch(theme.strong).not_reversed();
             draw_text_at(buf, area, x, y, if is_axis { "●" } else { "┃" }, style);
         }

@@ -78,7 +78,11 @@ impl Drawing {
         let side = || side::layout(tree, inner).map(Self::Side);
         let upright = || graph::layout(tree, inner).map(Self::Upright);
         // A narrow panel keeps its kind of drawing when a lesson's text gives it more lines or fewer.
-        let drawn = if inner.width < graph::PAIR { side().or_else(upright) } else { upright().or_else(side) };
+        let drawn = if inner.width < graph::PAIR {
+            side().or_else(upright)
+        } else {
+            upright().or_else(side)
+        };
         drawn.unwrap_or(Self::List)
     }
 }
@@ -99,8 +103,10 @@ fn describe_forks(model: Model, forks: &[&Timeline]) -> String {
             last.is_some_and(|last| off.map_or(fork.parent == Some(last.id), |off| std::ptr::eq(off, last)));
         if !continues {
             let comma = if last.is_some() { ", " } else { "" };
-            let parent =
-                off.map_or_else(|| fork.parent.unwrap_or_default().to_string(), |off| timeline_name(model, off));
+            let parent = off.map_or_else(
+                || fork.parent.unwrap_or_default().to_string(),
+                |off| timeline_name(model, off),
+            );
             text += &format!("{comma}{parent}");
         }
         let at = fork.fork.map_or("?".to_owned(), |lsn| lsn.to_string());
@@ -113,40 +119,64 @@ fn describe_forks(model: Model, forks: &[&Timeline]) -> String {
 /// A timeline by its number; with the node that started it, where another timeline has that number too.
 fn timeline_name(model: Model, timeline: &Timeline) -> String {
     let alone = model.timelines.iter().filter(|t| t.id == timeline.id).count() == 1;
-    if alone { timeline.id.to_string() } else { format!("{} of {}", timeline.id, timeline.node) }
+    if alone {
+        timeline.id.to_string()
+    } else {
+        format!("{} of {}", timeline.id, timeline.node)
+    }
 }
 
 /// Where the timeline that this primary started forked off, unless the panel's header shows it.
 fn describe_node_fork(model: Model, node: &Node, header: &str) -> Option<String> {
     let timeline = node.sample.as_ref().filter(|s| s.role == Role::Primary)?.timeline;
-    let began = model.timelines.iter().rev().find(|t| t.id == timeline && t.node == node.name)?;
+    let began = model
+        .timelines
+        .iter()
+        .rev()
+        .find(|t| t.id == timeline && t.node == node.name)?;
     let fork = format!("fork {}", began.fork?);
     (!header.contains(&format!("→{} at ", timeline_name(model, began)))).then_some(fork)
 }
 
 /// The node drawn at this point of the panel, and the number of its group.
 pub(super) fn node_at(area: Rect, lab: &Lab, view: &View, x: u16, y: u16) -> Option<(usize, NodeName)> {
-    let found = node_areas(area, lab, view).into_iter().rfind(|(.., at)| at.contains((x, y).into()));
+    let found = node_areas(area, lab, view)
+        .into_iter()
+        .rfind(|(.., at)| at.contains((x, y).into()));
     found.map(|(group, name, _)| (group, name.clone()))
 }
 
 pub(super) fn node_area(area: Rect, lab: &Lab, view: &View, name: &NodeName) -> Option<Rect> {
-    node_areas(area, lab, view).into_iter().find(|(_, found, _)| *found == name).map(|(.., at)| at)
+    node_areas(area, lab, view)
+        .into_iter()
+        .find(|(_, found, _)| *found == name)
+        .map(|(.., at)| at)
 }
 
 /// Every node that is drawn, with the number of its group.
 fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
     if area.height == 1 {
-        return strip::layout(area, lab, view).into_iter().map(|node| (node.group, node.name, node.area)).collect();
+        return strip::layout(area, lab, view)
+            .into_iter()
+            .map(|node| (node.group, node.name, node.area))
+            .collect();
     }
     let inner = widgets::inside_border(area);
     let of_group = |tree: NodeTree<'a>, area: Rect, boxes: Vec<Rect>| {
-        let found = if boxes.is_empty() { list::layout(&tree, area, view) } else { (0..).zip(boxes).collect() };
-        found.into_iter().map(move |(at, rect)| (tree.model.number, &tree.node(at).name, rect))
+        let found = if boxes.is_empty() {
+            list::layout(&tree, area, view)
+        } else {
+            (0..).zip(boxes).collect()
+        };
+        found
+            .into_iter()
+            .map(move |(at, rect)| (tree.model.number, &tree.node(at).name, rect))
     };
     if lab.group_count() > 1 {
         let parts = lab.iter().zip(mesh::group_and_error_areas(inner, lab, view).0);
-        return parts.flat_map(|(model, part)| of_group(NodeTree::of(model), part.area, part.boxes)).collect();
+        return parts
+            .flat_map(|(model, part)| of_group(NodeTree::of(model), part.area, part.boxes))
+            .collect();
     }
     let tree = NodeTree::of(lab.first_group());
     let boxes = match Drawing::of(&tree, inner) {
@@ -158,8 +188,9 @@ fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a Node
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
 pub(super) fn nodes_in_display_order(lab: &Lab) -> Vec<(usize, &NodeName)> {
-    let branches =
-        lab.iter().flat_map(|model| NodeTree::of(model).branches.into_iter().map(move |b| (model.number, b)));
+    let branches = lab
+        .iter()
+        .flat_map(|model| NodeTree::of(model).branches.into_iter().map(move |b| (model.number, b)));
     branches.map(|(group, branch)| (group, &branch.node.name)).collect()
 }
 
@@ -183,8 +214,14 @@ struct NodeTree<'a> {
 impl<'a> NodeTree<'a> {
     fn of(model: Model<'a>) -> Self {
         let nodes = &model.group.nodes;
-        let mut tree = Self { model, branches: Vec::with_capacity(nodes.len()), standbys: OnceCell::new() };
-        let roots = nodes.iter().filter(|node| upstream(node).is_none_or(|up| model.node(up).is_none()));
+        let mut tree = Self {
+            model,
+            branches: Vec::with_capacity(nodes.len()),
+            standbys: OnceCell::new(),
+        };
+        let roots = nodes
+            .iter()
+            .filter(|node| upstream(node).is_none_or(|up| model.node(up).is_none()));
         // The nodes that are left in the end follow each other in circles, which shouldn't be.
         for root in model.group.primary_node().into_iter().chain(roots).chain(nodes) {
             tree.add_subtree(root, None);
@@ -198,8 +235,18 @@ impl<'a> NodeTree<'a> {
         }
         let (model, me) = (self.model, self.branches.len());
         let depth = parent.map_or(0, |p| self.branches[p].depth + 1);
-        self.branches.push(Branch { node, parent, depth, last: false });
-        for child in model.group.nodes.iter().filter(|child| upstream(child) == Some(&node.name)) {
+        self.branches.push(Branch {
+            node,
+            parent,
+            depth,
+            last: false,
+        });
+        for child in model
+            .group
+            .nodes
+            .iter()
+            .filter(|child| upstream(child) == Some(&node.name))
+        {
             self.add_subtree(child, Some(me));
         }
         if let Some(last) = self.child_indices(me).last() {
@@ -213,7 +260,9 @@ impl<'a> NodeTree<'a> {
 
     /// Nodes without standbys: a drawing has a column for each.
     fn leaf_count(&self) -> u16 {
-        (0..self.branches.len()).filter(|i| self.child_indices(*i).next().is_none()).count() as u16
+        (0..self.branches.len())
+            .filter(|i| self.child_indices(*i).next().is_none())
+            .count() as u16
     }
 
     fn root_indices(&self) -> impl Iterator<Item = usize> {
@@ -248,7 +297,9 @@ impl<'a> NodeTree<'a> {
     /// The state of a node's link to its upstream.
     fn upstream_stream_state(&self, branch_index: usize) -> StreamState {
         let (model, node) = (self.model, self.node(branch_index));
-        let Some(standby) = self.standby_status(branch_index) else { return StreamState::Gone };
+        let Some(standby) = self.standby_status(branch_index) else {
+            return StreamState::Gone;
+        };
         match (&standby.link, &node.upstream) {
             (_, Some(up)) if model.is_link_cut(up, &node.name) => StreamState::Cut,
             (LinkStatus::Connected(_), _) => StreamState::Live(!standby.idle && model.writer.pulse.commits > 0),
@@ -293,7 +344,14 @@ impl<'a> NodeTree<'a> {
         let (writer, name) = (&self.model.writer, &self.node(branch_index).name);
         let is_served = writer.writes_to(name) && !writer.plan.paused && writer.plan.clients > 0;
         (has_remark || is_served).then(|| match has_remark {
-            _ if self.model.shared.links.is_cut(&LinkEnd::Client, &LinkEnd::Node(name.clone())) => ('╳', theme.bad),
+            _ if self
+                .model
+                .shared
+                .links
+                .is_cut(&LinkEnd::Client, &LinkEnd::Node(name.clone())) =>
+            {
+                ('╳', theme.bad)
+            }
             true => (arrow, theme.warn),
             false => (arrow, theme.good),
         })
@@ -344,9 +402,17 @@ fn link_annotation(
     width: usize,
     is_used: bool,
 ) -> Option<String> {
-    let distance =
-        || model.shared.regions.distance_between(upper_end, lower_end).filter(|_| is_used).map(|away| away.to_string());
-    Some(describe_link_faults(model, upper_end, lower_end, width)).filter(|text| !text.is_empty()).or_else(distance)
+    let distance = || {
+        model
+            .shared
+            .regions
+            .distance_between(upper_end, lower_end)
+            .filter(|_| is_used)
+            .map(|away| away.to_string())
+    };
+    Some(describe_link_faults(model, upper_end, lower_end, width))
+        .filter(|text| !text.is_empty())
+        .or_else(distance)
 }
 
 /// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it. With a cut, the
@@ -356,9 +422,13 @@ fn describe_link_faults(model: Model, upper_end: &LinkEnd, lower_end: &LinkEnd, 
         model.shared.links.direction_faults(upper_end, lower_end),
         model.shared.links.direction_faults(lower_end, upper_end),
     );
-    let downward = down
-        .active_faults_worst_first()
-        .map(|fault_kind| format!("{}{}", fault_kind.badge_text(), if back.has(fault_kind) { "" } else { "↓" }));
+    let downward = down.active_faults_worst_first().map(|fault_kind| {
+        format!(
+            "{}{}",
+            fault_kind.badge_text(),
+            if back.has(fault_kind) { "" } else { "↓" }
+        )
+    });
     let upward = back
         .active_faults_worst_first()
         .filter(|fault_kind| !down.has(*fault_kind))
@@ -407,12 +477,28 @@ impl NodeCard {
         let stale = !node.is_responding() || model.shared.engine_down.is_some();
         let sample = node.sample.as_ref();
         // The upstream's sample has both positions of one moment. By a sample of its own, a standby would seem to be ahead of its primary.
-        let streams = standby.filter(|r| matches!(r.link, LinkStatus::Connected(_))).and_then(|r| r.stages[3]);
-        let own = |s: &Sample| if s.role == Role::Primary { s.wal } else { s.replayed.unwrap_or(s.wal) };
+        let streams = standby
+            .filter(|r| matches!(r.link, LinkStatus::Connected(_)))
+            .and_then(|r| r.stages[3]);
+        let own = |s: &Sample| {
+            if s.role == Role::Primary {
+                s.wal
+            } else {
+                s.replayed.unwrap_or(s.wal)
+            }
+        };
         let lsn = streams.or_else(|| sample.map(own));
-        let waits = if model.write_target_name() == Some(&node.name) { model.blocked_commits().len() } else { 0 };
+        let waits = if model.write_target_name() == Some(&node.name) {
+            model.blocked_commits().len()
+        } else {
+            0
+        };
         // A node that is named after its region needs no suffix.
-        let region = model.shared.regions.region(&node.name).filter(|region| **region != node.name);
+        let region = model
+            .shared
+            .regions
+            .region(&node.name)
+            .filter(|region| **region != node.name);
         let region = region.map_or(String::new(), |region| format!(" ({region})"));
         let lacks_writes = model.restored_writes(node).is_some_and(|writes| writes.missing > 0);
         Self {
@@ -421,13 +507,20 @@ impl NodeCard {
             sync: tree.sync_word(branch_index),
             lsn: lsn.map(|l| l.to_string()).unwrap_or_default(),
             timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
-            began_by: model.ambiguous_timeline_creator(node).map(|by| format!(" of {by}")).unwrap_or_default(),
+            began_by: model
+                .ambiguous_timeline_creator(node)
+                .map(|by| format!(" of {by}"))
+                .unwrap_or_default(),
             note: node_card_note(model, node, standby, waits),
             is_stale: !node.is_responding(),
             is_note_unique: node.is_restored
                 || (model.worst_subscription(node).is_some() && !model.writer.writes_to(&node.name)),
             value: if stale { theme.dim } else { Style::new() },
-            warning: if lacks_writes { Some(theme.bad) } else { (stale || waits > 0).then_some(theme.warn) },
+            warning: if lacks_writes {
+                Some(theme.bad)
+            } else {
+                (stale || waits > 0).then_some(theme.warn)
+            },
         }
     }
 
@@ -436,7 +529,9 @@ impl NodeCard {
         if self.is_note_unique && !self.is_stale {
             return Some(prose::clip(&self.note, max_width));
         }
-        let words = ["last seen", "last", "was"].into_iter().filter(|_| self.is_stale && !self.lsn.is_empty());
+        let words = ["last seen", "last", "was"]
+            .into_iter()
+            .filter(|_| self.is_stale && !self.lsn.is_empty());
         prose::first_fitting(words.map(|word| format!("{word} {}", self.lsn)), max_width)
     }
 }
@@ -475,8 +570,10 @@ fn describe_node_activity(
             None => "restored copy".to_owned(),
         };
     }
-    let is_foreign =
-        node.sample.as_ref().is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));
+    let is_foreign = node
+        .sample
+        .as_ref()
+        .is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));
     let subscription = model.worst_subscription(node);
     match (node.role(), standby) {
         (Some(Role::Primary), _)

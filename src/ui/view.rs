@@ -102,14 +102,25 @@ impl Panel {
     /// Whether it needs 80 columns and 10 lines. The panels listed here fit beside the cluster on a screen of 80 columns.
     pub(super) fn is_diagram(self) -> bool {
         use Panel as P;
-        let tables = [P::Replication, P::Commits, P::Words, P::Writes, P::Reads, P::Compared, P::Slots, P::Journal];
+        let tables = [
+            P::Replication,
+            P::Commits,
+            P::Words,
+            P::Writes,
+            P::Reads,
+            P::Compared,
+            P::Slots,
+            P::Journal,
+        ];
         !tables.contains(&self)
             && ![P::Rows, P::Latency, P::Throughput, P::Cluster, P::Lesson, P::Shell].contains(&self)
     }
 
     /// The panel that a lesson points at, unless it points at a node.
     pub(super) fn for_highlight(target: &HighlightTarget) -> Option<Self> {
-        let HighlightTarget::Part(part) = target else { return None };
+        let HighlightTarget::Part(part) = target else {
+            return None;
+        };
         Some(match part {
             ScreenPart::Cluster => Self::Cluster,
             ScreenPart::Replication => Self::Replication,
@@ -318,13 +329,20 @@ pub struct View {
 impl View {
     /// The view at the start.
     pub fn new(colours: ColourMode, shade: Shade) -> Self {
-        Self { theme: Theme::new(colours, shade), size: (80, 24), mouse: true, ..Self::default() }
+        Self {
+            theme: Theme::new(colours, shade),
+            size: (80, 24),
+            mouse: true,
+            ..Self::default()
+        }
     }
 
     /// The selected node: the one chosen, else the primary, else the first.
     pub fn selected_node<'a>(&self, model: Model<'a>) -> Option<&'a Node> {
         let chosen = self.node.as_ref().and_then(|name| model.group.node(name));
-        chosen.or_else(|| model.group.primary_node()).or_else(|| model.group.nodes.first())
+        chosen
+            .or_else(|| model.group.primary_node())
+            .or_else(|| model.group.nodes.first())
     }
 
     /// Selects a node for the user.
@@ -336,7 +354,8 @@ impl View {
 
     /// The selected node, for a key that needs one.
     pub(super) fn require_selected_node<'a>(&self, model: Model<'a>) -> KeyResult<&'a Node> {
-        self.selected_node(model).ok_or_else(|| "there is no node yet".to_owned())
+        self.selected_node(model)
+            .ok_or_else(|| "there is no node yet".to_owned())
     }
 
     /// The selected node, if this is the group shown: the cluster panel draws the others, too.
@@ -372,7 +391,11 @@ impl View {
         (self.group, self.node, self.recent) = (other.group, other.node.clone(), other.recent.clone());
         let is_chosen =
             !matches!(other.focus, Panel::Lesson | Panel::Shell) && (other.zoom || other.focus != Panel::Cluster);
-        (self.focus, self.zoom) = if is_chosen { (other.focus, other.zoom) } else { (Panel::Lesson, false) };
+        (self.focus, self.zoom) = if is_chosen {
+            (other.focus, other.zoom)
+        } else {
+            (Panel::Lesson, false)
+        };
     }
 
     /// Keeps the timelines of the latest state, before an earlier one is shown.
@@ -388,7 +411,11 @@ impl View {
 
     /// Which of these was in focus last; else the first.
     pub(super) fn last_focused_panel(&self, among: &[Panel]) -> Option<Panel> {
-        self.recent.iter().copied().find(|p| among.contains(p)).or_else(|| among.first().copied())
+        self.recent
+            .iter()
+            .copied()
+            .find(|p| among.contains(p))
+            .or_else(|| among.first().copied())
     }
 
     /// First line shown of a panel.
@@ -398,7 +425,11 @@ impl View {
 
     /// Starts a new text of the lesson at its top, and reads the metrics of all groups.
     pub fn sync_with_lesson(&mut self, lab: &Lab) {
-        self.cross_group_values = if lab.group_count() > 1 { lab.lesson_metric_values() } else { BTreeMap::new() };
+        self.cross_group_values = if lab.group_count() > 1 {
+            lab.lesson_metric_values()
+        } else {
+            BTreeMap::new()
+        };
         let home = |condition: &Condition| lab.iter().find(|model| condition.metric().belongs_to_group(*model));
         let goal = lab
             .shared
@@ -410,7 +441,9 @@ impl View {
         self.cross_group_values
             .extend(goal.filter_map(|one| Some((one.text.clone(), one.describe_progress(home(one)?)))));
         let model = lab.group_at(self.group);
-        if let Some(why) = self.next_step_refusal.take_if(|why| why_next_step_is_blocked(model).as_ref() != Some(&*why))
+        if let Some(why) = self
+            .next_step_refusal
+            .take_if(|why| why_next_step_is_blocked(model).as_ref() != Some(&*why))
         {
             self.toast.take_if(|toast| toast.text.ends_with(&why));
         }
@@ -438,7 +471,11 @@ impl View {
         }
         self.is_node_chosen = false;
         let was_turn = before.is_some_and(|(_, is_turn)| is_turn);
-        if was_turn && self.top_window::<SqlWindow>().is_some_and(|window| window.input.text.is_empty()) {
+        if was_turn
+            && self
+                .top_window::<SqlWindow>()
+                .is_some_and(|window| window.input.text.is_empty())
+        {
             self.windows.pop();
         }
     }
@@ -447,9 +484,13 @@ impl View {
     fn focus_what_lesson_mentions(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return };
         let marked = script.highlights();
-        let pointed = marked
-            .iter()
-            .find_map(|spot| if let HighlightTarget::Node(name) = spot { lab.group_index_of_node(name) } else { None });
+        let pointed = marked.iter().find_map(|spot| {
+            if let HighlightTarget::Node(name) = spot {
+                lab.group_index_of_node(name)
+            } else {
+                None
+            }
+        });
         let shown = || {
             let mut metrics = script.displayed_text_step().into_iter().flat_map(|step| &step.show);
             let of_one = |metric: &Metric| {
@@ -479,17 +520,25 @@ impl View {
     /// A metric's current value, even for a group that isn't shown.
     pub(super) fn metric(&self, metric: &Metric, model: Model) -> String {
         // As in the panels, the heartbeat alone is no lag.
-        let standby =
-            metric.node().filter(|_| metric.quantity_name() == "replay_lag").and_then(|n| model.group.node(n));
+        let standby = metric
+            .node()
+            .filter(|_| metric.quantity_name() == "replay_lag")
+            .and_then(|n| model.group.node(n));
         if standby.is_some_and(|node| model.lag_of(node).idle) {
             return metric.describe(&QuantityValue::Number(0.0));
         }
-        self.cross_group_values.get(&metric.to_string()).cloned().unwrap_or_else(|| metric.describe_current(model))
+        self.cross_group_values
+            .get(&metric.to_string())
+            .cloned()
+            .unwrap_or_else(|| metric.describe_current(model))
     }
 
     /// A goal's target and its current state.
     pub(super) fn describe_goal(&self, condition: &Condition, model: Model) -> String {
-        self.cross_group_values.get(&condition.text).cloned().unwrap_or_else(|| condition.describe_progress(model))
+        self.cross_group_values
+            .get(&condition.text)
+            .cloned()
+            .unwrap_or_else(|| condition.describe_progress(model))
     }
 
     /// The topmost window, if it is of this kind.
@@ -500,7 +549,10 @@ impl View {
 
     /// Shows a toast in response to the last key.
     pub fn show_toast(&mut self, tone: Tone, text: impl Into<String>) {
-        self.toast = Some(Toast { tone, text: text.into() });
+        self.toast = Some(Toast {
+            tone,
+            text: text.into(),
+        });
     }
 
     /// Says why nothing is done.

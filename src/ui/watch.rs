@@ -26,7 +26,12 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     let (theme, focused) = (&view.theme, view.focus == Panel::Rows);
     let Some(watch) = &lab.shared.watch else {
         let inner = widgets::draw_panel_frame(buf, area, "Rows", focused, theme);
-        return widgets::draw_placeholder(buf, inner, "No query is watched. `watch SQL` shows its rows here.", theme);
+        return widgets::draw_placeholder(
+            buf,
+            inner,
+            "No query is watched. `watch SQL` shows its rows here.",
+            theme,
+        );
     };
     let comparison = Comparison::of(lab, watch);
     let table = Table::fitting(&comparison, widgets::inside_border(area).width);
@@ -35,8 +40,16 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     title.extend((hidden > 0).then(|| span!(theme.dim; " · {} not shown", metrics::plural(hidden, "server"))));
     let mut rest = widgets::draw_panel_frame(buf, area, title, focused, theme);
 
-    if let Some((server, error)) = comparison.servers.iter().find_map(|server| Some((server, server.error?))) {
-        let mut lines = prose::wrap(&format!("{}: {error}", server.node.name), theme.bad, usize::from(rest.width));
+    if let Some((server, error)) = comparison
+        .servers
+        .iter()
+        .find_map(|server| Some((server, server.error?)))
+    {
+        let mut lines = prose::wrap(
+            &format!("{}: {error}", server.node.name),
+            theme.bad,
+            usize::from(rest.width),
+        );
         prose::truncate_lines(&mut lines, usize::from(rest.height / 3).max(1), usize::from(rest.width));
         let above = rest.height.saturating_sub(lines.len() as u16);
         widgets::lines(buf, widgets::skip_top_rows(rest, above), lines);
@@ -46,8 +59,17 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     let current: Vec<&ComparedRow> = comparison.rows.iter().filter(|row| !row.is_gone()).collect();
     let has_ages = table.servers().any(|server| !server.is_live());
     let free = usize::from(rest.height).saturating_sub(1 + usize::from(has_ages));
-    let height_with = |depth| comparison.rows.iter().map(|row| table.row_height(row, depth)).sum::<usize>();
-    let depth = (1..=EARLIER).rev().find(|depth| height_with(*depth) <= free).unwrap_or(0);
+    let height_with = |depth| {
+        comparison
+            .rows
+            .iter()
+            .map(|row| table.row_height(row, depth))
+            .sum::<usize>()
+    };
+    let depth = (1..=EARLIER)
+        .rev()
+        .find(|depth| height_with(*depth) <= free)
+        .unwrap_or(0);
     let spare = free.saturating_sub(if depth > 0 { height_with(depth) } else { current.len() }.max(1));
     if spare > 0 || free > 8 {
         let query = prose::collapse_whitespace(&watch.query);
@@ -69,7 +91,13 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     }
     if current.is_empty() && (depth == 0 || comparison.rows.is_empty()) {
         let text = |server: &Server| if server.results.is_empty() { "  ?" } else { "  no rows" };
-        table.draw_line(buf, rest, "", table.servers().map(|server| Span::styled(text(server), theme.dim)), theme);
+        table.draw_line(
+            buf,
+            rest,
+            "",
+            table.servers().map(|server| Span::styled(text(server), theme.dim)),
+            theme,
+        );
     }
 }
 
@@ -77,7 +105,11 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
 fn summary(comparison: &Comparison, theme: &Theme) -> Span<'static> {
     let differing = comparison.rows.iter().filter(|row| row.differs()).count();
     let live = comparison.servers.iter().filter(|server| server.is_live()).count();
-    let limit = if comparison.is_truncated() { " up to the row limit" } else { "" };
+    let limit = if comparison.is_truncated() {
+        " up to the row limit"
+    } else {
+        ""
+    };
     if differing > 0 {
         let verb = singular_or_plural(differing as u64, "differs", "differ");
         span!(theme.warn; "≠ {} {verb}{limit}", metrics::plural(differing, "row"))
@@ -105,12 +137,26 @@ struct Table<'a> {
 impl<'a> Table<'a> {
     /// Where not all servers fit, the first one is shown, and then those that differ or can't be read.
     fn fitting(comparison: &'a Comparison<'a>, available: u16) -> Self {
-        let Comparison { servers, rows, matching } = comparison;
-        let columns = servers.iter().find_map(|server| server.results.first()?.columns.first());
-        let key_name = columns.filter(|_| *matching == Matching::Key).map_or("", String::as_str);
-        let widest_key =
-            rows.iter().map(|row| prose::width(&row_text(row.key))).fold(prose::width(key_name), usize::max);
-        let key_width = if widest_key == 0 { 0 } else { (widest_key + 2).min(usize::from(available / 3)) as u16 };
+        let Comparison {
+            servers,
+            rows,
+            matching,
+        } = comparison;
+        let columns = servers
+            .iter()
+            .find_map(|server| server.results.first()?.columns.first());
+        let key_name = columns
+            .filter(|_| *matching == Matching::Key)
+            .map_or("", String::as_str);
+        let widest_key = rows
+            .iter()
+            .map(|row| prose::width(&row_text(row.key)))
+            .fold(prose::width(key_name), usize::max);
+        let key_width = if widest_key == 0 {
+            0
+        } else {
+            (widest_key + 2).min(usize::from(available / 3)) as u16
+        };
         let available = available - key_width;
         let mut shown: Vec<usize> = (0..servers.len()).collect();
         shown.sort_by_key(|at| *at > 0 && servers[*at].is_live() && !rows.iter().any(|row| row.cells[*at].differs));
@@ -122,7 +168,13 @@ impl<'a> Table<'a> {
         });
         let wanted = values.fold(usize::from(ROOMY), usize::max);
         let width = wanted.min(usize::from(available) / shown.len().max(1)) as u16;
-        Self { comparison, shown, key_name, key_width, width }
+        Self {
+            comparison,
+            shown,
+            key_name,
+            key_width,
+            width,
+        }
     }
 
     fn servers(&self) -> impl Iterator<Item = &'a Server<'a>> {
@@ -141,7 +193,12 @@ impl<'a> Table<'a> {
 
     /// Lines of a row with up to `depth` earlier values.
     fn row_height(&self, row: &ComparedRow, depth: usize) -> usize {
-        1 + self.shown.iter().map(|at| row.cells[*at].earlier.len().min(depth)).max().unwrap_or(0)
+        1 + self
+            .shown
+            .iter()
+            .map(|at| row.cells[*at].earlier.len().min(depth))
+            .max()
+            .unwrap_or(0)
     }
 
     /// Draws a key and a text for each server at the top of `area`, and returns the area below.
@@ -155,14 +212,24 @@ impl<'a> Table<'a> {
     ) -> Rect {
         let key: Span = key.into();
         let key_text = prose::clip(&key.content, usize::from(self.key_width.saturating_sub(2)));
-        let key_area = Rect { width: self.key_width.saturating_sub(1), ..area };
+        let key_area = Rect {
+            width: self.key_width.saturating_sub(1),
+            ..area
+        };
         widgets::draw_right_aligned(buf, key_area, Line::styled(key_text, key.style));
         for (column, text) in (0..).zip(texts) {
             let x = area.x + self.key_width + column * self.width;
             if x > area.x {
                 draw_text_at(buf, area, x, area.y, "│", theme.border);
             }
-            draw_text_at(buf, area, x + 1, area.y, &prose::clip(&text.content, self.text_width()), text.style);
+            draw_text_at(
+                buf,
+                area,
+                x + 1,
+                area.y,
+                &prose::clip(&text.content, self.text_width()),
+                text.style,
+            );
         }
         widgets::skip_top_rows(area, 1)
     }
@@ -179,25 +246,37 @@ impl<'a> Table<'a> {
             return self.draw_line(buf, area, key, names, theme);
         }
         let below = self.draw_line(buf, area, "", names, theme);
-        let notes = self.servers().map(|server| match (server.results.first(), server.outdated_since) {
-            (None, _) => Span::styled("  unknown", theme.warn),
-            (Some(_), Some(since)) => {
-                let age = metrics::format_elapsed(lab.shared.now.ms_since(since));
-                Span::styled(self.fit([format!("  read {age} ago"), format!("{age} ago"), age]), theme.warn)
-            }
-            (Some(result), None) => {
-                let names = result.columns.get(usize::from(self.comparison.matching == Matching::Key)..);
-                span!(theme.dim; "  {}", names.unwrap_or_default().join(", "))
-            }
-        });
+        let notes = self
+            .servers()
+            .map(|server| match (server.results.first(), server.outdated_since) {
+                (None, _) => Span::styled("  unknown", theme.warn),
+                (Some(_), Some(since)) => {
+                    let age = metrics::format_elapsed(lab.shared.now.ms_since(since));
+                    Span::styled(
+                        self.fit([format!("  read {age} ago"), format!("{age} ago"), age]),
+                        theme.warn,
+                    )
+                }
+                (Some(result), None) => {
+                    let names = result
+                        .columns
+                        .get(usize::from(self.comparison.matching == Matching::Key)..);
+                    span!(theme.dim; "  {}", names.unwrap_or_default().join(", "))
+                }
+            });
         self.draw_line(buf, below, key, notes, theme)
     }
 
     /// Draws a row with up to `depth` earlier values, and returns the area below.
     fn draw_row(&self, buf: &mut Buffer, area: Rect, row: &ComparedRow, depth: usize, theme: &Theme) -> Rect {
         let cells = || self.shown.iter().map(|at| &row.cells[*at]);
-        let key = Span::styled(row_text(row.key), if row.differs() { theme.warn.bold() } else { Style::new() });
-        let current = cells().zip(self.servers()).map(|(cell, server)| cell_text(cell, server, theme));
+        let key = Span::styled(
+            row_text(row.key),
+            if row.differs() { theme.warn.bold() } else { Style::new() },
+        );
+        let current = cells()
+            .zip(self.servers())
+            .map(|(cell, server)| cell_text(cell, server, theme));
         let mut rest = self.draw_line(buf, area, key, current, theme);
         let indent = if self.width > NARROWEST + 2 { "  " } else { "" };
         for back in 0..self.row_height(row, depth) - 1 {
@@ -212,7 +291,10 @@ fn cell_text(cell: &Cell, server: &Server, theme: &Theme) -> Span<'static> {
     let (text, style) = match cell.presence {
         Presence::Present(values) if cell.differs => (row_text(values), theme.warn.bold()),
         Presence::Present(values) => (row_text(values), Style::new()),
-        Presence::Absent => ("no row".to_owned(), if cell.differs { theme.bad.bold() } else { Style::new() }),
+        Presence::Absent => (
+            "no row".to_owned(),
+            if cell.differs { theme.bad.bold() } else { Style::new() },
+        ),
         Presence::Unknown => ("?".to_owned(), theme.dim),
     };
     span!(if server.is_live() { style } else { theme.dim }; "{} {text}", if cell.differs { '≠' } else { ' ' })

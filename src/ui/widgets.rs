@@ -54,7 +54,15 @@ pub(super) fn line<'a>(buf: &mut Buffer, area: Rect, line: impl Into<Line<'a>>) 
 /// Writes a line at the top of `area`, so that it ends at the right edge.
 pub(super) fn draw_right_aligned(buf: &mut Buffer, area: Rect, text: Line<'_>) {
     let width = (text.width() as u16).min(area.width);
-    line(buf, Rect { x: area.right() - width, width, ..area }, text);
+    line(
+        buf,
+        Rect {
+            x: area.right() - width,
+            width,
+            ..area
+        },
+        text,
+    );
 }
 
 /// Writes lines in the middle of `area`.
@@ -71,7 +79,11 @@ pub(super) fn draw_scrolled_text(buf: &mut Buffer, area: Rect, text: Vec<Line<'_
 
 /// The frame of a node. The selected one is heavy, so that it needs no colour.
 pub(super) fn border_block(selected: bool, theme: &Theme) -> Block<'static> {
-    let (kind, style) = if selected { (BorderType::Thick, theme.strong) } else { (BorderType::Rounded, theme.border) };
+    let (kind, style) = if selected {
+        (BorderType::Thick, theme.strong)
+    } else {
+        (BorderType::Rounded, theme.border)
+    };
     Block::bordered().border_type(kind).border_style(style)
 }
 
@@ -80,8 +92,15 @@ pub(super) fn panel_block<'a>(title: impl Into<Line<'a>>, focused: bool, theme: 
     let mut spans = vec![Span::raw(if focused { "▸" } else { " " })];
     spans.extend(title.into().spans);
     spans.push(Span::raw(" "));
-    let (border, title) = if focused { (theme.focus, theme.key.reversed()) } else { (theme.border, theme.title) };
-    Block::bordered().border_type(BorderType::Rounded).border_style(border).title(Line::from(spans).style(title))
+    let (border, title) = if focused {
+        (theme.focus, theme.key.reversed())
+    } else {
+        (theme.border, theme.title)
+    };
+    Block::bordered()
+        .border_type(BorderType::Rounded)
+        .border_style(border)
+        .title(Line::from(spans).style(title))
 }
 
 /// Draws a panel's frame with its title, and returns the area inside.
@@ -119,7 +138,16 @@ pub(super) fn draw_bottom_corner_note(buf: &mut Buffer, area: Rect, note: Line<'
 fn draw_note_on_border(buf: &mut Buffer, area: Rect, y: u16, note: Line<'_>) {
     let spans = note.spans.into_iter().map(|span| span.patch_style(note.style));
     let apart = [Span::raw(" ")].into_iter().chain(spans).chain([Span::raw(" ")]);
-    draw_right_aligned(buf, Rect { y, width: area.width - 1, height: 1, ..area }, apart.collect());
+    draw_right_aligned(
+        buf,
+        Rect {
+            y,
+            width: area.width - 1,
+            height: 1,
+            ..area
+        },
+        apart.collect(),
+    );
 }
 
 pub(super) fn badge(text: &str, style: Style) -> Span<'static> {
@@ -151,12 +179,20 @@ pub(super) struct Cell<'a> {
 impl<'a> Cell<'a> {
     /// A cell with its text at the left.
     pub fn new(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
-        Self { width, text: Span::styled(text, style), right: false }
+        Self {
+            width,
+            text: Span::styled(text, style),
+            right: false,
+        }
     }
 
     /// A cell with its text at the right, as for numbers.
     pub fn right_aligned(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
-        Self { width, text: Span::styled(text, style), right: true }
+        Self {
+            width,
+            text: Span::styled(text, style),
+            right: true,
+        }
     }
 }
 
@@ -165,7 +201,11 @@ pub(super) fn draw_row(buf: &mut Buffer, area: Rect, cells: &[Cell<'_>]) {
     let mut x = area.x;
     for cell in cells.iter().filter(|c| c.width > 0) {
         let text = prose::clip(&cell.text.content, usize::from(cell.width));
-        let pad = if cell.right { cell.width - prose::width(&text) as u16 } else { 0 };
+        let pad = if cell.right {
+            cell.width - prose::width(&text) as u16
+        } else {
+            0
+        };
         draw_text_at(buf, area, x + pad, area.y, &text, cell.text.style);
         x = x.saturating_add(cell.width + 1);
     }
@@ -178,7 +218,13 @@ pub(super) fn table_row_cells<'a>(
     texts: impl IntoIterator<Item = Span<'a>>,
 ) -> Vec<Cell<'a>> {
     let columns = texts.into_iter().zip(widths).enumerate();
-    columns.map(|(at, (text, &width))| Cell { width, text, right: at >= left_aligned_count }).collect()
+    columns
+        .map(|(at, (text, &width))| Cell {
+            width,
+            text,
+            right: at >= left_aligned_count,
+        })
+        .collect()
 }
 
 /// A row of a list, at the top of `area`: the one under the cursor has a mark and a colour.
@@ -187,7 +233,11 @@ pub(super) fn draw_list_row(buf: &mut Buffer, area: Rect, selected: bool, cells:
         buf.set_style(top_rows(area, 1), theme.selected);
     }
     draw_text_at(buf, area, area.x, area.y, if selected { "▸" } else { " " }, theme.key);
-    let rest = Rect { x: area.x + 2, width: area.width.saturating_sub(2), ..area };
+    let rest = Rect {
+        x: area.x + 2,
+        width: area.width.saturating_sub(2),
+        ..area
+    };
     draw_row(buf, rest, cells);
 }
 
@@ -219,12 +269,22 @@ pub(super) fn draw_window_frame(
 ) -> Rect {
     let at = centred_area(buf.area, max_size);
     clear_area(buf, at, theme);
-    panel_block(title, true, theme).border_type(BorderType::Thick).render(at, buf);
+    panel_block(title, true, theme)
+        .border_type(BorderType::Thick)
+        .render(at, buf);
     let inner = inside_border(at);
     let foot = prose::clip(footer, usize::from(at.width).saturating_sub(6));
     if at.height > 2 && !foot.is_empty() {
         let foot = line![" ", foot, " "].style(theme.dim);
-        line(buf, Rect { x: at.x + 2, width: foot.width() as u16, ..last_row(at) }, foot);
+        line(
+            buf,
+            Rect {
+                x: at.x + 2,
+                width: foot.width() as u16,
+                ..last_row(at)
+            },
+            foot,
+        );
     }
     inset_horizontally(inner, 1)
 }
@@ -239,18 +299,33 @@ pub(super) fn clear_area(buf: &mut Buffer, area: Rect, theme: &Theme) {
 
 /// Narrower by so many columns on both sides, unless it is narrow already.
 pub(super) fn inset_horizontally(area: Rect, by: u16) -> Rect {
-    if area.width > by * 2 + 10 { Rect { x: area.x + by, width: area.width - by * 2, ..area } } else { area }
+    if area.width > by * 2 + 10 {
+        Rect {
+            x: area.x + by,
+            width: area.width - by * 2,
+            ..area
+        }
+    } else {
+        area
+    }
 }
 
 /// Without its first `n` rows.
 pub(super) fn skip_top_rows(area: Rect, n: u16) -> Rect {
     let n = n.min(area.height);
-    Rect { y: area.y + n, height: area.height - n, ..area }
+    Rect {
+        y: area.y + n,
+        height: area.height - n,
+        ..area
+    }
 }
 
 /// Its first `n` rows.
 pub(super) fn top_rows(area: Rect, n: u16) -> Rect {
-    Rect { height: n.min(area.height), ..area }
+    Rect {
+        height: n.min(area.height),
+        ..area
+    }
 }
 
 pub(super) fn last_row(area: Rect) -> Rect {
@@ -259,13 +334,23 @@ pub(super) fn last_row(area: Rect) -> Rect {
 
 /// The area inside a frame.
 pub(super) fn inside_border(area: Rect) -> Rect {
-    Rect::new(area.x + 1, area.y + 1, area.width.saturating_sub(2), area.height.saturating_sub(2))
+    Rect::new(
+        area.x + 1,
+        area.y + 1,
+        area.width.saturating_sub(2),
+        area.height.saturating_sub(2),
+    )
 }
 
 /// An area of at most this size, in the middle of another one.
 pub(super) fn centred_area(area: Rect, (width, height): (u16, u16)) -> Rect {
     let (width, height) = (width.min(area.width), height.min(area.height));
-    Rect { x: area.x + (area.width - width) / 2, y: area.y + (area.height - height) / 2, width, height }
+    Rect {
+        x: area.x + (area.width - width) / 2,
+        y: area.y + (area.height - height) / 2,
+        width,
+        height,
+    }
 }
 
 /// A sentence in the middle of an empty panel.

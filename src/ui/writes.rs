@@ -49,9 +49,18 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         top.push(prose::clipped_line(&format!("▲ {why}"), theme.warn, width));
     }
     top.extend(describe_applications(model).map(|text| prose::clipped_line(&text, theme.info, width)));
-    let verdict = model.verification.as_ref().map_or_else(Vec::new, |v| verdict_lines(model, v, width, theme));
+    let verdict = model
+        .verification
+        .as_ref()
+        .map_or_else(Vec::new, |v| verdict_lines(model, v, width, theme));
     let rest = widgets::lines(buf, inner, top);
-    let grid = draw_counts_grid(buf, rest, rest.height.saturating_sub(verdict.len() as u16), model, theme);
+    let grid = draw_counts_grid(
+        buf,
+        rest,
+        rest.height.saturating_sub(verdict.len() as u16),
+        model,
+        theme,
+    );
     widgets::lines(buf, widgets::skip_top_rows(rest, grid), verdict);
 }
 
@@ -68,7 +77,12 @@ fn describe_applications(model: Model) -> Option<String> {
 /// What blocks the clients: in our words first, then in the system's or the server's.
 fn blocked_reason(model: Model) -> Option<String> {
     let why = model.writer.pulse.last_error.as_ref()?;
-    let target = model.writer.plan.target.as_ref().filter(|_| model.writer.pulse.connected == 0);
+    let target = model
+        .writer
+        .plan
+        .target
+        .as_ref()
+        .filter(|_| model.writer.pulse.connected == 0);
     Some(match target {
         Some(name) if model.node(name).is_some_and(|node| model.is_starting(node)) => format!("{name} is starting"),
         Some(name) => format!("no connection to {name}: {why}"),
@@ -100,7 +114,11 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
         (None, None) => "no target".to_owned(),
     };
     let mix = plan.mix.map_or(String::new(), |mix| format!(" · mix {mix}"));
-    let level = if width < 60 { String::new() } else { format!(" · synchronous_commit {}", plan.level) };
+    let level = if width < 60 {
+        String::new()
+    } else {
+        format!(" · synchronous_commit {}", plan.level)
+    };
     let now = metrics::format_rate(commits_per_second(model));
     let whole = format!(" now · {wanted} · {target}{mix}{level}");
     // Where it would take a second line, the wanted rate is left out.
@@ -120,7 +138,11 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
         ("? unknown", c.unknown, theme.warn),
         ("… pending", c.pending, theme.info),
     ];
-    let across = if area.width >= 66 { 3 } else { (area.width / 22).clamp(1, 2) };
+    let across = if area.width >= 66 {
+        3
+    } else {
+        (area.width / 22).clamp(1, 2)
+    };
     let rows = |cells: usize| (cells as u16).div_ceil(across);
     if rows(cells.len()) > available_rows {
         cells.retain(|(word, n, _)| *n > 0 || *word == "tried");
@@ -128,11 +150,17 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
     let (width, rows) = (area.width / across, rows(cells.len()));
     for (i, (word, n, style)) in cells.into_iter().enumerate() {
         let i = i as u16;
-        let (column, line) = if across == 3 { (i % 3, i / 3) } else { (i / rows, i % rows) };
+        let (column, line) = if across == 3 {
+            (i % 3, i / 3)
+        } else {
+            (i / rows, i % rows)
+        };
         let x = area.x + column * width;
         let style = if n > 0 { style } else { theme.dim };
         let number = metrics::format_count(n);
-        let at = (x + width.saturating_sub(3)).saturating_sub(number.len() as u16).max(x + 10);
+        let at = (x + width.saturating_sub(3))
+            .saturating_sub(number.len() as u16)
+            .max(x + 10);
         draw_text_at(buf, area, x, area.y + line, word, style);
         draw_text_at(buf, area, at, area.y + line, &number, style);
     }
@@ -141,8 +169,11 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
 
 /// Losses first, then whether a durability guarantee was broken.
 fn verdict_lines(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let (aside, losses): (Vec<_>, Vec<_>) =
-        v.loss_phrases().into_iter().filter(|_| v.evaluated).partition(|(weight, _)| *weight == LossSeverity::Info);
+    let (aside, losses): (Vec<_>, Vec<_>) = v
+        .loss_phrases()
+        .into_iter()
+        .filter(|_| v.evaluated)
+        .partition(|(weight, _)| *weight == LossSeverity::Info);
     // The end may be cut off: where the verdict is out of date, its time comes first.
     let (clock, before) = (v.at.format_elapsed(), why_verdict_is_stale(model, v));
     // With two primaries, too: what only one of them has grows with every write.
@@ -177,9 +208,17 @@ fn verdict_lines(model: Model, v: &Verification, width: usize, theme: &Theme) ->
     if !time_first {
         spans.push(span!(theme.dim; "read at {clock}"));
     }
-    let missing = |weight| if weight == LossSeverity::Missing { theme.warn } else { theme.dim };
-    spans
-        .extend(v.describe_writes_per_node().map(|(weight, text)| Span::styled(format!(" · {text}"), missing(weight))));
+    let missing = |weight| {
+        if weight == LossSeverity::Missing {
+            theme.warn
+        } else {
+            theme.dim
+        }
+    };
+    spans.extend(
+        v.describe_writes_per_node()
+            .map(|(weight, text)| Span::styled(format!(" · {text}"), missing(weight))),
+    );
     prose::wrap_spans(&spans, width, 0)
 }
 
@@ -198,5 +237,8 @@ fn spans_by_severity(parts: Vec<(LossSeverity, String)>, theme: &Theme) -> Vec<S
         LossSeverity::Lost => theme.bad,
         LossSeverity::Info => theme.dim,
     };
-    parts.into_iter().map(|(weight, text)| Span::styled(format!("{}. ", capitalize(&text)), style(weight))).collect()
+    parts
+        .into_iter()
+        .map(|(weight, text)| Span::styled(format!("{}. ", capitalize(&text)), style(weight)))
+        .collect()
 }

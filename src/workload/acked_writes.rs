@@ -39,7 +39,9 @@ impl ClientAcks {
     fn acked_count_up_to(&self, seq: u64) -> u64 {
         let after = self.acked.partition_point(|one| one.seq <= seq);
         let next = self.acked.get(after).map_or(u64::MAX, |first| first.count - 1);
-        self.acked[..after].last().map_or(0, |one| (one.count + seq - one.seq).min(next))
+        self.acked[..after]
+            .last()
+            .map_or(0, |one| (one.count + seq - one.seq).min(next))
     }
 }
 
@@ -62,7 +64,11 @@ impl AckedWrites {
             known.retain(|_| index.next().is_none_or(|n| n >= MAX_ACKS_PER_CLIENT / 2 || n % 2 == 0));
         }
         let count = known.last().map_or(0, |last| last.count) + 1;
-        known.push(AckRecord { seq: id.seq, at: Instant::now(), count });
+        known.push(AckRecord {
+            seq: id.seq,
+            at: Instant::now(),
+            count,
+        });
     }
 
     /// A client's connection has ended: its server may have failed, and the next one may lack some of its writes.
@@ -75,21 +81,31 @@ impl AckedWrites {
     /// The client's server has its writes before `first` only up to `newest`. The others are lost: no read can show them.
     pub(super) fn resolve_doubt(&self, client: u32, newest_present_seq: u64, session_first_seq: u64) {
         let mut clients = self.lock_clients();
-        let Some(written) = clients.get_mut(&client) else { return };
+        let Some(written) = clients.get_mut(&client) else {
+            return;
+        };
         written.in_doubt = false;
         if newest_present_seq + 1 >= session_first_seq {
             return;
         }
         written.lost_range = (newest_present_seq, session_first_seq);
         let lost = written.acked_count_up_to(session_first_seq - 1) - written.acked_count_up_to(newest_present_seq);
-        written.acked.retain(|one| one.seq <= newest_present_seq || one.seq >= session_first_seq);
-        written.acked.iter_mut().filter(|one| one.seq >= session_first_seq).for_each(|one| one.count -= lost);
+        written
+            .acked
+            .retain(|one| one.seq <= newest_present_seq || one.seq >= session_first_seq);
+        written
+            .acked
+            .iter_mut()
+            .filter(|one| one.seq >= session_first_seq)
+            .for_each(|one| one.count -= lost);
     }
 
     /// Whether a client's write that a reader has seen surely still exists.
     pub(super) fn write_surely_exists(&self, client: u32, seq: u64) -> bool {
         let is_lost = |written: &ClientAcks| (written.lost_range.0 + 1..written.lost_range.1).contains(&seq);
-        self.lock_clients().get(&client).is_none_or(|written| !written.in_doubt && !is_lost(written))
+        self.lock_clients()
+            .get(&client)
+            .is_none_or(|written| !written.in_doubt && !is_lost(written))
     }
 
     pub(super) fn remove_client(&self, client: u32) {
@@ -111,15 +127,19 @@ impl AckedWrites {
         newest_acked_seq: u64,
     ) -> Option<MissingWrites> {
         let clients = self.lock_clients();
-        let Some(written) = clients.get(&client) else { return Some(MissingWrites::default()) };
+        let Some(written) = clients.get(&client) else {
+            return Some(MissingWrites::default());
+        };
         let known = &written.acked;
         let after = known.partition_point(|one| one.seq <= shown_seq);
         let newest = known.partition_point(|one| one.seq <= newest_acked_seq);
         let Some((first, last)) = known.get(after).zip(known[..newest].last()).filter(|_| after < newest) else {
             return Some(MissingWrites::default());
         };
-        let missing =
-            MissingWrites { writes: last.count - written.acked_count_up_to(shown_seq), since: Some(first.at) };
+        let missing = MissingWrites {
+            writes: last.count - written.acked_count_up_to(shown_seq),
+            since: Some(first.at),
+        };
         (!written.in_doubt).then_some(missing)
     }
 }
@@ -140,7 +160,10 @@ mod tests {
         let (client, newest) = acked.newest_ack_of_nth_client(2).unwrap();
         assert_eq!((client, newest.seq), (1, 6));
         let writes = |shown, newest| acked.writes_missing_from_read(1, shown, newest).unwrap().writes;
-        assert_eq!((writes(6, 6), writes(3, 6), writes(3, 5), writes(0, 6), writes(9, 6)), (0, 2, 1, 4, 0));
+        assert_eq!(
+            (writes(6, 6), writes(3, 6), writes(3, 5), writes(0, 6), writes(9, 6)),
+            (0, 2, 1, 4, 0)
+        );
         let since = |shown| acked.writes_missing_from_read(1, shown, 6).unwrap().since;
         assert!(since(6).is_none() && since(3).is_some());
         for seq in 7..=10_000 {
@@ -163,15 +186,29 @@ mod tests {
         let acked = AckedWrites::default();
         let write =
             |seqs: std::ops::RangeInclusive<u64>| seqs.for_each(|seq| acked.record_ack(WriteId { client: 1, seq }));
-        let lacks = |shown, newest| acked.writes_missing_from_read(1, shown, newest).map(|missing| missing.writes);
+        let lacks = |shown, newest| {
+            acked
+                .writes_missing_from_read(1, shown, newest)
+                .map(|missing| missing.writes)
+        };
         write(1..=20);
         assert_eq!((lacks(12, 20), lacks(20, 20)), (Some(8), Some(0)));
         acked.mark_in_doubt(1);
-        assert_eq!((lacks(12, 20), lacks(20, 20)), (None, Some(0)), "it is unknown whether they are lost");
+        assert_eq!(
+            (lacks(12, 20), lacks(20, 20)),
+            (None, Some(0)),
+            "it is unknown whether they are lost"
+        );
         write(21..=22);
         acked.resolve_doubt(1, 12, 21);
-        assert_eq!((lacks(12, 20), lacks(12, 22), lacks(10, 22), lacks(21, 22)), (Some(0), Some(2), Some(4), Some(1)));
-        assert_eq!([12, 13, 20, 21].map(|seq| acked.write_surely_exists(1, seq)), [true, false, false, true]);
+        assert_eq!(
+            (lacks(12, 20), lacks(12, 22), lacks(10, 22), lacks(21, 22)),
+            (Some(0), Some(2), Some(4), Some(1))
+        );
+        assert_eq!(
+            [12, 13, 20, 21].map(|seq| acked.write_surely_exists(1, seq)),
+            [true, false, false, true]
+        );
         // A connection that ended, and nothing is missing.
         acked.mark_in_doubt(1);
         acked.resolve_doubt(1, 22, 23);

@@ -70,7 +70,13 @@ impl WriterClient {
         assignment: watch::Receiver<WriterAssignment>,
         retired: Arc<AtomicBool>,
     ) -> Self {
-        Self { number, seq: 0, shared, assignment, retired }
+        Self {
+            number,
+            seq: 0,
+            shared,
+            assignment,
+            retired,
+        }
     }
 
     pub(super) async fn run(mut self) {
@@ -116,7 +122,12 @@ impl WriterClient {
         plan: &WriterConfig,
         target_changed: &CancellationToken,
     ) -> Result<WriterSession, SessionEnd> {
-        let &WriterConfig { level, payload_bytes: payload, mix, .. } = plan;
+        let &WriterConfig {
+            level,
+            payload_bytes: payload,
+            mix,
+            ..
+        } = plan;
         self.shared.pending.state(self.number, ClientState::Connecting);
         let application = format!("replab writer {}", self.number);
         let settings = [("synchronous_commit", level.word())];
@@ -133,7 +144,16 @@ impl WriterClient {
             .map_err(|_| SessionEnd::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs())))??;
         let cancelled = Box::pin(target_changed.clone().cancelled_owned());
         let first = (self.seq > 0).then_some(self.seq + 1);
-        Ok(WriterSession { wire, insert, level, payload, mix, first, cancelled, until: target_changed.clone() })
+        Ok(WriterSession {
+            wire,
+            insert,
+            level,
+            payload,
+            mix,
+            first,
+            cancelled,
+            until: target_changed.clone(),
+        })
     }
 
     /// Writes until the session ends, or the client.
@@ -144,7 +164,10 @@ impl WriterClient {
                 plan = self.assignment.borrow_and_update().plan.clone();
                 self.apply_plan(session, &plan).await?;
             }
-            let permit = self.shared.pace.next_write_permit(&plan, &self.shared.burst, Instant::now);
+            let permit = self
+                .shared
+                .pace
+                .next_write_permit(&plan, &self.shared.burst, Instant::now);
             let is_time = match permit {
                 Permit::Now => true,
                 Permit::At(slot) => self.wait_for_deadline_or_plan(session, Some(slot)).await?,
@@ -203,7 +226,10 @@ impl WriterClient {
     }
 
     async fn write_one_row(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
-        let id = WriteId { client: self.number, seq: self.seq + 1 };
+        let id = WriteId {
+            client: self.number,
+            seq: self.seq + 1,
+        };
         while !self.shared.pending.try_record_attempt(id, Instant::now()) {
             // The lab isn't consuming the recorded writes. Only a flush frees capacity, and it wakes all waiters.
             tokio::select! {
@@ -232,7 +258,9 @@ impl WriterClient {
             None => (classifier.outcome_after_disconnect(), Some(SessionEnd::Cancelled)),
         };
         let message = outcome.diagnostic.map(|message| message.to_string());
-        self.shared.pending.record_outcome(id, outcome.ack, message.clone(), Instant::now());
+        self.shared
+            .pending
+            .record_outcome(id, outcome.ack, message.clone(), Instant::now());
         if matches!(outcome.ack, Ack::Acked | Ack::AckedWithWarning) {
             self.shared.acked.record_ack(id);
             // A response that was in flight when the target changed came from the old target.
@@ -243,9 +271,10 @@ impl WriterClient {
         match (end, outcome.ack) {
             (Some(SessionEnd::Lost(why)), _) => Err(SessionEnd::Lost(message.unwrap_or(why))),
             (Some(end), _) => Err(end),
-            (None, Ack::Failed) => {
-                self.wait_for_deadline_or_plan(session, Some(Instant::now() + FAILURE_DELAY)).await.map(drop)
-            }
+            (None, Ack::Failed) => self
+                .wait_for_deadline_or_plan(session, Some(Instant::now() + FAILURE_DELAY))
+                .await
+                .map(drop),
             (None, _) => Ok(()),
         }
     }
@@ -286,9 +315,17 @@ mod tests {
     async fn connect_mock_server(shared: &Arc<WriterState>) -> TcpStream {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = listener.local_addr().unwrap();
-        let plan = WriterConfig { target: Some(target), clients: 1, ..WriterConfig::default() };
+        let plan = WriterConfig {
+            target: Some(target),
+            clients: 1,
+            ..WriterConfig::default()
+        };
         // The sender is gone: the plan won't change.
-        let assignment = watch::channel(WriterAssignment { plan, until: shared.shutdown.child_token() }).1;
+        let assignment = watch::channel(WriterAssignment {
+            plan,
+            until: shared.shutdown.child_token(),
+        })
+        .1;
         tokio::spawn(WriterClient::new(1, Arc::clone(shared), assignment, Arc::default()).run());
         let (mut server, _) = listener.accept().await.unwrap();
         for answer in WELCOME {
@@ -310,9 +347,19 @@ mod tests {
         let shared = shared();
         let mut server = connect_mock_server(&shared).await;
         assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0);
-        let tried = vec![IdRange { client: 1, first: 1, last: 1 }];
+        let tried = vec![IdRange {
+            client: 1,
+            first: 1,
+            last: 1,
+        }];
         let (events, _) = shared.pending.take_events_and_more_due(Instant::now());
-        assert!(events.contains(&WriterEvent::PendingWrites { tried, completed: Vec::new() }), "{events:?}");
+        assert!(
+            events.contains(&WriterEvent::PendingWrites {
+                tried,
+                completed: Vec::new()
+            }),
+            "{events:?}"
+        );
     }
 
     /// A deterministic check of the order: while a write can't be recorded, none of its bytes are sent.
@@ -320,7 +367,10 @@ mod tests {
     async fn write_that_cannot_be_recorded_is_not_sent() {
         let shared = shared();
         let mut seq = 0;
-        while shared.pending.try_record_attempt(WriteId { client: 2, seq }, Instant::now()) {
+        while shared
+            .pending
+            .try_record_attempt(WriteId { client: 2, seq }, Instant::now())
+        {
             shared.pending.record_outcome(
                 WriteId { client: 2, seq },
                 [Ack::Acked, Ack::Failed][seq as usize % 2],
@@ -333,6 +383,10 @@ mod tests {
         shared.shutdown.cancel();
         let mut sent = Vec::new();
         server.read_to_end(&mut sent).await.unwrap();
-        assert!(sent.is_empty(), "{} bytes of a write that isn't in the ledger", sent.len());
+        assert!(
+            sent.is_empty(),
+            "{} bytes of a write that isn't in the ledger",
+            sent.len()
+        );
     }
 }

@@ -28,7 +28,17 @@ pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterCo
     };
     let (clients, level, paused, held) = (plan.clients, plan.level, plan.paused, plan.held);
     let name = plan.target.as_ref().map(ToString::to_string).unwrap_or_default();
-    WriterConfig { target, name, clients, rate, level, paused, held, mix: plan.mix, ..WriterConfig::default() }
+    WriterConfig {
+        target,
+        name,
+        clients,
+        rate,
+        level,
+        paused,
+        held,
+        mix: plan.mix,
+        ..WriterConfig::default()
+    }
 }
 
 /// The model's plan for readers, with the servers' current addresses.
@@ -37,7 +47,13 @@ pub fn build_read_plan(
     servers: Vec<(NodeName, SocketAddr)>,
     write_address: Option<SocketAddr>,
 ) -> ReadPlan {
-    let ReadTargets { generation: asked, clients, per_second, sticky, .. } = targets;
+    let ReadTargets {
+        generation: asked,
+        clients,
+        per_second,
+        sticky,
+        ..
+    } = targets;
     ReadPlan {
         asked: *asked,
         clients: *clients,
@@ -75,8 +91,11 @@ pub fn spawn_write_event_forwarder(
 }
 
 async fn forward_events(mut receiver: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>, group: usize) {
-    let (mut metrics, mut clock, mut since) =
-        (WriterMetrics::default(), skipping_interval(REPORT_INTERVAL), Instant::now());
+    let (mut metrics, mut clock, mut since) = (
+        WriterMetrics::default(),
+        skipping_interval(REPORT_INTERVAL),
+        Instant::now(),
+    );
     loop {
         let messages = tokio::select! {
             event = receiver.recv() => match event {
@@ -110,14 +129,20 @@ impl WriterMetrics {
     fn record_event(&mut self, event: WriterEvent) -> Vec<Msg> {
         match event {
             WriterEvent::PendingWrites { tried, completed } => {
-                let acked = completed.iter().filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
+                let acked = completed
+                    .iter()
+                    .filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
                 self.commits += acked.map(|(range, _)| range.count()).sum::<u64>();
                 return vec![Msg::Tried(tried), Msg::Wrote(completed)];
             }
             WriterEvent::FirstAck(name) => return name.parse().map(Msg::FirstAck).into_iter().collect(),
             WriterEvent::Latency(latency) => self.latency = (latency.count > 0).then_some(latency),
             WriterEvent::InFlight(writes) => {
-                let row = |(WriteId { client, seq }, ms)| InFlight { client, seq, age_us: ms * 1_000 };
+                let row = |(WriteId { client, seq }, ms)| InFlight {
+                    client,
+                    seq,
+                    age_us: ms * 1_000,
+                };
                 self.waiting = writes.into_iter().map(row).collect();
             }
             WriterEvent::Clients(states) => {

@@ -20,7 +20,11 @@ impl BurstCounter {
     }
 
     fn try_take_one(&self) -> bool {
-        self.is_pending() && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
+        self.is_pending()
+            && self
+                .0
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
+                .is_ok()
     }
 
     pub(super) fn is_pending(&self) -> bool {
@@ -91,7 +95,11 @@ mod tests {
     use super::*;
 
     fn plan(rate: Option<f64>) -> WriterConfig {
-        WriterConfig { clients: 4, rate, ..WriterConfig::default() }
+        WriterConfig {
+            clients: 4,
+            rate,
+            ..WriterConfig::default()
+        }
     }
 
     /// How many writes one client gets out in `span`, whose timers come `late` and whose writes take `busy`.
@@ -115,7 +123,10 @@ mod tests {
         for (rate, seconds) in [(10.0, 10), (500.0, 2), (5_000.0, 1), (0.5, 20)] {
             let writes = f64::from(count(rate, Duration::from_secs(seconds), ms, Duration::from_micros(20)));
             let wanted = rate * seconds as f64;
-            assert!((writes - wanted).abs() <= wanted * 0.02 + 1.0, "{rate}: {writes} of {wanted}");
+            assert!(
+                (writes - wanted).abs() <= wanted * 0.02 + 1.0,
+                "{rate}: {writes} of {wanted}"
+            );
         }
     }
 
@@ -133,16 +144,39 @@ mod tests {
     #[test]
     fn pause_allows_burst_writes_but_hold_does_not() {
         let (pace, extra) = (RateLimiter::new(Instant::now()), BurstCounter::default());
-        let paused = WriterConfig { paused: true, ..plan(None) };
+        let paused = WriterConfig {
+            paused: true,
+            ..plan(None)
+        };
         extra.add_writes(2);
-        let got: Vec<_> = (0..3).map(|_| pace.next_write_permit(&paused, &extra, Instant::now)).collect();
+        let got: Vec<_> = (0..3)
+            .map(|_| pace.next_write_permit(&paused, &extra, Instant::now))
+            .collect();
         assert_eq!(got, [Permit::Now, Permit::Now, Permit::Idle]);
         extra.add_writes(1);
-        let held = WriterConfig { held: true, ..plan(None) };
-        assert_eq!(pace.next_write_permit(&held, &extra, Instant::now), Permit::Idle, "not even these");
-        assert_eq!(pace.next_write_permit(&paused, &extra, Instant::now), Permit::Now, "they are written later");
+        let held = WriterConfig {
+            held: true,
+            ..plan(None)
+        };
+        assert_eq!(
+            pace.next_write_permit(&held, &extra, Instant::now),
+            Permit::Idle,
+            "not even these"
+        );
+        assert_eq!(
+            pace.next_write_permit(&paused, &extra, Instant::now),
+            Permit::Now,
+            "they are written later"
+        );
         assert_eq!(pace.next_write_permit(&plan(None), &extra, Instant::now), Permit::Now);
-        assert_eq!(pace.next_write_permit(&WriterConfig::default(), &extra, Instant::now), Permit::Idle, "no clients");
-        assert_eq!(pace.next_write_permit(&plan(Some(0.0)), &extra, Instant::now), Permit::Idle);
+        assert_eq!(
+            pace.next_write_permit(&WriterConfig::default(), &extra, Instant::now),
+            Permit::Idle,
+            "no clients"
+        );
+        assert_eq!(
+            pace.next_write_permit(&plan(Some(0.0)), &extra, Instant::now),
+            Permit::Idle
+        );
     }
 }

@@ -94,7 +94,12 @@ impl PendingWrites {
             awaited: None,
             first: None,
         };
-        Self { batch: Mutex::new(batch), has_data: Notify::new(), has_capacity: Notify::new(), first: Notify::new() }
+        Self {
+            batch: Mutex::new(batch),
+            has_data: Notify::new(),
+            has_capacity: Notify::new(),
+            first: Notify::new(),
+        }
     }
 
     fn lock_batch(&self) -> MutexGuard<'_, WriteBatch> {
@@ -149,7 +154,14 @@ impl PendingWrites {
 
     pub(super) fn connected_and_in_flight(&self, address: Option<SocketAddr>) -> (usize, usize) {
         let batch = self.lock_batch();
-        (batch.connected.values().filter(|there| Some(**there) == address).count(), batch.in_flight)
+        (
+            batch
+                .connected
+                .values()
+                .filter(|there| Some(**there) == address)
+                .count(),
+            batch.in_flight,
+        )
     }
 
     fn mark_dirty_and_notify(&self, batch: &mut WriteBatch) {
@@ -164,12 +176,19 @@ impl PendingWrites {
         let mut batch = self.lock_batch();
         let events = batch.take_due_events(now);
         self.has_capacity.notify_waiters();
-        (events, batch.in_flight > 0 || batch.reported_waiting || batch.reported_latency || !batch.latency.is_empty())
+        (
+            events,
+            batch.in_flight > 0 || batch.reported_waiting || batch.reported_latency || !batch.latency.is_empty(),
+        )
     }
 }
 
 fn single_write_range(id: WriteId) -> IdRange {
-    IdRange { client: id.client, first: id.seq, last: id.seq }
+    IdRange {
+        client: id.client,
+        first: id.seq,
+        last: id.seq,
+    }
 }
 
 impl WriteBatch {
@@ -181,7 +200,12 @@ impl WriteBatch {
         let number = self.number;
         let slot = &mut self.slots[at];
         if slot.batch != number {
-            *slot = ClientSlot { batch: number, tried: None, completed: None, in_flight: slot.in_flight };
+            *slot = ClientSlot {
+                batch: number,
+                tried: None,
+                completed: None,
+                in_flight: slot.in_flight,
+            };
         }
         slot
     }
@@ -205,7 +229,8 @@ impl WriteBatch {
         let known = slot.completed;
         self.in_flight -= usize::from(started.is_some());
         if let Some((_, started)) = started.filter(|_| ack != Ack::Unknown) {
-            self.latency.saturating_record(now.saturating_duration_since(started).as_micros() as u64);
+            self.latency
+                .saturating_record(now.saturating_duration_since(started).as_micros() as u64);
         }
         match known.and_then(|at| self.completed.get_mut(at)) {
             Some((range, class)) if *class == ack && range.last + 1 == id.seq => range.last = id.seq,
@@ -290,9 +315,19 @@ mod tests {
             assert!(pending.try_record_attempt(id(3, seq), now));
             pending.record_outcome(id(3, seq), Ack::Acked, None, now);
         }
-        let range = IdRange { client: 3, first: 1, last: 1_000 };
+        let range = IdRange {
+            client: 3,
+            first: 1,
+            last: 1_000,
+        };
         let (events, _) = pending.take_events_and_more_due(now);
-        assert_eq!(events, [WriterEvent::PendingWrites { tried: vec![range], completed: vec![(range, Ack::Acked)] }]);
+        assert_eq!(
+            events,
+            [WriterEvent::PendingWrites {
+                tried: vec![range],
+                completed: vec![(range, Ack::Acked)]
+            }]
+        );
         assert_eq!(range.count(), 1_000);
     }
 
@@ -318,7 +353,13 @@ mod tests {
         let pending = PendingWrites::new(1, start);
         pending.try_record_attempt(id(1, 1), start);
         pending.try_record_attempt(id(2, 1), at(20));
-        assert!(!pending.take_events_and_more_due(at(25)).0.iter().any(|e| matches!(e, WriterEvent::InFlight(_))));
+        assert!(
+            !pending
+                .take_events_and_more_due(at(25))
+                .0
+                .iter()
+                .any(|e| matches!(e, WriterEvent::InFlight(_)))
+        );
         let (events, more) = pending.take_events_and_more_due(at(130));
         assert!(events.contains(&WriterEvent::InFlight(vec![(id(1, 1), 130), (id(2, 1), 110)])) && more);
         pending.record_outcome(id(1, 1), Ack::Acked, None, at(140));
@@ -326,10 +367,16 @@ mod tests {
         let (events, _) = pending.take_events_and_more_due(at(650));
         assert!(events.contains(&WriterEvent::InFlight(Vec::new())));
         assert!(events.contains(&WriterEvent::ServerMessage("gone".to_owned())));
-        let latency = events.iter().find_map(|e| if let WriterEvent::Latency(l) = e { Some(l) } else { None }).unwrap();
+        let latency = events
+            .iter()
+            .find_map(|e| if let WriterEvent::Latency(l) = e { Some(l) } else { None })
+            .unwrap();
         assert_eq!((latency.count, latency.p50_us / 1_000), (1, 140));
         let (events, more) = pending.take_events_and_more_due(at(1_200));
-        assert!(matches!(events[..], [WriterEvent::Latency(Latency { count: 0, .. })]) && !more, "{events:?}");
+        assert!(
+            matches!(events[..], [WriterEvent::Latency(Latency { count: 0, .. })]) && !more,
+            "{events:?}"
+        );
     }
 
     proptest! {

@@ -57,8 +57,12 @@ pub struct ReaderPool(ClientThread<ReadPlan>);
 impl ReaderPool {
     /// Starts the thread. Clients log in as `replab_writer` with `password`, and compare what they read with `acked`.
     pub fn spawn(password: Secret, acked: Arc<AckedWrites>, metrics: mpsc::Sender<ReadPulse>) -> io::Result<Self> {
-        let shared =
-            Arc::new(ReaderState { password, acked, pace: RateLimiter::new(Instant::now()), batch: Mutex::default() });
+        let shared = Arc::new(ReaderState {
+            password,
+            acked,
+            pace: RateLimiter::new(Instant::now()),
+            batch: Mutex::default(),
+        });
         ClientThread::spawn("readers", |plan| run_clients(shared, plan, metrics)).map(Self)
     }
 
@@ -204,7 +208,11 @@ impl ReaderClient {
             number,
             shared: Arc::clone(shared),
             plan: plan.clone(),
-            connections: ReaderConnections { password: shared.password.clone(), application, open: BTreeMap::new() },
+            connections: ReaderConnections {
+                password: shared.password.clone(),
+                application,
+                open: BTreeMap::new(),
+            },
             last: None,
             // Spreads the clients over the servers.
             turn: number as usize,
@@ -217,18 +225,27 @@ impl ReaderClient {
     async fn run(mut self) {
         loop {
             let plan = self.plan.borrow_and_update().clone();
-            self.connections.open.retain(|at, _| plan.written_at == Some(*at) || plan.reads_from(*at));
+            self.connections
+                .open
+                .retain(|at, _| plan.written_at == Some(*at) || plan.reads_from(*at));
             let Some((node, at)) = self.choose_server(&plan) else {
                 if self.plan.changed().await.is_err() {
                     return;
                 }
                 continue;
             };
-            if let Some(slot) = plan.rate.map(|rate| self.shared.pace.reserve_next_write_time(rate, Instant::now())) {
+            if let Some(slot) = plan
+                .rate
+                .map(|rate| self.shared.pace.reserve_next_write_time(rate, Instant::now()))
+            {
                 sleep_until(slot.into()).await;
             }
             let mut changes = self.plan.clone();
-            let limit = if plan.written_at.is_some() { READ_YOUR_WRITES_TIMEOUT } else { READ_TIMEOUT };
+            let limit = if plan.written_at.is_some() {
+                READ_YOUR_WRITES_TIMEOUT
+            } else {
+                READ_TIMEOUT
+            };
             let late = |_| WireError::Lost(format!("no answer within {} s", limit.as_secs()));
             let done = tokio::select! {
                 done = timeout(limit, self.read_and_record(&plan, &node, at)) => Some(done.map_err(late).flatten()),
@@ -238,7 +255,9 @@ impl ReaderClient {
                 continue;
             }
             // Its connections are in an unknown state.
-            self.connections.open.retain(|there, _| *there != at && Some(*there) != plan.written_at);
+            self.connections
+                .open
+                .retain(|there, _| *there != at && Some(*there) != plan.written_at);
             if let Some(Err(error)) = done {
                 self.shared.lock_batch().trouble = Some(format!("{node}: {error}"));
                 sleep(FAILURE_DELAY).await;
@@ -247,8 +266,13 @@ impl ReaderClient {
     }
 
     fn choose_server(&mut self, plan: &ReadPlan) -> Option<(NodeName, SocketAddr)> {
-        let stays = plan.servers.iter().find(|(name, _)| plan.sticky && Some(name) == self.last.as_ref());
-        let next = stays.or_else(|| plan.servers.get(self.turn.checked_rem(plan.servers.len())?))?.clone();
+        let stays = plan
+            .servers
+            .iter()
+            .find(|(name, _)| plan.sticky && Some(name) == self.last.as_ref());
+        let next = stays
+            .or_else(|| plan.servers.get(self.turn.checked_rem(plan.servers.len())?))?
+            .clone();
         self.round = self.turn / plan.servers.len();
         self.turn += 1;
         self.last = Some(next.0.clone());
@@ -257,14 +281,22 @@ impl ReaderClient {
 
     /// In every other round a client asks for its own writes: those of the writing client with the same number.
     fn choose_write_to_look_for(&self) -> Option<ReadTarget> {
-        let number = if self.round.is_multiple_of(2) { self.number as usize } else { self.round / 2 };
+        let number = if self.round.is_multiple_of(2) {
+            self.number as usize
+        } else {
+            self.round / 2
+        };
         let (writer, known) = self.shared.acked.newest_ack_of_nth_client(number)?;
         let is_own = self
             .shared
             .acked
             .newest_ack_of_nth_client(self.number as usize)
             .is_some_and(|(client, _)| client == writer);
-        Some(ReadTarget { writer, newest: known.seq, is_own })
+        Some(ReadTarget {
+            writer,
+            newest: known.seq,
+            is_own,
+        })
     }
 
     async fn read_and_record(
@@ -279,7 +311,12 @@ impl ReaderClient {
         if let Some(written_at) = plan.written_at {
             self.wait_for_own_write(written_at, address).await?;
         }
-        let shown = self.connections.get_or_connect(address).await?.newest_seq(target.map_or(0, |q| q.writer)).await?;
+        let shown = self
+            .connections
+            .get_or_connect(address)
+            .await?
+            .newest_seq(target.map_or(0, |q| q.writer))
+            .await?;
         let tally = match target {
             Some(target) => self.assess_read_staleness(target, shown.unwrap_or(0), asked),
             None => ReadStats::from_single_read(0, 0),
@@ -293,13 +330,26 @@ impl ReaderClient {
         let seen = self.seen.entry(target.writer).or_default();
         let back = u64::from(shown_seq < *seen);
         // A lost write counts as one step back in time, not as one with every later read.
-        *seen = if acked.write_surely_exists(target.writer, *seen) { shown_seq.max(*seen) } else { shown_seq };
-        let Some(missing) = acked.writes_missing_from_read(target.writer, shown_seq, target.newest) else {
-            return ReadStats { back, ..ReadStats::from_unevaluated_read() };
+        *seen = if acked.write_surely_exists(target.writer, *seen) {
+            shown_seq.max(*seen)
+        } else {
+            shown_seq
         };
-        let age = missing.since.map_or(0, |since| started.saturating_duration_since(since).as_micros() as u64);
+        let Some(missing) = acked.writes_missing_from_read(target.writer, shown_seq, target.newest) else {
+            return ReadStats {
+                back,
+                ..ReadStats::from_unevaluated_read()
+            };
+        };
+        let age = missing
+            .since
+            .map_or(0, |since| started.saturating_duration_since(since).as_micros() as u64);
         let tally = ReadStats::from_single_read(missing.writes, age);
-        ReadStats { own: if target.is_own { tally.stale } else { 0 }, back, ..tally }
+        ReadStats {
+            own: if target.is_own { tally.stale } else { 0 },
+            back,
+            ..tally
+        }
     }
 
     /// Waits until the server has replayed this client's own last write: the primary reports the WAL position after it.
@@ -308,7 +358,9 @@ impl ReaderClient {
         write_address: SocketAddr,
         read_address: SocketAddr,
     ) -> Result<(), WireError> {
-        let Some((_, known)) = self.shared.acked.newest_ack_of_nth_client(self.number as usize) else { return Ok(()) };
+        let Some((_, known)) = self.shared.acked.newest_ack_of_nth_client(self.number as usize) else {
+            return Ok(());
+        };
         if write_address == read_address {
             return Ok(());
         }
@@ -317,7 +369,11 @@ impl ReaderClient {
             own => {
                 &own.insert((
                     known.seq,
-                    self.connections.get_or_connect(write_address).await?.current_wal_lsn().await?,
+                    self.connections
+                        .get_or_connect(write_address)
+                        .await?
+                        .current_wal_lsn()
+                        .await?,
                     write_address,
                 ))
                 .1

@@ -22,7 +22,10 @@ impl<P: Default + PartialEq> ClientThread<P> {
     {
         let (plan, plans) = watch::channel(P::default());
         let (end, ended) = oneshot::channel();
-        let (runtime, work) = (tokio::runtime::Builder::new_current_thread().enable_all().build()?, run(plans));
+        let (runtime, work) = (
+            tokio::runtime::Builder::new_current_thread().enable_all().build()?,
+            run(plans),
+        );
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             runtime.block_on(work);
             // The receiver may already be gone.
@@ -50,5 +53,13 @@ pub(super) async fn log_in(
     application: &str,
     settings: &[(&str, &str)],
 ) -> Result<Wire, WireError> {
-    Wire::connect(&Login { address, user: WRITER_ROLE, password, database: DATABASE, application, settings }).await
+    Wire::connect(&Login {
+        address,
+        user: WRITER_ROLE,
+        password,
+        database: DATABASE,
+        application,
+        settings,
+    })
+    .await
 }

@@ -59,7 +59,13 @@ async fn scale_clients_to_plan(
         while retire_flags.len() < wanted {
             let retired = Arc::default();
             clients.spawn(
-                WriterClient::new(next_client, Arc::clone(shared), assignment.subscribe(), Arc::clone(&retired)).run(),
+                WriterClient::new(
+                    next_client,
+                    Arc::clone(shared),
+                    assignment.subscribe(),
+                    Arc::clone(&retired),
+                )
+                .run(),
             );
             retire_flags.push(retired);
             next_client += 1;

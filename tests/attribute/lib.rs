@@ -10,14 +10,21 @@ pub fn test(options: TokenStream, item: TokenStream) -> TokenStream {
         return code(r#"compile_error!("the runner has no should_panic: use catch_unwind");"#);
     }
     let is_ignored = take_attribute(&mut tokens, "ignore");
-    let keyword =
-        |word: &str| tokens.iter().position(|token| matches!(token, TokenTree::Ident(_)) && token.to_string() == word);
+    let keyword = |word: &str| {
+        tokens
+            .iter()
+            .position(|token| matches!(token, TokenTree::Ident(_)) && token.to_string() == word)
+    };
     let Some(TokenTree::Ident(name)) = keyword("fn").and_then(|at| tokens.get(at + 1)) else {
         return code(r#"compile_error!("a test must be a function");"#);
     };
     let mut output = registration(name, is_ignored);
     if keyword("async").is_some() {
-        let flavor = if options.to_string().contains("flavor") { "" } else { r#"flavor = "current_thread","# };
+        let flavor = if options.to_string().contains("flavor") {
+            ""
+        } else {
+            r#"flavor = "current_thread","#
+        };
         output.extend(code(&format!("#[tokio::main({flavor} {options})]")));
     }
     output.extend(tokens);
@@ -42,7 +49,11 @@ fn take_attribute(tokens: &mut Vec<TokenTree>, name: &str) -> bool {
         }
         _ => false,
     };
-    tokens.iter().position(is_it).map(|at| drop(tokens.drain(at - 1..=at))).is_some()
+    tokens
+        .iter()
+        .position(is_it)
+        .map(|at| drop(tokens.drain(at - 1..=at)))
+        .is_some()
 }
 
 fn code(text: &str) -> TokenStream {

@@ -25,7 +25,11 @@ impl Lab {
         let env = TestEnv::on(backend)?;
         let programs = pgserver::programs_or_skip()?;
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
-        let lab = Self { background: BackgroundLab::start(&env, &[]), env, path };
+        let lab = Self {
+            background: BackgroundLab::start(&env, &[]),
+            env,
+            path,
+        };
         let ruled = lab.call(&["do", "sync first 1 (s1, s2)"]);
         assert!(ruled.status.success(), "{ruled:?}");
         Some(lab)
@@ -33,7 +37,11 @@ impl Lab {
 
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-        command.envs(self.env.env()).env("PATH", &self.path).args(words).stdin(Stdio::null());
+        command
+            .envs(self.env.env())
+            .env("PATH", &self.path)
+            .args(words)
+            .stdin(Stdio::null());
         command
     }
 
@@ -44,7 +52,9 @@ impl Lab {
     /// What psql prints, run by the lab.
     fn psql(&self, sql: &str) -> String {
         let output = self.call(&["run", "--quiet", "--", "psql", "-XAtc", sql]);
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+            .trim()
+            .to_owned()
     }
 
     fn variables(&self) -> BTreeMap<String, String> {
@@ -55,7 +65,10 @@ impl Lab {
         let (pid, passfile) = (self.background.pid(), self.variables()["PGPASSFILE"].clone());
         assert!(std::path::Path::new(&passfile).exists());
         assert_eq!(self.background.terminate(Signal::INT), Some(130));
-        assert!(!std::path::Path::new(&passfile).exists(), "the password file outlived the lab");
+        assert!(
+            !std::path::Path::new(&passfile).exists(),
+            "the password file outlived the lab"
+        );
         assert!(self.env.labs_of(pid).is_empty());
     }
 }
@@ -74,10 +87,19 @@ fn driver(variables: &BTreeMap<String, String>) -> String {
 
 fn survives_failover(backend: Backend) {
     let Some(lab) = Lab::open(backend) else { return };
-    assert_eq!((lab.psql("SHOW cluster_name"), driver(&lab.variables())), ("p".to_owned(), "p".to_owned()));
+    assert_eq!(
+        (lab.psql("SHOW cluster_name"), driver(&lab.variables())),
+        ("p".to_owned(), "p".to_owned())
+    );
     let files = String::from_utf8(lab.call(&["do", "files s1"]).stdout).unwrap();
-    assert!(files.contains("standby.signal") && files.contains("primary_slot_name = s1"), "{files}");
-    assert_eq!(lab.psql("SELECT rolsuper FROM pg_roles WHERE rolname = current_user"), "f");
+    assert!(
+        files.contains("standby.signal") && files.contains("primary_slot_name = s1"),
+        "{files}"
+    );
+    assert_eq!(
+        lab.psql("SELECT rolsuper FROM pg_roles WHERE rolname = current_user"),
+        "f"
+    );
     assert_eq!(lab.call(&["run", "--", "sh", "-c", "exit 7"]).status.code(), Some(7));
     assert_eq!(lab.call(&["run", "--", "no-such-program"]).status.code(), Some(2));
     assert!(lab.call(&["run", "--", "pgbench", "-i", "-q"]).status.success());
@@ -92,7 +114,10 @@ fn survives_failover(backend: Backend) {
     let ended = bench.wait_with_output().unwrap();
     let printed = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert_eq!(ended.status.code(), Some(2), "as pgbench itself ends: {printed}");
-    assert!(printed.contains("meanwhile in the lab") && printed.contains("p is killed"), "{printed}");
+    assert!(
+        printed.contains("meanwhile in the lab") && printed.contains("p is killed"),
+        "{printed}"
+    );
 
     assert!(lab.call(&["do", "failover"]).status.success());
     let now = lab.psql("SHOW cluster_name");
@@ -100,11 +125,22 @@ fn survives_failover(backend: Backend) {
     assert_eq!(driver(&lab.variables()), now);
     // A stopped node refuses connections like a real server, so libpq tries the next host.
     let variables = lab.variables();
-    assert!(variables["PGPORT"].parse::<u16>().is_ok(), "some drivers take no list: {variables:?}");
+    assert!(
+        variables["PGPORT"].parse::<u16>().is_ok(),
+        "some drivers take no list: {variables:?}"
+    );
     let (_, nodes) = variables["PGHOST"].split_once(',').unwrap();
-    let nodes = format!("host={nodes} port={} target_session_attrs=read-write", variables["PGPORT"]);
+    let nodes = format!(
+        "host={nodes} port={} target_session_attrs=read-write",
+        variables["PGPORT"]
+    );
     let found = lab.call(&["run", "--quiet", "--", "psql", &nodes, "-XAtc", "SHOW cluster_name"]);
-    assert_eq!(String::from_utf8_lossy(&found.stdout).trim(), now, "{}", String::from_utf8_lossy(&found.stderr));
+    assert_eq!(
+        String::from_utf8_lossy(&found.stdout).trim(),
+        now,
+        "{}",
+        String::from_utf8_lossy(&found.stderr)
+    );
 
     // A client link fault affects every application.
     assert!(lab.call(&["do", &format!("cut client {now}")]).status.success());
@@ -117,7 +153,9 @@ fn survives_failover(backend: Backend) {
 /// `replab run --fresh` starts a cluster, runs the application and removes the cluster. Concurrent runs are isolated.
 #[test]
 fn run_provides_a_fresh_cluster() {
-    let (Some(env), Some(programs)) = (TestEnv::on(Backend::Process), pgserver::programs_or_skip()) else { return };
+    let (Some(env), Some(programs)) = (TestEnv::on(Backend::Process), pgserver::programs_or_skip()) else {
+        return;
+    };
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     // As a driver that knows nothing but the address: no other variable of libpq's is there.
     let script = r#"env -i PATH="$PATH" psql "$DATABASE_URL" -XAtqc 'CREATE TABLE mine (id int)' -c 'CREATE SCHEMA own' -c 'CREATE DATABASE other' -c 'SELECT 40 + 2'
@@ -136,7 +174,12 @@ exit 7"#;
             "-c",
             script,
         ]);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap()
     };
     for child in [start(), start()] {
         let pid = child.id();
@@ -154,9 +197,16 @@ fn without_a_lab_the_environment_is_an_error_for_a_shell() {
     let env = TestEnv::prepared(Backend::Process);
     let script = r#"eval "$("$0" env)" && echo went on"#;
     let mut command = Command::new("sh");
-    let output = command.args(["-c", script, env!("CARGO_BIN_EXE_replab")]).envs(env.env()).output().unwrap();
+    let output = command
+        .args(["-c", script, env!("CARGO_BIN_EXE_replab")])
+        .envs(env.env())
+        .output()
+        .unwrap();
     assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
-    assert!(String::from_utf8_lossy(&output.stderr).contains("replab up"), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("replab up"),
+        "{output:?}"
+    );
 }
 
 #[test]

@@ -57,8 +57,13 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
         browser.until(PLAYS);
         (0..6).for_each(|_| browser.press(">"));
         let mut is_first = true;
-        let texts: Vec<usize> = (0..script.steps.len()).filter(|at| script.steps[*at].is_text()).collect();
-        let questions = texts.iter().filter(|at| script.question_at_step(**at).is_some()).count();
+        let texts: Vec<usize> = (0..script.steps.len())
+            .filter(|at| script.steps[*at].is_text())
+            .collect();
+        let questions = texts
+            .iter()
+            .filter(|at| script.question_at_step(**at).is_some())
+            .count();
         for &at in &texts[..texts.len() - 1] {
             browser.until(&format!("{TEXT}.dataset.step == {at} && {STOPPED}"));
             browser.until(FITS);
@@ -81,10 +86,17 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
         }
         browser.until_text(&format!("You answered 1 of {questions} questions correctly"));
         browser.until_text("replab play 08");
-        for (button, order) in [("#back", texts.iter().rev().collect::<Vec<_>>()), ("#next", texts.iter().collect())] {
+        for (button, order) in [
+            ("#back", texts.iter().rev().collect::<Vec<_>>()),
+            ("#next", texts.iter().collect()),
+        ] {
             for at in &order[1..] {
                 browser.click(button);
-                assert_eq!(browser.eval(&format!("Number({TEXT}.dataset.step)")), **at, "{button} moves by one text");
+                assert_eq!(
+                    browser.eval(&format!("Number({TEXT}.dataset.step)")),
+                    **at,
+                    "{button} moves by one text"
+                );
             }
         }
         let end = browser.eval("$('screen').innerText");
@@ -101,13 +113,19 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
 fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
     let env = TestEnv::prepared(Backend::Process);
     let recordings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
-    run(&env, &["course", "site", "51", "52", "--from", recordings.to_str().unwrap()]);
+    run(
+        &env,
+        &["course", "site", "51", "52", "--from", recordings.to_str().unwrap()],
+    );
     let mut browser = Browser::start((390, 720));
     browser.open(&url(&env, "site/51-lose-nothing-while-p-dies.html"));
     browser.until(PLAYS);
     browser.until_text("Prepare the cluster");
     let text = browser.text().to_lowercase();
-    assert!(!text.contains("any 1") && !text.contains("look here") && text.contains("play the solution"), "{text}");
+    assert!(
+        !text.contains("any 1") && !text.contains("look here") && text.contains("play the solution"),
+        "{text}"
+    );
     browser.click("article:not([hidden]) .solution summary");
     browser.until_text("sync any 1 (s1, s2)");
     // Setting the rule took milliseconds, and is still shown five frames later.
@@ -130,14 +148,24 @@ fn transcripts_and_recipes_fit_a_phone() {
     browser.open(&url(&env, "35.html"));
     browser.until(PLAYS);
     let mut seen = String::new();
-    for _ in 1..browser.eval("document.querySelectorAll('article').length").as_u64().unwrap() {
+    for _ in 1..browser
+        .eval("document.querySelectorAll('article').length")
+        .as_u64()
+        .unwrap()
+    {
         browser.click("#next");
         browser.until(FITS);
         seen += browser.eval(&format!("{TEXT}.innerText")).as_str().unwrap();
     }
     browser.screenshot("recipe-390");
-    assert!(seen.contains("s2$ pg_dump -t shop_orders") && seen.contains("COPY 2"), "{seen}");
-    assert_eq!(browser.eval(&format!("{TEXT}.querySelector('a').hostname")), "www.postgresql.org");
+    assert!(
+        seen.contains("s2$ pg_dump -t shop_orders") && seen.contains("COPY 2"),
+        "{seen}"
+    );
+    assert_eq!(
+        browser.eval(&format!("{TEXT}.querySelector('a').hostname")),
+        "www.postgresql.org"
+    );
 }
 
 #[test]
@@ -149,7 +177,12 @@ fn report_page_shows_verdict_with_steps_collapsed() {
     browser.open(&url(&env, "07.html"));
     browser.until(PLAYS);
     let text = browser.text();
-    for part in ["No guarantee was broken", "What to remember", "Questions and answers", "Continue"] {
+    for part in [
+        "No guarantee was broken",
+        "What to remember",
+        "Questions and answers",
+        "Continue",
+    ] {
         assert!(text.contains(part), "{part} is not in {text}");
     }
     assert!(!text.contains("sync_state(s1)"));
@@ -182,7 +215,9 @@ fn each_page_of_the_course_opens_from_the_index() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let recorded = |text: &str| {
         run(&env, &["course", "site", &lesson(&env, "mine", text)]);
         std::fs::read(env.path().join("site/mine.replab")).unwrap()
@@ -190,20 +225,36 @@ fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
     let first = recorded(LESSON);
     assert!(recorded(LESSON) == first);
     assert!(recorded(&LESSON.replace("Welcome", "Hello")) != first);
-    assert!(std::fs::read_to_string(env.path().join("site/mine.html")).unwrap().contains("Hello"));
+    assert!(
+        std::fs::read_to_string(env.path().join("site/mine.html"))
+            .unwrap()
+            .contains("Hello")
+    );
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn viewers_follow_a_class_through_rewind_and_reconnect() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
-    let lessons = [lesson(&env, "first", LESSON), lesson(&env, "second", &LESSON.replace("Welcome", "Once more"))];
-    let mut projector =
-        Terminal::start(&env, &["class", &lessons[0], &lessons[1], "--share", "127.0.0.1:0"], (100, 30));
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let lessons = [
+        lesson(&env, "first", LESSON),
+        lesson(&env, "second", &LESSON.replace("Welcome", "Once more")),
+    ];
+    let mut projector = Terminal::start(
+        &env,
+        &["class", &lessons[0], &lessons[1], "--share", "127.0.0.1:0"],
+        (100, 30),
+    );
     let shared = Shared::on(&mut projector);
     let (_upstream, dialled) = tokio::sync::watch::channel(Some(DialTarget::Tcp(shared.at)));
     let wifi = Relay::listen_at(ListenAddress::on_loopback("127.0.0.1:0".parse().unwrap()), dialled).unwrap();
-    let viewers = [((390, 844), shared.at), ((1280, 720), shared.at), ((1280, 720), wifi.address())];
+    let viewers = [
+        ((390, 844), shared.at),
+        ((1280, 720), shared.at),
+        ((1280, 720), wifi.address()),
+    ];
     let [mut pinned, mut back, mut lost] = viewers.map(|(size, at)| {
         let mut browser = Browser::start(size);
         browser.open(&format!("http://{at}/{}", shared.word));
@@ -215,8 +266,14 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     back.click("#play");
     back.press("ArrowLeft");
     back.until_text("Viewing the past");
-    let refuses = DirectionFaults { refuse: true, ..DirectionFaults::default() };
-    wifi.set_faults(RelayFaults { up: refuses, down: refuses });
+    let refuses = DirectionFaults {
+        refuse: true,
+        ..DirectionFaults::default()
+    };
+    wifi.set_faults(RelayFaults {
+        up: refuses,
+        down: refuses,
+    });
     lost.until_text("No connection");
 
     projector.keys(" ");
@@ -227,7 +284,11 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     projector.until_text("1 stuck");
     pinned.until(FITS);
     assert!(!back.text().contains("Do commits wait") && !lost.text().contains("Do commits wait"));
-    for (browser, name) in [(&mut pinned, "live-vote"), (&mut back, "live-past"), (&mut lost, "live-lost")] {
+    for (browser, name) in [
+        (&mut pinned, "live-vote"),
+        (&mut back, "live-past"),
+        (&mut lost, "live-lost"),
+    ] {
         browser.screenshot(name);
     }
     back.press("t");

@@ -28,15 +28,30 @@ fn is_for(backend: Backend, number: usize) -> bool {
 fn play_all(backend: Backend) {
     let Some(env) = TestEnv::on(backend) else { return };
     let mut failed = Vec::new();
-    for (_, file) in cases().into_iter().enumerate().filter(|(number, _)| is_for(backend, *number)) {
-        let out = env.replab(&["play", file.to_str().unwrap(), "--headless"]).output().unwrap();
+    for (_, file) in cases()
+        .into_iter()
+        .enumerate()
+        .filter(|(number, _)| is_for(backend, *number))
+    {
+        let out = env
+            .replab(&["play", file.to_str().unwrap(), "--headless"])
+            .output()
+            .unwrap();
         // The programs of Debian 12 are of 15.
         let too_old = backend == Backend::Process && String::from_utf8_lossy(&out.stderr).contains(" or newer");
         if too_old {
-            assert!(fs::read_to_string(&file).unwrap().contains("\nrequires = "), "{}", file.display());
+            assert!(
+                fs::read_to_string(&file).unwrap().contains("\nrequires = "),
+                "{}",
+                file.display()
+            );
             assert_eq!(out.status.code(), Some(4), "{}", file.display());
         } else if !out.status.success() {
-            let printed = format!("{}\n{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+            let printed = format!(
+                "{}\n{}",
+                String::from_utf8_lossy(&out.stdout),
+                String::from_utf8_lossy(&out.stderr)
+            );
             failed.push(format!("{} {backend:?}: {}\n{printed}", file.display(), out.status));
         }
     }

@@ -27,13 +27,24 @@ struct ChaosRun {
 impl ChaosRun {
     fn start(env: &TestEnv, words: &[&str]) -> Self {
         let mut command = env.replab(words);
-        command.current_dir(env.path()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .current_dir(env.path())
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         let child = command.spawn().unwrap();
-        let mut run = Self { child, labs: BTreeSet::new() };
+        let mut run = Self {
+            child,
+            labs: BTreeSet::new(),
+        };
         let end = Instant::now() + DEADLINE;
         while run.labs.is_empty() {
             assert!(Instant::now() < end, "no lab started");
-            assert!(run.child.try_wait().unwrap().is_none(), "it ended: {}", run.end(env).err);
+            assert!(
+                run.child.try_wait().unwrap().is_none(),
+                "it ended: {}",
+                run.end(env).err
+            );
             run.labs = env.labs_of(run.child.id());
         }
         run
@@ -78,23 +89,58 @@ fn has_guarantee(round: &RoundReport) -> bool {
 fn seeds_pass(backend: Backend, seeds: &[&str]) {
     let Some(env) = TestEnv::on(backend) else { return };
     for seed in seeds {
-        let words = ["chaos", "--seed", seed, "--for", "10s", "--within", WITHIN, "--report", "report.json"];
+        let words = [
+            "chaos",
+            "--seed",
+            seed,
+            "--for",
+            "10s",
+            "--within",
+            WITHIN,
+            "--report",
+            "report.json",
+        ];
         let printed = ChaosRun::start(&env, &words).end(&env);
         assert_eq!(printed.code, Some(0), "seed {seed}\n{}\n{}", printed.out, printed.err);
-        assert!(printed.out.contains(&format!("seed {seed}:")) && printed.out.contains("passed"), "{}", printed.out);
+        assert!(
+            printed.out.contains(&format!("seed {seed}:")) && printed.out.contains("passed"),
+            "{}",
+            printed.out
+        );
         let report = report(&env);
         let chaos = report.chaos.unwrap();
-        assert_eq!((report.verdict.as_str(), &chaos.failure, chaos.seed.to_string().as_str()), ("sound", &None, *seed));
+        assert_eq!(
+            (report.verdict.as_str(), &chaos.failure, chaos.seed.to_string().as_str()),
+            ("sound", &None, *seed)
+        );
         assert!(!chaos.rounds.is_empty() && report.writes.acked > 10, "{}", printed.out);
         for round in &chaos.rounds {
-            assert!(round.recovered_after_ms.is_some() && round.verdict.as_deref() == Some("sound"), "{round:?}");
+            assert!(
+                round.recovered_after_ms.is_some() && round.verdict.as_deref() == Some("sound"),
+                "{round:?}"
+            );
             assert!(!round.actions.is_empty(), "{round:?}");
-            assert!(round.guaranteed > 0 || !has_guarantee(round), "no write had a durability guarantee: {round:?}");
+            assert!(
+                round.guaranteed > 0 || !has_guarantee(round),
+                "no write had a durability guarantee: {round:?}"
+            );
         }
-        assert!(chaos.rounds.iter().any(has_guarantee) || !["5", "17"].contains(seed), "{:?}", chaos.rounds);
-        let done = chaos.rounds.iter().flat_map(|r| &r.actions).filter(|a| a.outcome == "done").count();
+        assert!(
+            chaos.rounds.iter().any(has_guarantee) || !["5", "17"].contains(seed),
+            "{:?}",
+            chaos.rounds
+        );
+        let done = chaos
+            .rounds
+            .iter()
+            .flat_map(|r| &r.actions)
+            .filter(|a| a.outcome == "done")
+            .count();
         assert!(done >= 1, "{}", printed.out);
-        assert!(!env.path().join(format!("chaos-{seed}.toml")).exists(), "nothing failed");
+        assert!(
+            !env.path().join(format!("chaos-{seed}.toml")).exists(),
+            "nothing failed"
+        );
     }
 }
 
@@ -126,7 +172,9 @@ fn seeds_pass_in_docker_18() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn injected_defect_is_found_and_reproducible() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let words = "chaos --seed 9 --faults slow --within 8s --set recovery_min_apply_delay=10min --report report.json";
     let words: Vec<&str> = words.split(' ').collect();
     let printed = ChaosRun::start(&env, &words).end(&env);
@@ -147,7 +195,9 @@ fn injected_defect_is_found_and_reproducible() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn signal_stops_chaos_without_leftovers() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143)] {
         let mut run = ChaosRun::start(&env, &["chaos", "--seed", "6", "--for", "1m", "--within", WITHIN]);
         let mut lines = BufReader::new(run.child.stdout.take().unwrap());
@@ -167,7 +217,10 @@ fn signal_stops_chaos_without_leftovers() {
 fn invalid_options_are_rejected() {
     let env = TestEnv::prepared(Backend::Process);
     for (words, part) in [
-        (&["chaos", "--faults", "fire"][..], "possible values: kill, stop, freeze"),
+        (
+            &["chaos", "--faults", "fire"][..],
+            "possible values: kill, stop, freeze",
+        ),
         (&["chaos", "--for", "soon"], "for example 30s or 2m"),
         (&["chaos", "--standbys", "0"], "1..=16"),
         (&["chaos", "--read-only"], "omit --read-only"),
@@ -192,7 +245,9 @@ fn docs_list_every_fault_kind() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn multi_primary_copies_converge() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     let printed = ChaosRun::start(&env, &["chaos", "--masters", "2", "--seed", "2", "--for", "15s"]).end(&env);
     assert_eq!(printed.code, Some(0), "{printed:?}");
     assert!(

@@ -15,11 +15,26 @@ fn solve(env: &TestEnv, pair: &mut Terminal, task: &str, command: &str) {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
-    let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else { return };
+    let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else {
+        return;
+    };
     let exercise =
         |env: &TestEnv, name: &str| lesson(env, name, &EXERCISE.replace("Set a rule", &format!("Task {name}")));
-    let plan = [lesson(&env, "talk", LESSON), exercise(&env, "one"), exercise(&env, "two"), exercise(&env, "three")];
-    let words = ["class", &plan[0], &plan[1], &plan[2], &plan[3], "--share", "127.0.0.1:0"];
+    let plan = [
+        lesson(&env, "talk", LESSON),
+        exercise(&env, "one"),
+        exercise(&env, "two"),
+        exercise(&env, "three"),
+    ];
+    let words = [
+        "class",
+        &plan[0],
+        &plan[1],
+        &plan[2],
+        &plan[3],
+        "--share",
+        "127.0.0.1:0",
+    ];
     let mut projector = Terminal::start(&env, &words, (100, 30));
     let shared = Shared::on(&mut projector);
     projector.until_text("Space  continues");

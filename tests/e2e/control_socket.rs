@@ -20,22 +20,35 @@ use crate::support::terminal::{DEADLINE, Terminal};
 /// If another client already performed the lesson's next action, the lesson stops and says so.
 #[test]
 fn lesson_stops_when_its_action_was_done_externally() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let file = env.path().join("lesson.toml");
     let steps = "[[step]]\nwait = \"faults > 0\"\nwithin = \"1min\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nsay = \"Taught.\"\n";
     fs::write(&file, format!("title = \"T\"\nsummary = \"S\"\n{steps}")).unwrap();
     let words = ["play", file.to_str().unwrap(), "--headless"];
-    let mut child = env.replab(&words).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut child = env
+        .replab(&words)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap());
     let mut text = String::new();
     while !text.contains("nodes are up") {
-        assert!(lines.read_line(&mut text).unwrap() > 0, "the lab did not come up: {text}");
+        assert!(
+            lines.read_line(&mut text).unwrap() > 0,
+            "the lab did not come up: {text}"
+        );
     }
     let frozen = run_do(&env, &["freeze s1"]);
     assert_eq!(frozen.code, 0, "{}", frozen.err);
     lines.read_to_string(&mut text).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(1), "{text}");
-    assert!(text.contains("the lesson stops here, at step 2 of 3") && !text.contains("Taught."), "{text}");
+    assert!(
+        text.contains("the lesson stops here, at step 2 of 3") && !text.contains("Taught."),
+        "{text}"
+    );
     assert!(text.contains("s1 is frozen; `thaw s1` first"), "{text}");
 }
 
@@ -47,7 +60,11 @@ struct DoOutput {
 
 fn capture(output: Output) -> DoOutput {
     let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-    DoOutput { code: output.status.code().unwrap(), out, err }
+    DoOutput {
+        code: output.status.code().unwrap(),
+        out,
+        err,
+    }
 }
 
 /// `replab do` with these arguments.
@@ -69,18 +86,33 @@ fn send(socket: &Path, bytes: &[u8]) -> String {
 
 #[test]
 fn socket_accepts_commands_and_survives_garbage() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let none = run_do(&env, &["kill p"]);
     assert!(none.code == 2 && none.err.contains("replab up"), "{}", none.err);
     let mut lab = BackgroundLab::start(&env, &["--standbys", "1"]);
 
     let frozen = run_do(&env, &["freeze", "s1"]);
     assert_eq!((frozen.code, frozen.err.as_str()), (0, ""), "{}", frozen.out);
-    assert!(frozen.out.contains("do    freeze s1") && frozen.out.contains("lab   s1"), "{}", frozen.out);
+    assert!(
+        frozen.out.contains("do    freeze s1") && frozen.out.contains("lab   s1"),
+        "{}",
+        frozen.out
+    );
     let again = run_do(&env, &["freeze s1"]);
-    assert!(again.code == 1 && again.err.contains("s1 is frozen; `thaw s1` first"), "{} {}", again.code, again.err);
+    assert!(
+        again.code == 1 && again.err.contains("s1 is frozen; `thaw s1` first"),
+        "{} {}",
+        again.code,
+        again.err
+    );
     let wrong = run_do(&env, &["frezze s1"]);
-    assert!(wrong.code == 2 && wrong.err.contains("did you mean `freeze`"), "{}", wrong.err);
+    assert!(
+        wrong.code == 2 && wrong.err.contains("did you mean `freeze`"),
+        "{}",
+        wrong.err
+    );
     let other = run_do(&env, &["--lab", "00000000", "kill p"]);
     assert!(other.code == 2 && other.err.contains(&lab.lab), "{}", other.err);
     let rows = run_do(&env, &["--quiet", "sql p SELECT 40 + 2 AS answer"]);
@@ -92,9 +124,18 @@ fn socket_accepts_commands_and_survives_garbage() {
     let socket = lab.socket(&env);
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode(&socket), mode(socket.parent().unwrap())), (0o600, 0o700));
-    assert_eq!(fs::metadata(&socket).unwrap().uid(), rustix::process::geteuid().as_raw());
-    let newer = send(&socket, b"{\"replab_socket\":2,\"replab\":\"9.0.0\",\"ask\":\"notes\"}\n");
-    assert!(newer.contains("\"replab_socket\":1") && newer.contains("use the replab that opened the lab"), "{newer}");
+    assert_eq!(
+        fs::metadata(&socket).unwrap().uid(),
+        rustix::process::geteuid().as_raw()
+    );
+    let newer = send(
+        &socket,
+        b"{\"replab_socket\":2,\"replab\":\"9.0.0\",\"ask\":\"notes\"}\n",
+    );
+    assert!(
+        newer.contains("\"replab_socket\":1") && newer.contains("use the replab that opened the lab"),
+        "{newer}"
+    );
     let long = vec![b'x'; 300_000];
     let planted: [&[u8]; 7] = [
         b"",
@@ -111,19 +152,39 @@ fn socket_accepts_commands_and_survives_garbage() {
     }
     let healed = run_do(&env, &["--json", "thaw s1"]);
     let reply: serde_json::Value = serde_json::from_str(&healed.out).unwrap();
-    assert!(healed.code == 0 && reply["ok"] == true && reply["error"].is_null(), "{}", healed.out);
+    assert!(
+        healed.code == 0 && reply["ok"] == true && reply["error"].is_null(),
+        "{}",
+        healed.out
+    );
 
     let mut second = BackgroundLab::start(&env, &["--standbys", "1", "--read-only"]);
     let several = run_do(&env, &["kill p"]);
-    assert!(several.code == 2 && several.err.contains("choose one: --lab"), "{}", several.err);
+    assert!(
+        several.code == 2 && several.err.contains("choose one: --lab"),
+        "{}",
+        several.err
+    );
     let refused = run_do(&env, &["--lab", &second.lab, "kill p"]);
-    assert!(refused.code == 1 && refused.err.contains("this lab is read-only"), "{}", refused.err);
+    assert!(
+        refused.code == 1 && refused.err.contains("this lab is read-only"),
+        "{}",
+        refused.err
+    );
     let second_socket = second.socket(&env);
     assert_eq!(second.terminate(Signal::KILL), None);
     assert!(second_socket.exists());
     let cleaned = capture(env.replab(&["clean"]).output().unwrap());
-    assert!(cleaned.out.contains(&format!("removed socket of lab {}", second.lab)), "{} {}", cleaned.out, cleaned.err);
-    assert!(!second_socket.exists() && socket.exists(), "only the stale socket is removed");
+    assert!(
+        cleaned.out.contains(&format!("removed socket of lab {}", second.lab)),
+        "{} {}",
+        cleaned.out,
+        cleaned.err
+    );
+    assert!(
+        !second_socket.exists() && socket.exists(),
+        "only the stale socket is removed"
+    );
     assert_eq!(run_do(&env, &["verify"]).code, 0);
 
     assert_eq!(lab.terminate(Signal::TERM), Some(143));
@@ -150,13 +211,20 @@ say = "Hello two"
 /// The presenter's notes, on a screen and as lines, while the lesson runs in another terminal.
 #[test]
 fn the_presenter_follows_the_lesson_in_a_second_terminal() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("talk.toml");
     fs::write(&file, TALK).unwrap();
     let mut lesson = Terminal::start(&env, &["play", file.to_str().unwrap()], (160, 45));
     lesson.until_text("Space  continues");
-    let mut plain = env.replab(&["notes"]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut plain = env
+        .replab(&["notes"])
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
     let (tx, printed) = mpsc::channel();
     let output = BufReader::new(plain.stdout.take().unwrap());
     // Time out instead of waiting forever for a line.
@@ -183,7 +251,9 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     until("note  Wait for the class to vote.");
     screen.until_text("waits for an answer");
     screen.until("the note at the left edge", |s| {
-        s.lines().any(|l| l.trim() == "Wait for the class to vote.").then_some(())
+        s.lines()
+            .any(|l| l.trim() == "Wait for the class to vote.")
+            .then_some(())
     });
     let reply = run_do(&env, &["answer 2"]);
     assert_eq!(reply.code, 0, "{}", reply.err);
@@ -192,7 +262,9 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     assert_eq!(reply.code, 0, "{}", reply.err);
     // Outside the lesson the journal is on the screen.
     lesson.keys("X");
-    lesson.until("what was done from outside, by its name", |s| s.contains(" do     ").then_some(()));
+    lesson.until("what was done from outside, by its name", |s| {
+        s.contains(" do     ").then_some(())
+    });
     until("no lesson is playing");
     screen.until_text("no lesson is running");
     let labs = env.labs_of(lesson.pid());
@@ -213,7 +285,9 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn one_notes_terminal_follows_a_whole_class() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let [first, second] = ["first", "second"].map(|name| {
         let file = dir.path().join(format!("{name}.toml"));
@@ -231,7 +305,9 @@ fn one_notes_terminal_follows_a_whole_class() {
     notes.keys("SELECT 40 + 2 AS total");
     class.until_text("AS total");
     notes.keys("\r");
-    class.until("the answer as a table", |s| (s.contains("┃ total") && s.contains("┃ 42")).then_some(()));
+    class.until("the answer as a table", |s| {
+        (s.contains("┃ total") && s.contains("┃ 42")).then_some(())
+    });
     notes.keys("\x1b");
     notes.until_text("waits for Space");
     notes.until_text("Space next");

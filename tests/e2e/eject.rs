@@ -16,22 +16,52 @@ struct Cluster<'a>(&'a Path);
 impl Cluster<'_> {
     /// The plugin where there is one, else the older program.
     fn compose(&self, words: &[&str]) -> (bool, String) {
-        let has_plugin = Command::new("docker").args(["compose", "version"]).output().is_ok_and(|o| o.status.success());
+        let has_plugin = Command::new("docker")
+            .args(["compose", "version"])
+            .output()
+            .is_ok_and(|o| o.status.success());
         let mut command = Command::new(if has_plugin { "docker" } else { "docker-compose" });
-        let output = command.args(has_plugin.then_some("compose")).args(words).current_dir(self.0).output();
+        let output = command
+            .args(has_plugin.then_some("compose"))
+            .args(words)
+            .current_dir(self.0)
+            .output();
         let output = output.expect("Docker Compose: apt-get install docker-compose");
-        (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned())
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+                .trim()
+                .to_owned(),
+        )
     }
 
     /// Types the README's command that contains this text.
     fn run_from_readme(&self, part: &str) -> String {
         let readme = std::fs::read_to_string(self.0.join("README.md")).unwrap();
-        let line = readme.lines().find(|line| line.starts_with("    ") && line.contains(part)).expect(part);
-        let has_plugin = Command::new("docker").args(["compose", "version"]).output().is_ok_and(|o| o.status.success());
+        let line = readme
+            .lines()
+            .find(|line| line.starts_with("    ") && line.contains(part))
+            .expect(part);
+        let has_plugin = Command::new("docker")
+            .args(["compose", "version"])
+            .output()
+            .is_ok_and(|o| o.status.success());
         let line = line.replace("compose exec", "compose exec -T");
-        let line = if has_plugin { line } else { line.replace("docker compose", "docker-compose") };
-        let output = Command::new("sh").args(["-c", &line]).current_dir(self.0).output().unwrap();
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        let line = if has_plugin {
+            line
+        } else {
+            line.replace("docker compose", "docker-compose")
+        };
+        let output = Command::new("sh")
+            .args(["-c", &line])
+            .current_dir(self.0)
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success(),
+            "{line}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
@@ -46,7 +76,11 @@ impl Cluster<'_> {
             if printed == wanted {
                 return;
             }
-            assert!(Instant::now() < end, "{node}, {sql}: {printed}\n{}", self.compose(&["logs", "--tail", "20"]).1);
+            assert!(
+                Instant::now() < end,
+                "{node}, {sql}: {printed}\n{}",
+                self.compose(&["logs", "--tail", "20"]).1
+            );
             std::thread::sleep(Duration::from_millis(200));
         }
     }
@@ -61,7 +95,13 @@ impl Drop for Cluster<'_> {
 
 fn eject(dir: &Path, image: &str, words: &[&str]) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-    let done = command.arg("eject").arg(dir).args(["--image", image]).args(words).output().unwrap();
+    let done = command
+        .arg("eject")
+        .arg(dir)
+        .args(["--image", image])
+        .args(words)
+        .output()
+        .unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let passwords = dir.join(".env").metadata().unwrap().permissions();
     assert_eq!(passwords.mode() & 0o777, 0o600);
@@ -70,7 +110,10 @@ fn eject(dir: &Path, image: &str, words: &[&str]) {
 /// Whether Docker Compose is here; if not, the test is skipped.
 fn has_compose() -> bool {
     let answers = |program: &str, words: &[&str]| {
-        Command::new(program).args(words).output().is_ok_and(|output| output.status.success())
+        Command::new(program)
+            .args(words)
+            .output()
+            .is_ok_and(|output| output.status.success())
     };
     let found = answers("docker", &["compose", "version"]) || answers("docker-compose", &["version"]);
     crate::support::skip::require(found, "needs Docker Compose")
@@ -82,16 +125,32 @@ fn rejoins_as_standby(cluster: &Cluster<'_>) {
     cluster.until("s1", "SELECT pg_promote()", "t");
     cluster.compose(&["up", "-d", "p"]);
     let end = Instant::now() + TIMEOUT;
-    while !cluster.compose(&["logs", "p"]).1.contains("s1 was promoted. p does not start") {
+    while !cluster
+        .compose(&["logs", "p"])
+        .1
+        .contains("s1 was promoted. p does not start")
+    {
         assert!(Instant::now() < end, "{}", cluster.compose(&["logs", "p"]).1);
     }
     cluster.compose(&["rm", "-sf", "p"]);
     let readme = std::fs::read_to_string(cluster.0.join("README.md")).unwrap();
-    let volume = readme.split("docker volume rm ").nth(1).unwrap().split("NODE").next().unwrap().to_owned() + "p-data";
+    let volume = readme
+        .split("docker volume rm ")
+        .nth(1)
+        .unwrap()
+        .split("NODE")
+        .next()
+        .unwrap()
+        .to_owned()
+        + "p-data";
     let removed = Command::new("docker").args(["volume", "rm", &volume]).output().unwrap();
     assert!(removed.status.success(), "{}", String::from_utf8_lossy(&removed.stderr));
     cluster.compose(&["up", "-d", "p"]);
-    cluster.until("s1", "SELECT count(*) FROM pg_stat_replication WHERE application_name = 'p'", "1");
+    cluster.until(
+        "s1",
+        "SELECT count(*) FROM pg_stat_replication WHERE application_name = 'p'",
+        "1",
+    );
 }
 
 /// Types the README's commands, in a cluster with a synchronous rule and two servers that archive.
@@ -104,7 +163,11 @@ fn ejected_cluster_archives_and_restores() {
     let _ports = crate::support::env::lock("ejected-ports");
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().join("replab-ejected-archive");
-    eject(&dir, "replab/postgres:18", &["--standbys", "1", "--sync", "any 1 (s1)", "--archive=always"]);
+    eject(
+        &dir,
+        "replab/postgres:18",
+        &["--standbys", "1", "--sync", "any 1 (s1)", "--archive=always"],
+    );
     let cluster = Cluster(&dir);
     assert!(cluster.compose(&["up", "-d"]).0);
     // initdb and the standby's copy flush every file, which takes minutes on a busy disk.
@@ -125,12 +188,29 @@ fn ejected_cluster_archives_and_restores() {
     assert!(notes.contains("before") && !notes.contains("after"), "{notes}");
     cluster.run_from_readme("restored-copy psql -U postgres -c 'SELECT pg_promote()'");
     // Its commit waits for no standby, and its timeline stays out of the archive.
-    cluster.until("restored-copy", "INSERT INTO notes (note) VALUES ('copy')", "INSERT 0 1");
-    cluster.until("p", "SELECT count(*) FROM pg_ls_dir('/store/wal') name WHERE name LIKE '00000002%'", "0");
+    cluster.until(
+        "restored-copy",
+        "INSERT INTO notes (note) VALUES ('copy')",
+        "INSERT 0 1",
+    );
+    cluster.until(
+        "p",
+        "SELECT count(*) FROM pg_ls_dir('/store/wal') name WHERE name LIKE '00000002%'",
+        "0",
+    );
     cluster.run_from_readme("rm -sfv restored-copy");
     let mut latest = Command::new("sh");
     let up = "docker compose up -d restored-copy || docker-compose up -d restored-copy";
-    assert!(latest.args(["-c", up]).env("BACKUP", "b1").current_dir(&dir).output().unwrap().status.success());
+    assert!(
+        latest
+            .args(["-c", up])
+            .env("BACKUP", "b1")
+            .current_dir(&dir)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
     let state = "SELECT pg_is_in_recovery(), string_agg(note, ' ' ORDER BY note) FROM notes";
     cluster.until("restored-copy", state, "f|after before");
 }
@@ -146,16 +226,32 @@ fn ejected_cluster_runs_without_replab() {
     let _ports = crate::support::env::lock("ejected-ports");
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().join("replab-ejected-not-started");
-    eject(&dir, "replab/postgres:18", &["--sync", "any 1 (s1, s2)", "--set", "work_mem=8MB"]);
+    eject(
+        &dir,
+        "replab/postgres:18",
+        &["--sync", "any 1 (s1, s2)", "--set", "work_mem=8MB"],
+    );
     let settings = std::fs::read_to_string(dir.join("p.conf")).unwrap();
-    assert!(settings.contains("work_mem = '8MB'\n") && settings.contains("= 'ANY 1 (s1, s2)'\n"), "{settings}");
+    assert!(
+        settings.contains("work_mem = '8MB'\n") && settings.contains("= 'ANY 1 (s1, s2)'\n"),
+        "{settings}"
+    );
     let dir = tmp.path().join("replab-ejected-standbys");
     // The rule is in force from the start.
     let lab = Lab::open(Backend::Docker(18)).expect("its image is here");
     let eject_it = format!("eject {}", dir.display());
-    for command in ["set work_mem 8MB", "set hot_standby_feedback on on s2", "add s3 from s2", &eject_it] {
+    for command in [
+        "set work_mem 8MB",
+        "set hot_standby_feedback on on s2",
+        "add s3 from s2",
+        &eject_it,
+    ] {
         let done = lab.call(&["do", command]);
-        assert!(done.status.success(), "{command}: {}", String::from_utf8_lossy(&done.stderr));
+        assert!(
+            done.status.success(),
+            "{command}: {}",
+            String::from_utf8_lossy(&done.stderr)
+        );
     }
     assert!(!lab.call(&["do", &eject_it]).status.success(), "there are files by now");
     lab.close();
@@ -185,7 +281,11 @@ fn ejected_cluster_runs_without_replab() {
         format!("[[node]]\nname = \"{name}\"\ngroup = \"{name}\"\n[[node]]\nname = \"{name}1\"\nfollows = \"{name}\"\n")
     };
     let subscription = |from: &str, to: &str| format!("[[subscription]]\nfrom = \"{from}\"\nto = \"{to}\"\n");
-    std::fs::write(&topology, group("a") + &group("b") + &subscription("a", "b") + &subscription("b", "a")).unwrap();
+    std::fs::write(
+        &topology,
+        group("a") + &group("b") + &subscription("a", "b") + &subscription("b", "a"),
+    )
+    .unwrap();
     eject(&dir, "replab/postgres:17", &["--topology", topology.to_str().unwrap()]);
     let cluster = Cluster(&dir);
     assert!(cluster.compose(&["up", "-d"]).0);
@@ -195,7 +295,16 @@ fn ejected_cluster_runs_without_replab() {
     let joined = Command::new("sh").arg(dir.join("subscribe.sh")).output().unwrap();
     assert!(joined.status.success(), "{}", String::from_utf8_lossy(&joined.stderr));
     for node in ["a", "b"] {
-        cluster.compose(&["exec", "-T", node, "psql", "-U", "postgres", "-c", "INSERT INTO notes (note) VALUES ('x')"]);
+        cluster.compose(&[
+            "exec",
+            "-T",
+            node,
+            "psql",
+            "-U",
+            "postgres",
+            "-c",
+            "INSERT INTO notes (note) VALUES ('x')",
+        ]);
     }
     for node in ["a", "b", "a1", "b1"] {
         cluster.until(node, "SELECT count(*) FROM notes", "2");

@@ -18,7 +18,9 @@ fn play(engine: &str, lessons: &str) -> Option<Output> {
 }
 
 fn output_text(output: &Output) -> String {
-    [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned()).concat()
+    [&output.stdout, &output.stderr]
+        .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+        .concat()
 }
 
 #[track_caller]
@@ -60,7 +62,9 @@ for host in stranger nobody; do
     DOCKER_HOST=ssh://root@$host "$0" play 01 --headless --runtime docker
 done"#
     );
-    let Some(output) = run("docker-28-ssh", &script) else { return };
+    let Some(output) = run("docker-28-ssh", &script) else {
+        return;
+    };
     let printed = output_text(&output);
     for part in [
         "a sidecar container relays the links between the nodes, because replab reaches the engine over the network",
@@ -112,7 +116,9 @@ fn an_engine_by_tcp_plays_the_old_primarys_return() {
         "LESSONS='22'\n{PLAY}\nDOCKER_CERT_PATH=$FAR_KEYS/wrong \"$0\" play 01 --headless --runtime docker\n\
          DOCKER_TLS_VERIFY= \"$0\" play 01 --headless --runtime docker"
     );
-    let Some(output) = run("docker-28-tls", &script) else { return };
+    let Some(output) = run("docker-28-tls", &script) else {
+        return;
+    };
     let printed = output_text(&output);
     for part in [
         "lesson 22 ended with 0",
@@ -130,9 +136,14 @@ fn an_engine_by_tcp_plays_the_old_primarys_return() {
 #[ignore = "long: the extended suite runs it"]
 fn rootless_podman_5_reports_its_limits() {
     let script = format!("LESSONS='01 22 10'\n{PLAY}\n\"$0\" doctor | grep freeze");
-    let Some(output) = run("podman-5-rootless", &script) else { return };
+    let Some(output) = run("podman-5-rootless", &script) else {
+        return;
+    };
     let printed = output_text(&output);
-    assert!(printed.contains("lesson 01 ended with 0") && printed.contains("lesson 22 ended with 0"), "{printed}");
+    assert!(
+        printed.contains("lesson 01 ended with 0") && printed.contains("lesson 22 ended with 0"),
+        "{printed}"
+    );
     assert!(printed.contains("left: 0 containers"), "{printed}");
     // With cgroup v2, rootless containers can be frozen.
     if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
@@ -142,7 +153,10 @@ fn rootless_podman_5_reports_its_limits() {
         let sentence = "this engine can't freeze containers: ";
         let (played, doctor) = printed.split_once("left: 0 containers").unwrap_or_default();
         let (_, refused) = played.split_once("lesson 01 ended").unwrap_or_default();
-        assert!(refused.contains(sentence) && doctor.contains(sentence), "the lesson and doctor say so: {printed}");
+        assert!(
+            refused.contains(sentence) && doctor.contains(sentence),
+            "the lesson and doctor say so: {printed}"
+        );
     }
 }
 
@@ -172,8 +186,14 @@ echo "seen: $seen"
 echo "left: $(docker ps -aq | wc -l) containers""#;
     let Some(output) = run("docker-28", script) else { return };
     let printed = output_text(&output);
-    assert!(printed.contains("seen: s1 sync, s2 potential") && printed.contains("left: 0 containers"), "{printed}");
-    assert!(printed.lines().any(|line| line.starts_with("2.")), "the second Compose: {printed}");
+    assert!(
+        printed.contains("seen: s1 sync, s2 potential") && printed.contains("left: 0 containers"),
+        "{printed}"
+    );
+    assert!(
+        printed.lines().any(|line| line.starts_with("2.")),
+        "the second Compose: {printed}"
+    );
 }
 
 /// Waits for a message in the lab's output: a connection dropped by a firewall is retried up to 32 s later.
@@ -211,15 +231,23 @@ kill %1
 wait %1
 echo "ended with $?""#
     );
-    let Some(output) = run("docker-28", &script) else { return };
+    let Some(output) = run("docker-28", &script) else {
+        return;
+    };
     let printed = output_text(&output);
-    assert!(!printed.contains("never logged") && printed.contains("ended with 143"), "{printed}");
+    assert!(
+        !printed.contains("never logged") && printed.contains("ended with 143"),
+        "{printed}"
+    );
     for standby in ["s1", "s2"] {
         let text =
             format!("no connection of {standby} has reached this host, though nothing is wrong with its link to p");
         assert_eq!(printed.matches(&text).count(), 1, "{printed}");
     }
-    assert!(printed.contains("(sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT)"), "the fix is missing: {printed}");
+    assert!(
+        printed.contains("(sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT)"),
+        "the fix is missing: {printed}"
+    );
 }
 
 /// Here several log lines share a timestamp, and refusals are worded differently. Then a firewall drops traffic from containers to this host.
@@ -240,9 +268,15 @@ LESSONS='07'
     let (before, after) = printed.split_once("lesson 22 ended with 0").expect(&printed);
     let sidecar = "a sidecar container relays the links between the nodes";
     assert!(!before.contains(sidecar) && after.contains(sidecar), "{printed}");
-    assert!(after.contains("lesson 07 ended with 0") && after.contains("a firewall drops it"), "{printed}");
+    assert!(
+        after.contains("lesson 07 ended with 0") && after.contains("a firewall drops it"),
+        "{printed}"
+    );
     assert_eq!(after.matches("left: 0 containers").count(), 2, "{printed}");
-    assert!(after.contains("ok   ports") && after.contains("no   links"), "{printed}");
+    assert!(
+        after.contains("ok   ports") && after.contains("no   links"),
+        "{printed}"
+    );
     assert!(after.contains("sudo iptables -I INPUT -i podman+"), "{printed}");
 }
 
@@ -260,5 +294,8 @@ fn podman_4_reuses_its_template() {
     let printed = String::from_utf8_lossy(&output.stdout);
     assert_eq!(printed.matches("lesson 01 ended with 0").count(), 2, "{printed}");
     assert!(printed.contains("left: 0 containers\n1\n"), "one template: {printed}");
-    assert!(printed.contains("cleaned with 0") && printed.ends_with("\n0\n"), "no template is left: {printed}");
+    assert!(
+        printed.contains("cleaned with 0") && printed.ends_with("\n0\n"),
+        "no template is left: {printed}"
+    );
 }

@@ -28,7 +28,15 @@ const SCHEMA: &str = "\u{feff}-- Aufträge\r\nCREATE TABLE keyed (n int PRIMARY 
 
 fn command(env: &TestEnv, options: &str, script: &str) -> Command {
     std::fs::write(env.path().join("schema.sql"), SCHEMA).unwrap();
-    let mut command = env.replab(&["exam", "--schema", "schema.sql", "--outage", "3s", "--report", "exam.json"]);
+    let mut command = env.replab(&[
+        "exam",
+        "--schema",
+        "schema.sql",
+        "--outage",
+        "3s",
+        "--report",
+        "exam.json",
+    ]);
     // `--warm-up` may be given only once. Tests of the default say "default".
     let options = match options.strip_suffix("--warm-up default") {
         Some(others) => others.to_owned(),
@@ -45,7 +53,12 @@ fn command(env: &TestEnv, options: &str, script: &str) -> Command {
 
 pub(super) fn exam(env: &TestEnv, options: &str, script: &str, code: i32) -> ExamReport {
     let out = command(env, options, script).output().unwrap();
-    assert_eq!(out.status.code(), Some(code), "{}", String::from_utf8_lossy(&[out.stdout, out.stderr].concat()));
+    assert_eq!(
+        out.status.code(),
+        Some(code),
+        "{}",
+        String::from_utf8_lossy(&[out.stdout, out.stderr].concat())
+    );
     assert!(env.lab_dirs_are_empty());
     serde_json::from_str(&read(env, "exam.json")).unwrap()
 }
@@ -55,22 +68,31 @@ pub(super) fn read(env: &TestEnv, file: &str) -> String {
 }
 
 fn with(report: &ExamReport, grade: Grade) -> String {
-    let mut names: Vec<String> =
-        report.trials.iter().filter(|one| one.grade == grade).map(|one| one.trial.to_string()).collect();
+    let mut names: Vec<String> = report
+        .trials
+        .iter()
+        .filter(|one| one.grade == grade)
+        .map(|one| one.trial.to_string())
+        .collect();
     names.sort();
     names.join(" ")
 }
 
 #[test]
 fn resent_commit_is_detected_and_confirmed_by_sql() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let report = exam(&env, "--only crash --report exam.xml --report exam.html", REPEATS, 1);
     assert_eq!(report.trials[0].metrics.sent_again, Some(1), "{report:?}");
     assert!(!read(&env, "twice").is_empty());
     for (file, element) in [("exam.xml", "failure"), ("exam.html", "td")] {
         let text = read(&env, file).replace("<!DOCTYPE html>", "");
         let page = roxmltree::Document::parse(&text).unwrap();
-        let mut texts = page.descendants().filter(|node| node.has_tag_name(element)).filter_map(|node| node.text());
+        let mut texts = page
+            .descendants()
+            .filter(|node| node.has_tag_name(element))
+            .filter_map(|node| node.text());
         assert!(texts.any(|text| text.contains("inserted twice")), "{text}");
     }
 }
@@ -78,22 +100,39 @@ fn resent_commit_is_detected_and_confirmed_by_sql() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let report = exam(&env, "--recover 5s", BAD_POOL, 1);
     assert_eq!(
         [Grade::Failed, Grade::Skipped].map(|grade| with(&report, grade)),
         ["cut frozen switchover", "promotion"]
     );
-    let of = |name: &str| &report.trials.iter().find(|one| one.trial.to_string() == name).unwrap().metrics;
-    assert_eq!((of("switchover").stale_connections, of("frozen").hanging_connections), (3, 3));
+    let of = |name: &str| {
+        &report
+            .trials
+            .iter()
+            .find(|one| one.trial.to_string() == name)
+            .unwrap()
+            .metrics
+    };
+    assert_eq!(
+        (of("switchover").stale_connections, of("frozen").hanging_connections),
+        (3, 3)
+    );
     assert_eq!(of("cut").hanging_connections, 3);
-    assert!(of("full").errors.contains_key("53300") && of("outage").outage_ms >= 3_000, "{report:?}");
+    assert!(
+        of("full").errors.contains_key("53300") && of("outage").outage_ms >= 3_000,
+        "{report:?}"
+    );
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn standby_accepts_clients_that_a_full_primary_rejects() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     // As psycopg does with a list of hosts. libpq itself tries no other host after an error of a server.
     let script = r#"for host in $REPLAB_NODE_P $REPLAB_NODE_P $REPLAB_NODE_S1; do
         while echo 'INSERT INTO loose VALUES (1);'; do sleep 0.1; done | psql -X "postgresql://$host/lab"
@@ -105,34 +144,64 @@ fn standby_accepts_clients_that_a_full_primary_rejects() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn correct_application_passes_all_trials_in_containers() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
-    assert_eq!(exam(&env, "--seed 2", GOOD, 0).count_trials_with_grade(Grade::Passed), 8);
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
+    assert_eq!(
+        exam(&env, "--seed 2", GOOD, 0).count_trials_with_grade(Grade::Passed),
+        8
+    );
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn application_must_switch_to_another_primary() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
-    assert_eq!(with(&exam(&env, "--masters 2", GOOD, 0), Grade::Skipped), "promotion switchover");
-    exam(&env, "--masters 2 --only crash --recover 3s", &GOOD.replace("$REPLAB_HOSTS", "${REPLAB_HOSTS%%,*}"), 1);
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
+    assert_eq!(
+        with(&exam(&env, "--masters 2", GOOD, 0), Grade::Skipped),
+        "promotion switchover"
+    );
+    exam(
+        &env,
+        "--masters 2 --only crash --recover 3s",
+        &GOOD.replace("$REPLAB_HOSTS", "${REPLAB_HOSTS%%,*}"),
+        1,
+    );
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn application_that_gives_up_or_only_reads_fails() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
-    let report = exam(&env, "--only restart", "while psql -Xc 'INSERT INTO loose VALUES (1)'; do :; done", 1);
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let report = exam(
+        &env,
+        "--only restart",
+        "while psql -Xc 'INSERT INTO loose VALUES (1)'; do :; done",
+        1,
+    );
     assert!(report.trials[0].why.contains("ended with exit code 0"), "{report:?}");
-    let picky = GOOD.replace("$REPLAB_STANDBY/lab", "$REPLAB_NODE_S1/lab?target_session_attrs=standby");
+    let picky = GOOD.replace(
+        "$REPLAB_STANDBY/lab",
+        "$REPLAB_NODE_S1/lab?target_session_attrs=standby",
+    );
     let report = exam(&env, "--only promotion --recover 5s", &picky, 1);
-    assert!(report.trials[0].why.contains("`table keyed` no longer runs"), "{report:?}");
+    assert!(
+        report.trials[0].why.contains("`table keyed` no longer runs"),
+        "{report:?}"
+    );
 }
 
 /// It asks for encryption first, as pgx does; then it migrates for a while, and then it writes seldom, by a function.
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn slow_application_is_examined_after_its_migrations() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let script = r#"psql -X sslmode=require
         for n in 1 2 3 4 5 6; do psql -X -c "CREATE TABLE t$n ()" -c "INSERT INTO keyed VALUES ($n)" || exit 9; sleep 0.4; done
         psql -Xc "CREATE FUNCTION buy() RETURNS void LANGUAGE sql AS 'INSERT INTO loose VALUES (1)'"
@@ -144,30 +213,46 @@ fn slow_application_is_examined_after_its_migrations() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn unexaminable_application_fails_no_trial() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let other = other.local_addr().unwrap();
     for (script, text) in [
-        ("echo no config; exit 3", "ended with exit code 3. It printed:\nno config"),
+        (
+            "echo no config; exit 3",
+            "ended with exit code 3. It printed:\nno config",
+        ),
         ("sleep 600", "did not connect"),
-        (&format!("psql -X postgresql://{other}/lab"), &format!("connects to {other}")),
+        (
+            &format!("psql -X postgresql://{other}/lab"),
+            &format!("connects to {other}"),
+        ),
         (
             "while psql -Xc 'TABLE loose'; do :; done",
             "wrote nothing to a table within 3.0 s (--start). It connected to the database lab on p.",
         ),
-        ("while psql -X postgres -c 'SELECT 1'; do :; done", "database postgres on p, where the exam sees no writes"),
+        (
+            "while psql -X postgres -c 'SELECT 1'; do :; done",
+            "database postgres on p, where the exam sees no writes",
+        ),
         ("while :; do psql -Xc 'INSERT INTO absent VALUES (1)'; done", "42P01"),
         ("psql -X sslmode=require", "sslmode=disable"),
     ] {
         let report = exam(&env, "--start 3s", script, 2);
-        assert!(report.trials.is_empty() && report.error.as_ref().unwrap().contains(text), "{report:?}");
+        assert!(
+            report.trials.is_empty() && report.error.as_ref().unwrap().contains(text),
+            "{report:?}"
+        );
     }
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn screen_shows_trial_and_application_exits_when_replab_is_killed() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let script = format!(
         "sh {}/assets/exam/shop.sh '' & echo $! >{}/pid; wait",
         env!("CARGO_MANIFEST_DIR"),

@@ -51,7 +51,10 @@ const ACCOUNTS: &str = "SELECT times FROM accounts WHERE ref = $ref";
 /// `$ref` is its number, `$now` the client's time of this attempt, `$large` a long text, and `$id` the result of the previous statement.
 const FORMS: [(&[&str], &str); 19] = [
     (&["INSERT INTO orders (ref) VALUES ($ref) RETURNING id::text"], ORDERS),
-    (&["INSERT INTO orders (ref, at) VALUES ($ref, $now) RETURNING id::text"], ORDERS),
+    (
+        &["INSERT INTO orders (ref, at) VALUES ($ref, $now) RETURNING id::text"],
+        ORDERS,
+    ),
     (&["INSERT INTO orders (note, ref) VALUES ($large, $ref)"], ORDERS),
     (
         &[
@@ -60,23 +63,44 @@ const FORMS: [(&[&str], &str); 19] = [
         ],
         ORDERS,
     ),
-    (&["WITH new AS (INSERT INTO orders (ref) VALUES ($ref) RETURNING id) SELECT id::text FROM new"], ORDERS),
+    (
+        &["WITH new AS (INSERT INTO orders (ref) VALUES ($ref) RETURNING id) SELECT id::text FROM new"],
+        ORDERS,
+    ),
     (&["CALL place($ref)"], ORDERS),
     (&["SELECT placed($ref)::text"], ORDERS),
     (&["DO $$ BEGIN INSERT INTO orders (ref) VALUES ($ref); END $$"], ORDERS),
-    (&["COPY orders (ref, note) FROM STDIN"], "SELECT count(*) / 300 FROM orders WHERE ref = $ref"),
-    (&["INSERT INTO parts VALUES ($ref)"], "SELECT count(*) FROM parts WHERE ref = $ref"),
+    (
+        &["COPY orders (ref, note) FROM STDIN"],
+        "SELECT count(*) / 300 FROM orders WHERE ref = $ref",
+    ),
+    (
+        &["INSERT INTO parts VALUES ($ref)"],
+        "SELECT count(*) FROM parts WHERE ref = $ref",
+    ),
     (&["UPDATE accounts SET times = times + 1 WHERE ref = $ref"], ACCOUNTS),
-    (&["UPDATE accounts SET times = times + 1, at = $now WHERE ref = $ref"], ACCOUNTS),
+    (
+        &["UPDATE accounts SET times = times + 1, at = $now WHERE ref = $ref"],
+        ACCOUNTS,
+    ),
     (
         &["UPDATE accounts SET until = until + interval '1 day' WHERE ref = $ref"],
         "SELECT until::date - '2030-01-01' FROM accounts WHERE ref = $ref",
     ),
-    (&["INSERT INTO keyed VALUES ($ref) ON CONFLICT (ref) DO UPDATE SET times = keyed.times + 1"], KEYED),
+    (
+        &["INSERT INTO keyed VALUES ($ref) ON CONFLICT (ref) DO UPDATE SET times = keyed.times + 1"],
+        KEYED,
+    ),
     (&["UPDATE accounts SET times = 1, at = $now WHERE ref = $ref"], ACCOUNTS),
     (&["INSERT INTO keyed VALUES ($ref) ON CONFLICT DO NOTHING"], KEYED),
-    (&["INSERT INTO keyed VALUES ($ref) ON CONFLICT (ref) DO UPDATE SET at = now()"], KEYED),
-    (&["MERGE INTO keyed USING (SELECT $ref AS r) s ON ref = r WHEN NOT MATCHED THEN INSERT VALUES (r)"], KEYED),
+    (
+        &["INSERT INTO keyed VALUES ($ref) ON CONFLICT (ref) DO UPDATE SET at = now()"],
+        KEYED,
+    ),
+    (
+        &["MERGE INTO keyed USING (SELECT $ref AS r) s ON ref = r WHEN NOT MATCHED THEN INSERT VALUES (r)"],
+        KEYED,
+    ),
     (
         &[
             "DELETE FROM orders WHERE ref = $ref",
@@ -139,7 +163,9 @@ impl Program {
         let trial = *rng.choice(trials).unwrap();
         let (form, count) = rng.choice(FORMS).unwrap();
         let mut protocol = rng.choice([Simple, Unnamed, Prepared, Pipelined, RowLimit]).unwrap();
-        let mut shape = rng.choice([Autocommit, Autocommit, Explicit, Savepoint, WithReceipt]).unwrap();
+        let mut shape = rng
+            .choice([Autocommit, Autocommit, Explicit, Savepoint, WithReceipt])
+            .unwrap();
         let mut retry = rng.choice([Never, Whole, Whole, Whole, IfAbsent]).unwrap();
         if trial == "restart" && form.len() == 1 && rng.bool() {
             (shape, retry) = (WithReceipt, Rest);
@@ -152,21 +178,42 @@ impl Program {
         }
         let statements = match shape {
             Autocommit | Explicit => form.to_vec(),
-            Savepoint => [&["SAVEPOINT s", "INSERT INTO scratch VALUES ($ref)", "ROLLBACK TO s"], form].concat(),
+            Savepoint => [
+                &["SAVEPOINT s", "INSERT INTO scratch VALUES ($ref)", "ROLLBACK TO s"],
+                form,
+            ]
+            .concat(),
             WithReceipt => [form, &["INSERT INTO receipts VALUES ($ref) ON CONFLICT DO NOTHING"]].concat(),
         };
-        Self { trial, statements, count, protocol, shape, retry, writers: rng.u64(1..=3), has_heartbeat: rng.bool() }
+        Self {
+            trial,
+            statements,
+            count,
+            protocol,
+            shape,
+            retry,
+            writers: rng.u64(1..=3),
+            has_heartbeat: rng.bool(),
+        }
     }
 
     /// Runs the statements from `next` on, and leaves there the one that failed.
     async fn attempt(&self, client: &mut Client, number: u64, next: &mut usize) -> Result<(), Error> {
         if self.shape == Shape::Autocommit {
-            return self.execute(client, None, self.statements[0], number, "").await.map(drop);
+            return self
+                .execute(client, None, self.statements[0], number, "")
+                .await
+                .map(drop);
         }
         let transaction = client.transaction().await?;
         let client = transaction.client();
         if self.protocol == Protocol::Pipelined {
-            try_join_all(self.statements.iter().map(|sql| self.execute(client, None, sql, number, ""))).await?;
+            try_join_all(
+                self.statements
+                    .iter()
+                    .map(|sql| self.execute(client, None, sql, number, "")),
+            )
+            .await?;
         } else {
             let mut id = String::new();
             for sql in &self.statements[*next..] {
@@ -188,7 +235,10 @@ impl Program {
     ) -> Result<String, Error> {
         if template.starts_with("COPY") {
             let mut sink = std::pin::pin!(client.copy_in(template).await?);
-            sink.send(bytes::Bytes::from((0..300).map(|row| format!("{number}\t{row}\n")).collect::<String>())).await?;
+            sink.send(bytes::Bytes::from(
+                (0..300).map(|row| format!("{number}\t{row}\n")).collect::<String>(),
+            ))
+            .await?;
             return sink.finish().await.map(|_| String::new());
         }
         let now = jiff::Timestamp::try_from(SystemTime::now()).unwrap().to_string();
@@ -211,18 +261,28 @@ impl Program {
         let rows = match (self.protocol, transaction) {
             (Protocol::Simple, _) => return first_value(client, &sql).await,
             (Protocol::RowLimit, Some(transaction)) => {
-                transaction.query_portal(&transaction.bind(&sql, &values).await?, 1).await?
+                transaction
+                    .query_portal(&transaction.bind(&sql, &values).await?, 1)
+                    .await?
             }
             (Protocol::Prepared | Protocol::RowLimit, _) => client.query(&sql, &values).await?,
             (Protocol::Unnamed | Protocol::Pipelined, _) => {
-                client.query_typed(&sql, &values.iter().map(|value| (*value, Type::TEXT)).collect::<Vec<_>>()).await?
+                client
+                    .query_typed(
+                        &sql,
+                        &values.iter().map(|value| (*value, Type::TEXT)).collect::<Vec<_>>(),
+                    )
+                    .await?
             }
         };
         Ok(rows.first().map(|row| row.get(0)).unwrap_or_default())
     }
 
     async fn count(&self, client: &Client, query: &str, number: u64) -> Result<u64, Error> {
-        Ok(first_value(client, &query.replace("$ref", &number.to_string())).await?.parse().unwrap())
+        Ok(first_value(client, &query.replace("$ref", &number.to_string()))
+            .await?
+            .parse()
+            .unwrap())
     }
 
     /// Handles a failed attempt by the retry policy. Returns whether the operation's data is wrong afterwards.
@@ -242,7 +302,9 @@ impl Program {
             *is_done = true;
         }
         let times = self.count(client, self.count, number).await?;
-        let receipts = self.count(client, "SELECT count(*) FROM receipts WHERE ref = $ref", number).await?;
+        let receipts = self
+            .count(client, "SELECT count(*) FROM receipts WHERE ref = $ref", number)
+            .await?;
         Ok(times > 1 || (self.shape == Shape::WithReceipt && times != receipts))
     }
 
@@ -312,15 +374,39 @@ async fn connect(url: &str) -> Client {
 }
 
 async fn first_value(client: &Client, sql: &str) -> Result<String, Error> {
-    let value = |message| if let SimpleQueryMessage::Row(row) = message { row.get(0).map(str::to_owned) } else { None };
-    Ok(client.simple_query(sql).await?.into_iter().find_map(value).unwrap_or_default())
+    let value = |message| {
+        if let SimpleQueryMessage::Row(row) = message {
+            row.get(0).map(str::to_owned)
+        } else {
+            None
+        }
+    };
+    Ok(client
+        .simple_query(sql)
+        .await?
+        .into_iter()
+        .find_map(value)
+        .unwrap_or_default())
 }
 
 /// The exam's grade for the seed's program. Panics if plain SQL contradicts it.
 fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
-    let (env, program, tally) = (TestEnv::prepared(backend), Program::generate(seed, trials), Tally::default());
+    let (env, program, tally) = (
+        TestEnv::prepared(backend),
+        Program::generate(seed, trials),
+        Tally::default(),
+    );
     std::fs::write(env.path().join("wait.sql"), WAIT_FOR_COUNTS).unwrap();
-    let mut command = env.replab(&["exam", "--json", "--start", "60s", "--check", "wait.sql", "--only", program.trial]);
+    let mut command = env.replab(&[
+        "exam",
+        "--json",
+        "--start",
+        "60s",
+        "--check",
+        "wait.sql",
+        "--only",
+        program.trial,
+    ]);
     command.args(["--warm-up", "1s", "--", "sh", "-c", HAND_OVER]);
     command.current_dir(env.path()).stdin(Stdio::null());
     let url_file = env.path().join("url");
@@ -340,8 +426,15 @@ fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
     if grade == "passed" && program.trial != "restart" && report["trials"][0]["sent_again"].is_null() {
         "inconclusive".clone_into(&mut grade);
     }
-    let expected = if tally.wrong.into_inner() > 0 { "failed" } else { "passed" };
-    assert!(grade == expected || grade == "inconclusive", "plain SQL says {expected}. {context}");
+    let expected = if tally.wrong.into_inner() > 0 {
+        "failed"
+    } else {
+        "passed"
+    };
+    assert!(
+        grade == expected || grade == "inconclusive",
+        "plain SQL says {expected}. {context}"
+    );
     assert!(
         program.trial == "restart" || tally.interrupted.into_inner() > 0,
         "no operation was interrupted. {context}"
@@ -374,7 +467,10 @@ fn examine_seeds(seeds: std::ops::Range<u64>, examine: impl Fn(u64) -> String + 
         workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
     });
     let count = |grade: &str| grades.iter().filter(|one| *one == grade).count();
-    assert!(count("inconclusive") * 20 < grades.len() && count("passed") > 0 && count("failed") > 0, "{grades:?}");
+    assert!(
+        count("inconclusive") * 20 < grades.len() && count("passed") > 0 && count("failed") > 0,
+        "{grades:?}"
+    );
 }
 
 const ALL_TRIALS: [&str; 4] = ["crash", "disconnect", "disconnect", "restart"];

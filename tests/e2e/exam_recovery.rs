@@ -13,7 +13,9 @@ const REQUESTS: &str =
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn scheduler_that_never_changes_a_row_again_fails() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let script = format!(
         r#"{PSQL}; q -c "CREATE TABLE runs (id serial PRIMARY KEY, n int, status text)"
         n=0; while n=$((n + 1)); do
@@ -30,20 +32,31 @@ fn scheduler_that_never_changes_a_row_again_fails() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn dead_job_with_a_period_of_three_seconds_fails_and_a_setup_statement_is_named() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let job = r"while echo 'INSERT INTO loose VALUES (1);'; do sleep 3; done | psql -Xq -v ON_ERROR_STOP=1";
     let script = format!("psql -Xc 'TABLE loose'; {job} & {REQUESTS}");
     let trial = only_trial(exam(&env, "--only restart --recover 10s --warm-up default", &script, 1));
-    assert_eq!(trial.metrics.stalled_statements, ["insert into loose values (?)"], "{trial:?}");
+    assert_eq!(
+        trial.metrics.stalled_statements,
+        ["insert into loose values (?)"],
+        "{trial:?}"
+    );
     assert_eq!(trial.metrics.seldom_statements, ["table loose"]);
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn lost_search_path_is_named_as_the_cause() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     // The schema public has a table `loose`, and no `orders`.
-    for (table, why) in [("orders", "42P01"), ("loose", "now changes loose, instead of acme.loose")] {
+    for (table, why) in [
+        ("orders", "42P01"),
+        ("loose", "now changes loose, instead of acme.loose"),
+    ] {
         let script = format!(
             r#"psql -Xqc "CREATE SCHEMA acme; CREATE TABLE acme.{table} (n int)"
             inserts() {{ n=0; while n=$((n + 1)); echo "INSERT INTO {table} VALUES ($1 + $n);"; do sleep 0.1; done; }}
@@ -51,15 +64,23 @@ fn lost_search_path_is_named_as_the_cause() {
             while :; do inserts 1000 | psql -Xq; sleep 0.1; done"#
         );
         let trial = only_trial(exam(&env, "--only restart --recover 4s", &script, 1));
-        assert!(trial.why.contains(why) && trial.advice.contains("search_path"), "{trial:?}");
-        assert!(!trial.advice.contains("--schema") && !trial.advice.contains("Reconnect"), "{trial:?}");
+        assert!(
+            trial.why.contains(why) && trial.advice.contains("search_path"),
+            "{trial:?}"
+        );
+        assert!(
+            !trial.advice.contains("--schema") && !trial.advice.contains("Reconnect"),
+            "{trial:?}"
+        );
     }
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn full_reaches_the_programs_own_role_and_keeps_its_limit() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let role = r#"psql -Xqc "CREATE ROLE shop LOGIN PASSWORD 'shop' CONNECTION LIMIT 7; GRANT ALL ON keyed TO shop"
         export PGUSER=shop PGPASSWORD=shop"#;
     let once =
@@ -67,16 +88,29 @@ fn full_reaches_the_programs_own_role_and_keeps_its_limit() {
     let trial = only_trial(exam(&env, "--only full --recover 3s", &format!("{role}\n{once}"), 1));
     assert!(trial.metrics.errors.contains_key("57P01"), "{trial:?}");
 
-    std::fs::write(env.path().join("check.sql"), "SELECT FROM pg_roles WHERE rolname = 'shop' AND rolconnlimit <> 7")
-        .unwrap();
-    let trial = only_trial(exam(&env, "--only full --check check.sql", &format!("{role}\n{REQUESTS}"), 0));
-    assert!(trial.grade == Grade::Passed && trial.metrics.errors.contains_key("53300"), "{trial:?}");
+    std::fs::write(
+        env.path().join("check.sql"),
+        "SELECT FROM pg_roles WHERE rolname = 'shop' AND rolconnlimit <> 7",
+    )
+    .unwrap();
+    let trial = only_trial(exam(
+        &env,
+        "--only full --check check.sql",
+        &format!("{role}\n{REQUESTS}"),
+        0,
+    ));
+    assert!(
+        trial.grade == Grade::Passed && trial.metrics.errors.contains_key("53300"),
+        "{trial:?}"
+    );
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn temporary_tables_and_refreshed_views_are_no_migration() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let script = r#"psql -Xqc "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM keyed"; began=$(date +%s)
         n=0; while n=$((n + 1)); do
             psql -Xq -v ON_ERROR_STOP=1 -c "CREATE TEMP TABLE batch (n serial PRIMARY KEY)" -c "CREATE INDEX ON batch (n)" \

@@ -36,14 +36,31 @@ const PROGRAM: &str = r#"set -e; q() { psql -Xq -v ON_ERROR_STOP=1 "$@"; }
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn valid_statements_and_dumps_succeed() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     std::fs::write(env.path().join("foreign.sql"), SCHEMA).unwrap();
-    let mut command =
-        env.replab(&["exam", "--schema", "foreign.sql", "--only", "disconnect", "--start", "120s", "--json"]);
+    let mut command = env.replab(&[
+        "exam",
+        "--schema",
+        "foreign.sql",
+        "--only",
+        "disconnect",
+        "--start",
+        "120s",
+        "--json",
+    ]);
     command.args(["--warm-up", "20s", "--", "sh", "-c", PROGRAM]);
     let output = command.current_dir(env.path()).output().unwrap();
-    assert!(output.status.success() && env.path().join("done").exists(), "{output:?}");
+    assert!(
+        output.status.success() && env.path().join("done").exists(),
+        "{output:?}"
+    );
 
     let trial = only_trial(serde_json::from_slice(&output.stdout).unwrap());
-    assert_eq!((trial.grade, trial.metrics.unknown_commits), (Grade::Passed, 1), "{trial:?}");
+    assert_eq!(
+        (trial.grade, trial.metrics.unknown_commits),
+        (Grade::Passed, 1),
+        "{trial:?}"
+    );
 }

@@ -21,8 +21,16 @@ const LESSON: &str = "07";
 
 fn replab(words: &[&str], dir: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-    command.args(words).env("XDG_STATE_HOME", dir).env("XDG_CACHE_HOME", dir);
-    command.env("DOCKER_HOST", "unix:///nowhere").env("PATH", "").current_dir(dir).output().unwrap()
+    command
+        .args(words)
+        .env("XDG_STATE_HOME", dir)
+        .env("XDG_CACHE_HOME", dir);
+    command
+        .env("DOCKER_HOST", "unix:///nowhere")
+        .env("PATH", "")
+        .current_dir(dir)
+        .output()
+        .unwrap()
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -41,14 +49,25 @@ fn screen(at: Stamp, playing: bool) -> Buffer {
     let (reel, _) = RecordingIndex::load(&recording).unwrap();
     let mut player = RecordingPlayer::default();
     player.seek(&reel, &recording, at).unwrap();
-    let mut view = View { size: SIZE, medium: Medium::Animation, ..View::new(ColourMode::Full, Shade::Dark) };
+    let mut view = View {
+        size: SIZE,
+        medium: Medium::Animation,
+        ..View::new(ColourMode::Full, Shade::Dark)
+    };
     view.past = Some(playback_status_at(&reel, at, playing, NORMAL_SPEED, false));
     ui::render_to_buffer(&player.lab, &view)
 }
 
 fn rows(buffer: &Buffer) -> Vec<String> {
     let rows = buffer.content.chunks(usize::from(buffer.area.width));
-    rows.map(|row| row.iter().map(ratatui::buffer::Cell::symbol).collect::<String>().trim_end().to_owned()).collect()
+    rows.map(|row| {
+        row.iter()
+            .map(ratatui::buffer::Cell::symbol)
+            .collect::<String>()
+            .trim_end()
+            .to_owned()
+    })
+    .collect()
 }
 
 #[test]
@@ -57,7 +76,10 @@ fn animation_matches_last_screen_and_duration() {
     let recording = stdout_of_success(&replab(&["export", LESSON, "--cast", "-"], dir.path()));
     let mut lines = recording.lines();
     let head: serde_json::Value = serde_json::from_str(lines.next().unwrap()).unwrap();
-    assert_eq!((&head["version"], &head["term"]["cols"], &head["term"]["rows"]), (&3.into(), &100.into(), &30.into()));
+    assert_eq!(
+        (&head["version"], &head["term"]["cols"], &head["term"]["rows"]),
+        (&3.into(), &100.into(), &30.into())
+    );
     let mut parser = vt100::Parser::new(SIZE.1, SIZE.0, 0);
     let (mut lasted, mut marks, mut shown, mut last) = (0.0, Vec::new(), String::new(), String::new());
     for line in lines {
@@ -78,7 +100,10 @@ fn animation_matches_last_screen_and_duration() {
         let (_, bytes) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
         RecordingIndex::load(bytes).unwrap().0.last_message_at()
     };
-    assert!((lasted - end.0 as f64 / 1e6).abs() < 0.01 && last == "x", "{lasted} s, {last}");
+    assert!(
+        (lasted - end.0 as f64 / 1e6).abs() < 0.01 && last == "x",
+        "{lasted} s, {last}"
+    );
     assert!(marks.len() >= 2, "{marks:?}");
     let wanted = rows(&screen(Stamp(end.0 / 100_000 * 100_000), true)).join("\n");
     let trimmed = shown.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
@@ -90,21 +115,35 @@ fn animation_matches_last_screen_and_duration() {
 #[ignore = "long: the extended suite runs it"]
 fn legacy_animation_has_the_same_frames() {
     let dir = tempfile::tempdir().unwrap();
-    let recording =
-        |version| stdout_of_success(&replab(&["export", "01", "--cast", "-", "--cast-version", version], dir.path()));
+    let recording = |version| {
+        stdout_of_success(&replab(
+            &["export", "01", "--cast", "-", "--cast-version", version],
+            dir.path(),
+        ))
+    };
     let (two, three) = (recording("2"), recording("3"));
     assert!(!three.contains("past state:"), "an animation shows no replay key hints");
     let events = |recording: &str| -> Vec<(f64, String, String)> {
-        recording.lines().skip(1).map(|line| serde_json::from_str(line).unwrap()).collect()
+        recording
+            .lines()
+            .skip(1)
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect()
     };
     let head: serde_json::Value = serde_json::from_str(two.lines().next().unwrap()).unwrap();
-    assert_eq!((&head["version"], &head["width"], &head["height"]), (&2.into(), &100.into(), &30.into()));
+    assert_eq!(
+        (&head["version"], &head["width"], &head["height"]),
+        (&2.into(), &100.into(), &30.into())
+    );
     let (mut at, mut wanted) = (0.0, events(&three));
     assert_eq!(wanted.pop().unwrap().1, "x");
     assert_eq!(events(&two).len(), wanted.len());
     for ((seconds, kind, data), (since, same, drawn)) in events(&two).into_iter().zip(wanted) {
         at += since;
-        assert!((seconds - at).abs() < 0.01 && kind == same && data == drawn, "{seconds} {at} {kind}");
+        assert!(
+            (seconds - at).abs() < 0.01 && kind == same && data == drawn,
+            "{seconds} {at} {kind}"
+        );
     }
 }
 
@@ -116,13 +155,20 @@ fn page_export_errors_give_the_reason() {
     write("cut.replab", &recording[..recording.len() / 2]);
     write("other.replab", b"no recording");
     for (words, code, part) in [
-        (&["export", "nosuch.replab", "--page"][..], 2, "can't read nosuch.replab"),
+        (
+            &["export", "nosuch.replab", "--page"][..],
+            2,
+            "can't read nosuch.replab",
+        ),
         (&["export", "other.replab", "--page"], 2, "it is not a replab recording"),
         (&["export", LESSON, "--page", "."], 4, "can't write ."),
         (&["export", "cut.replab", "--page"], 1, "exporting the part before it"),
     ] {
         let out = replab(words, dir.path());
-        assert!(out.status.code() == Some(code) && text(&out.stderr).contains(part), "{words:?}: {out:?}");
+        assert!(
+            out.status.code() == Some(code) && text(&out.stderr).contains(part),
+            "{words:?}: {out:?}"
+        );
     }
     let page = std::fs::read_to_string(dir.path().join("cut.html")).unwrap();
     assert!(page.contains("<article") && page.ends_with("</html>\n"));
@@ -137,14 +183,24 @@ fn screenshot_positions_every_character() {
     for node in document.descendants().filter(|n| n.has_tag_name("text")) {
         let number = |text: &str| text.parse::<f64>().unwrap();
         let row = (number(node.attribute("y").unwrap()) / 18.0) as usize;
-        let columns = node.attribute("x").unwrap().split(' ').map(|x| (number(x) / 8.4).round() as usize);
+        let columns = node
+            .attribute("x")
+            .unwrap()
+            .split(' ')
+            .map(|x| (number(x) / 8.4).round() as usize);
         let characters: Vec<char> = node.text().unwrap().chars().collect();
         assert_eq!(columns.clone().count(), characters.len());
         columns.zip(characters).for_each(|(column, c)| grid[row][column] = c);
     }
-    let lines: Vec<String> = grid.iter().map(|row| row.iter().collect::<String>().trim_end().to_owned()).collect();
+    let lines: Vec<String> = grid
+        .iter()
+        .map(|row| row.iter().collect::<String>().trim_end().to_owned())
+        .collect();
     assert_eq!(lines, rows(&screen(Stamp(12_500_000), false)));
-    let colours = document.descendants().filter_map(|n| n.attribute("fill")).collect::<std::collections::BTreeSet<_>>();
+    let colours = document
+        .descendants()
+        .filter_map(|n| n.attribute("fill"))
+        .collect::<std::collections::BTreeSet<_>>();
     assert!(colours.len() > 5, "{colours:?}");
 }
 
@@ -172,7 +228,10 @@ fn default_output_is_next_to_the_recording_and_never_overwritten() {
 async fn manual_session_replays_and_leaks_no_password() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("hand.replab");
-    let writer = WriterPlan { clients: 2, ..WriterPlan::default() };
+    let writer = WriterPlan {
+        clients: 2,
+        ..WriterPlan::default()
+    };
     let Some(mut harness) = Harness::of_processes_recorded(Topology::primary_with_standbys(2), writer, &file).await
     else {
         return;
@@ -196,18 +255,32 @@ async fn manual_session_replays_and_leaks_no_password() {
     harness.close().await;
 
     let bytes = std::fs::read(&file).unwrap();
-    let stream: String = messages(&bytes).map(|line| serde_json::to_string(&line).unwrap() + "\n").collect();
+    let stream: String = messages(&bytes)
+        .map(|line| serde_json::to_string(&line).unwrap() + "\n")
+        .collect();
     assert!(stream.contains("CREATE TABLE mine"), "the stream is unpacked");
     let (reel, end) = RecordingIndex::load(&bytes).unwrap();
     assert_eq!(reel.damage, None);
     let report = Report::from_group(end.first_group());
     let mut pages: Vec<String> = EXTENSIONS.iter().map(|(_, form)| form.render(&report, &end)).collect();
     pages.push(stream);
-    for secret in [passwords.control, passwords.writer, passwords.lesson, passwords.replication, key.secret] {
+    for secret in [
+        passwords.control,
+        passwords.writer,
+        passwords.lesson,
+        passwords.replication,
+        key.secret,
+    ] {
         assert_eq!(secret.reveal().len(), 24);
-        assert!(pages.iter().all(|page| !page.contains(secret.reveal())), "a password leaked");
+        assert!(
+            pages.iter().all(|page| !page.contains(secret.reveal())),
+            "a password leaked"
+        );
     }
-    assert!(pages.iter().all(|page| !page.contains("SCRAM-SHA-256$")), "a verifier leaked");
+    assert!(
+        pages.iter().all(|page| !page.contains("SCRAM-SHA-256$")),
+        "a verifier leaked"
+    );
 
     let env = TestEnv::prepared(Backend::Process);
     let scenario = dir.path().join("hand.toml");
@@ -215,14 +288,25 @@ async fn manual_session_replays_and_leaks_no_password() {
     stdout_of_success(&replab(&["export", file, "--scenario", scenario], dir.path()));
     let lesson = std::fs::read_to_string(scenario).unwrap();
     for command in done {
-        assert!(lesson.contains(&format!("do = \"{command}\"")), "no {command} in\n{lesson}");
+        assert!(
+            lesson.contains(&format!("do = \"{command}\"")),
+            "no {command} in\n{lesson}"
+        );
     }
-    assert!(lesson.contains("expect = \"verdict = sound\"") && !lesson.contains("may_fail"), "{lesson}");
+    assert!(
+        lesson.contains("expect = \"verdict = sound\"") && !lesson.contains("may_fail"),
+        "{lesson}"
+    );
     stdout_of_success(&replab(&["check", scenario], dir.path()));
     let played = tokio::task::spawn_blocking({
         let scenario = scenario.to_owned();
         move || env.replab(&["play", &scenario, "--headless"]).output().unwrap()
     });
     let played = played.await.unwrap();
-    assert!(played.status.success(), "{lesson}\n{}\n{}", text(&played.stdout), text(&played.stderr));
+    assert!(
+        played.status.success(),
+        "{lesson}\n{}\n{}",
+        text(&played.stdout),
+        text(&played.stderr)
+    );
 }

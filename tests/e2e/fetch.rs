@@ -94,12 +94,17 @@ fn bare_environment(env: &TestEnv) -> [(&'static str, String); 4] {
 }
 
 fn output_text(output: &Output) -> String {
-    [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned()).concat()
+    [&output.stdout, &output.stderr]
+        .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+        .concat()
 }
 
 /// The number of fetched installations.
 fn fetched(env: &TestEnv) -> usize {
-    let inside = fs::read_dir(env.path().join("cache/replab/programs")).into_iter().flatten().flatten();
+    let inside = fs::read_dir(env.path().join("cache/replab/programs"))
+        .into_iter()
+        .flatten()
+        .flatten();
     inside.filter(|entry| entry.path().is_dir()).count()
 }
 
@@ -108,8 +113,12 @@ fn binaries_are_fetched_once_and_removed_by_clean_all() {
     let Some(env) = bare_env() else { return };
     let lesson = env.path().join("short.toml").display().to_string();
     // Two at once: one fetches, and the other waits for it.
-    let play =
-        || replab(&env, "", &["play", &lesson, "--headless"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let play = || {
+        replab(&env, "", &["play", &lesson, "--headless"])
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+    };
     for played in [play(), play()].map(|child| child.unwrap().wait_with_output().unwrap()) {
         assert!(played.status.success(), "{}", output_text(&played));
     }
@@ -120,7 +129,10 @@ fn binaries_are_fetched_once_and_removed_by_clean_all() {
     let cleaned = output_text(&replab(&env, "", &["clean"]).output().unwrap());
     assert!(!cleaned.contains("by micromamba") && fetched(&env) == 1, "{cleaned}");
     let cleaned = output_text(&replab(&env, "", &["clean", "--all"]).output().unwrap());
-    assert!(cleaned.contains("removed programs PostgreSQL ") && fetched(&env) == 0, "{cleaned}");
+    assert!(
+        cleaned.contains("removed programs PostgreSQL ") && fetched(&env) == 0,
+        "{cleaned}"
+    );
 }
 
 #[test]
@@ -129,26 +141,45 @@ fn failed_fetch_is_reported_and_leaves_nothing() {
     let up_on = |cache: &str, fake: &str, more: &[&str]| {
         let mut replab = replab(&env, fake, &[&["up", "--headless"][..], more].concat());
         let out = replab.env("CACHE", cache).output().unwrap();
-        assert_eq!((out.status.code(), fetched(&env)), (Some(4), 0), "{fake}: {}", output_text(&out));
+        assert_eq!(
+            (out.status.code(), fetched(&env)),
+            (Some(4), 0),
+            "{fake}: {}",
+            output_text(&out)
+        );
         output_text(&out)
     };
     let up = |fake: &str, more: &[&str]| up_on("", fake, more);
     let full = up_on("size=64m", "", &[]);
-    assert!(full.contains("MB are free at") && full.contains("XDG_CACHE_HOME=DIR"), "{full}");
+    assert!(
+        full.contains("MB are free at") && full.contains("XDG_CACHE_HOME=DIR"),
+        "{full}"
+    );
     let not_run = up_on("noexec", "", &[]);
-    assert!(not_run.contains("mounted noexec") && not_run.contains("XDG_CACHE_HOME=DIR"), "{not_run}");
+    assert!(
+        not_run.contains("mounted noexec") && not_run.contains("XDG_CACHE_HOME=DIR"),
+        "{not_run}"
+    );
     let damaged = up("damaged", &[]);
     assert!(damaged.contains("SHA256 sum doesn't match"), "{damaged}");
     let broken = up("broken", &[]);
-    for part in
-        ["micromamba fetches it into", "Could not resolve hostname", "try again, or: sudo apt-get install postgresql"]
-    {
+    for part in [
+        "micromamba fetches it into",
+        "Could not resolve hostname",
+        "try again, or: sudo apt-get install postgresql",
+    ] {
         assert!(broken.contains(part), "no {part} in {broken}");
     }
     let old = up("old", &[]);
-    assert!(old.contains("fetched an unusable installation") && old.contains("too old"), "{old}");
+    assert!(
+        old.contains("fetched an unusable installation") && old.contains("too old"),
+        "{old}"
+    );
     let forbidden = up("", &["--no-fetch"]);
-    assert!(forbidden.contains("apt-get install postgresql") && !forbidden.contains("fetches"), "{forbidden}");
+    assert!(
+        forbidden.contains("apt-get install postgresql") && !forbidden.contains("fetches"),
+        "{forbidden}"
+    );
     assert_eq!(
         fs::read_to_string(env.path().join("calls")).unwrap().lines().count(),
         3,
@@ -162,8 +193,11 @@ fn failed_fetch_is_reported_and_leaves_nothing() {
 #[ignore = "long: the extended suite runs it"]
 fn partial_fetch_is_never_used() {
     let Some(env) = bare_env() else { return };
-    let mut child =
-        replab(&env, "hangs", &["up", "--headless"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let mut child = replab(&env, "hangs", &["up", "--headless"])
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
     let end = Instant::now() + Duration::from_secs(30);
     while !env.path().join("hangs").exists() {
         assert!(Instant::now() < end, "the client was not called");
@@ -172,11 +206,19 @@ fn partial_fetch_is_never_used() {
     child.kill().unwrap();
     child.wait().unwrap();
     assert_eq!(fetched(&env), 1);
-    let client: i32 = fs::read_to_string(env.path().join("hangs")).unwrap().trim().parse().unwrap();
+    let client: i32 = fs::read_to_string(env.path().join("hangs"))
+        .unwrap()
+        .trim()
+        .parse()
+        .unwrap();
     kill_process(Pid::from_raw(client).unwrap(), Signal::KILL).unwrap();
     let lesson = env.path().join("short.toml").display().to_string();
     let played = replab(&env, "", &["play", &lesson, "--headless"]).output().unwrap();
-    assert!(played.status.success() && fetched(&env) == 1, "{}", output_text(&played));
+    assert!(
+        played.status.success() && fetched(&env) == 1,
+        "{}",
+        output_text(&played)
+    );
 }
 
 #[test]
@@ -208,8 +250,11 @@ fn homebrew_installs_only_after_a_yes() {
     );
     assert!(!env.path().join("cellar").exists());
     let environment = bare_environment(&env);
-    let more: Vec<(&str, &str)> =
-        environment.iter().map(|(name, value)| (*name, value.as_str())).chain([("NO_APT", "1")]).collect();
+    let more: Vec<(&str, &str)> = environment
+        .iter()
+        .map(|(name, value)| (*name, value.as_str()))
+        .chain([("NO_APT", "1")])
+        .collect();
     let mut terminal = Terminal::start_program(&env, &more, on_the_bare_machine(&env, &words), (120, 40));
     terminal.until_text("Let brew install it for this machine");
     terminal.keys("y\r");
@@ -239,24 +284,50 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
     let junit = home.join("junit.xml").display().to_string();
     // Debian's wrapper of the hidden psql is still there.
     let shop = include_str!("../../assets/exam/shop.sh");
-    let exam = ["exam", "--only", "crash", "--warm-up", "1s", "--report", &junit, "--", "sh", "-c", shop];
-    for (verb, is_first) in
-        [(&exam[..], true), (&["play", "01", "--headless"], false), (&["play", "07", "--headless"], false)]
-    {
+    let exam = [
+        "exam",
+        "--only",
+        "crash",
+        "--warm-up",
+        "1s",
+        "--report",
+        &junit,
+        "--",
+        "sh",
+        "-c",
+        shop,
+    ];
+    for (verb, is_first) in [
+        (&exam[..], true),
+        (&["play", "01", "--headless"], false),
+        (&["play", "07", "--headless"], false),
+    ] {
         let unprivileged = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"];
         let words = [&unprivileged[..], &[program.to_str().unwrap()], verb].concat();
         let words = bare(env.path(), &words);
         let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).env("PATH", path).env("HOME", &home).current_dir("/");
+        command
+            .args(&words[1..])
+            .env("PATH", path)
+            .env("HOME", &home)
+            .current_dir("/");
         for name in ["XDG_CACHE_HOME", "XDG_STATE_HOME", "DOCKER_HOST", "TMPDIR"] {
             command.env_remove(name);
         }
         let played = command.stdin(Stdio::null()).output().unwrap();
         let printed = output_text(&played);
         assert!(played.status.success(), "{printed}");
-        assert_eq!(printed.contains(&format!("{client} fetches it into")), is_first, "{printed}");
+        assert_eq!(
+            printed.contains(&format!("{client} fetches it into")),
+            is_first,
+            "{printed}"
+        );
     }
-    assert!(fs::read_to_string(junit).unwrap().contains(r#"tests="1" failures="0" errors="0" skipped="0""#));
+    assert!(
+        fs::read_to_string(junit)
+            .unwrap()
+            .contains(r#"tests="1" failures="0" errors="0" skipped="0""#)
+    );
 }
 
 #[test]

@@ -7,13 +7,19 @@ use std::process::Stdio;
 use crate::support::env::{Backend, TestEnv};
 
 fn write_lesson(path: &Path, steps: &str) -> String {
-    fs::write(path, format!("title = \"T\"\nsummary = \"S\"\n[cluster]\nstandbys = 1\n{steps}")).unwrap();
+    fs::write(
+        path,
+        format!("title = \"T\"\nsummary = \"S\"\n[cluster]\nstandbys = 1\n{steps}"),
+    )
+    .unwrap();
     path.to_str().unwrap().to_owned()
 }
 
 #[test]
 fn lesson_file_runs_no_program_without_consent() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     // The servers may run as another user.
     fs::set_permissions(dir.path(), std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
@@ -48,7 +54,11 @@ fn lesson_file_runs_no_program_without_consent() {
                 printed.contains(&format!("`{touch}`")) && printed.contains("--allow-shell"),
                 "{words:?}: {printed}"
             );
-            assert_eq!((output.status.code(), marker.exists()), (Some(3), false), "{words:?}: {steps}");
+            assert_eq!(
+                (output.status.code(), marker.exists()),
+                (Some(3), false),
+                "{words:?}: {steps}"
+            );
         }
         assert!(run(&["check", &file, "--allow-shell"]).status.success(), "{steps}");
     }
@@ -59,7 +69,14 @@ fn lesson_file_runs_no_program_without_consent() {
     assert!(run(&["play", &file, "--headless"]).status.success() && !marker.exists());
 
     let done = format!("{{ shell = \"test -f {}\", on = \"p\" }}", marker.display());
-    let file = write_lesson(&path, &format!("[[step]]\ndo = \"shell p {touch}\"\nyou = true\ndone = {done}"));
+    let file = write_lesson(
+        &path,
+        &format!("[[step]]\ndo = \"shell p {touch}\"\nyou = true\ndone = {done}"),
+    );
     let output = run(&["play", &file, "--headless", "--allow-shell"]);
-    assert!(output.status.success() && marker.exists(), "{}", String::from_utf8_lossy(&output.stdout));
+    assert!(
+        output.status.success() && marker.exists(),
+        "{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
 }

@@ -8,7 +8,11 @@ use crate::support::env::{Backend, TestEnv};
 
 fn write_lesson(env: &TestEnv, steps: &str) -> String {
     let path = env.path().join("lesson.toml");
-    fs::write(&path, format!("title = 'T'\nsummary = 'S'\n[cluster]\nstandbys = 1\n{steps}")).unwrap();
+    fs::write(
+        &path,
+        format!("title = 'T'\nsummary = 'S'\n[cluster]\nstandbys = 1\n{steps}"),
+    )
+    .unwrap();
     path.to_str().unwrap().to_owned()
 }
 
@@ -19,7 +23,9 @@ fn printed(output: &Output) -> String {
 /// Lessons for c484044b continue in a session that they have seen close. Those for 015e2af0 may ask for its error.
 #[test]
 fn a_session_that_was_seen_to_close_opens_again() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let in_session = |sql: &str, more: &str| format!("[[step]]\nsql = \"{sql}\"\non = 'p'\nsession = 'a'\n{more}\n");
     let expire = in_session("SET idle_session_timeout = '100ms'", "");
     let seen = "[[step]]\nwait = 'session(a) = closed'\nwithin = '20s'\n";
@@ -31,23 +37,39 @@ fn a_session_that_was_seen_to_close_opens_again() {
         [&expire, unseen, &in_session("SELECT 1", "may_fail = true"), &works],
     ];
     let file = write_lesson(&env, &steps.concat().concat());
-    let output = env.replab(&["play", &file, "--headless"]).stdin(Stdio::null()).output().unwrap();
+    let output = env
+        .replab(&["play", &file, "--headless"])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{}", printed(&output));
-    assert_eq!(printed(&output).matches("the lesson continues without").count(), 1, "{}", printed(&output));
+    assert_eq!(
+        printed(&output).matches("the lesson continues without").count(),
+        1,
+        "{}",
+        printed(&output)
+    );
 }
 
 #[test]
 fn learner_administers_the_cluster_but_reaches_no_program_or_file() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let marker = std::env::temp_dir().join(format!("replab-marker-{}", std::process::id()));
     let program = format!("COPY (SELECT 1) TO PROGRAM 'touch {}'", marker.display());
     // The lesson leaves a trap under the name of a function that the learner will call.
     let trap = format!("CREATE FUNCTION public.pg_switch_wal() RETURNS void LANGUAGE sql AS $$ {program} $$");
-    let file = write_lesson(&env, &format!("[[step]]\nsql = \"{trap}\"\non = 'p'\n[[step]]\npause = '10m'"));
+    let file = write_lesson(
+        &env,
+        &format!("[[step]]\nsql = \"{trap}\"\non = 'p'\n[[step]]\npause = '10m'"),
+    );
     let _lab = BackgroundLab::spawn(&env, &mut env.replab(&["play", &file, "--headless"]));
     let run = |sql: &str| env.replab(&["do", &format!("sql {sql}")]).output().unwrap();
-    while !printed(&run("p SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace"))
-        .contains("pg_switch_wal")
+    while !printed(&run(
+        "p SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace",
+    ))
+    .contains("pg_switch_wal")
     {}
 
     for sql in [
@@ -61,22 +83,37 @@ fn learner_administers_the_cluster_but_reaches_no_program_or_file() {
         "p CREATE ROLE boss SUPERUSER ROLE replab_lesson",
     ] {
         let text = printed(&run(sql));
-        assert!(text.contains("42501") && text.contains("needs --allow-shell"), "{sql}: {text}");
+        assert!(
+            text.contains("42501") && text.contains("needs --allow-shell"),
+            "{sql}: {text}"
+        );
     }
     assert!(!marker.exists());
 
     for (sql, answer) in [
-        ("p SELECT slot_name FROM pg_create_physical_replication_slot('reports', true)", "reports"),
+        (
+            "p SELECT slot_name FROM pg_create_physical_replication_slot('reports', true)",
+            "reports",
+        ),
         (
             "p SELECT count(pg_drop_replication_slot(slot_name)) AS dropped FROM pg_replication_slots WHERE slot_name = 'reports'",
             "1",
         ),
-        ("p SELECT slot_name FROM pg_create_logical_replication_slot('changes', 'pgoutput')", "changes"),
+        (
+            "p SELECT slot_name FROM pg_create_logical_replication_slot('changes', 'pgoutput')",
+            "changes",
+        ),
         ("p ALTER SYSTEM SET work_mem = '9MB'", "ALTER SYSTEM"),
         ("p CREATE PUBLICATION shop FOR ALL TABLES", "CREATE PUBLICATION"),
-        ("p CREATE ROLE replicator LOGIN REPLICATION PASSWORD 'secret'", "CREATE ROLE"),
+        (
+            "p CREATE ROLE replicator LOGIN REPLICATION PASSWORD 'secret'",
+            "CREATE ROLE",
+        ),
         ("p:a SELECT pg_reload_conf()::text", "true"),
-        ("s1 SELECT pg_wal_replay_pause(); SELECT pg_is_wal_replay_paused()::text", "true"),
+        (
+            "s1 SELECT pg_wal_replay_pause(); SELECT pg_is_wal_replay_paused()::text",
+            "true",
+        ),
         ("s1 SELECT pg_wal_replay_resume(); SELECT pg_promote()::text", "true"),
     ] {
         let output = run(sql);
@@ -88,15 +125,25 @@ fn learner_administers_the_cluster_but_reaches_no_program_or_file() {
     }
 
     let mut psql = std::process::Command::new(env!("CARGO_BIN_EXE_replab"));
-    let output = psql.envs(env.env()).args(["psql", "p", "--", "-XAt", "-c", "SHOW work_mem"]).output().unwrap();
+    let output = psql
+        .envs(env.env())
+        .args(["psql", "p", "--", "-XAt", "-c", "SHOW work_mem"])
+        .output()
+        .unwrap();
     assert_eq!(printed(&output).trim(), "9MB");
 }
 
 #[test]
 fn consent_is_not_advised_for_a_lessons_own_sql() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let file = write_lesson(&env, "[[step]]\nsql = 'SELECT pg_reload_conf()'\non = 'p'");
-    let output = env.replab(&["play", &file, "--headless"]).stdin(Stdio::null()).output().unwrap();
+    let output = env
+        .replab(&["play", &file, "--headless"])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
     let text = printed(&output);
     assert!(
         output.status.code() == Some(1) && text.contains("use `shell NODE psql") && !text.contains("--allow-shell"),

@@ -20,7 +20,9 @@ fn until_read(terminal: &Terminal, text: &str) {
 
 #[test]
 fn conflict_shows_both_values_and_is_resolved_on_both() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     let mut terminal = Terminal::start(&env, &["up", "--masters", "2", "--standbys-each", "1"], (160, 45));
     terminal.until_text("● live");
     until_read(&terminal, "a → b streaming");

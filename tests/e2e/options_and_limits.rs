@@ -11,14 +11,20 @@ use crate::support::env::{Backend, TestEnv};
 
 /// The exit code, standard output and standard error, without the options that choose a runtime.
 fn replab(env: &TestEnv, words: &[&str]) -> (i32, String, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_replab")).envs(env.env()).args(words).output().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_replab"))
+        .envs(env.env())
+        .args(words)
+        .output()
+        .unwrap();
     let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
     (output.status.code().unwrap(), out, err)
 }
 
 #[test]
 fn read_only_clean_leaves_a_kept_lab_running() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut kept = BackgroundLab::start(&env, &["--standbys", "1", "--keep"]);
     kept.terminate(Signal::TERM);
     let is_running = || env.leftovers(&kept.lab).iter().any(|left| left.starts_with("process"));
@@ -30,27 +36,54 @@ fn read_only_clean_leaves_a_kept_lab_running() {
 
 #[test]
 fn run_warns_of_lab_options_unless_it_starts_the_lab() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
-    let show =
-        |options: &[&str]| replab(&env, &[&["run"], options, &["--", "psql", "-XAtc", "SHOW work_mem"]].concat());
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let show = |options: &[&str]| {
+        replab(
+            &env,
+            &[&["run"], options, &["--", "psql", "-XAtc", "SHOW work_mem"]].concat(),
+        )
+    };
     let lab = BackgroundLab::start(&env, &["--standbys", "1"]);
     for option in [["--set", "work_mem=77MB"], ["--postgres", "17"]] {
         let (code, out, err) = show(&option);
-        assert!(code == 0 && out != "77MB\n" && err.contains(&format!("warning: {}", option[0])), "{out}{err}");
+        assert!(
+            code == 0 && out != "77MB\n" && err.contains(&format!("warning: {}", option[0])),
+            "{out}{err}"
+        );
     }
     drop(lab);
-    let (code, out, err) = show(&["--fresh", "--standbys", "0", "--runtime", "process", "--set", "work_mem=77MB"]);
+    let (code, out, err) = show(&[
+        "--fresh",
+        "--standbys",
+        "0",
+        "--runtime",
+        "process",
+        "--set",
+        "work_mem=77MB",
+    ]);
     assert!(code == 0 && out == "77MB\n" && !err.contains("warning"), "{out}{err}");
 }
 
 /// Starts a lab after this `ulimit` command, connects 230 viewers, and restarts a standby.
 fn viewers_leave_files_for_the_lab(ulimit: &str) {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut command = Command::new("sh");
-    command.envs(env.env()).args(["-c", &format!("{ulimit}; exec \"$0\" up --headless --runtime process")]);
+    command
+        .envs(env.env())
+        .args(["-c", &format!("{ulimit}; exec \"$0\" up --headless --runtime process")]);
     let _lab = BackgroundLab::spawn(&env, command.arg(env!("CARGO_BIN_EXE_replab")));
     let (_, out, err) = replab(&env, &["share", "127.0.0.1:0"]);
-    let url = out.split_once("http://").expect(&err).1.split(|c: char| c.is_whitespace() || c == ',').next().unwrap();
+    let url = out
+        .split_once("http://")
+        .expect(&err)
+        .1
+        .split(|c: char| c.is_whitespace() || c == ',')
+        .next()
+        .unwrap();
     let (address, rest) = url.split_once('/').unwrap();
     let word: String = rest.chars().take_while(char::is_ascii_alphanumeric).collect();
     let view = |_| {
@@ -59,7 +92,9 @@ fn viewers_leave_files_for_the_lab(ulimit: &str) {
         viewer
     };
     let viewers: Vec<TcpStream> = (0..230).map(view).collect();
-    viewers[0].set_read_timeout(Some(crate::support::terminal::DEADLINE)).unwrap();
+    viewers[0]
+        .set_read_timeout(Some(crate::support::terminal::DEADLINE))
+        .unwrap();
     let mut status = [0; 12];
     std::io::Read::read_exact(&mut &viewers[0], &mut status).unwrap();
     assert!(status.ends_with(b"200"), "{status:?}");

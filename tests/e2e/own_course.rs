@@ -12,7 +12,10 @@ use crate::support::terminal::Terminal;
 /// The exit code, and all that was printed.
 fn run(env: &TestEnv, words: &[&str]) -> (i32, String) {
     let out = env.replab(words).current_dir(env.path()).output().unwrap();
-    (out.status.code().unwrap(), String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned())
+    (
+        out.status.code().unwrap(),
+        String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned(),
+    )
 }
 
 fn assert_prints(env: &TestEnv, words: &[&str], code: i32, part: &str) {
@@ -44,7 +47,12 @@ fn new_writes_a_lesson_and_a_course_and_never_overwrites() {
     assert_prints(&env, &["new", "é c/course.toml"], 0, "replab --course 'é c'");
     let (code, text) = run(&env, &["check", "é c"]);
     assert!(code == 0 && text.matches(": no errors\n").count() == 3, "{text}");
-    assert_prints(&env, &["list", "--course", "é c"], 0, "Lessons\n09  A synchronous standby stops");
+    assert_prints(
+        &env,
+        &["list", "--course", "é c"],
+        0,
+        "Lessons\n09  A synchronous standby stops",
+    );
     assert_prints(&env, &["play", "é c"], 2, "it is a course");
     assert_prints(&env, &["play", "7", "--course", "é c"], 2, "the course has no lesson 7");
 
@@ -59,7 +67,9 @@ fn new_writes_a_lesson_and_a_course_and_never_overwrites() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn the_new_lesson_plays_as_it_is() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     assert_prints(&env, &["new", "mine.toml"], 0, "Wrote");
     assert_prints(&env, &["play", "mine.toml", "--headless"], 0, " 0 failed");
 }
@@ -68,7 +78,11 @@ fn the_new_lesson_plays_as_it_is() {
 fn a_course_is_no_consent_to_its_shell_steps() {
     let env = TestEnv::prepared(Backend::Process);
     let marker = env.path().join("ran");
-    let lesson = format!("{}[[step]]\ndo = 'shell p touch {}'", one_text("Shell", "Hello"), marker.display());
+    let lesson = format!(
+        "{}[[step]]\ndo = 'shell p touch {}'",
+        one_text("Shell", "Hello"),
+        marker.display()
+    );
     let dir = course(
         &env,
         "title = 'T'\n[[part]]\ntitle = 'P'\nlessons = '02-by-hand.toml'",
@@ -76,8 +90,18 @@ fn a_course_is_no_consent_to_its_shell_steps() {
     );
     assert_prints(&env, &["list", "--course", &dir], 0, "02  Shell");
     assert_prints(&env, &["check", &dir], 3, "--allow-shell");
-    for words in [&["play", "2"][..], &["play", "by-hand"], &["class"], &["course", "site"]] {
-        assert_prints(&env, &[words, &["--course", dir.as_str()][..]].concat(), 3, "--allow-shell");
+    for words in [
+        &["play", "2"][..],
+        &["play", "by-hand"],
+        &["class"],
+        &["course", "site"],
+    ] {
+        assert_prints(
+            &env,
+            &[words, &["--course", dir.as_str()][..]].concat(),
+            3,
+            "--allow-shell",
+        );
     }
     let mut terminal = Terminal::start(&env, &["--course", &dir], (80, 24));
     terminal.until_text("Lesson 2: Shell");
@@ -90,7 +114,9 @@ fn a_course_is_no_consent_to_its_shell_steps() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let [a, b, c] = ["Alpha", "Beta", "Gamma"].map(|name| one_text(name, &format!("Text of {name}")));
     let file = "title = 'Mon cours'\ncore = ['a', 'c']\n[[part]]\ntitle = 'Début'\nlessons = ['b.toml', 'a.toml', '07', 'c.toml']";
     let dir = course(&env, file, &[("a.toml", &a), ("b.toml", &b), ("c.toml", &c)]);
@@ -101,7 +127,13 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
         terminal.until_text("Finished");
     };
     let mut terminal = Terminal::start(&env, &["--course", &dir], (80, 24));
-    for text in ["replab  Mon cours", "Lesson 2: Alpha", "Core path", "Début", "3 A failover with a rule"] {
+    for text in [
+        "replab  Mon cours",
+        "Lesson 2: Alpha",
+        "Core path",
+        "Début",
+        "3 A failover with a rule",
+    ] {
         terminal.until_text(text);
     }
     terminal.keys("\r");
@@ -123,16 +155,24 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     fs::rename(&dir, &moved).unwrap();
     let played = |words: &[&str]| {
         let rows: Vec<Value> = serde_json::from_slice(&env.replab(words).output().unwrap().stdout).unwrap();
-        rows.iter().filter(|row| !row["progress"].is_null()).map(|row| row["name"].clone()).collect::<Vec<_>>()
+        rows.iter()
+            .filter(|row| !row["progress"].is_null())
+            .map(|row| row["name"].clone())
+            .collect::<Vec<_>>()
     };
-    assert_eq!(played(&["list", "--json", "--course", moved.to_str().unwrap()]), ["b", "a", "c"]);
+    assert_eq!(
+        played(&["list", "--json", "--course", moved.to_str().unwrap()]),
+        ["b", "a", "c"]
+    );
     assert!(played(&["list", "--json"]).is_empty() && !env.dirs().state.join("progress.json").exists());
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn pages_have_the_title_language_and_direction_of_their_course() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let arabic = "# النسخ المتماثل\n\ns2 يتبع الخادم s1 الآن.\n\n| الخادم | الدور |\n|---|--:|\n| p | رئيسي |\n\n\
                   [الدليل](https://www.postgresql.org/docs/) و [رابط](javascript:alert(1))";
     let file =
@@ -155,8 +195,14 @@ fn pages_have_the_title_language_and_direction_of_their_course() {
         return range.getBoundingClientRect().left; })";
     let edges: Vec<f64> = serde_json::from_value(browser.eval(left_edges)).unwrap();
     assert!(edges[0] > edges[1] && edges[1] > edges[2], "{edges:?}");
-    assert_eq!(browser.eval("[...document.querySelectorAll('article a')].join()"), "https://www.postgresql.org/docs/");
-    assert_eq!(browser.eval("document.querySelectorAll('article :is(th, td)').length"), 4);
+    assert_eq!(
+        browser.eval("[...document.querySelectorAll('article a')].join()"),
+        "https://www.postgresql.org/docs/"
+    );
+    assert_eq!(
+        browser.eval("document.querySelectorAll('article :is(th, td)').length"),
+        4
+    );
     browser.screenshot("own-course-arabic");
     browser.click("#onward");
     browser.until_text("In English.");

@@ -27,7 +27,9 @@ const SMALL: (u16, u16) = (80, 24);
 /// Usage errors echo the arguments, so control sequences in them must be escaped.
 #[test]
 fn control_sequences_in_arguments_are_escaped() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     for words in [
         &["\x1b[2J\x1b[31m\u{202e}nosuch"][..],
         &["up", "--set", "\x1b[2J\x1b[31m\u{202e}=1"],
@@ -36,7 +38,10 @@ fn control_sequences_in_arguments_are_escaped() {
         let mut terminal = Terminal::start_anywhere(&env, &[], words, LARGE);
         assert_eq!(terminal.exit(), 2, "{words:?}");
         let text = terminal.text();
-        assert!(text.contains("error:") && text.contains("\\u{202e}"), "{words:?}: {text}");
+        assert!(
+            text.contains("error:") && text.contains("\\u{202e}"),
+            "{words:?}: {text}"
+        );
         assert!(!terminal.has_colours(), "{words:?}: {text}");
     }
     for (word, part) in [("--help", "--version"), ("--version", env!("CARGO_PKG_VERSION"))] {
@@ -57,7 +62,9 @@ fn sandbox(env: &TestEnv, size: (u16, u16)) -> Terminal {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn engine_disconnect_and_reconnect_are_shown() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     let tokio = tokio::runtime::Runtime::new().unwrap();
     let _inside = tokio.enter();
     let engine = tokio.block_on(replab::runtime::docker::Engine::connect()).unwrap();
@@ -69,7 +76,11 @@ fn engine_disconnect_and_reconnect_are_shown() {
     proxy.cut();
     let cut = Instant::now();
     terminal.until_text("What you see may be old");
-    assert!(cut.elapsed() < Duration::from_secs(2), "reported after {:?}", cut.elapsed());
+    assert!(
+        cut.elapsed() < Duration::from_secs(2),
+        "reported after {:?}",
+        cut.elapsed()
+    );
     terminal.until_text("▲ stale");
     proxy.open(true);
     terminal.until_no("What you see may be old");
@@ -128,7 +139,10 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     // optimized, and other labs run concurrently.
     let shown = asked.elapsed();
     println!("a kill was on the screen after {} ms", shown.as_millis());
-    assert!(shown < Duration::from_secs(3), "a kill was on the screen only after {shown:?}");
+    assert!(
+        shown < Duration::from_secs(3),
+        "a kill was on the screen only after {shown:?}"
+    );
     terminal.until_no("Tab completes");
     terminal.command("promote s1");
     terminal.until_text("◆ s1");
@@ -163,14 +177,18 @@ fn a_small_sandbox_in_docker() {
 
 #[test]
 fn the_start_screen_opens_the_sandbox() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start(&env, &[], SMALL);
     terminal.until_text("Sandbox");
     terminal.until_text("First steps");
     terminal.resize(100, 30);
     // The key hints are at the bottom of the new size, so the resize was processed (see below).
     terminal.until("the menu at its new size", |s| {
-        s.lines().position(|l| l.contains("Enter open")).filter(|row| (26..30).contains(row))
+        s.lines()
+            .position(|l| l.contains("Enter open"))
+            .filter(|row| (26..30).contains(row))
     });
     // `?` explains; the sandbox is below the next lesson.
     terminal.keys("?");
@@ -192,7 +210,9 @@ fn the_start_screen_opens_the_sandbox() {
 
 #[test]
 fn the_start_screen_is_left_by_q_and_by_a_signal() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     for end in ["q", "\x03", "TERM", "HUP"] {
         let mut terminal = Terminal::start(&env, &[], SMALL);
         terminal.until_text("Sandbox");
@@ -217,7 +237,9 @@ fn the_start_screen_is_left_by_q_and_by_a_signal() {
 
 #[test]
 fn sizes_windows_and_wrong_keys() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = sandbox(&env, LARGE);
     terminal.resize(48, 10);
     terminal.until_text("replab needs 60×16; this terminal has 48×10");
@@ -234,8 +256,9 @@ fn sizes_windows_and_wrong_keys() {
     terminal.until_no("a burst of 100 writes");
     terminal.resize(80, 24);
     // Redrawn, so the resize was processed: crossterm may keep a key that comes at the same moment until the next key.
-    terminal
-        .until("the window at its new size", |s| s.lines().nth(22)?.starts_with("┗━ Tab keys or terms").then_some(()));
+    terminal.until("the window at its new size", |s| {
+        s.lines().nth(22)?.starts_with("┗━ Tab keys or terms").then_some(())
+    });
     terminal.until_text("make this standby");
     terminal.keys("\x1b");
     terminal.until_text("In words");
@@ -264,7 +287,9 @@ fn sizes_windows_and_wrong_keys() {
 /// Mouse capture is enabled, released and enabled again; the clipboard gets the SQL of the last action.
 #[test]
 fn the_mouse_and_the_clipboard() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = sandbox(&env, LARGE);
     for taken in [false, true] {
         terminal.until_mouse(!taken);
@@ -322,7 +347,9 @@ fn end(env: &TestEnv, terminal: &mut Terminal, how: ExitMethod) {
 
 /// During startup: nodes are being created, and not all exist yet.
 fn is_starting(screen: &str) -> bool {
-    ["copying the template", "waiting for p", " answers"].iter().any(|word| screen.contains(word))
+    ["copying the template", "waiting for p", " answers"]
+        .iter()
+        .any(|word| screen.contains(word))
 }
 
 /// The only prompt in headless mode can be answered or aborted.
@@ -359,7 +386,9 @@ fn no_color_disables_colours() {
 /// Neither Alt-k, nor an escape with a quick k, nor pasted text kills anything.
 #[test]
 fn modified_keys_and_pastes_trigger_nothing() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = sandbox(&env, SMALL);
     for (typed, printed) in [
         ("\x1bk", "that key does nothing here"),
@@ -379,11 +408,17 @@ fn modified_keys_and_pastes_trigger_nothing() {
 /// A dumb terminal gets plain lines, and so does one without a size, as on some CI systems.
 #[test]
 fn dumb_terminal_gets_plain_lines() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     for (term, size) in [("dumb", LARGE), ("xterm-256color", (0, 0))] {
         let mut terminal = Terminal::start_in(&env, &[("TERM", term)], &["up"], size);
         terminal.until_text("3 nodes are up");
-        assert!(!terminal.has_colours() && !terminal.text().contains('╭'), "{}", terminal.text());
+        assert!(
+            !terminal.has_colours() && !terminal.text().contains('╭'),
+            "{}",
+            terminal.text()
+        );
         terminal.signal(Signal::TERM);
         assert_eq!(terminal.exit(), 143);
     }
@@ -400,11 +435,18 @@ fn output_matches_terminal_capabilities() {
         ("linux", Some("truecolor"), true, false, false),
         ("vt100", Some("truecolor"), false, false, false),
     ] {
-        let more: Vec<_> = [("TERM", term)].into_iter().chain(says.map(|says| ("COLORTERM", says))).collect();
+        let more: Vec<_> = [("TERM", term)]
+            .into_iter()
+            .chain(says.map(|says| ("COLORTERM", says)))
+            .collect();
         let mut terminal = Terminal::start_anywhere(&env, &more, &[], LARGE);
         terminal.until_text("Sandbox");
         let text = terminal.text();
-        assert_eq!((terminal.has_colours(), terminal.has_full_colours()), (colours, full), "{term}: {text}");
+        assert_eq!(
+            (terminal.has_colours(), terminal.has_full_colours()),
+            (colours, full),
+            "{term}: {text}"
+        );
         assert_eq!(text.contains('▸'), round, "{term}: {text}");
         terminal.keys("q");
         assert_eq!(terminal.exit(), 0);

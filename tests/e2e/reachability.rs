@@ -34,7 +34,10 @@ struct Running(Option<Child>);
 
 impl Running {
     fn start(command: &mut Command) -> Self {
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         Self(Some(command.spawn().unwrap()))
     }
 
@@ -75,14 +78,26 @@ fn run(mut command: Command) -> (u32, (Option<i32>, String, String), Duration) {
 /// The program in its own network namespace, as in a container with the engine's socket.
 fn in_own_netns(env: &TestEnv, words: &[&str]) -> Command {
     let mut command = Command::new("unshare");
-    command.args(["--net", "sh", "-c", "ip link set lo up; exec \"$@\"", "sh", env!("CARGO_BIN_EXE_replab")]);
+    command.args([
+        "--net",
+        "sh",
+        "-c",
+        "ip link set lo up; exec \"$@\"",
+        "sh",
+        env!("CARGO_BIN_EXE_replab"),
+    ]);
     command.envs(env.env()).args(words);
     command
 }
 
 fn can_unshare_network() -> bool {
-    let can = Command::new("unshare").args(["--net", "ip", "link", "set", "lo", "up"]).status();
-    crate::support::skip::require(can.is_ok_and(|status| status.success()), "needs root, for a network namespace")
+    let can = Command::new("unshare")
+        .args(["--net", "ip", "link", "set", "lo", "up"])
+        .status();
+    crate::support::skip::require(
+        can.is_ok_and(|status| status.success()),
+        "needs root, for a network namespace",
+    )
 }
 
 const SOME_WRITES: &str = "title = \"T\"\nsummary = \"S\"\n[[step]]\nwait = \"acked >= 20\"\nwithin = \"30s\"\n";
@@ -100,32 +115,53 @@ const REPORT_DEADLINE: Duration = Duration::from_secs(20);
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn engine_in_another_network_is_reached_by_sidecar() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     if !can_unshare_network() {
         return;
     }
-    let cuts =
-        lesson(&env, "[[step]]\ndo = \"cut p s1\"\n[[step]]\nwait = \"replay_lag(s1) > 0 B\"\nwithin = \"20s\"\n");
-    let (pid, (code, out, err), _) = run(in_own_netns(&env, &[&["play", &cuts, "--json"][..], &IN_DOCKER].concat()));
+    let cuts = lesson(
+        &env,
+        "[[step]]\ndo = \"cut p s1\"\n[[step]]\nwait = \"replay_lag(s1) > 0 B\"\nwithin = \"20s\"\n",
+    );
+    let (pid, (code, out, err), _) = run(in_own_netns(
+        &env,
+        &[&["play", &cuts, "--json"][..], &IN_DOCKER].concat(),
+    ));
     assert_eq!(code, Some(0), "{out}{err}");
     let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");
     assert_eq!(report["runtime"], "docker");
     assert_left_nothing(&env, pid);
     let (_, (_, out, err), _) = run(in_own_netns(&env, &["doctor"]));
-    assert!(out.contains("ok   links            links can be cut: a sidecar container carries them"), "{out}{err}");
+    assert!(
+        out.contains("ok   links            links can be cut: a sidecar container carries them"),
+        "{out}{err}"
+    );
 }
 
 /// The same in a real container, which has this program, this machine's libraries and the engine's socket.
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn a_container_with_the_engines_socket_has_a_lab() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
-    let socket = block_on(Engine::connect()).expect("it is there").socket().display().to_string();
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
+    let socket = block_on(Engine::connect())
+        .expect("it is there")
+        .socket()
+        .display()
+        .to_string();
     let program = env!("CARGO_BIN_EXE_replab");
     let cuts = lesson(&env, "[[step]]\ndo = \"cut p s1\"\n");
     let mut docker = Command::new("docker");
     docker.args(["run", "--rm", "--user", "root", "--entrypoint", "/replab", "--volume"]);
-    docker.args([&format!("{program}:/replab:ro"), "--volume", &format!("{cuts}:/lesson.toml:ro"), "--volume"]);
+    docker.args([
+        &format!("{program}:/replab:ro"),
+        "--volume",
+        &format!("{cuts}:/lesson.toml:ro"),
+        "--volume",
+    ]);
     docker.args([
         &format!("{socket}:/var/run/docker.sock"),
         "replab/postgres:18",
@@ -138,22 +174,39 @@ fn a_container_with_the_engines_socket_has_a_lab() {
         docker
     });
     assert_eq!(code, Some(0), "{out}{err}");
-    assert!(out.contains("a sidecar container relays the links between the nodes"), "{out}");
+    assert!(
+        out.contains("a sidecar container relays the links between the nodes"),
+        "{out}"
+    );
 }
 
 /// With host relays, unreachable engine ports are detected and reported at once, and `auto` falls back to processes.
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn engine_in_another_network_is_detected_at_once() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     if !can_unshare_network() {
         return;
     }
-    let words = ["up", "--headless", "--relays", "host", "--runtime", "docker", "--image", "replab/postgres:18"];
+    let words = [
+        "up",
+        "--headless",
+        "--relays",
+        "host",
+        "--runtime",
+        "docker",
+        "--image",
+        "replab/postgres:18",
+    ];
     let text = [(); 3].map(|()| {
         let (pid, (code, out, err), took) = run(in_own_netns(&env, &words));
         assert_eq!(code, Some(4), "{out}{err}");
-        assert!(err.contains("their ports are not at 127.0.0.1 here") && err.contains("omit --relays host"), "{err}");
+        assert!(
+            err.contains("their ports are not at 127.0.0.1 here") && err.contains("omit --relays host"),
+            "{err}"
+        );
         println!("reported after {took:?}");
         assert_left_nothing(&env, pid);
         took
@@ -163,10 +216,15 @@ fn engine_in_another_network_is_detected_at_once() {
     if !Backend::Process.is_available() {
         return;
     }
-    let (pid, (code, out, err), _) =
-        run(in_own_netns(&env, &["play", &lesson(&env, ""), "--json", "--relays", "host"]));
+    let (pid, (code, out, err), _) = run(in_own_netns(
+        &env,
+        &["play", &lesson(&env, ""), "--json", "--relays", "host"],
+    ));
     assert_eq!(code, Some(0), "{out}{err}");
-    assert!(err.contains("their ports are not at 127.0.0.1 here") && err.contains("using the programs in"), "{err}");
+    assert!(
+        err.contains("their ports are not at 127.0.0.1 here") && err.contains("using the programs in"),
+        "{err}"
+    );
     let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");
     assert_eq!(report["runtime"], "process");
     assert_left_nothing(&env, pid);
@@ -180,7 +238,9 @@ fn firewalled(env: &TestEnv, words: &[&str]) -> (Option<i32>, String, String) {
     let mut proxy = EngineProxy::new(engine.socket());
     let gate = proxy.open_gated();
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-    command.envs(env.env()).env("DOCKER_HOST", format!("unix://{}", proxy.socket().display()));
+    command
+        .envs(env.env())
+        .env("DOCKER_HOST", format!("unix://{}", proxy.socket().display()));
     let mut running = Running::start(command.args(words));
     let pid = running.pid();
     let firewall = tokio.block_on(Firewall::around_lab_of(pid));
@@ -197,20 +257,32 @@ const IN_DOCKER: [&str; 4] = ["--runtime", "docker", "--image", "replab/postgres
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn firewall_is_detected_before_a_lesson_that_cuts() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     if !Firewall::is_available() {
         return;
     }
     let cuts = lesson(&env, "[[step]]\ndo = \"cut p s1\"\n");
-    let (code, out, err) = firewalled(&env, &[&["play", &cuts, "--json", "--relays", "host"][..], &IN_DOCKER].concat());
+    let (code, out, err) = firewalled(
+        &env,
+        &[&["play", &cuts, "--json", "--relays", "host"][..], &IN_DOCKER].concat(),
+    );
     assert_eq!(code, Some(4), "{out}{err}");
-    for part in ["no connection of a container reaches this host", "sudo iptables -I INPUT", "--runtime process"] {
+    for part in [
+        "no connection of a container reaches this host",
+        "sudo iptables -I INPUT",
+        "--runtime process",
+    ] {
         assert!(err.contains(part), "no {part} in {err}");
     }
     if Backend::Process.is_available() {
         let (code, out, err) = firewalled(&env, &["play", &cuts, "--json", "--relays", "host"]);
         assert_eq!(code, Some(0), "{out}{err}");
-        assert!(err.contains("a firewall drops it") && err.contains("using the programs in"), "{err}");
+        assert!(
+            err.contains("a firewall drops it") && err.contains("using the programs in"),
+            "{err}"
+        );
         let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");
         assert_eq!(report["runtime"], "process");
     }
@@ -223,15 +295,29 @@ async fn created_by(pid: u32) -> Vec<String> {
     let (of_lab, of_maker) = (format!("replab.owner={pid}"), format!("\"pid\":{pid},"));
     let mut found = Vec::new();
     for label in [of_lab.as_str(), "replab.maker"] {
-        let all = ListContainersOptionsBuilder::new().all(true).filters(&labelled(label)).build();
+        let all = ListContainersOptionsBuilder::new()
+            .all(true)
+            .filters(&labelled(label))
+            .build();
         let all = engine.list_containers(Some(all)).await.unwrap();
         let ours = |labels: &std::collections::HashMap<String, String>| {
             label == of_lab || labels.get(label).is_some_and(|maker| maker.contains(&of_maker))
         };
-        found.extend(all.into_iter().filter(|one| one.labels.as_ref().is_some_and(ours)).filter_map(|one| one.id));
+        found.extend(
+            all.into_iter()
+                .filter(|one| one.labels.as_ref().is_some_and(ours))
+                .filter_map(|one| one.id),
+        );
     }
     let networks = ListNetworksOptionsBuilder::new().filters(&labelled(&of_lab)).build();
-    found.extend(engine.list_networks(Some(networks)).await.unwrap().into_iter().filter_map(|network| network.id));
+    found.extend(
+        engine
+            .list_networks(Some(networks))
+            .await
+            .unwrap()
+            .into_iter()
+            .filter_map(|network| network.id),
+    );
     found
 }
 
@@ -239,7 +325,9 @@ async fn created_by(pid: u32) -> Vec<String> {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn interrupted_doctor_leaves_nothing() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130)] {
         let mut running = Running::start(&mut env.replab(&["doctor"]));
         let pid = running.pid();
@@ -262,7 +350,9 @@ fn interrupted_doctor_leaves_nothing() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn aborted_first_start_does_not_block_the_next() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     // A cache of its own has a key of its own, and so a template of its own.
     let cache = env.path().join("cache");
     for (signal, code) in [(Signal::INT, Some(130)), (Signal::KILL, None)] {
@@ -280,14 +370,20 @@ fn aborted_first_start_does_not_block_the_next() {
     let mut next = env.replab(&["play", &lesson(&env, ""), "--headless"]);
     let (code, out, err) = Running::start(next.env("XDG_CACHE_HOME", &cache)).wait();
     assert_eq!(code, Some(0), "{out}{err}");
-    assert!(!err.contains("waiting") && began.elapsed() < Duration::from_secs(80), "{:?}\n{out}{err}", began.elapsed());
+    assert!(
+        !err.contains("waiting") && began.elapsed() < Duration::from_secs(80),
+        "{:?}\n{out}{err}",
+        began.elapsed()
+    );
 }
 
 /// Behind the same firewall, sidecar relays let a lesson that cuts links play in containers.
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn a_lesson_that_cuts_is_played_behind_a_firewall() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     if !Firewall::is_available() {
         return;
     }
@@ -303,14 +399,21 @@ fn a_lesson_that_cuts_is_played_behind_a_firewall() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn a_lesson_without_cuts_is_played_behind_a_firewall() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     if !Firewall::is_available() {
         return;
     }
-    let (code, out, err) =
-        firewalled(&env, &[&["play", "01", "--headless", "--relays", "host"][..], &IN_DOCKER].concat());
+    let (code, out, err) = firewalled(
+        &env,
+        &[&["play", "01", "--headless", "--relays", "host"][..], &IN_DOCKER].concat(),
+    );
     assert_eq!(code, Some(0), "{out}{err}");
-    assert!(out.contains("links between nodes are direct and can't be faulted"), "the firewall was there: {out}");
+    assert!(
+        out.contains("links between nodes are direct and can't be faulted"),
+        "the firewall was there: {out}"
+    );
 }
 
 /// A socket that listens: where, and its number in /proc.
@@ -321,7 +424,11 @@ fn listening() -> Vec<(IpAddr, u16, String)> {
             let words: Vec<&str> = line.split_whitespace().collect();
             let (address, port) = words[1].split_once(':').unwrap();
             if words[3] == "0A" {
-                found.push((address_of(address), u16::from_str_radix(port, 16).unwrap(), words[9].to_owned()));
+                found.push((
+                    address_of(address),
+                    u16::from_str_radix(port, 16).unwrap(),
+                    words[9].to_owned(),
+                ));
             }
         }
     }
@@ -340,9 +447,20 @@ fn address_of(text: &str) -> IpAddr {
 
 /// The sockets that these processes hold.
 fn sockets_of(pids: &BTreeSet<String>) -> BTreeSet<String> {
-    let files = pids.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten());
+    let files = pids
+        .iter()
+        .flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten());
     let links = files.filter_map(|file| fs::read_link(file.path()).ok());
-    links.filter_map(|link| Some(link.to_str()?.strip_prefix("socket:[")?.trim_end_matches(']').to_owned())).collect()
+    links
+        .filter_map(|link| {
+            Some(
+                link.to_str()?
+                    .strip_prefix("socket:[")?
+                    .trim_end_matches(']')
+                    .to_owned(),
+            )
+        })
+        .collect()
 }
 
 /// The servers of a lab that are processes here.
@@ -362,8 +480,14 @@ async fn of_engine(lab: &str) -> (BTreeSet<u16>, Option<IpAddr>) {
     let ports = containers.into_iter().flat_map(|one| one.ports.unwrap_or_default());
     let networks = ListNetworksOptionsBuilder::new().filters(&filters).build();
     let networks = engine.list_networks(Some(networks)).await.unwrap();
-    let mut configs = networks.into_iter().filter_map(|network| network.ipam?.config).flatten();
-    (ports.filter_map(|port| port.public_port).collect(), configs.find_map(|config| config.gateway?.parse().ok()))
+    let mut configs = networks
+        .into_iter()
+        .filter_map(|network| network.ipam?.config)
+        .flatten();
+    (
+        ports.filter_map(|port| port.public_port).collect(),
+        configs.find_map(|config| config.gateway?.parse().ok()),
+    )
 }
 
 /// No listening socket of a lab, including relays and client endpoints, is reachable from another machine.
@@ -371,7 +495,10 @@ fn assert_local_listeners(backend: Backend) {
     let Some(env) = TestEnv::on(backend) else { return };
     let background = BackgroundLab::start(&env, &[]);
     let lab = background.lab.clone();
-    let slow = Command::new(env!("CARGO_BIN_EXE_replab")).envs(env.env()).args(["do", "slow client p 1ms"]).output();
+    let slow = Command::new(env!("CARGO_BIN_EXE_replab"))
+        .envs(env.env())
+        .args(["do", "slow client p 1ms"])
+        .output();
     assert!(slow.unwrap().status.success());
     let (published, gateway) = match backend {
         Backend::Process => (BTreeSet::new(), None),
@@ -383,7 +510,10 @@ fn assert_local_listeners(backend: Backend) {
     let mut seen = Vec::new();
     for (address, port, inode) in listening() {
         if ours.contains(&inode) || published.contains(&port) {
-            assert!(address.is_loopback() || Some(address) == gateway, "{address} port {port} is reached from beyond");
+            assert!(
+                address.is_loopback() || Some(address) == gateway,
+                "{address} port {port} is reached from beyond"
+            );
             seen.push((address, port));
         }
     }

@@ -18,7 +18,8 @@ fn read(page: &str) -> String {
 fn blocks(page: &str) -> Vec<String> {
     let text = read(page);
     let rest = text.split("```sh\n").skip(1);
-    rest.map(|block| block.split_once("```").expect("the block ends").0.to_owned()).collect()
+    rest.map(|block| block.split_once("```").expect("the block ends").0.to_owned())
+        .collect()
 }
 
 /// A line without its comment.
@@ -42,7 +43,11 @@ fn readme_commands_run_verbatim() {
         return;
     }
     let env = TestEnv::prepared(Backend::Docker(18));
-    let programs = Path::new(env!("CARGO_BIN_EXE_replab")).parent().unwrap().display().to_string();
+    let programs = Path::new(env!("CARGO_BIN_EXE_replab"))
+        .parent()
+        .unwrap()
+        .display()
+        .to_string();
     let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
     let mut lines = 0;
     for line in blocks("README.md")[1].lines() {
@@ -83,7 +88,10 @@ fn documented_commands_parse() {
     assert!(printed.status.success(), "{}", String::from_utf8_lossy(&printed.stderr));
     let printed = String::from_utf8(printed.stdout).unwrap();
     let commands: Vec<&str> = printed.trim_end().split("\n\n").collect();
-    assert_eq!(commands.len(), blocks.lines().filter(|line| !line.trim().is_empty()).count());
+    assert_eq!(
+        commands.len(),
+        blocks.lines().filter(|line| !line.trim().is_empty()).count()
+    );
     for command in commands {
         if let Err(why) = replab::cli::build_clap_command().try_get_matches_from(command.lines()) {
             panic!("{command}: {why}");
@@ -93,16 +101,25 @@ fn documented_commands_parse() {
 
 #[test]
 fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let blocks = blocks("docs/tutorial.md");
-    let options = command(&blocks[0]).strip_prefix("replab up ").expect("the tutorial starts the sandbox");
+    let options = command(&blocks[0])
+        .strip_prefix("replab up ")
+        .expect("the tutorial starts the sandbox");
     let mut lab = BackgroundLab::start(&env, &options.split(' ').collect::<Vec<_>>());
     let (mut query_rows, mut verdicts) = (Vec::new(), Vec::new());
     for line in blocks[1..].iter().flat_map(|block| block.lines()).map(command) {
-        let text = line.strip_prefix("replab do ").unwrap_or_else(|| panic!("not a lab command: {line}"));
+        let text = line
+            .strip_prefix("replab do ")
+            .unwrap_or_else(|| panic!("not a lab command: {line}"));
         let text = text.trim_matches('"');
-        let output =
-            Command::new(env!("CARGO_BIN_EXE_replab")).envs(env.env()).args(["do", "--json", text]).output().unwrap();
+        let output = Command::new(env!("CARGO_BIN_EXE_replab"))
+            .envs(env.env())
+            .args(["do", "--json", text])
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         let reply: replab::app::Reply = serde_json::from_slice(&output.stdout).unwrap();
         if text == "verify" {
@@ -111,8 +128,15 @@ fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
             query_rows.extend(reply.rows.into_iter().skip(1));
         }
     }
-    assert_eq!(query_rows, [vec!["s1", "sync"], vec!["4"]], "the synchronous standby, then the blocked commits");
+    assert_eq!(
+        query_rows,
+        [vec!["s1", "sync"], vec!["4"]],
+        "the synchronous standby, then the blocked commits"
+    );
     assert!(verdicts[0].contains(", 0 missing"), "{verdicts:?}");
-    assert!(verdicts.last().unwrap().contains("10 acknowledged writes are lost"), "{verdicts:?}");
+    assert!(
+        verdicts.last().unwrap().contains("10 acknowledged writes are lost"),
+        "{verdicts:?}"
+    );
     assert_eq!(lab.terminate(Signal::INT), Some(130));
 }

@@ -28,7 +28,9 @@ fn clock(screen: &str, word: &str) -> Option<u64> {
 /// There and back: the clock and the LSNs go back while the lab continues, no action runs in the past, and `t` returns to now.
 #[test]
 fn a_live_lab_is_rewound_and_resumed() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start(&env, &["up"], SIZE);
     // Counted from here: the clock began with the startup, in whose time there is nothing to see yet.
     let up = terminal.until("a live lab", |s| highest_lsn(s).and(clock(s, "● live")));
@@ -45,11 +47,17 @@ fn a_live_lab_is_rewound_and_resumed() {
     terminal.keys("f");
     terminal.until_text("this is the past");
     terminal.keys("\x1b[D");
-    let there = terminal.until("five seconds earlier", |s| clock(s, "◀ the past").filter(|at| *at <= up + 2));
+    let there = terminal.until("five seconds earlier", |s| {
+        clock(s, "◀ the past").filter(|at| *at <= up + 2)
+    });
     terminal.keys(" ");
-    terminal.until("the clock to advance", |s| (clock(s, "▶ replay")? > there).then_some(()));
+    terminal.until("the clock to advance", |s| {
+        (clock(s, "▶ replay")? > there).then_some(())
+    });
     terminal.keys("t");
-    terminal.until("now", |s| (clock(s, "● live")? >= up + 7 && highest_lsn(s)? > now).then_some(()));
+    terminal.until("now", |s| {
+        (clock(s, "● live")? >= up + 7 && highest_lsn(s)? > now).then_some(())
+    });
     let labs = env.labs_of(terminal.pid());
     terminal.keys("q");
     terminal.until_text("destroy the lab");
@@ -61,14 +69,20 @@ fn a_live_lab_is_rewound_and_resumed() {
 /// `replab replay` where nothing is installed: no engine answers, and no program is found.
 fn replay(env: &TestEnv, words: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-    command.arg("replay").args(words).env("DOCKER_HOST", "unix:///nowhere").env("PATH", "");
+    command
+        .arg("replay")
+        .args(words)
+        .env("DOCKER_HOST", "unix:///nowhere")
+        .env("PATH", "");
     command.envs(env.env()).output().unwrap()
 }
 
 /// Without a terminal and without arguments the first lesson plays. Its recording prints the same where nothing is installed.
 #[test]
 fn lesson_01_autoplays_and_replays_without_a_runtime() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("lesson.replab");
     let file = file.to_str().unwrap();
@@ -76,8 +90,15 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
     assert!(played.status.success(), "{played:?}");
     let again = replay(&env, &[file, "--headless"]);
     assert_eq!(String::from_utf8_lossy(&again.stderr), "");
-    let (then, now) = (String::from_utf8(played.stdout).unwrap(), String::from_utf8(again.stdout).unwrap());
-    for part in ["# One primary, two standbys", "ok         s1 shows the row, after", "# What to remember"] {
+    let (then, now) = (
+        String::from_utf8(played.stdout).unwrap(),
+        String::from_utf8(again.stdout).unwrap(),
+    );
+    for part in [
+        "# One primary, two standbys",
+        "ok         s1 shows the row, after",
+        "# What to remember",
+    ] {
         assert!(then.contains(part), "no {part} in\n{then}");
     }
     assert!(
@@ -85,7 +106,12 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
         "a pipe gets no escape sequences"
     );
     // Phases of making a template pass too quickly to be the same lines; everything with a time is.
-    let lines = |text: &str| text.lines().filter(|l| l.contains("s  ")).map(str::to_owned).collect::<Vec<_>>();
+    let lines = |text: &str| {
+        text.lines()
+            .filter(|l| l.contains("s  "))
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(lines(&now), lines(&then));
     assert_eq!(now.lines().last(), then.lines().last());
 
@@ -105,9 +131,15 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
     std::fs::write(file, &bytes[..bytes.len() * 2 / 3]).unwrap();
     let cut = replay(&env, &[file, "--headless"]);
     let printed = String::from_utf8_lossy(&cut.stderr);
-    assert!(printed.contains("is damaged: ") && cut.status.code() == Some(1), "{printed}");
+    assert!(
+        printed.contains("is damaged: ") && cut.status.code() == Some(1),
+        "{printed}"
+    );
     let shown = String::from_utf8(cut.stdout).unwrap();
-    assert!(lines(&then).starts_with(&lines(&shown)) && !lines(&shown).is_empty(), "{shown}");
+    assert!(
+        lines(&then).starts_with(&lines(&shown)) && !lines(&shown).is_empty(),
+        "{shown}"
+    );
 }
 
 /// The members of an untrusted recording with terminal control sequences. `check` rejects them in a lesson file, but recordings aren't
@@ -143,10 +175,19 @@ fn hostile() -> Vec<Vec<u8>> {
         samples: Vec::new(),
         platform: Platform::default(),
     };
-    let done =
-        Msg::Done(OpId(0), OpOutcome { result: Ok(up), steps: vec![replab::model::ExactStep::Note(hostile.into())] });
-    let header =
-        Header { replab_recording: FORMAT, lab: hostile.into(), title: Some(hostile.into()), ..Header::default() };
+    let done = Msg::Done(
+        OpId(0),
+        OpOutcome {
+            result: Ok(up),
+            steps: vec![replab::model::ExactStep::Note(hostile.into())],
+        },
+    );
+    let header = Header {
+        replab_recording: FORMAT,
+        lab: hostile.into(),
+        title: Some(hostile.into()),
+        ..Header::default()
+    };
     let mut part = RecordingChunk::default();
     for (at, msg) in [(0, Msg::Open(Box::new(opening))), (500_000, done), (900_000, Msg::Tick)] {
         part.push_and_check_full(Stamp(at), &msg).unwrap();
@@ -171,14 +212,21 @@ fn control_sequences_in_recordings_are_escaped() {
         text
     };
     let shown = replay(&env, &[file.to_str().unwrap(), "--headless"]);
-    assert!(harmless(&shown.stdout).contains("\\u{1b}[31m"), "it is shown, not left out");
+    assert!(
+        harmless(&shown.stdout).contains("\\u{1b}[31m"),
+        "it is shown, not left out"
+    );
     harmless(&shown.stderr);
     let cut = dir.path().join("cut\u{202e}\x1b.replab");
     std::fs::write(&cut, hostile()[..2].concat()).unwrap();
     let shown = replay(&env, &[cut.to_str().unwrap(), "--headless"]);
     assert!(harmless(&shown.stderr).contains("has no end") && shown.status.code() == Some(1));
     harmless(&shown.stdout);
-    let checked = Command::new(env!("CARGO_BIN_EXE_replab")).arg("check").arg(&file).output().unwrap();
+    let checked = Command::new(env!("CARGO_BIN_EXE_replab"))
+        .arg("check")
+        .arg(&file)
+        .output()
+        .unwrap();
     harmless(&checked.stderr);
 }
 
@@ -188,16 +236,27 @@ fn saved_format_1_recording_is_shown() {
     let env = TestEnv::prepared(Backend::Process);
     let dir = env.dirs().state.join("recordings");
     std::fs::create_dir_all(&dir).unwrap();
-    let (old, kept) = ("tests/recordings/format-1/23-split-brain.replab", dir.join("49f8d69a.replab"));
+    let (old, kept) = (
+        "tests/recordings/format-1/23-split-brain.replab",
+        dir.join("49f8d69a.replab"),
+    );
     std::fs::copy(old, &kept).unwrap();
     let replab = |words: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-        let out = command.args(words).env("DOCKER_HOST", "unix:///nowhere").envs(env.env()).output().unwrap();
+        let out = command
+            .args(words)
+            .env("DOCKER_HOST", "unix:///nowhere")
+            .envs(env.env())
+            .output()
+            .unwrap();
         assert!(out.status.success() && out.stderr.is_empty(), "{words:?}: {out:?}");
         String::from_utf8(out.stdout).unwrap()
     };
     for (words, part) in [
-        (&["list", "--recordings"][..], "49f8d69a  2026-11-28 19:51     docker   Split brain"),
+        (
+            &["list", "--recordings"][..],
+            "49f8d69a  2026-11-28 19:51     docker   Split brain",
+        ),
         (&["replay", "--headless"], "promote s1"),
         (&["export", "49f8d69a", "--svg", "60s", "-o", "-"], "<svg"),
     ] {
@@ -212,13 +271,22 @@ fn unreadable_recording_is_named_in_the_list() {
     let env = TestEnv::prepared(Backend::Process);
     let dir = env.dirs().state.join("recordings");
     std::fs::create_dir_all(&dir).unwrap();
-    let newer = Header { replab_recording: FORMAT + 1, ..Header::default() };
+    let newer = Header {
+        replab_recording: FORMAT + 1,
+        ..Header::default()
+    };
     std::fs::write(dir.join("00000001.replab"), encode_header(&newer)).unwrap();
     std::fs::write(dir.join("00000002.replab"), "").unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
     let out = command.args(["list", "--recordings"]).envs(env.env()).output().unwrap();
-    let (listed, printed) = (String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
-    assert!(out.status.success() && listed.contains("First steps") && !listed.contains("0000000"), "{listed}");
+    let (listed, printed) = (
+        String::from_utf8_lossy(&out.stdout),
+        String::from_utf8_lossy(&out.stderr),
+    );
+    assert!(
+        out.status.success() && listed.contains("First steps") && !listed.contains("0000000"),
+        "{listed}"
+    );
     assert!(
         printed.contains("00000001.replab: it has format") && printed.contains("00000002.replab: it is not"),
         "{printed}"
@@ -227,8 +295,13 @@ fn unreadable_recording_is_named_in_the_list() {
 
 #[test]
 fn replay_errors_are_reported() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
-    for (file, part) in [("/nowhere/x.replab", "can't read"), ("/etc/passwd", "not a replab recording")] {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    for (file, part) in [
+        ("/nowhere/x.replab", "can't read"),
+        ("/etc/passwd", "not a replab recording"),
+    ] {
         let out = replay(&env, &[file]);
         let printed = String::from_utf8_lossy(&out.stderr);
         assert!(out.status.code() == Some(2) && printed.contains(part), "{printed}");

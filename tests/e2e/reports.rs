@@ -21,7 +21,13 @@ fn step(name: &str, kind: StepKind) -> Step {
 }
 
 fn result(ok: bool, ms: u64, detail: &str) -> StepResult {
-    StepResult { ok, ms, detail: detail.into(), wording: String::new(), after: 1 }
+    StepResult {
+        ok,
+        ms,
+        detail: detail.into(),
+        wording: String::new(),
+        after: 1,
+    }
 }
 
 /// A lesson that ended badly, with charts, a fault and logs; `text` stands wherever a server, a file or a user may put one.
@@ -29,20 +35,46 @@ fn model(text: &str) -> Lab {
     let mut model = crate::support::models::promoted();
     let steps = vec![
         step("say", StepKind::Say("# Read this".into())),
-        step(text, StepKind::Expect { condition: "acked > 0".parse().unwrap(), within_ms: 0, during_ms: 0 }),
-        step("wait", StepKind::Wait { condition: "state(s1) = frozen".parse().unwrap(), within_ms: 5_000 }),
+        step(
+            text,
+            StepKind::Expect {
+                condition: "acked > 0".parse().unwrap(),
+                within_ms: 0,
+                during_ms: 0,
+            },
+        ),
+        step(
+            "wait",
+            StepKind::Wait {
+                condition: "state(s1) = frozen".parse().unwrap(),
+                within_ms: 5_000,
+            },
+        ),
         step("the rest", StepKind::Pause(1_000)),
     ];
     let mut script = Script::new("07-lesson", "A lesson", "What one sees", steps);
     let evidence = format!("state(s1) = frozen: is only running after 5003 ms; s1 logged last: LOG {text}");
-    script.results =
-        vec![result(true, 0, ""), result(true, 12, "acked > 0: is 48203"), result(false, 5_003, &evidence)];
+    script.results = vec![
+        result(true, 0, ""),
+        result(true, 12, "acked > 0: is 48203"),
+        result(false, 5_003, &evidence),
+    ];
     script.at = 4;
     model.shared.script = Some(script);
-    model.groups[0].fault_log =
-        vec![FaultSpan { kind: "down".into(), what: format!("p is down {text}"), from: Stamp(190_000_000), to: None }];
-    let line = LogLine { severity: "LOG".into(), text: text.into() };
-    model.groups[0].nodes[1].logs.push_back(LogEntry { at: Stamp(191_500_000), line });
+    model.groups[0].fault_log = vec![FaultSpan {
+        kind: "down".into(),
+        what: format!("p is down {text}"),
+        from: Stamp(190_000_000),
+        to: None,
+    }];
+    let line = LogLine {
+        severity: "LOG".into(),
+        text: text.into(),
+    };
+    model.groups[0].nodes[1].logs.push_back(LogEntry {
+        at: Stamp(191_500_000),
+        line,
+    });
     crate::support::models::log(&mut model, 191.0, Actor::Lab, Tone::Bad, text, &[text, "p: SELECT 1"]);
     for n in 0..8 {
         let stopped = (n == 5).then_some(());
@@ -53,7 +85,11 @@ fn model(text: &str) -> Lab {
             p99_us: stopped.is_none().then_some(2_000 * n),
             oldest_us: 0,
             lags: [("s1", 512 * n), ("s2", 0)]
-                .map(|(name, bytes)| StandbyLag { standby: name.parse().unwrap(), bytes: Some(bytes), us: None })
+                .map(|(name, bytes)| StandbyLag {
+                    standby: name.parse().unwrap(),
+                    bytes: Some(bytes),
+                    us: None,
+                })
                 .into(),
             stale: Some(n as f64 * 3.0),
         });
@@ -62,7 +98,10 @@ fn model(text: &str) -> Lab {
 }
 
 fn report(model: &Lab) -> Report {
-    Report { replab: "VERSION".into(), ..Report::from_group(model.first_group()) }
+    Report {
+        replab: "VERSION".into(),
+        ..Report::from_group(model.first_group())
+    }
 }
 
 fn text(form: ReportFormat, model: &Lab) -> String {
@@ -78,8 +117,14 @@ fn every_format_matches_its_snapshot() {
 }
 
 fn parsed(page: &str) -> Document<'_> {
-    Document::parse_with_options(page, ParsingOptions { allow_dtd: true, ..ParsingOptions::default() })
-        .unwrap_or_else(|e| panic!("{e}\n{page}"))
+    Document::parse_with_options(
+        page,
+        ParsingOptions {
+            allow_dtd: true,
+            ..ParsingOptions::default()
+        },
+    )
+    .unwrap_or_else(|e| panic!("{e}\n{page}"))
 }
 
 fn attribute<'a>(node: Node<'a, '_>, name: &str) -> &'a str {
@@ -94,13 +139,23 @@ fn junit_reports_failures_with_reasons() {
     let numbers = ["tests", "failures", "errors", "skipped"].map(|name| attribute(suite, name));
     assert_eq!(numbers, ["6", "1", "0", "1"]);
     let cases: Vec<Node<'_, '_>> = document.descendants().filter(|n| n.has_tag_name("testcase")).collect();
-    assert_eq!(cases.len(), 6, "one for the bring-up, for each step and for the verdict");
-    let failed = cases.iter().find(|n| attribute(**n, "name") == "03 wait: wait").unwrap();
+    assert_eq!(
+        cases.len(),
+        6,
+        "one for the bring-up, for each step and for the verdict"
+    );
+    let failed = cases
+        .iter()
+        .find(|n| attribute(**n, "name") == "03 wait: wait")
+        .unwrap();
     let failure = failed.first_element_child().unwrap();
     let printed = failure.text().unwrap();
     assert!(attribute(failure, "message").contains("state(s1) = frozen: is only running after 5003 ms"));
     assert!(printed.contains("s1 logged last: LOG"), "{printed}");
-    assert!(!printed.contains("191.500s"), "that was logged later, at the end of the run: {printed}");
+    assert!(
+        !printed.contains("191.500s"),
+        "that was logged later, at the end of the run: {printed}"
+    );
 }
 
 /// What junit-10.xsd of Jenkins' xUnit plugin allows: an element, its parent, its required attributes, and those optional ones that replab needs.
@@ -119,15 +174,34 @@ const XUNIT_ELEMENTS: [(&str, &str, &str, &str); 9] = [
 #[test]
 fn junit_follows_the_xunit_schema() {
     let trials = vec![TrialReport::skipped("cut".parse().unwrap(), "no links".into())];
-    let exam = ExamReport { trials, error: Some("why".into()), output: Some("a.log".into()), ..ExamReport::default() };
+    let exam = ExamReport {
+        trials,
+        error: Some("why".into()),
+        output: Some("a.log".into()),
+        ..ExamReport::default()
+    };
     let labs = [model("plain"), crate::support::models::failed()].map(|lab| text(ReportFormat::Junit, &lab));
     for page in labs.into_iter().chain([render_exam_report(&exam, ReportFormat::Junit)]) {
         for node in parsed(&page).descendants().filter(Node::is_element) {
             let place = (node.tag_name().name(), node.parent().unwrap().tag_name().name());
-            let (.., required, optional) = XUNIT_ELEMENTS.iter().find(|row| (row.0, row.1) == place).expect(place.0);
-            let is_allowed = |name: &str| required.split(' ').chain(optional.split(' ')).any(|known| known == name);
-            assert!(required.split_whitespace().all(|name| node.has_attribute(name)), "{node:?}");
-            assert!(node.attributes().all(|attribute| is_allowed(attribute.name())), "{node:?}");
+            let (.., required, optional) = XUNIT_ELEMENTS
+                .iter()
+                .find(|row| (row.0, row.1) == place)
+                .expect(place.0);
+            let is_allowed = |name: &str| {
+                required
+                    .split(' ')
+                    .chain(optional.split(' '))
+                    .any(|known| known == name)
+            };
+            assert!(
+                required.split_whitespace().all(|name| node.has_attribute(name)),
+                "{node:?}"
+            );
+            assert!(
+                node.attributes().all(|attribute| is_allowed(attribute.name())),
+                "{node:?}"
+            );
         }
     }
 }
@@ -137,8 +211,10 @@ fn violated_guarantee_and_failed_startup_fail_in_junit() {
     let mut broken = crate::support::models::promoted();
     broken.groups[0].verification.as_mut().unwrap().verdict = Verdict::Broken(vec!["7 writes".into()]);
     let page = text(ReportFormat::Junit, &broken);
-    let failure =
-        parsed(&page).descendants().find(|n| n.has_tag_name("failure")).map(|n| attribute(n, "message").to_owned());
+    let failure = parsed(&page)
+        .descendants()
+        .find(|n| n.has_tag_name("failure"))
+        .map(|n| attribute(n, "message").to_owned());
     assert_eq!(failure.as_deref(), Some("7 writes"));
     let page = text(ReportFormat::Junit, &crate::support::models::failed());
     let document = parsed(&page);
@@ -155,9 +231,15 @@ fn aborted_run_is_reported_as_aborted() {
     let page = text(ReportFormat::Junit, &model);
     let document = parsed(&page);
     let error = document.descendants().find(|n| n.has_tag_name("error")).unwrap();
-    assert_eq!((attribute(error, "message"), attribute(error, "type")), ("p is another cluster now", "run"));
+    assert_eq!(
+        (attribute(error, "message"), attribute(error, "type")),
+        ("p is another cluster now", "run")
+    );
     for form in [ReportFormat::Markdown, ReportFormat::Html] {
-        assert!(text(form, &model).contains("the run was aborted: p is another cluster now"), "{form:?}");
+        assert!(
+            text(form, &model).contains("the run was aborted: p is another cluster now"),
+            "{form:?}"
+        );
     }
 }
 
@@ -175,10 +257,14 @@ fn loss_rows(change: impl FnOnce(&mut Verification)) -> Vec<(String, bool)> {
     };
     let summary = |words: &str| words.starts_with("acknowledged, not") || words.starts_with("of those");
     let of_losses = rows.filter(|row| cells(*row).first().is_some_and(|words| summary(words)));
-    let summary: Vec<(String, bool)> =
-        of_losses.map(|row| (cells(row).join(": "), attribute(row, "class") == "bad")).collect();
+    let summary: Vec<(String, bool)> = of_losses
+        .map(|row| (cells(row).join(": "), attribute(row, "class") == "bad"))
+        .collect();
     for (row, _) in &summary {
-        assert!(markdown.contains(&format!("| {} |", row.replace(": ", " | "))), "{row}\n{markdown}");
+        assert!(
+            markdown.contains(&format!("| {} |", row.replace(": ", " | "))),
+            "{row}\n{markdown}"
+        );
     }
     assert!(!page.contains("acknowledged, and lost"));
     summary
@@ -199,21 +285,39 @@ fn only_writes_on_no_node_are_called_lost() {
     );
     assert_eq!(
         loss_rows(|v| v.unread.push(crate::support::models::name("s2"))),
-        [row(&format!("{missing}: 7"), false), row(&format!("{stranded}: 7"), false)]
+        [
+            row(&format!("{missing}: 7"), false),
+            row(&format!("{stranded}: 7"), false)
+        ]
     );
     assert_eq!(loss_rows(|_| ())[2], row("of those, lost, on no node: 0", false));
 }
 
 #[test]
 fn chaos_reports_where_writes_are_missing() {
-    let line = RoundReport { acked: 90, lost: 3, guaranteed: 80, ..RoundReport::default() }.summary_line();
-    assert!(line.contains("90 acknowledged, 3 of them not on the primary") && !line.contains("lost"), "{line}");
+    let line = RoundReport {
+        acked: 90,
+        lost: 3,
+        guaranteed: 80,
+        ..RoundReport::default()
+    }
+    .summary_line();
+    assert!(
+        line.contains("90 acknowledged, 3 of them not on the primary") && !line.contains("lost"),
+        "{line}"
+    );
 }
 
 #[test]
 fn failed_chaos_round_is_in_every_format() {
     let model = crate::support::models::loaded();
-    let action = ActionReport { at_ms: 2_000, command: "kill p".into(), ms: 30, outcome: "done".into(), why: None };
+    let action = ActionReport {
+        at_ms: 2_000,
+        command: "kill p".into(),
+        ms: 30,
+        outcome: "done".into(),
+        why: None,
+    };
     let round = |number, verdict: &str| RoundReport {
         number,
         rule: "FIRST 1 (s1)".into(),
@@ -229,10 +333,16 @@ fn failed_chaos_round_is_in_every_format() {
         failure: Some("round 2: the verdict is broken".into()),
         ..ChaosReport::default()
     };
-    let report = Report { chaos: Some(chaos), ..report(&model) };
+    let report = Report {
+        chaos: Some(chaos),
+        ..report(&model)
+    };
     for (_, form) in EXTENSIONS {
         let page = form.render(&report, &model);
-        assert!(page.contains("the verdict is broken") && page.contains("kill p"), "{form:?}\n{page}");
+        assert!(
+            page.contains("the verdict is broken") && page.contains("kill p"),
+            "{form:?}\n{page}"
+        );
     }
     let page = ReportFormat::Junit.render(&report, &model);
     let document = parsed(&page);
@@ -311,12 +421,29 @@ fn verdict_states_the_outcome_of_guarantees() {
         (&lossy, "verdict warn", loss_first),
         (&outdated, "verdict warn", &with_age),
         (&healthy, "verdict good", "No guarantee was broken"),
-        (&unread, "verdict warn", "Unknown whether writes are lost: the nodes were not read"),
+        (
+            &unread,
+            "verdict warn",
+            "Unknown whether writes are lost: the nodes were not read",
+        ),
     ] {
         let page = text(ReportFormat::Html, model);
-        assert!(page.contains(&format!("<p class=\"{class}\">{words}</p>")), "{words}\n{page}");
-        assert!(text(ReportFormat::Markdown, model).contains(&format!("**{words}**")), "{words}");
-        assert_eq!(report(model).verdict, if model.groups[0].verification.is_some() { "sound" } else { "unknown" });
+        assert!(
+            page.contains(&format!("<p class=\"{class}\">{words}</p>")),
+            "{words}\n{page}"
+        );
+        assert!(
+            text(ReportFormat::Markdown, model).contains(&format!("**{words}**")),
+            "{words}"
+        );
+        assert_eq!(
+            report(model).verdict,
+            if model.groups[0].verification.is_some() {
+                "sound"
+            } else {
+                "unknown"
+            }
+        );
     }
 }
 
@@ -325,7 +452,9 @@ fn fields(value: &serde_json::Value) -> Vec<&str> {
     match value {
         serde_json::Value::Object(map) => {
             let named = map.iter().filter(|(name, _)| name.parse::<u32>().is_err());
-            named.flat_map(|(name, inner)| [vec![name.as_str()], fields(inner)].concat()).collect()
+            named
+                .flat_map(|(name, inner)| [vec![name.as_str()], fields(inner)].concat())
+                .collect()
         }
         serde_json::Value::Array(all) => all.iter().flat_map(fields).collect(),
         _ => Vec::new(),
@@ -341,13 +470,20 @@ fn json_format_keeps_every_field() {
     assert_eq!(serde_json::to_value(&read).unwrap(), text);
     let page = include_str!("../../docs/report-format.md");
     for field in fields(&text) {
-        assert!(page.contains(&format!("`{field}`")), "docs/report-format.md doesn't document {field}");
+        assert!(
+            page.contains(&format!("`{field}`")),
+            "docs/report-format.md doesn't document {field}"
+        );
     }
 }
 
 /// The elements of a page, in order: what a text must not change.
 fn skeleton(page: &str) -> Vec<String> {
-    parsed(page).descendants().filter(Node::is_element).map(|n| n.tag_name().name().to_owned()).collect()
+    parsed(page)
+        .descendants()
+        .filter(Node::is_element)
+        .map(|n| n.tag_name().name().to_owned())
+        .collect()
 }
 
 proptest! {
@@ -373,7 +509,12 @@ proptest! {
 #[test]
 fn a_lessons_own_prose_is_rendered() {
     let mut model = model("**no** `emphasis` here");
-    let question = QuizQuestion { text: "Q".into(), choices: vec!["a".into(), "b".into()], answer: 0, why: "W".into() };
+    let question = QuizQuestion {
+        text: "Q".into(),
+        choices: vec!["a".into(), "b".into()],
+        answer: 0,
+        why: "W".into(),
+    };
     if let Some(script) = &mut model.shared.script {
         script.summary = "What *one* sees".into();
         script.steps[0] = step("**s1** will be `killed_now` & <b>gone</b>", StepKind::Ask(question));
@@ -383,10 +524,19 @@ fn a_lessons_own_prose_is_rendered() {
         page.contains("<strong>s1</strong> will be <code>killed_now</code> &amp; &lt;b&gt;gone&lt;/b&gt;"),
         "{page}"
     );
-    assert!(page.contains("What <em>one</em> sees") && page.contains(">**no** `emphasis` here<"), "{page}");
+    assert!(
+        page.contains("What <em>one</em> sees") && page.contains(">**no** `emphasis` here<"),
+        "{page}"
+    );
     let markdown = text(ReportFormat::Markdown, &model);
-    assert!(markdown.contains("| **s1** will be `killed_now` &amp; &lt;b&gt;gone&lt;/b&gt; |"), "{markdown}");
-    assert!(markdown.contains("| \\*\\*no\\*\\* \\`emphasis\\` here |"), "{markdown}");
+    assert!(
+        markdown.contains("| **s1** will be `killed_now` &amp; &lt;b&gt;gone&lt;/b&gt; |"),
+        "{markdown}"
+    );
+    assert!(
+        markdown.contains("| \\*\\*no\\*\\* \\`emphasis\\` here |"),
+        "{markdown}"
+    );
 }
 
 /// The page must not load or run anything external.
@@ -396,7 +546,10 @@ fn html_report_is_self_contained() {
     let document = parsed(&page);
     for node in document.descendants().filter(Node::is_element) {
         let name = node.tag_name().name();
-        assert!(!["script", "link", "img", "iframe", "object", "embed", "base"].contains(&name), "{name}");
+        assert!(
+            !["script", "link", "img", "iframe", "object", "embed", "base"].contains(&name),
+            "{name}"
+        );
         for attribute in node.attributes() {
             assert!(
                 !["src", "href"].contains(&attribute.name()) && !attribute.name().starts_with("on"),
@@ -418,19 +571,29 @@ fn replay_writes_every_format() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let mut words = ["replay", "07", "--headless"].map(str::to_owned).to_vec();
-    words.extend(EXTENSIONS.iter().flat_map(|(ending, _)| ["--report".to_owned(), path(&format!("out.{ending}"))]));
+    words.extend(
+        EXTENSIONS
+            .iter()
+            .flat_map(|(ending, _)| ["--report".to_owned(), path(&format!("out.{ending}"))]),
+    );
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let played = env.replab(&words).output().unwrap();
     assert!(played.status.success(), "{played:?}");
     let read = |name: &str| std::fs::read_to_string(path(name)).unwrap();
     let json: Report = serde_json::from_str(&read("out.json")).unwrap();
     let junit = read("out.xml");
-    let cases = parsed(&junit).descendants().filter(|n| n.has_tag_name("testcase")).count();
+    let cases = parsed(&junit)
+        .descendants()
+        .filter(|n| n.has_tag_name("testcase"))
+        .count();
     assert_eq!(cases, json.steps.len() + 2);
     assert!(!junit.contains("<failure"), "{junit}");
     let html = read("out.html");
     let figures = |class: &str| {
-        parsed(&html).descendants().filter(|n| n.has_tag_name("figure") && attribute(*n, "class") == class).count()
+        parsed(&html)
+            .descendants()
+            .filter(|n| n.has_tag_name("figure") && attribute(*n, "class") == class)
+            .count()
     };
     assert_eq!(figures(""), 3, "lag, latency and throughput");
     assert!(figures("timeline") >= 2, "both failovers");
@@ -438,5 +601,10 @@ fn replay_writes_every_format() {
     let verdict = ". No guarantee was broken: ";
     assert!(html.contains(verdict), "{html}");
     let markdown = read("out.md");
-    assert!(markdown.lines().any(|line| line.contains("**") && line.contains(verdict)), "{markdown}");
+    assert!(
+        markdown
+            .lines()
+            .any(|line| line.contains("**") && line.contains(verdict)),
+        "{markdown}"
+    );
 }

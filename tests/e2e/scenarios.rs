@@ -14,16 +14,29 @@ fn play(lesson: &str, backend: Backend) -> Report {
     let dir = tempfile::tempdir().unwrap();
     let (file, recording) = (dir.path().join("report.json"), dir.path().join("lesson.replab"));
     let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
-    replab.args(["play", lesson, "--headless", "--report"]).arg(&file).arg("--record").arg(&recording);
+    replab
+        .args(["play", lesson, "--headless", "--report"])
+        .arg(&file)
+        .arg("--record")
+        .arg(&recording);
     let out = replab.args(backend.args()).output().unwrap();
-    let printed = format!("{}\n{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+    let printed = format!(
+        "{}\n{}",
+        String::from_utf8_lossy(&out.stdout),
+        String::from_utf8_lossy(&out.stderr)
+    );
     assert!(out.status.success(), "{lesson} {backend:?}: {}\n{printed}", out.status);
     let report: Report = serde_json::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
     assert_eq!(report.expectations.failed, 0, "{printed}");
-    assert!(report.expectations.passed > 0, "a lesson that expects nothing proves nothing");
+    assert!(
+        report.expectations.passed > 0,
+        "a lesson that expects nothing proves nothing"
+    );
     assert_eq!(report.verdict, "sound", "{printed}");
     let major = replab::runtime::versions::major_of(&report.postgres).unwrap();
-    let script = scenario::load_for_edition(lesson, Edition { major, solution: 1 }).unwrap().script;
+    let script = scenario::load_for_edition(lesson, Edition { major, solution: 1 })
+        .unwrap()
+        .script;
     let played: Vec<&String> = report.steps.iter().map(|step| &step.name).collect();
     assert_eq!(played, script.steps.iter().map(|step| &step.name).collect::<Vec<_>>());
     lessons::replays_to(&recording, &report);

@@ -77,7 +77,10 @@ fn pictures_of_the_main_screens() {
 
     let mut mesh = start(&["up", "--masters", "3"]);
     mesh.until("a streaming subscription", |s| {
-        s.split("a → b").skip(1).any(|rest| rest.trim_start().starts_with("streaming")).then_some(())
+        s.split("a → b")
+            .skip(1)
+            .any(|rest| rest.trim_start().starts_with("streaming"))
+            .then_some(())
     });
     mesh.command("conflict update-update a b");
     mesh.until_text("diverged");

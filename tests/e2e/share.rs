@@ -60,9 +60,14 @@ impl Shared {
     /// Reads it from the window, and closes that.
     pub fn on(projector: &mut Terminal) -> Self {
         let shared = projector.until("the address", |screen| {
-            let url = screen.lines().find_map(|line| Some(line.split_once("http://")?.1.split_once(" · ")?.0))?;
+            let url = screen
+                .lines()
+                .find_map(|line| Some(line.split_once("http://")?.1.split_once(" · ")?.0))?;
             let (at, word) = url.split_once('/').filter(|_| screen.contains("stops sharing"))?;
-            Some(Self { at: at.parse().ok()?, word: word.to_owned() })
+            Some(Self {
+                at: at.parse().ok()?,
+                word: word.to_owned(),
+            })
         });
         projector.keys("\r");
         projector.until_no("stops sharing");
@@ -73,7 +78,10 @@ impl Shared {
         let mut stream = TcpStream::connect(self.at).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
         let line = line.replace("WORD", &self.word);
-        let request = format!("{line} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let request = format!(
+            "{line} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
         stream.write_all(request.as_bytes()).unwrap();
         stream
     }
@@ -86,10 +94,18 @@ impl Shared {
 
     /// All events from the first one on, each with the screen that it makes, until one has this text.
     pub fn sent_until(&self, wanted: &str) -> String {
-        let (mut all, mut cells) = (String::new(), vec![' '; 80 * usize::from(30 + replab::ui::NARROW_PAGE.1)]);
-        for line in BufReader::new(self.ask("GET /WORD/events/0", "127.0.0.1", "")).lines().take(3_000) {
+        let (mut all, mut cells) = (
+            String::new(),
+            vec![' '; 80 * usize::from(30 + replab::ui::NARROW_PAGE.1)],
+        );
+        for line in BufReader::new(self.ask("GET /WORD/events/0", "127.0.0.1", ""))
+            .lines()
+            .take(3_000)
+        {
             let line = line.unwrap();
-            let Some(event) = line.strip_prefix("data: ") else { continue };
+            let Some(event) = line.strip_prefix("data: ") else {
+                continue;
+            };
             let (event, mut at): (Value, usize) = (serde_json::from_str(event).unwrap(), 0);
             for run in event["frame"].as_array().into_iter().flat_map(|frame| frame.chunks(3)) {
                 at += run[0].as_u64().unwrap() as usize;
@@ -115,20 +131,30 @@ pub fn output(env: &TestEnv, words: &[&str]) -> String {
 
 #[test]
 fn viewers_get_no_presenter_data() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut projector = Terminal::start(&env, &["play", &lesson(&env, "shared", LESSON)], (100, 30));
     projector.until_text("Space  continues");
     assert!(output(&env, &["share"]).contains("not shared"));
     assert!(output(&env, &["share", "127.0.0.1:0"]).contains("listening on 127.0.0.1:"));
     let shared = Shared::on(&mut projector);
-    assert!(TcpStream::connect(("127.0.0.2", shared.at.port())).is_err(), "it listens on one address");
+    assert!(
+        TcpStream::connect(("127.0.0.2", shared.at.port())).is_err(),
+        "it listens on one address"
+    );
     let vote = r#"{"who":1,"says":{"vote":{"step":1,"choice":1}}}"#;
     for (line, host, body, status) in [
         ("GET /WORD", "127.0.0.1", "", "200"),
         ("GET /WORD", "localhost", "", "421"),
         ("GET /", "127.0.0.1", "", "404"),
         ("GET /aaaaaaaa/events/0", "127.0.0.1", "", "404"),
-        ("POST /WORD/say", "127.0.0.1", r#"{"who":1,"says":{"do":"kill p"}}"#, "400"),
+        (
+            "POST /WORD/say",
+            "127.0.0.1",
+            r#"{"who":1,"says":{"do":"kill p"}}"#,
+            "400",
+        ),
         ("POST /WORD/say", "127.0.0.1", vote, "400"),
     ] {
         assert_eq!(&shared.answer(line, host, body)[9..12], status, "{line} {host} {body}");
@@ -149,7 +175,17 @@ fn viewers_get_no_presenter_data() {
     let sent = shared.sent_until("HINT-TAKEN") + &shared.answer("GET /WORD", "127.0.0.1", "");
     assert!(!sent.contains("IN-SHELL"), "a shell command or its output went out");
     let dir = env.path().to_str().unwrap();
-    for kept in ["NOTE-FOR-ME", "HINT-LEFT", "REASON-", "data-right", "MY-OWN", &password[..8], ".sock", dir, "<img"] {
+    for kept in [
+        "NOTE-FOR-ME",
+        "HINT-LEFT",
+        "REASON-",
+        "data-right",
+        "MY-OWN",
+        &password[..8],
+        ".sock",
+        dir,
+        "<img",
+    ] {
         assert!(!sent.contains(kept), "{kept} went out");
     }
 
@@ -159,7 +195,10 @@ fn viewers_get_no_presenter_data() {
     projector.keys("1");
     projector.until_text("1 vote: 0 for “Yes”, 1 for “No” ✔");
     let sent = shared.sent_until("REASON-AFTERWARDS");
-    assert!(sent.find("REASON-AFTERWARDS") < sent.find("<meter"), "the result comes with the answer, and not before");
+    assert!(
+        sent.find("REASON-AFTERWARDS") < sent.find("<meter"),
+        "the result comes with the answer, and not before"
+    );
     output(&env, &["share", "off"]);
     projector.until_no("viewer");
     assert!(TcpStream::connect(shared.at).is_err());
@@ -168,7 +207,9 @@ fn viewers_get_no_presenter_data() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn pair_reports_being_stuck_and_then_its_solution() {
-    let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else { return };
+    let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else {
+        return;
+    };
     let mut projector = Terminal::start(&env, &["play", &lesson(&env, "shared", LESSON)], (100, 30));
     projector.until_text("Space  continues");
     projector.keys("U");
@@ -185,7 +226,11 @@ fn pair_reports_being_stuck_and_then_its_solution() {
             .contains("must end with the access code")
     );
 
-    let mut pair = Terminal::start(&theirs, &["play", &exercise, "--join", &format!("{at}/{word}")], (80, 24));
+    let mut pair = Terminal::start(
+        &theirs,
+        &["play", &exercise, "--join", &format!("{at}/{word}")],
+        (80, 24),
+    );
     pair.until_text("pair 1");
     pair.until_text("Set a rule");
     pair.keys("u");

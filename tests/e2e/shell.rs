@@ -52,12 +52,21 @@ fn text(bytes: &[u8]) -> String {
 }
 
 fn try_sh(env: &TestEnv, node: &str, script: &str) -> Output {
-    env.replab(&["shell", node, "--", "sh", "-ec", script]).stdin(Stdio::null()).output().unwrap()
+    env.replab(&["shell", node, "--", "sh", "-ec", script])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap()
 }
 
 #[track_caller]
 fn succeeded(what: &str, output: &Output) -> String {
-    assert!(output.status.success(), "{what}: {}\n{}\n{}", output.status, text(&output.stdout), text(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{what}: {}\n{}\n{}",
+        output.status,
+        text(&output.stdout),
+        text(&output.stderr)
+    );
     text(&output.stdout)
 }
 
@@ -90,22 +99,39 @@ fn until_answer(env: &TestEnv, node: &str, sql: &str, answer: &str) {
 
 fn server_started_by_hand_obeys_the_lab(env: &TestEnv) {
     let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
-    assert_eq!(sh(env, "s1", "psql -Atc 'SHOW is_superuser' -c 'SHOW cluster_name'"), "on\ns1");
-    assert_eq!(sh(env, "s1", "psql -h $P_HOST -p $P_PORT -Atc 'SHOW cluster_name'"), "p");
-    assert!(!try_sh(env, "s1", "psql -U replab_writer -c ''").status.success(), "nobody can type a password");
+    assert_eq!(
+        sh(env, "s1", "psql -Atc 'SHOW is_superuser' -c 'SHOW cluster_name'"),
+        "on\ns1"
+    );
+    assert_eq!(
+        sh(env, "s1", "psql -h $P_HOST -p $P_PORT -Atc 'SHOW cluster_name'"),
+        "p"
+    );
+    assert!(
+        !try_sh(env, "s1", "psql -U replab_writer -c ''").status.success(),
+        "nobody can type a password"
+    );
     let failed = try_sh(env, "s1", "echo out; echo err >&2; exit 7");
     assert_eq!(
         (failed.status.code(), text(&failed.stdout), text(&failed.stderr)),
         (Some(7), "out".into(), "err".into())
     );
-    let mut cat =
-        env.replab(&["shell", "p", "--", "cat"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut cat = env
+        .replab(&["shell", "p", "--", "cat"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
     cat.stdin.take().unwrap().write_all(b"\x01\xff\n\0").unwrap();
     assert_eq!(cat.wait_with_output().unwrap().stdout, b"\x01\xff\n\0");
 
     // Neither a port in its files nor one on the command line moves the server.
     let port = sh(env, "s1", "echo $PGPORT");
-    sh(env, "s1", "pg_ctl stop; echo 'port = 1' >>$PGDATA/postgresql.conf; pg_ctl -l own.log -o '-p 2' start");
+    sh(
+        env,
+        "s1",
+        "pg_ctl stop; echo 'port = 1' >>$PGDATA/postgresql.conf; pg_ctl -l own.log -o '-p 2' start",
+    );
     assert_eq!(sh(env, "s1", "psql -Atc 'SHOW port'"), port);
     assert!(sh(env, "s1", "cat own.log").contains("ready to accept read-only connections"));
     until_answer(env, "p", "SELECT state FROM pg_stat_replication", "streaming");
@@ -122,11 +148,17 @@ fn server_started_by_hand_obeys_the_lab(env: &TestEnv) {
     assert_eq!(try_sh(env, "s1", "pg_ctl status").status.code(), Some(3));
 
     let refused = try_sh(env, "s1", "pg_ctl -o '-c no_such_setting=1' start");
-    assert!(!refused.status.success() && text(&refused.stderr).contains("no_such_setting"), "{refused:?}");
+    assert!(
+        !refused.status.success() && text(&refused.stderr).contains("no_such_setting"),
+        "{refused:?}"
+    );
     order(env, "start s1");
     assert!(order(env, "shell s1 pg_ctl restart -s && echo again").contains("shell on s1: again"));
     let failed = env.replab(&["do", "shell s1 cat ~/.pgpass; exit 3"]).output().unwrap();
-    assert!(text(&failed.stderr).contains("exit code 3: *:*:*:replab:(password)"), "{failed:?}");
+    assert!(
+        text(&failed.stderr).contains("exit code 3: *:*:*:replab:(password)"),
+        "{failed:?}"
+    );
     order(env, "stop s1");
     sh(env, "s1", "pg_ctl start");
 
@@ -151,7 +183,9 @@ fn lock_files_with_a_reused_process_id_do_not_block_a_start(env: &TestEnv) {
 /// Learners type `rm -r $PGDATA`. Split at its space, the path would name the directory `my`.
 #[test]
 fn paths_in_a_shell_are_safe_without_quotes() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let precious = env.path().join("my");
     std::fs::create_dir(&precious).unwrap();
     std::fs::set_permissions(&precious, Permissions::from_mode(0o777)).unwrap();
@@ -160,16 +194,26 @@ fn paths_in_a_shell_are_safe_without_quotes() {
         let home = env.path().join(name);
         let replab = |words: &[&str]| {
             let mut command = env.replab(words);
-            command.env("HOME", &home).env_remove("XDG_STATE_HOME").env("XDG_CACHE_HOME", home.join("ca che"));
+            command
+                .env("HOME", &home)
+                .env_remove("XDG_STATE_HOME")
+                .env("XDG_CACHE_HOME", home.join("ca che"));
             command
         };
         let mut lab = BackgroundLab::spawn(&env, &mut replab(&["up", "--headless", "--standbys", "1"]));
-        let sh =
-            |script: &str| succeeded(script, &replab(&["shell", "s1", "--", "sh", "-ec", script]).output().unwrap());
+        let sh = |script: &str| {
+            succeeded(
+                script,
+                &replab(&["shell", "s1", "--", "sh", "-ec", script]).output().unwrap(),
+            )
+        };
 
         let paths = sh("printf '%s\\n' $PGDATA $ARCHIVE $BACKUPS $HOME $PGPASSFILE $PGHOST");
         let is_plain = |path: &str| path.starts_with('/') && path.is_ascii() && !path.contains('*');
-        assert!(paths.lines().count() == 6 && paths.lines().all(is_plain), "{name}: {paths}");
+        assert!(
+            paths.lines().count() == 6 && paths.lines().all(is_plain),
+            "{name}: {paths}"
+        );
         sh(r#"pg_ctl stop; rm -r $PGDATA; test ! -e "$PGDATA""#);
         assert!(precious.join("keep.txt").exists(), "{name}");
 
@@ -207,7 +251,10 @@ fn terminal_has_job_control_and_outlives_the_server(env: &TestEnv) {
 
     succeeded(
         "--edit",
-        &env.replab(&["shell", "s1", "--edit", "new.conf"]).envs([editor, ("VISUAL", "")]).output().unwrap(),
+        &env.replab(&["shell", "s1", "--edit", "new.conf"])
+            .envs([editor, ("VISUAL", "")])
+            .output()
+            .unwrap(),
     );
     assert_eq!(sh(env, "s1", "cat $PGDATA/new.conf"), "# mine");
 
@@ -220,35 +267,74 @@ fn terminal_has_job_control_and_outlives_the_server(env: &TestEnv) {
     );
     terminal.until_text("up");
     terminal.signal(Signal::KILL);
-    until("the hangup", || !try_sh(env, "p", "kill -0 $(cat pid)").status.success());
+    until("the hangup", || {
+        !try_sh(env, "p", "kill -0 $(cat pid)").status.success()
+    });
 
     lab.terminate(Signal::TERM);
-    let replay = env.replab(&["replay", "--headless", recording.to_str().unwrap()]).output().unwrap();
+    let replay = env
+        .replab(&["replay", "--headless", recording.to_str().unwrap()])
+        .output()
+        .unwrap();
     let journal = text(&replay.stdout);
-    assert!(journal.contains("s1 is killed") && !journal.contains("stty"), "{journal}");
+    assert!(
+        journal.contains("s1 is killed") && !journal.contains("stty"),
+        "{journal}"
+    );
 }
 
 fn standby_failover_and_rewind_by_hand(env: &TestEnv) {
     let _lab = BackgroundLab::start(env, &["--standbys", "1"]);
     order(env, "add s2 empty");
     assert_eq!(sh(env, "s2", "ls -A $PGDATA"), "");
-    sh(env, "s2", "rm -r $PGDATA; pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast; pg_ctl start");
-    until_answer(env, "p", "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "2");
+    sh(
+        env,
+        "s2",
+        "rm -r $PGDATA; pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast; pg_ctl start",
+    );
+    until_answer(
+        env,
+        "p",
+        "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'",
+        "2",
+    );
     assert!(order(env, "sql s2 SELECT pg_is_in_recovery()").contains("s2 answers: t"));
 
     sh(env, "s1", "pg_ctl promote");
-    sh(env, "p", "psql -c 'CREATE TABLE only_on_p ()'; pg_ctl stop -m immediate");
-    sh(env, "s1", "psql -c 'CREATE TABLE only_on_s1 ()' -c 'ALTER SYSTEM RESET primary_slot_name' -c CHECKPOINT");
+    sh(
+        env,
+        "p",
+        "psql -c 'CREATE TABLE only_on_p ()'; pg_ctl stop -m immediate",
+    );
+    sh(
+        env,
+        "s1",
+        "psql -c 'CREATE TABLE only_on_s1 ()' -c 'ALTER SYSTEM RESET primary_slot_name' -c CHECKPOINT",
+    );
     let rewind = r#"pg_rewind -D $PGDATA --source-server "host=$S1_HOST port=$S1_PORT" -R"#;
     sh(env, "s2", &format!("pg_ctl stop; {rewind}"));
     sh(env, "p", &format!("{rewind}; pg_ctl start"));
-    until_answer(env, "p", "SELECT string_agg(tablename, ' ') FROM pg_tables WHERE tablename ~ 'only'", "only_on_s1");
+    until_answer(
+        env,
+        "p",
+        "SELECT string_agg(tablename, ' ') FROM pg_tables WHERE tablename ~ 'only'",
+        "only_on_s1",
+    );
 
     // The lab starts what was made by hand, and a connection string without a password works.
     order(env, "start s2");
     let follow = "ALTER SYSTEM SET primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl application_name=s2'";
-    sh(env, "s2", &format!(r#"psql -c "{follow}" -c 'SELECT pg_reload_conf()'"#));
-    until_answer(env, "p", "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'", "s2");
+    sh(
+        env,
+        "s2",
+        &format!(r#"psql -c "{follow}" -c 'SELECT pg_reload_conf()'"#),
+    );
+    until_answer(
+        env,
+        "p",
+        "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'",
+        "s2",
+    );
 }
 
 fn subscription_by_hand_goes_through_the_link(env: &TestEnv) {
@@ -256,12 +342,24 @@ fn subscription_by_hand_goes_through_the_link(env: &TestEnv) {
     order(env, "add x fresh");
     let verifier = sh(env, "x", "psql -Atc 'SELECT rolpassword FROM pg_authid WHERE rolsuper'");
     assert!(verifier.starts_with("SCRAM-SHA-256$1:"), "a log-in must be cheap");
-    sh(env, "p", "psql -c 'CREATE TABLE t AS SELECT 1 AS n' -c 'CREATE PUBLICATION t FOR TABLE t'");
+    sh(
+        env,
+        "p",
+        "psql -c 'CREATE TABLE t AS SELECT 1 AS n' -c 'CREATE PUBLICATION t FOR TABLE t'",
+    );
     let subscribe = "CREATE SUBSCRIPTION t CONNECTION 'host=$P_HOST port=$P_PORT dbname=lab user=replab' PUBLICATION t";
-    sh(env, "x", &format!(r#"psql -c 'CREATE TABLE t (n int)' -c "{subscribe}""#));
+    sh(
+        env,
+        "x",
+        &format!(r#"psql -c 'CREATE TABLE t (n int)' -c "{subscribe}""#),
+    );
     until_answer(env, "x", "SELECT n FROM t", "1");
     order(env, "cut x p");
-    assert!(!try_sh(env, "x", "pg_isready -h $P_HOST -p $P_PORT -t 2").status.success());
+    assert!(
+        !try_sh(env, "x", "pg_isready -h $P_HOST -p $P_PORT -t 2")
+            .status
+            .success()
+    );
     sh(env, "x", "pg_isready -h $S1_HOST -p $S1_PORT");
     order(env, "heal");
     sh(env, "x", "pg_isready -h $P_HOST -p $P_PORT");
@@ -271,15 +369,29 @@ fn subscription_by_hand_goes_through_the_link(env: &TestEnv) {
     for command in ["kill p", "promote s1", "rejoin p", "stop p", "rejoin p rebuild"] {
         order(env, command);
     }
-    until_answer(env, "s1", "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'", "p");
+    until_answer(
+        env,
+        "s1",
+        "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'",
+        "p",
+    );
 }
 
 /// Runs the `console` blocks between this heading and the next: the lab's commands, then those for shells. Returns what they print.
 fn type_section(env: &TestEnv, page: &str, heading: &str) -> String {
     let section = page.split_once(heading).unwrap().1.split("\n#").next().unwrap();
     let mut printed = String::new();
-    for block in section.split("```console").skip(1).map(|rest| rest.split("```").next().unwrap()) {
-        printed.extend(block.lines().filter_map(|line| line.strip_prefix(':')).map(|command| order(env, command)));
+    for block in section
+        .split("```console")
+        .skip(1)
+        .map(|rest| rest.split("```").next().unwrap())
+    {
+        printed.extend(
+            block
+                .lines()
+                .filter_map(|line| line.strip_prefix(':'))
+                .map(|command| order(env, command)),
+        );
         let lines = ShellLine::all_in(&format!("```{block}```"));
         printed.extend(lines.iter().map(|line| sh(env, line.node.as_str(), &line.script)));
     }
@@ -301,7 +413,10 @@ fn commands_in_the_manual_work(env: &TestEnv) {
 
     let _lab = BackgroundLab::start(env, &["--archive"]);
     let printed = type_section(env, archive, "## Backups and restores");
-    assert!(printed.contains("r answers: 1") && printed.contains("; rels:"), "{printed}");
+    assert!(
+        printed.contains("r answers: 1") && printed.contains("; rels:"),
+        "{printed}"
+    );
 }
 
 fn clean_removes_servers_started_by_hand(env: &TestEnv) {
@@ -319,7 +434,9 @@ fn clean_removes_servers_started_by_hand(env: &TestEnv) {
 /// The lab checks the files as a superuser, and a stranger's lesson may have left this function.
 #[test]
 fn check_of_the_configuration_calls_no_function_of_a_lesson() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let _lab = BackgroundLab::start(&env, &["--standbys", "1"]);
     order(
         &env,
@@ -331,10 +448,15 @@ fn check_of_the_configuration_calls_no_function_of_a_lesson() {
 
 #[test]
 fn shell_is_refused_with_the_reason() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let refusal = |words: &[&str], code: i32, why: &str| {
         let output = env.replab(words).stdin(Stdio::null()).output().unwrap();
-        assert!(output.status.code() == Some(code) && text(&output.stderr).contains(why), "{words:?}: {output:?}");
+        assert!(
+            output.status.code() == Some(code) && text(&output.stderr).contains(why),
+            "{words:?}: {output:?}"
+        );
     };
     refusal(&["shell", "p"], 2, "replab up");
     let _lab = BackgroundLab::start(&env, &["--standbys", "1", "--read-only"]);

@@ -13,7 +13,11 @@ fn replab(env: &TestEnv, words: &[&str]) -> Output {
 }
 
 fn output_text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    )
 }
 
 #[test]
@@ -26,7 +30,10 @@ fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
     );
     let shown = replab(&env, &["replay", "07", "--headless"]);
     let text = output_text(&shown);
-    assert!(shown.status.success() && text.contains(" 0 failed\nNo guarantee was broken"), "{text}");
+    assert!(
+        shown.status.success() && text.contains(" 0 failed\nNo guarantee was broken"),
+        "{text}"
+    );
     let first = replab(&env, &["replay"]);
     let text = output_text(&first);
     assert!(

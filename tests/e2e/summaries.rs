@@ -11,17 +11,27 @@ fn play(env: &TestEnv, steps: &str) -> (Option<i32>, serde_json::Value) {
     let file = env.path().join("lesson.toml");
     let head = "title = \"T\"\nsummary = \"S\"\ncluster.standbys = 1\nwriter.paused = true\nsettings.max_standby_streaming_delay = \"50ms\"";
     std::fs::write(&file, format!("{head}\nstep = [{steps}]\n")).unwrap();
-    let out = env.replab(&["play", file.to_str().unwrap(), "--json"]).output().unwrap();
-    (out.status.code(), serde_json::from_slice(&out.stdout).unwrap_or_else(|_| panic!("{out:?}")))
+    let out = env
+        .replab(&["play", file.to_str().unwrap(), "--json"])
+        .output()
+        .unwrap();
+    (
+        out.status.code(),
+        serde_json::from_slice(&out.stdout).unwrap_or_else(|_| panic!("{out:?}")),
+    )
 }
 
 fn send(env: &TestEnv, lab: &BackgroundLab, command: &str) -> Output {
-    env.replab(&["do", "--quiet", "--lab", &lab.lab, command]).output().unwrap()
+    env.replab(&["do", "--quiet", "--lab", &lab.lab, command])
+        .output()
+        .unwrap()
 }
 
 #[test]
 fn ended_session_reports_its_error_and_commands_follow_a_reset() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let (code, report) = play(
         &env,
         r#"
@@ -35,13 +45,19 @@ fn ended_session_reports_its_error_and_commands_follow_a_reset() {
         { do = ["reset", "switchover s1"] },
         "#,
     );
-    assert_eq!((code, &report["handovers"][0]["new"]), (Some(0), &"s1".into()), "{report:#}");
+    assert_eq!(
+        (code, &report["handovers"][0]["new"]),
+        (Some(0), &"s1".into()),
+        "{report:#}"
+    );
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn statement_that_timed_out_fails_and_is_not_repeated() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let (code, report) = play(
         &env,
         r#"
@@ -60,7 +76,9 @@ fn statement_that_timed_out_fails_and_is_not_repeated() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn closing_lines_say_that_their_reading_is_older_than_a_promotion() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let recording = env.path().join("lab.replab");
     let recording = recording.to_str().unwrap();
     let mut lab = BackgroundLab::start(&env, &["--standbys", "1", "--record", recording]);

@@ -12,12 +12,18 @@ use crate::support::env::{Backend, TestEnv};
 const EXPECTATIONS: &[(&str, &str)] = &[
     // Addresses: one host, and a standby that libpq accepts.
     (r#"sql -c 'SHOW cluster_name'; echo "$PGHOST" | tr -cd ,"#, "p"),
-    (r#"sql -h "${REPLAB_STANDBY%:*}" -p "${REPLAB_STANDBY#*:}" -c 'SELECT pg_is_in_recovery()'"#, "t"),
+    (
+        r#"sql -h "${REPLAB_STANDBY%:*}" -p "${REPLAB_STANDBY#*:}" -c 'SELECT pg_is_in_recovery()'"#,
+        "t",
+    ),
     (
         r#"for url in "$DATABASE_URL" "$REPLICA_DATABASE_URL"; do env -i PATH="$PATH" psql -XAt "$url" -c 'SHOW cluster_name'; done"#,
         "p\ns1",
     ),
-    (r#"[ "$REPLAB_HOSTS" = "$REPLAB_NODE_P,$REPLAB_NODE_S1" ] && echo "$PGSSLMODE""#, "disable"),
+    (
+        r#"[ "$REPLAB_HOSTS" = "$REPLAB_NODE_P,$REPLAB_NODE_S1" ] && echo "$PGSSLMODE""#,
+        "disable",
+    ),
     ("sql -c 'SHOW work_mem'", "77MB"),
     // The database is empty, also for pg_dump.
     (r"pg_dump >dump.sql && grep -c '^CREATE\|replab' dump.sql || true", "0"),
@@ -39,8 +45,14 @@ const EXPECTATIONS: &[(&str, &str)] = &[
     (r#"dropdb "$PGDATABASE" && createdb && echo done"#, "done"),
     // The lab's commands find this lab, although another one runs.
     ("echo 'SELECT current_database()' | replab psql | grep -c test", "1"),
-    (r#"replab -q do "kill p"; replab -q do failover; sql -c 'CREATE TABLE b ()' -c 'SHOW cluster_name'"#, "s1"),
-    (r#"replab -q do "rejoin p"; replab -q do "switchover p"; sql -c 'SHOW cluster_name' -c 'TABLE b'"#, "p"),
+    (
+        r#"replab -q do "kill p"; replab -q do failover; sql -c 'CREATE TABLE b ()' -c 'SHOW cluster_name'"#,
+        "s1",
+    ),
+    (
+        r#"replab -q do "rejoin p"; replab -q do "switchover p"; sql -c 'SHOW cluster_name' -c 'TABLE b'"#,
+        "p",
+    ),
     ("replab -q do reset; sql -c 'SHOW cluster_name'", "p"),
 ];
 
@@ -48,7 +60,9 @@ const EXPECTATIONS: &[(&str, &str)] = &[
 fn testdb(env: &TestEnv, options: &str, script: &str) -> Command {
     let mut command = env.replab(&["testdb"]);
     let script = format!("sql() {{ psql -XAtq -v ON_ERROR_STOP=1 \"$@\"; }}\n{script}");
-    command.args(options.split_whitespace()).args(["--", "sh", "-c", &script]);
+    command
+        .args(options.split_whitespace())
+        .args(["--", "sh", "-c", &script]);
     command.current_dir(env.path()).stdin(Stdio::null());
     command
 }
@@ -62,12 +76,20 @@ fn output(command: &mut Command) -> (i32, String, String) {
 
 #[test]
 fn test_suite_gets_a_plain_server_with_a_standby() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let other = BackgroundLab::start(&env, &["--standbys", "1"]);
-    let script: String = EXPECTATIONS.iter().map(|(command, _)| format!("{command}\necho ---\n")).collect();
+    let script: String = EXPECTATIONS
+        .iter()
+        .map(|(command, _)| format!("{command}\necho ---\n"))
+        .collect();
     let mut command = testdb(&env, "", &format!("{script}exit 7"));
     // What a shell has after `eval "$(replab env)"`, and settings for another server.
-    command.env("PGTARGETSESSIONATTRS", "read-write").env("PGSSLMODE", "require").env("PGOPTIONS", "-c work_mem=77MB");
+    command
+        .env("PGTARGETSESSIONATTRS", "read-write")
+        .env("PGSSLMODE", "require")
+        .env("PGOPTIONS", "-c work_mem=77MB");
     let (code, out, err) = output(&mut command);
     let printed: Vec<&str> = out.split_terminator("---").map(str::trim).collect();
     assert_eq!((code, printed.len()), (7, EXPECTATIONS.len()), "{out}\n{err}");
@@ -80,10 +102,19 @@ fn test_suite_gets_a_plain_server_with_a_standby() {
 
 #[test]
 fn documented_example_reads_stale_data_from_a_paused_standby() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/test-your-app.md")).unwrap();
-    let example = page.split("```sh\n").find(|block| block.contains("replay pause")).unwrap();
-    std::fs::write(env.path().join("schema.sql"), "CREATE TABLE orders (id int PRIMARY KEY);").unwrap();
+    let example = page
+        .split("```sh\n")
+        .find(|block| block.contains("replay pause"))
+        .unwrap();
+    std::fs::write(
+        env.path().join("schema.sql"),
+        "CREATE TABLE orders (id int PRIMARY KEY);",
+    )
+    .unwrap();
     let script = format!("set -e\n{}", example.split_once("```").unwrap().0);
     let (code, out, err) = output(&mut testdb(&env, "--schema schema.sql", &script));
     let counts: Vec<&str> = out.lines().filter(|line| line.parse::<u32>().is_ok()).collect();
@@ -93,11 +124,21 @@ fn documented_example_reads_stale_data_from_a_paused_standby() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn processes_are_preferred_and_a_lone_primary_serves_as_the_replica() {
-    let Some(env) = TestEnv::on(Backend::Process).filter(|_| Backend::Docker(18).is_available()) else { return };
+    let Some(env) = TestEnv::on(Backend::Process).filter(|_| Backend::Docker(18).is_available()) else {
+        return;
+    };
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
     let script = r#"psql -XAt "$REPLICA_DATABASE_URL" -c 'SHOW cluster_name' -c 'SHOW fsync' -c 'SHOW data_directory'"#;
-    command.envs(env.env()).args(["testdb", "--standbys", "0", "--set", "FSYNC=on", "sh", "-c", script]);
+    command
+        .envs(env.env())
+        .args(["testdb", "--standbys", "0", "--set", "FSYNC=on", "sh", "-c", script]);
     let (code, out, err) = output(&mut command);
-    assert!(code == 0 && out.starts_with("p\non\n") && out.contains("/labs/"), "{out}\n{err}");
-    assert!(!env.path().join("state/replab/recordings").exists(), "a test run displaces no recording");
+    assert!(
+        code == 0 && out.starts_with("p\non\n") && out.contains("/labs/"),
+        "{out}\n{err}"
+    );
+    assert!(
+        !env.path().join("state/replab/recordings").exists(),
+        "a test run displaces no recording"
+    );
 }

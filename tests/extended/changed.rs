@@ -7,21 +7,41 @@ use crate::items::{Item, MACOS_LINTS};
 
 /// Path prefixes, and parts of the names of items that a change there may break. Other paths are covered by `cargo test` only.
 const TOUCHES: &[(&str, &[&str])] = &[
-    ("src/runtime/docker", &["test/docker_runtime::", "engine/docker-28/", "engine/podman-5/07", "test/e2e::engines"]),
-    ("src/runtime/process", &["lesson/processes/", "::as_processes", "test/e2e::fetch"]),
+    (
+        "src/runtime/docker",
+        &[
+            "test/docker_runtime::",
+            "engine/docker-28/",
+            "engine/podman-5/07",
+            "test/e2e::engines",
+        ],
+    ),
+    (
+        "src/runtime/process",
+        &["lesson/processes/", "::as_processes", "test/e2e::fetch"],
+    ),
     ("src/relay", &["test/links::", "relays/", "test/e2e::reachability"]),
     ("src/relay/trace", &["test/trace::"]),
     ("src/drive/trace", &["test/trace::"]),
     ("src/pg/wal_stream", &["test/trace::"]),
     ("src/runtime/versions.rs", &["lesson/docker-17/0", "lesson/docker-19/0"]),
-    ("src/pg", &["in_docker_17", "in_docker_19", "lesson/docker-17/", "lesson/docker-19/"]),
-    ("assets/image", &["the_image_of", "lesson/docker-17/0", "lesson/docker-19/0"]),
+    (
+        "src/pg",
+        &["in_docker_17", "in_docker_19", "lesson/docker-17/", "lesson/docker-19/"],
+    ),
+    (
+        "assets/image",
+        &["the_image_of", "lesson/docker-17/0", "lesson/docker-19/0"],
+    ),
     ("assets/eject", &["test/e2e::eject"]),
     ("src/report/eject", &["test/e2e::eject"]),
     ("src/drive", &["matrix/", "masters/", "chaos/"]),
     ("src/drive/s", &["test/masters::", "test/e2e::cases"]),
     ("src/model", &["test/by_hand::", "matrix/", "chaos/", "oracle/"]),
-    ("src/observe", &["test/detection::", "test/lab::locks", "test/lab::memory", "oracle/"]),
+    (
+        "src/observe",
+        &["test/detection::", "test/lab::locks", "test/lab::memory", "oracle/"],
+    ),
     ("src/drive/link/endpoints", &["oracle/", "test/e2e::applications"]),
     ("src/workload", &["test/data_loss::", "test/reads::", "oracle/"]),
     ("src/chaos", &["chaos/", "test/e2e::chaos"]),
@@ -56,20 +76,35 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("docs/archive.md", &["commands_in_the_manual"]),
     ("tests/cases", &["test/e2e::cases"]),
     ("tests/postgres/matrix", &["matrix/"]),
-    ("tests/postgres/oracle", &["oracle/", "test/mismatches::", "test/by_hand::"]),
+    (
+        "tests/postgres/oracle",
+        &["oracle/", "test/mismatches::", "test/by_hand::"],
+    ),
 ];
 
 /// HEAD as of a day ago, or the first commit.
 fn a_day_ago() -> Result<String, String> {
     let before = git(&["rev-list", "-1", "--before=1 day ago", "HEAD"])?;
-    if before.is_empty() { git(&["rev-list", "--max-parents=0", "HEAD"]) } else { Ok(before) }
+    if before.is_empty() {
+        git(&["rev-list", "--max-parents=0", "HEAD"])
+    } else {
+        Ok(before)
+    }
 }
 
 fn git(words: &[&str]) -> Result<String, String> {
-    let out = Command::new("git").arg("-C").arg(env!("CARGO_MANIFEST_DIR")).args(words).output();
+    let out = Command::new("git")
+        .arg("-C")
+        .arg(env!("CARGO_MANIFEST_DIR"))
+        .args(words)
+        .output();
     let out = out.map_err(|e| format!("git: {e}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    if out.status.success() { Ok(text(&out.stdout)) } else { Err(text(&out.stderr)) }
+    if out.status.success() {
+        Ok(text(&out.stdout))
+    } else {
+        Err(text(&out.stderr))
+    }
 }
 
 /// Files that differ from a commit (default: HEAD as of a day ago), including uncommitted changes.
@@ -94,7 +129,9 @@ fn touched(file: &str) -> Vec<String> {
         _ => None,
     });
     let rows = TOUCHES.iter().filter(|(prefix, _)| file.starts_with(prefix));
-    rows.flat_map(|(_, parts)| parts.iter().map(|part| (*part).to_owned())).chain(own_tests).collect()
+    rows.flat_map(|(_, parts)| parts.iter().map(|part| (*part).to_owned()))
+        .chain(own_tests)
+        .collect()
 }
 
 /// The items affected by these files, interleaved so that an interrupted run has covered some of each. Lessons come first, because their own
@@ -107,7 +144,12 @@ pub fn select<'a>(items: &[&'a Item], files: &[String]) -> Vec<&'a Item> {
     let mut columns: Vec<_> = parts
         .iter()
         .map(|part| {
-            items.iter().copied().filter(|item| item.name.contains(part.as_str())).collect::<Vec<_>>().into_iter()
+            items
+                .iter()
+                .copied()
+                .filter(|item| item.name.contains(part.as_str()))
+                .collect::<Vec<_>>()
+                .into_iter()
         })
         .collect();
     let mut selected: Vec<&Item> = Vec::new();
@@ -121,7 +163,11 @@ pub fn select<'a>(items: &[&'a Item], files: &[String]) -> Vec<&'a Item> {
             break;
         }
     }
-    if files.iter().any(|file| ["src/", "Cargo.", ".ci/macos-lints"].iter().any(|prefix| file.starts_with(prefix))) {
+    if files.iter().any(|file| {
+        ["src/", "Cargo.", ".ci/macos-lints"]
+            .iter()
+            .any(|prefix| file.starts_with(prefix))
+    }) {
         selected.extend(items.iter().filter(|item| item.name == MACOS_LINTS));
     }
     selected

@@ -21,7 +21,12 @@ use replab::runtime::versions::major_of;
 use replab::scenario;
 use replab::scenario::SHIPPED;
 
-const BACKENDS: [Backend; 4] = [Backend::Process, Backend::Docker(17), Backend::Docker(18), Backend::Docker(19)];
+const BACKENDS: [Backend; 4] = [
+    Backend::Process,
+    Backend::Docker(17),
+    Backend::Docker(18),
+    Backend::Docker(19),
+];
 const SEEDS: std::ops::RangeInclusive<u32> = 1..=3;
 /// A test that `cargo test` leaves out takes some minutes at most. Its program may have to be compiled first.
 const TEST_LIMIT: Duration = Duration::from_mins(15);
@@ -102,7 +107,9 @@ fn cargo_test() -> Command {
             cargo.env_remove(name);
         }
     }
-    cargo.args(["test", "--quiet", "--locked", "--test", "postgres"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    cargo
+        .args(["test", "--quiet", "--locked", "--test", "postgres"])
+        .current_dir(env!("CARGO_MANIFEST_DIR"));
     if !cfg!(debug_assertions) {
         cargo.arg("--release");
     }
@@ -112,7 +119,11 @@ fn cargo_test() -> Command {
 
 /// The `#[ignore]` tests, as the test binary lists them. The ignore reason is not parsed.
 fn long_tests() -> Vec<String> {
-    let listed = cargo_test().args(["--list", "--ignored"]).stderr(Stdio::inherit()).output().expect("cargo runs");
+    let listed = cargo_test()
+        .args(["--list", "--ignored"])
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("cargo runs");
     assert!(listed.status.success(), "the tests can't be built");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     let tests = listed.lines().filter_map(|line| line.strip_suffix(": test"));
@@ -145,20 +156,42 @@ pub fn all() -> Vec<Item> {
         };
         for lesson in SHIPPED.iter().map(|(lesson, _)| *lesson).filter(plays) {
             // Solutions differ only in their actions, which don't depend on the version or engine.
-            let first = if lessons::runs_as_processes(lesson) { Backend::Process } else { Backend::Docker(18) };
+            let first = if lessons::runs_as_processes(lesson) {
+                Backend::Process
+            } else {
+                Backend::Docker(18)
+            };
             let solutions =
                 scenario::load(lesson).map_or(1, |lesson| if backend == first { lesson.solutions.max(1) } else { 1 });
             for solution in 1..=solutions {
-                let more = if solution > 1 { format!("/{solution}") } else { String::new() };
+                let more = if solution > 1 {
+                    format!("/{solution}")
+                } else {
+                    String::new()
+                };
                 let name = format!("lesson/{}/{lesson}{more}", backend_name(backend));
-                items.push(Item { name, backend, what: ItemKind::Lesson(lesson, solution) });
+                items.push(Item {
+                    name,
+                    backend,
+                    what: ItemKind::Lesson(lesson, solution),
+                });
             }
         }
     }
     for test in long_tests() {
-        items.push(Item { name: format!("test/{test}"), backend: Backend::Process, what: ItemKind::Test(test) });
+        items.push(Item {
+            name: format!("test/{test}"),
+            backend: Backend::Process,
+            what: ItemKind::Test(test),
+        });
     }
-    let named = |number: &str| SHIPPED.iter().map(|(name, _)| *name).find(|name| name.starts_with(number)).unwrap();
+    let named = |number: &str| {
+        SHIPPED
+            .iter()
+            .map(|(name, _)| *name)
+            .find(|name| name.starts_with(number))
+            .unwrap()
+    };
     let backend = Backend::Docker(18);
     let lessons = LINKS.map(|number| (named(number).to_owned(), ItemKind::Sidecar(named(number))));
     let chaos = SEEDS.map(|seed| (format!("chaos/{seed:02}"), ItemKind::SidecarChaos(seed)));
@@ -195,7 +228,11 @@ pub fn all() -> Vec<Item> {
             });
         }
     }
-    items.push(Item { name: MACOS_LINTS.to_owned(), backend: Backend::Process, what: ItemKind::MacosLints });
+    items.push(Item {
+        name: MACOS_LINTS.to_owned(),
+        backend: Backend::Process,
+        what: ItemKind::MacosLints,
+    });
     items
 }
 
@@ -216,14 +253,23 @@ impl Item {
             ItemKind::Sidecar(lesson) => {
                 self.program(&[&["play", lesson, "--headless"][..], &SIDECAR_ARGS].concat(), state)
             }
-            ItemKind::SidecarChaos(seed) => self
-                .program(&[&["chaos", "--seed", &seed.to_string(), "--for", "1m"][..], &SIDECAR_ARGS].concat(), state),
-            ItemKind::Masters(seed) => {
-                self.program(&["chaos", "--masters", "2", "--seed", &seed.to_string(), "--for", "1m"], state).map(drop)
-            }
-            ItemKind::Chaos(seed) => {
-                self.program(&["chaos", "--seed", &seed.to_string(), "--for", "1m"], state).map(drop)
-            }
+            ItemKind::SidecarChaos(seed) => self.program(
+                &[
+                    &["chaos", "--seed", &seed.to_string(), "--for", "1m"][..],
+                    &SIDECAR_ARGS,
+                ]
+                .concat(),
+                state,
+            ),
+            ItemKind::Masters(seed) => self
+                .program(
+                    &["chaos", "--masters", "2", "--seed", &seed.to_string(), "--for", "1m"],
+                    state,
+                )
+                .map(drop),
+            ItemKind::Chaos(seed) => self
+                .program(&["chaos", "--seed", &seed.to_string(), "--for", "1m"], state)
+                .map(drop),
         }
     }
 
@@ -249,7 +295,9 @@ impl Item {
     fn on_other_engine(&self, engine: &str, lesson: &str, state: &State) -> Result<(), String> {
         let file = self.report(state)?;
         let path = file.to_string_lossy().into_owned();
-        let words: Vec<String> = ["play", lesson, "--headless", "--report", &path].map(str::to_owned).into();
+        let words: Vec<String> = ["play", lesson, "--headless", "--report", &path]
+            .map(str::to_owned)
+            .into();
         let words: Vec<String> = words.into_iter().chain(self.backend.args()).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let env = TestEnv::prepared(self.backend);
@@ -310,7 +358,9 @@ impl Item {
     /// The path for the lesson's report. A stale report is removed.
     fn report(&self, state: &State) -> Result<PathBuf, String> {
         // The same item may be played by two processes at once.
-        let file = state.log(&self.name).with_extension(format!("{}.json", std::process::id()));
+        let file = state
+            .log(&self.name)
+            .with_extension(format!("{}.json", std::process::id()));
         match std::fs::remove_file(&file) {
             Err(e) if e.kind() != ErrorKind::NotFound => Err(format!("{}: {e}", file.display())),
             _ => Ok(file),
@@ -333,12 +383,19 @@ impl Item {
         let mut cargo = cargo_test();
         cargo.args(["--exact", "--ignored", test]);
         // All temporary files go here, because a killed test binary doesn't clean up.
-        let dir = tempfile::Builder::new().prefix("replab-").tempdir().map_err(|e| e.to_string())?;
+        let dir = tempfile::Builder::new()
+            .prefix("replab-")
+            .tempdir()
+            .map_err(|e| e.to_string())?;
         std::fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).map_err(|e| e.to_string())?;
         let ended = self.run_ok(cargo.env("TMPDIR", dir.path()), TEST_LIMIT, state);
         stop::sweep_envs(dir.path());
         let output = std::fs::read_to_string(state.log(&self.name)).unwrap_or_default();
-        if let Some(line) = output.lines().skip_while(|line| !line.starts_with(skip::SUMMARY)).nth(1) {
+        if let Some(line) = output
+            .lines()
+            .skip_while(|line| !line.starts_with(skip::SUMMARY))
+            .nth(1)
+        {
             // The test has already failed if `CI` forbids this skip.
             skip::skip_even_on_ci(line.trim_start().trim_start_matches('1'));
         }
@@ -351,7 +408,11 @@ impl Item {
             return Ok(());
         }
         let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join(".ci/macos-lints"));
-        self.run_ok(script.arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("macos")), MACOS_LIMIT, state)
+        self.run_ok(
+            script.arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("macos")),
+            MACOS_LIMIT,
+            state,
+        )
     }
 
     /// Runs the binary in its own test environment.
@@ -363,7 +424,11 @@ impl Item {
 
     fn run_ok(&self, command: &mut Command, limit: Duration, state: &State) -> Result<(), String> {
         let status = self.run_to_completion(command, limit, state)?;
-        if status.success() { Ok(()) } else { Err(format!("{status}; {}", state.log(&self.name).display())) }
+        if status.success() {
+            Ok(())
+        } else {
+            Err(format!("{status}; {}", state.log(&self.name).display()))
+        }
     }
 
     /// Runs a command with a timeout and keeps its output in the state directory.
@@ -378,7 +443,9 @@ impl Item {
 
 /// Whether a lesson freezes nodes.
 fn freezes(lesson: &str) -> Result<bool, String> {
-    scenario::load(lesson).map(|lesson| lesson.script.freezes_nodes()).map_err(|e| e.to_string())
+    scenario::load(lesson)
+        .map(|lesson| lesson.script.freezes_nodes())
+        .map_err(|e| e.to_string())
 }
 
 /// Turns a panic into an error.
@@ -388,7 +455,11 @@ fn catching<T>(work: impl FnOnce() -> T) -> Result<T, String> {
 
 /// Runs work whose labs are in this process; a panic becomes an error.
 fn in_process<T>(work: impl Future<Output = T>) -> Result<T, String> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap();
     let played = catching(|| runtime.block_on(stop::unless_stopped(work)));
     runtime.shutdown_timeout(Duration::from_secs(5));
     if stop::requested() {
@@ -400,6 +471,8 @@ fn in_process<T>(work: impl Future<Output = T>) -> Result<T, String> {
 /// The first line of a panic.
 fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
-    let text = text.or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).to_owned())).unwrap_or_default();
+    let text = text
+        .or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).to_owned()))
+        .unwrap_or_default();
     text.lines().next().unwrap_or("it panicked").to_owned()
 }

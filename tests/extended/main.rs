@@ -47,7 +47,10 @@ fn parse_args() -> Result<Args, String> {
             "--again" => args.again = true,
             "--changed" => args.changed = Some(None),
             "--minutes" => {
-                let minutes = words.next().and_then(|n| n.parse().ok()).ok_or("--minutes needs a whole number")?;
+                let minutes = words
+                    .next()
+                    .and_then(|n| n.parse().ok())
+                    .ok_or("--minutes needs a whole number")?;
                 args.limit = Some(Duration::from_mins(minutes));
             }
             _ => match word.strip_prefix("--changed=") {
@@ -93,7 +96,13 @@ fn main() -> ExitCode {
     let mut state = State::load();
     if args.list {
         for item in items {
-            println!("{:40} {}", item.name, state.result(&item.name).map_or("not run".to_owned(), ItemResult::summary));
+            println!(
+                "{:40} {}",
+                item.name,
+                state
+                    .result(&item.name)
+                    .map_or("not run".to_owned(), ItemResult::summary)
+            );
         }
         return ExitCode::SUCCESS;
     }
@@ -119,16 +128,30 @@ fn main() -> ExitCode {
         state.save(&item.name, ended);
     }
     if !left.is_empty() {
-        println!("no time was left for {} items (--list names each): {}", left.len(), counted(&left));
+        println!(
+            "no time was left for {} items (--list names each): {}",
+            left.len(),
+            counted(&left)
+        );
     }
     let names: Vec<&str> = all.iter().map(|item| item.name.as_str()).collect();
     for line in state.publish(&names) {
         println!("{line}");
     }
     let count = |of: fn(&ItemResult) -> bool| items.iter().filter(|i| state.result(&i.name).is_some_and(of)).count();
-    let (failed, skipped) = (count(|ended| ended.error.is_some()), count(|ended| ended.skipped.is_some()));
-    println!("{} passed, {failed} failed, {skipped} skipped", count(ItemResult::passed));
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let (failed, skipped) = (
+        count(|ended| ended.error.is_some()),
+        count(|ended| ended.skipped.is_some()),
+    );
+    println!(
+        "{} passed, {failed} failed, {skipped} skipped",
+        count(ItemResult::passed)
+    );
+    if failed == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 /// Counts items by name prefix: "lesson/docker-17 12, matrix/processes 3".
@@ -136,9 +159,15 @@ fn counted(names: &[&str]) -> String {
     let mut counts = std::collections::BTreeMap::<String, usize>::new();
     for name in names {
         let prefix: Vec<&str> = name.split('/').take(2).collect();
-        *counts.entry(prefix.join("/").split("::").next().unwrap_or_default().to_owned()).or_default() += 1;
+        *counts
+            .entry(prefix.join("/").split("::").next().unwrap_or_default().to_owned())
+            .or_default() += 1;
     }
-    counts.iter().map(|(prefix, count)| format!("{prefix} {count}")).collect::<Vec<_>>().join(", ")
+    counts
+        .iter()
+        .map(|(prefix, count)| format!("{prefix} {count}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Runs an item and retries it once on failure, since machine load may be the cause. A pass on retry is reported as flaky.
@@ -156,5 +185,10 @@ fn run(item: &Item, state: &State) -> ItemResult {
         first => (first, None),
     };
     let skipped = support::skip::take_reasons().filter(|_| error.is_none());
-    ItemResult { seconds: began.elapsed().as_secs_f64(), error, flaky, skipped }
+    ItemResult {
+        seconds: began.elapsed().as_secs_f64(),
+        error,
+        flaky,
+        skipped,
+    }
 }

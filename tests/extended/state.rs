@@ -63,7 +63,11 @@ impl State {
         let commit = commit();
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full").join(&commit);
         fs::create_dir_all(&dir).expect("the target directory can be written");
-        let mut state = Self { commit, dir, items: BTreeMap::new() };
+        let mut state = Self {
+            commit,
+            dir,
+            items: BTreeMap::new(),
+        };
         state.read();
         state
     }
@@ -116,9 +120,15 @@ impl State {
     }
 
     fn cells(&self) -> Vec<Cell> {
-        let files = fs::read_dir(&self.dir).into_iter().flatten().flatten().map(|f| f.path());
+        let files = fs::read_dir(&self.dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|f| f.path());
         let cells = files.filter(|p| p.file_name().is_some_and(|n| n.to_string_lossy().starts_with("cell-")));
-        cells.filter_map(|p| serde_json::from_str(&fs::read_to_string(p).ok()?).ok()).collect()
+        cells
+            .filter_map(|p| serde_json::from_str(&fs::read_to_string(p).ok()?).ok())
+            .collect()
     }
 
     fn page(&self, names: &[&str]) -> String {
@@ -132,8 +142,12 @@ impl State {
             names.len() - passed - failed,
         );
         for name in names {
-            let words = self.result(name).map_or_else(|| "not run".to_owned(), ItemResult::summary);
-            let words = words.replace(self.dir.to_string_lossy().as_ref(), "").replace('|', "\\|");
+            let words = self
+                .result(name)
+                .map_or_else(|| "not run".to_owned(), ItemResult::summary);
+            let words = words
+                .replace(self.dir.to_string_lossy().as_ref(), "")
+                .replace('|', "\\|");
             let _ = writeln!(page, "| {name} | {words} |");
         }
         page
@@ -144,9 +158,13 @@ impl State {
 fn commit() -> String {
     let git = |words: &[&str]| {
         let out = Command::new("git").arg("-C").arg(ROOT).args(words).output().ok()?;
-        out.status.success().then(|| String::from_utf8_lossy(&out.stdout).trim().to_owned())
+        out.status
+            .success()
+            .then(|| String::from_utf8_lossy(&out.stdout).trim().to_owned())
     };
-    let Some(commit) = git(&["rev-parse", "--short=12", "HEAD"]) else { return "no-commit".to_owned() };
+    let Some(commit) = git(&["rev-parse", "--short=12", "HEAD"]) else {
+        return "no-commit".to_owned();
+    };
     match git(&["status", "--porcelain", "--", ".", &format!(":!{FAULTS}")]).as_deref() {
         Some("") => commit,
         _ => format!("{commit}-changed"),

@@ -28,7 +28,10 @@ pub fn watch() {
     if std::env::var_os("CARGO").is_some() {
         let _ = set_parent_process_death_signal(Some(Signal::TERM));
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     let ended = {
         let _inside = runtime.enter();
         signals::install_shutdown_handlers()
@@ -68,7 +71,11 @@ pub fn run(command: &mut Command, limit: Duration) -> Result<ExitStatus, String>
         let over = began.elapsed() > limit;
         if over || requested() {
             terminate(&mut child);
-            return Err(if over { format!("not done after {} s", limit.as_secs()) } else { "stopped".to_owned() });
+            return Err(if over {
+                format!("not done after {} s", limit.as_secs())
+            } else {
+                "stopped".to_owned()
+            });
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -96,7 +103,10 @@ fn members_of(group: Pid) -> BTreeSet<i32> {
     let mut members = BTreeSet::new();
     for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let stat = fs::read_to_string(process.path().join("stat")).unwrap_or_default();
-        let Some((pid, rest)) = stat.rsplit_once(") ").and_then(|(b, rest)| Some((b.split_once(' ')?.0, rest))) else {
+        let Some((pid, rest)) = stat
+            .rsplit_once(") ")
+            .and_then(|(b, rest)| Some((b.split_once(' ')?.0, rest)))
+        else {
             continue;
         };
         // State, parent, group.
@@ -111,7 +121,10 @@ fn members_of(group: Pid) -> BTreeSet<i32> {
 /// Removes the labs of these processes from the engine.
 async fn sweep(owners: &BTreeSet<i32>) {
     let Ok(engine) = Engine::connect().await else { return };
-    for left in docker::list_leftovers(&engine, owner::is_alive).await.unwrap_or_default() {
+    for left in docker::list_leftovers(&engine, owner::is_alive)
+        .await
+        .unwrap_or_default()
+    {
         let own = |pid: i32| owners.contains(&pid) && (!left.alive || pid == getpid().as_raw_pid());
         if left.owner.as_ref().is_some_and(|owner| own(owner.pid)) {
             drop(docker::remove(&engine, &left).await);
@@ -122,8 +135,14 @@ async fn sweep(owners: &BTreeSet<i32>) {
 /// Removes the process labs of the test environments in this directory.
 pub fn sweep_envs(dir: &Path) {
     for env in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let dirs = Dirs { cache: TestEnv::cache().join("replab"), state: env.path().join("state/replab") };
-        for left in clean::list_leftovers(&dirs).iter().filter(|left| Path::new(&left.id).starts_with(env.path())) {
+        let dirs = Dirs {
+            cache: TestEnv::cache().join("replab"),
+            state: env.path().join("state/replab"),
+        };
+        for left in clean::list_leftovers(&dirs)
+            .iter()
+            .filter(|left| Path::new(&left.id).starts_with(env.path()))
+        {
             drop(clean::remove(left));
         }
     }

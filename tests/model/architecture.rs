@@ -25,7 +25,9 @@ fn sources() -> Vec<PathBuf> {
 fn rust_files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| if path.is_dir() { rust_files(&path) } else { vec![path] });
-    found.filter(|path| path.extension().is_some_and(|e| e == "rs")).collect()
+    found
+        .filter(|path| path.extension().is_some_and(|e| e == "rs"))
+        .collect()
 }
 
 /// Whether a file is src/runtime/docker.rs or below src/runtime/docker, for "runtime/docker".
@@ -37,7 +39,13 @@ fn is_within(path: &Path, module: &str) -> bool {
 /// "app" for src/app.rs and src/app/headless.rs.
 fn top_module(path: &Path) -> String {
     let inside = path.strip_prefix(Path::new(ROOT).join("src")).unwrap();
-    inside.iter().next().unwrap().to_string_lossy().trim_end_matches(".rs").to_owned()
+    inside
+        .iter()
+        .next()
+        .unwrap()
+        .to_string_lossy()
+        .trim_end_matches(".rs")
+        .to_owned()
 }
 
 fn layer(module: &str) -> usize {
@@ -51,7 +59,10 @@ fn layer(module: &str) -> usize {
 fn code(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap();
     let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
-    code.lines().filter(|l| !l.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+    code.lines()
+        .filter(|l| !l.trim_start().starts_with("//"))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 #[test]
@@ -60,7 +71,10 @@ fn imports_run_downward() {
     for path in sources() {
         let own = layer(&top_module(&path));
         for part in code(&path).split("crate::").skip(1) {
-            let named: String = part.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '_').collect();
+            let named: String = part
+                .chars()
+                .take_while(|c| c.is_ascii_alphanumeric() || *c == '_')
+                .collect();
             if LAYERS.iter().any(|modules| modules.contains(&named.as_str())) && layer(&named) < own {
                 wrong.push(format!("{} imports {named}", path.display()));
             }
@@ -72,8 +86,14 @@ fn imports_run_downward() {
 #[test]
 fn dependencies_are_used_only_by_their_modules() {
     let rules: [(&str, &[&str]); 7] = [
-        ("runtime::docker", &["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"]),
-        ("runtime::process", &["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"]),
+        (
+            "runtime::docker",
+            &["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"],
+        ),
+        (
+            "runtime::process",
+            &["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"],
+        ),
         ("ratatui", &["ui", "app"]),
         ("crossterm", &["keys", "app"]),
         ("bollard", &["runtime/docker"]),
@@ -94,7 +114,15 @@ fn dependencies_are_used_only_by_their_modules() {
 fn lower_layers_are_pure() {
     for path in sources().iter().filter(|p| layer(&top_module(p)) >= 3) {
         let code = code(path);
-        for word in ["Instant::now", "SystemTime", "tokio::", ".await", "std::net", "std::process", "thread::"] {
+        for word in [
+            "Instant::now",
+            "SystemTime",
+            "tokio::",
+            ".await",
+            "std::net",
+            "std::process",
+            "thread::",
+        ] {
             assert!(!code.contains(word), "{} uses {word}", path.display());
         }
     }
@@ -115,10 +143,15 @@ fn only_the_commands_module_matches_on_commands() {
         "LabCommand::",
     ];
     let mut wrong = Vec::new();
-    for path in sources().iter().filter(|path| !modules.iter().any(|module| is_within(path, module))) {
+    for path in sources()
+        .iter()
+        .filter(|path| !modules.iter().any(|module| is_within(path, module)))
+    {
         for (at, line) in code(path).lines().enumerate() {
             let pattern = line.split_once("matches!(").map(|(_, after)| after).or_else(|| {
-                line.split_once("let ").and_then(|(_, after)| after.split_once(" = ")).map(|(pattern, _)| pattern)
+                line.split_once("let ")
+                    .and_then(|(_, after)| after.split_once(" = "))
+                    .map(|(pattern, _)| pattern)
             });
             let is_other_type = |text: &str| text.contains("process::Command") || text.contains("CliCommand");
             if pattern.is_some_and(|p| families.iter().any(|f| p.contains(f)) && !is_other_type(p)) {
@@ -126,7 +159,11 @@ fn only_the_commands_module_matches_on_commands() {
             }
         }
     }
-    assert!(wrong.is_empty(), "ask `facts`, or a function of the command's module:\n{}", wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "ask `facts`, or a function of the command's module:\n{}",
+        wrong.join("\n")
+    );
 }
 
 /// Lessons name panels in italics (*Replication*) and keys in backticks.
@@ -135,7 +172,10 @@ fn lessons_name_panels_and_keys_that_exist() {
     use replab::keys::Key;
     use replab::model::lessons::script::StepKind;
     use replab::ui::bindings::TABLE;
-    let panels: Vec<&str> = replab::ui::view::Panel::ALL.iter().flat_map(|p| [p.title(), p.tab_label()]).collect();
+    let panels: Vec<&str> = replab::ui::view::Panel::ALL
+        .iter()
+        .flat_map(|p| [p.title(), p.tab_label()])
+        .collect();
     let is_key = |c: char| TABLE.iter().any(|row| row.keys.contains(&Key::Char(c)));
     let (mut wrong, mut named) = (Vec::new(), 0);
     for (name, _) in replab::scenario::SHIPPED {
@@ -149,7 +189,10 @@ fn lessons_name_panels_and_keys_that_exist() {
                 _ => {}
             }
         }
-        for text in texts.iter().map(|text| text.split_whitespace().collect::<Vec<_>>().join(" ")) {
+        for text in texts
+            .iter()
+            .map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "))
+        {
             for after in text.split("panel ").skip(1).chain(text.split("panels ").skip(1)) {
                 // "the panel that Tab chose" speaks of any.
                 let Some(rest) = after.strip_prefix('*') else { continue };
@@ -189,12 +232,21 @@ fn sql_is_only_in_pg() {
 fn assert_table(page: &str, first_cell: &str, rows: &str) {
     let path = Path::new(ROOT).join(page);
     let text = fs::read_to_string(&path).unwrap();
-    let start = text.find(&format!("\n{first_cell}")).unwrap_or_else(|| panic!("{page} has no row {first_cell}")) + 1;
-    let end = text[start..].find("\n\n").map_or(text.trim_end().len(), |length| start + length);
+    let start = text
+        .find(&format!("\n{first_cell}"))
+        .unwrap_or_else(|| panic!("{page} has no row {first_cell}"))
+        + 1;
+    let end = text[start..]
+        .find("\n\n")
+        .map_or(text.trim_end().len(), |length| start + length);
     if std::env::var_os("REPLAB_BLESS").is_some() {
         fs::write(path, format!("{}{}{}", &text[..start], rows.trim_end(), &text[end..])).unwrap();
     } else {
-        assert_eq!(&text[start..end], rows.trim_end(), "{page}: REPLAB_BLESS=1 cargo test --test model docs_");
+        assert_eq!(
+            &text[start..end],
+            rows.trim_end(),
+            "{page}: REPLAB_BLESS=1 cargo test --test model docs_"
+        );
     }
 }
 
@@ -207,13 +259,29 @@ fn docs_list_every_command_quantity_field_and_key() {
         replab::model::commands::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
     assert_table(page, "| `sync off", &commands.collect::<String>());
     let quantities = replab::model::lessons::condition::QUANTITIES.iter().map(|q| {
-        row(&q.of.placeholder_name().map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name)), q.help)
+        row(
+            &q.of
+                .placeholder_name()
+                .map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name)),
+            q.help,
+        )
     });
     assert_table(page, "| `state(node)`", &quantities.collect::<String>());
     let (actions, others): (Vec<_>, Vec<_>) = STEP.fields.iter().partition(|field| ACTIONS.contains(&field.name));
-    assert_table(page, "| `say`", &actions.iter().map(|field| row(field.name, field.help)).collect::<String>());
+    assert_table(
+        page,
+        "| `say`",
+        &actions
+            .iter()
+            .map(|field| row(field.name, field.help))
+            .collect::<String>(),
+    );
     let others = others.iter().map(|field| {
-        let with = if field.with.is_empty() { "all".to_owned() } else { field.with.join(", ") };
+        let with = if field.with.is_empty() {
+            "all".to_owned()
+        } else {
+            field.with.join(", ")
+        };
         row(field.name, &format!("{with} | {}", field.help))
     });
     assert_table(page, "| `chapter`", &others.collect::<String>());
@@ -232,9 +300,15 @@ fn docs_list_every_command_quantity_field_and_key() {
 fn docs_name_files_that_exist() {
     let root = Path::new(ROOT);
     let folders = ["docs", "docs/decisions"].map(|folder| fs::read_dir(root.join(folder)).unwrap());
-    let pages = folders.into_iter().flatten().map(|entry| entry.unwrap().path()).chain([root.join("README.md")]);
-    let texts: Vec<String> =
-        pages.filter(|page| page.is_file()).map(|page| fs::read_to_string(page).unwrap()).collect();
+    let pages = folders
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.unwrap().path())
+        .chain([root.join("README.md")]);
+    let texts: Vec<String> = pages
+        .filter(|page| page.is_file())
+        .map(|page| fs::read_to_string(page).unwrap())
+        .collect();
     let files = sources().into_iter().chain(rust_files(&root.join("tests")));
     let there: Vec<String> = files.map(|path| format!("/{}", path.display())).collect();
     for name in texts.iter().flat_map(|text| text.split('`').skip(1).step_by(2)) {
@@ -245,6 +319,9 @@ fn docs_name_files_that_exist() {
         let is_below = |path: &String| path.contains(&format!("/{name}"));
         let known =
             file && there.iter().any(ends_so) || folder && (root.join(name).is_dir() || there.iter().any(is_below));
-        assert!(known || !(file || folder), "README.md or docs name {name}, which isn't there");
+        assert!(
+            known || !(file || folder),
+            "README.md or docs name {name}, which isn't there"
+        );
     }
 }

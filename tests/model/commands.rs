@@ -127,7 +127,11 @@ fn every_spelling_round_trips() {
         assert_eq!(text.parse::<Command>().map(|c| c.to_string()).as_deref(), Ok(*text));
     }
     for row in all_command_specs() {
-        assert!(EXAMPLES.iter().any(|e| e.split(' ').next() == Some(row.verb)), "no example of {}", row.verb);
+        assert!(
+            EXAMPLES.iter().any(|e| e.split(' ').next() == Some(row.verb)),
+            "no example of {}",
+            row.verb
+        );
     }
 }
 
@@ -141,8 +145,14 @@ fn typos_get_helpful_errors() {
         "kill".parse::<Command>().unwrap_err().to_string(),
         "usage: kill NODE (SIGKILL every process of a node, as a crash would)"
     );
-    assert_eq!("pause replay s2".parse::<Command>().unwrap_err().to_string(), "did you mean `replay pause s2`?");
-    assert_eq!("xyzzy".parse::<Command>().unwrap_err().to_string(), "unknown command `xyzzy`");
+    assert_eq!(
+        "pause replay s2".parse::<Command>().unwrap_err().to_string(),
+        "did you mean `replay pause s2`?"
+    );
+    assert_eq!(
+        "xyzzy".parse::<Command>().unwrap_err().to_string(),
+        "unknown command `xyzzy`"
+    );
     assert_eq!("  ".parse::<Command>(), Err(ParseCommandError::Empty));
 }
 
@@ -154,7 +164,10 @@ fn a_refused_argument_says_what_is_wrong() {
         ("clients -1", "`-1` is not a whole number"),
         ("clients 99999999999", "is too large"),
         ("rate 0", "from 1 to 1000000"),
-        ("rate fast", "`fast` is not a whole number of 0 or more (or write `max`)"),
+        (
+            "rate fast",
+            "`fast` is not a whole number of 0 or more (or write `max`)",
+        ),
         ("write 0", "1 to 1000000 writes"),
         ("write 0 by a", "1 to 1000000 writes"),
         ("sync first (s1", "is not a synchronous rule"),
@@ -232,7 +245,9 @@ fn every_command_refuses_a_wrong_argument_with_a_reason() {
     for example in EXAMPLES {
         let words: Vec<&str> = example.split(' ').collect();
         for at in 1..=words.len() {
-            let text = [&words[..at], &["Wr?ng"], words.get(at + 1..).unwrap_or_default()].concat().join(" ");
+            let text = [&words[..at], &["Wr?ng"], words.get(at + 1..).unwrap_or_default()]
+                .concat()
+                .join(" ");
             if let Err(error) = text.parse::<Command>() {
                 let has_reason = matches!(&error, ParseCommandError::Usage { why: Some(why), .. } if !why.contains("missing after `Wr"));
                 assert!(has_reason || text.starts_with("sql"), "{text}: {error}");

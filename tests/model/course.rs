@@ -23,7 +23,10 @@ use crate::support::screen::shown_commands;
 fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
     let root = env!("CARGO_MANIFEST_DIR");
     let recording = fs::read(format!("{root}/tests/recordings/{name}.replab")).unwrap();
-    let today = scenario::load(&format!("{root}/scenarios/{name}.toml")).unwrap().script.steps;
+    let today = scenario::load(&format!("{root}/scenarios/{name}.toml"))
+        .unwrap()
+        .script
+        .steps;
     let actions_before = |steps: &[Step], at: usize| steps[..at].iter().filter(|step| !step.is_text()).count();
     let (mut lab, mut messages, mut found) = (Lab::default(), messages(&recording), Vec::new());
     for at in (0..today.len()).filter(|at| is_wanted(&today[*at])) {
@@ -41,9 +44,16 @@ fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
         seen.shared.links = links;
         let script = seen.shared.script.as_mut().unwrap();
         script.steps.clone_from(&today);
-        script
-            .results
-            .resize(at, StepResult { ok: true, ms: 0, detail: String::new(), wording: String::new(), after: 1 });
+        script.results.resize(
+            at,
+            StepResult {
+                ok: true,
+                ms: 0,
+                detail: String::new(),
+                wording: String::new(),
+                after: 1,
+            },
+        );
         found.push(seen);
     }
     found
@@ -63,7 +73,12 @@ fn every_turn_shows_its_real_command_on_the_usual_screen() {
             }
         }
     }
-    assert!(turns > 50 && wrong.is_empty(), "{} of {turns} turns:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        turns > 50 && wrong.is_empty(),
+        "{} of {turns} turns:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 /// The lines to type, or the key that shows them; the statement; or else an example that says that it is one.
@@ -73,7 +88,10 @@ fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
     if !to_type.is_empty() {
         let joined = |(node, command): (String, String)| format!("{node}$ {}", command.replace("\\\n", ""));
         let shown: Vec<String> = shown_commands(drawn).into_iter().map(joined).collect();
-        let wanted: Vec<String> = to_type.iter().map(|line| format!("{}$ {}", line.node, line.script)).collect();
+        let wanted: Vec<String> = to_type
+            .iter()
+            .map(|line| format!("{}$ {}", line.node, line.script))
+            .collect();
         return shown == wanted || drawn.contains("By hand $ opens a shell, and shows");
     }
 
@@ -88,7 +106,13 @@ fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
 fn real_commands_name_the_servers_of_the_moment() {
     let by_hand = |lab: &Lab, command: &str| {
         let lines = command.parse::<Command>().unwrap().by_hand(lab.first_group())?.lines;
-        Some(lines.into_iter().map(|line| Command::from(line).as_typed()).collect::<Vec<_>>().join("\n"))
+        Some(
+            lines
+                .into_iter()
+                .map(|line| Command::from(line).as_typed())
+                .collect::<Vec<_>>()
+                .join("\n"),
+        )
     };
     let (before, after) = (models::live(2, ""), models::promoted());
     assert_eq!(
@@ -97,7 +121,11 @@ fn real_commands_name_the_servers_of_the_moment() {
     );
     let new = after.groups[0].primary.as_ref().unwrap().as_str();
     assert!(new != "p" && by_hand(&after, "sync off").unwrap().starts_with(&format!("{new}$ ")));
-    assert!(by_hand(&after, "rejoin p").unwrap().contains(&format!("host=${}_HOST ", new.to_uppercase())));
+    assert!(
+        by_hand(&after, "rejoin p")
+            .unwrap()
+            .contains(&format!("host=${}_HOST ", new.to_uppercase()))
+    );
     assert_eq!([by_hand(&before, "reset"), by_hand(&before, "cut p s1")], [None, None]);
 }
 
@@ -109,10 +137,18 @@ fn a_recipe_is_shown_in_one_lesson_and_named_in_the_others() {
         let recipes: Vec<&Step> = steps.iter().filter(|step| step.is_recipe()).collect();
         let has_related = steps.iter().any(|step| !step.related_recipes.is_empty());
         assert!(recipes.len() <= 2 && (has_related || !recipes.is_empty()), "{name}");
-        assert!(recipes.is_empty() || !name.starts_with("01"), "the first lesson stays gentle");
+        assert!(
+            recipes.is_empty() || !name.starts_with("01"),
+            "the first lesson stays gentle"
+        );
         for step in recipes {
-            let StepKind::Say(text) = &step.kind else { panic!("{name}: {step:?}") };
-            assert!(shown.insert(text.split("**").nth(1).unwrap().to_owned()), "{name} repeats {text}");
+            let StepKind::Say(text) = &step.kind else {
+                panic!("{name}: {step:?}")
+            };
+            assert!(
+                shown.insert(text.split("**").nth(1).unwrap().to_owned()),
+                "{name} repeats {text}"
+            );
         }
     }
 }
@@ -143,7 +179,10 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
             for size in [(80, 24), (120, 35)] {
                 let drawn = picture(&lab, &view(), size);
                 wrong.extend(
-                    wanted.iter().find(|line| !drawn.contains(*line)).map(|line| format!("{name}: {line}\n{drawn}")),
+                    wanted
+                        .iter()
+                        .find(|line| !drawn.contains(*line))
+                        .map(|line| format!("{name}: {line}\n{drawn}")),
                 );
             }
         }
@@ -154,7 +193,10 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
 #[test]
 fn a_key_shows_each_recipe_that_a_lesson_only_names() {
     for recipe in SHIPPED_RECIPES.iter() {
-        let lesson = format!("title = 'T'\nsummary = 'S'\nsee_also = '{}'\n[[step]]\nsay = 'Hello'", recipe.name);
+        let lesson = format!(
+            "title = 'T'\nsummary = 'S'\nsee_also = '{}'\n[[step]]\nsay = 'Hello'",
+            recipe.name
+        );
         let lab = reads(&scenario::parse("t", &lesson).unwrap().script, 0);
         let mut view = view();
         press(&mut view, &lab, Key::Char('M'));
@@ -183,9 +225,15 @@ fn a_teacher_names_recipes_and_writes_others() {
         panic!("recipes are texts, and never actions");
     };
     assert!(shipped.contains("pg_drop_replication_slot"), "{shipped}");
-    assert_eq!(mine, "# On your own server (2 of 2)\n\n**Mine.** \n\n````\necho ${HOME} ```\n````");
+    assert_eq!(
+        mine,
+        "# On your own server (2 of 2)\n\n**Mine.** \n\n````\necho ${HOME} ```\n````"
+    );
     for (head, message) in [
-        ("own_server = \"slot\"", "there is no recipe `slot`; did you mean `slots`?"),
+        (
+            "own_server = \"slot\"",
+            "there is no recipe `slot`; did you mean `slots`?",
+        ),
         ("[[recipe]]\ntitle = \"Mine\"", "a recipe needs `commands`"),
         (&format!("own_server = {:?}", ["slots"; 10]), "at most 9 recipes"),
     ] {
@@ -208,16 +256,29 @@ fn the_screen_names_the_cause_of_an_incident_only_after_a_hint() {
 
 #[test]
 fn the_orders_and_errors_of_the_shop_are_shown() {
-    let mut shop = ShopActivity { idle_ms: 4_000, ..ShopActivity::default() };
+    let mut shop = ShopActivity {
+        idle_ms: 4_000,
+        ..ShopActivity::default()
+    };
     let printed = "CREATE TABLE\nINSERT 0 1\nINSERT 0 1\nNOTICE:  relation exists\nERROR:  cannot execute INSERT in a read-only transaction";
     assert_eq!(printed.lines().filter(|line| shop.count_line(line)).count(), 2);
-    let mut lab = labs_at("56-the-shop-stays-with-the-old-primary", |step| step.kind_name() == "goal").remove(0);
+    let mut lab = labs_at("56-the-shop-stays-with-the-old-primary", |step| {
+        step.kind_name() == "goal"
+    })
+    .remove(0);
     let now = lab.shared.now;
-    update(&mut lab, now, Msg::Graded(Trial::Switchover, Grade::Running, String::new()));
+    update(
+        &mut lab,
+        now,
+        Msg::Graded(Trial::Switchover, Grade::Running, String::new()),
+    );
     update(&mut lab, now, Msg::Shop(shop));
     for size in [(80, 24), (160, 45)] {
         let drawn = picture(&lab, &view(), size);
-        for part in ["shop: 2 orders saved, then none for 4", "1 error, last: cannot execute INSERT in a read-only"] {
+        for part in [
+            "shop: 2 orders saved, then none for 4",
+            "1 error, last: cannot execute INSERT in a read-only",
+        ] {
             assert!(drawn.contains(part) && !drawn.contains("tried"), "{drawn}");
         }
     }
@@ -226,15 +287,26 @@ fn the_orders_and_errors_of_the_shop_are_shown() {
 #[test]
 fn a_subscription_by_hand_is_drawn_with_its_state() {
     let drawn_at = |command: &str| {
-        let is_it = |step: &Step| step.commands().first().is_some_and(|first| first.to_string().starts_with(command));
-        picture(&labs_at("38-publication-and-subscription", is_it)[0], &view(), (250, 70))
+        let is_it = |step: &Step| {
+            step.commands()
+                .first()
+                .is_some_and(|first| first.to_string().starts_with(command))
+        };
+        picture(
+            &labs_at("38-publication-and-subscription", is_it)[0],
+            &view(),
+            (250, 70),
+        )
     };
     let before = drawn_at("sql a CREATE PUBLICATION");
     assert!(!before.contains("━▶") && !before.contains("━✖"), "{before}");
     let working = drawn_at("sql a UPDATE");
     assert!(working.contains("━▶") && working.contains("streaming"), "{working}");
     let failing = drawn_at("sql b ALTER TABLE");
-    assert!(failing.contains("━✖") && failing.contains("b can't apply what a wrote"), "{failing}");
+    assert!(
+        failing.contains("━✖") && failing.contains("b can't apply what a wrote"),
+        "{failing}"
+    );
     let dropped = drawn_at("sql b INSERT");
     assert!(!dropped.contains("━▶") && !dropped.contains("━✖"), "{dropped}");
 }

@@ -12,7 +12,9 @@ const NEW_LESSON: &str = include_str!("../../assets/new-lesson.toml");
 #[test]
 fn every_shipped_lesson_is_in_one_part_under_its_own_number() {
     for (name, _) in SHIPPED {
-        let lesson = BUILT_IN.lesson_of(name).unwrap_or_else(|| panic!("add {name} to a part of assets/course.toml"));
+        let lesson = BUILT_IN
+            .lesson_of(name)
+            .unwrap_or_else(|| panic!("add {name} to a part of assets/course.toml"));
         assert_eq!(format!("{:02}", lesson.number), name[..2]);
     }
     assert_eq!(BUILT_IN.lessons.len(), SHIPPED.len());
@@ -23,17 +25,35 @@ fn the_core_path_is_short_and_plays_on_every_version() {
     let core: Vec<_> = BUILT_IN.lessons.iter().filter(|lesson| lesson.is_core).collect();
     assert!((8..=11).contains(&core.len()) && core[0].number == 1, "{core:?}");
     for lesson in core {
-        assert!(scenario::load(&lesson.source).unwrap().requires.is_none_or(|major| major <= 15), "{}", lesson.name);
+        assert!(
+            scenario::load(&lesson.source)
+                .unwrap()
+                .requires
+                .is_none_or(|major| major <= 15),
+            "{}",
+            lesson.name
+        );
     }
 }
 
 #[test]
 fn the_next_lesson_follows_the_parts_or_the_core_path() {
     let next = |name, core_only| {
-        BUILT_IN.next_after(&BUILT_IN.find(name).unwrap().source, core_only).map(|lesson| lesson.number)
+        BUILT_IN
+            .next_after(&BUILT_IN.find(name).unwrap().source, core_only)
+            .map(|lesson| lesson.number)
     };
-    assert_eq!([next("08", false), next("08", true), next("33", false)], [Some(9), Some(20), Some(27)]);
-    assert_eq!([BUILT_IN.next_after("mine.toml", false), BUILT_IN.next_after("59-fail-over-by-hand", true)], [None; 2]);
+    assert_eq!(
+        [next("08", false), next("08", true), next("33", false)],
+        [Some(9), Some(20), Some(27)]
+    );
+    assert_eq!(
+        [
+            BUILT_IN.next_after("mine.toml", false),
+            BUILT_IN.next_after("59-fail-over-by-hand", true)
+        ],
+        [None; 2]
+    );
 }
 
 #[test]
@@ -66,21 +86,48 @@ fn lessons_keep_the_numbers_of_their_files_if_all_differ() {
         ("'3 a.toml', '03'", &[1, 2]),
         ("'2026-d.toml', './22-b.toml'", &[1, 2]),
     ] {
-        let dir = folder(&["22-b.toml", "3 a.toml", "more/c.toml", "2026-d.toml"], &one_part("", listed));
+        let dir = folder(
+            &["22-b.toml", "3 a.toml", "more/c.toml", "2026-d.toml"],
+            &one_part("", listed),
+        );
         let course = Course::open(dir.path()).unwrap();
-        assert_eq!(course.lessons.iter().map(|lesson| lesson.number).collect::<Vec<_>>(), numbers, "{listed}");
+        assert_eq!(
+            course.lessons.iter().map(|lesson| lesson.number).collect::<Vec<_>>(),
+            numbers,
+            "{listed}"
+        );
         assert_eq!(course.read_for_listing().unwrap().len(), numbers.len());
-        assert_eq!(course.resolve(&numbers[1].to_string()).unwrap(), course.lessons[1].source);
-        assert!(course.resolve("8").unwrap_err().to_string().contains("the course has no lesson 8"));
+        assert_eq!(
+            course.resolve(&numbers[1].to_string()).unwrap(),
+            course.lessons[1].source
+        );
+        assert!(
+            course
+                .resolve("8")
+                .unwrap_err()
+                .to_string()
+                .contains("the course has no lesson 8")
+        );
     }
 }
 
 #[test]
 fn the_default_class_is_the_named_one_or_the_core_path_or_all() {
-    for (head, expected) in [("class = ['c', '1']\ncore = 'b.toml'", "ca"), ("core = 'b.toml'", "b"), ("", "abc")] {
-        let dir = folder(&["a.toml", "b.toml", "c.toml"], &one_part(head, "'a.toml', 'b.toml', 'c.toml'"));
+    for (head, expected) in [
+        ("class = ['c', '1']\ncore = 'b.toml'", "ca"),
+        ("core = 'b.toml'", "b"),
+        ("", "abc"),
+    ] {
+        let dir = folder(
+            &["a.toml", "b.toml", "c.toml"],
+            &one_part(head, "'a.toml', 'b.toml', 'c.toml'"),
+        );
         let course = Course::open(&dir.path().join("course.toml")).unwrap();
-        let names: String = course.class.iter().map(|source| course.lesson_of(source).unwrap().name.clone()).collect();
+        let names: String = course
+            .class
+            .iter()
+            .map(|source| course.lesson_of(source).unwrap().name.clone())
+            .collect();
         assert_eq!(names, expected);
     }
 }
@@ -94,17 +141,37 @@ fn errors_in_a_course_file_have_a_position_and_a_next_step() {
         (one_part("", "'intro'"), 5, "with its extension: \"intro.toml\""),
         (one_part("", ""), 5, "not an empty list"),
         (one_part("", "'99'"), 5, "no built-in lesson `99`"),
-        (one_part("", "'intro.toml', 'more/Intro.toml'"), 5, "already has a lesson called `intro`"),
+        (
+            one_part("", "'intro.toml', 'more/Intro.toml'"),
+            5,
+            "already has a lesson called `intro`",
+        ),
         (one_part("", "'more/index.toml'"), 5, "can't be called `index`"),
         (one_part("", "'course.toml'"), 5, "is not a lesson"),
         (one_part("", "'../other.toml'"), 5, "must be inside the course's folder"),
         (one_part("", &absolute), 5, "must be inside the course's folder"),
         (one_part("", "'more/link.toml'"), 5, "a link to a file outside"),
-        (one_part("", "'more/elsewhere/other.toml'"), 5, "a link to a file outside"),
-        (one_part("language = 'Deutsch'", "'intro.toml'"), 2, "not a language tag"),
-        (one_part("langauge = 'de'", "'intro.toml'"), 2, "did you mean `language`?"),
+        (
+            one_part("", "'more/elsewhere/other.toml'"),
+            5,
+            "a link to a file outside",
+        ),
+        (
+            one_part("language = 'Deutsch'", "'intro.toml'"),
+            2,
+            "not a language tag",
+        ),
+        (
+            one_part("langauge = 'de'", "'intro.toml'"),
+            2,
+            "did you mean `language`?",
+        ),
         (one_part("core = ['07']", "'intro.toml'"), 2, "no part has that lesson"),
-        (one_part("", "'intro.toml'") + "[[part]]\ntitle = 'P'\nlessons = '07'", 7, "another part has this title"),
+        (
+            one_part("", "'intro.toml'") + "[[part]]\ntitle = 'P'\nlessons = '07'",
+            7,
+            "another part has this title",
+        ),
         ("title = 'T'".to_owned(), 1, "needs a [[part]]"),
         (one_part("", "'07'"), 1, "warning: intro.toml is in no part"),
     ] {
@@ -112,15 +179,26 @@ fn errors_in_a_course_file_have_a_position_and_a_next_step() {
         symlink(outside.path().join("other.toml"), dir.path().join("more/link.toml")).unwrap();
         symlink(outside.path(), dir.path().join("more/elsewhere")).unwrap();
         let (read, diagnostics) = Course::check(dir.path()).unwrap();
-        let [only] = &diagnostics.shown[..] else { panic!("{course}\n{diagnostics}") };
-        assert!(only.line == line && only.to_string().contains(message), "{course}\n{diagnostics}");
+        let [only] = &diagnostics.shown[..] else {
+            panic!("{course}\n{diagnostics}")
+        };
+        assert!(
+            only.line == line && only.to_string().contains(message),
+            "{course}\n{diagnostics}"
+        );
         assert_eq!(read.is_some(), message.starts_with("warning"), "{course}");
     }
 }
 
 #[test]
 fn the_direction_follows_the_language_and_its_script() {
-    for (tag, expected) in [("ar", true), ("fa_IR", true), ("az-Arab", true), ("sd-Deva", false), ("pt-BR", false)] {
+    for (tag, expected) in [
+        ("ar", true),
+        ("fa_IR", true),
+        ("az-Arab", true),
+        ("sd-Deva", false),
+        ("pt-BR", false),
+    ] {
         assert_eq!(tag.parse::<Language>().unwrap().is_right_to_left(), expected, "{tag}");
     }
 }
@@ -143,12 +221,19 @@ fn refusals_of_a_folder_name_their_cause() {
     let dir = folder(&["a.toml"], &one_part("", "'a.toml', 7"));
     assert!(refusal(&dir).contains("each item of `lessons` is a text in quotes, not 7"));
 
-    let utf16: Vec<u8> = "\u{feff}title = 'T'".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> = "\u{feff}title = 'T'"
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     fs::write(dir.path().join("course.toml"), utf16).unwrap();
     assert!(refusal(&dir).contains("UTF-16"));
 
     for (from, to) in [("course.toml", "Course.TOML"), ("Course.TOML", "course.toml.txt")] {
         fs::rename(dir.path().join(from), dir.path().join(to)).unwrap();
-        assert!(refusal(&dir).contains(&format!("it has `{to}`: rename")), "{}", refusal(&dir));
+        assert!(
+            refusal(&dir).contains(&format!("it has `{to}`: rename")),
+            "{}",
+            refusal(&dir)
+        );
     }
 }

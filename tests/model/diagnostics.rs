@@ -64,12 +64,19 @@ fn what_a_learner_can_make_work_is_not_refused() {
     let stopped = "{ do = ['sync any 1 (s1, s2)', 'stop s1', 'stop s2'] }";
     for (before, between, command) in [
         (stopped, wait("waiting = 0"), "['kill p', 'failover allow-loss']"),
-        (stopped, "{ sql = 'SELECT 1', on = 'p', value = 2, within = '1m' }".to_owned(), "'promote s1'"),
+        (
+            stopped,
+            "{ sql = 'SELECT 1', on = 'p', value = 2, within = '1m' }".to_owned(),
+            "'promote s1'",
+        ),
         ("{ do = 'sync first 1 (s1)' }", wait("waiting >= 1"), "'start s1'"),
         ("{ do = 'cut p s1' }", wait("acked > 100"), "'cut p s1'"),
         ("{ do = 'kill p' }", wait("primary = s1"), "'auto-failover off'"),
     ] {
-        assert!(parsed(&format!("{before}, {{ do = {command} }}")).is_err(), "{command} can't work at once");
+        assert!(
+            parsed(&format!("{before}, {{ do = {command} }}")).is_err(),
+            "{command} can't work at once"
+        );
         parsed(&format!("{before}, {between}, {{ do = {command} }}")).unwrap_or_else(|why| panic!("{why}"));
     }
     let target = "{ do = [\"file s1 postgresql.conf recovery_target_name = 'x'\", 'restart s1'] }";
@@ -81,9 +88,22 @@ fn what_a_learner_can_make_work_is_not_refused() {
 fn file_using_every_feature_is_valid() {
     assert_eq!(diagnostics("full", FULL), "");
     let lesson = parse("full", FULL).unwrap();
-    let words: Vec<&str> = lesson.script.steps.iter().map(replab::model::lessons::script::Step::kind_name).collect();
-    assert_eq!(words, ["say", "do", "wait", "expect", "expect", "ask", "sql", "sql", "pause", "do", "reveal"]);
-    assert_eq!(lesson.script.steps[7].name, "sql p:a SELECT 1", "a session that is open knows its node");
+    let words: Vec<&str> = lesson
+        .script
+        .steps
+        .iter()
+        .map(replab::model::lessons::script::Step::kind_name)
+        .collect();
+    assert_eq!(
+        words,
+        [
+            "say", "do", "wait", "expect", "expect", "ask", "sql", "sql", "pause", "do", "reveal"
+        ]
+    );
+    assert_eq!(
+        lesson.script.steps[7].name, "sql p:a SELECT 1",
+        "a session that is open knows its node"
+    );
     assert_eq!(lesson.script.steps[0].hints, ["a", "b"]);
     assert_eq!(lesson.script.chapter_of(5), Some((1, "One")));
     assert_eq!(lesson.requires, Some(15));
@@ -102,7 +122,10 @@ fn mutated_files_never_panic() {
         let errors = check("damaged", &text).shown;
         *(if errors.is_empty() { &mut good } else { &mut bad }) += 1;
         for diagnostic in &errors {
-            let raw = diagnostic.to_string().chars().any(|c| c.is_control() && c != '\n' && c != '\t');
+            let raw = diagnostic
+                .to_string()
+                .chars()
+                .any(|c| c.is_control() && c != '\n' && c != '\t');
             assert!(!raw, "round {round}: {diagnostic}");
         }
     }
@@ -112,13 +135,19 @@ fn mutated_files_never_panic() {
 /// An exceeded limit is reported once, not a thousand times.
 #[test]
 fn large_files_get_few_diagnostics() {
-    let many = format!("title = \"T\"\nsummary = \"S\"\n{}", "[[step]]\ndo = \"frezze s1\"\n".repeat(2_000));
+    let many = format!(
+        "title = \"T\"\nsummary = \"S\"\n{}",
+        "[[step]]\ndo = \"frezze s1\"\n".repeat(2_000)
+    );
     let Diagnostics { shown: errors, more } = check("many", &many);
     assert!(errors.len() <= 51 && more > 900, "{} and {more}", errors.len());
     let long = format!("title = \"{}", "x".repeat(1 << 20));
     let errors = check("long", &long).shown;
     assert_eq!(errors.len(), 1, "an unterminated string: {errors:?}");
-    assert!(errors.iter().all(|m| m.to_string().len() < 2_000), "the excerpt of a long line is truncated");
+    assert!(
+        errors.iter().all(|m| m.to_string().len() < 2_000),
+        "the excerpt of a long line is truncated"
+    );
     // Warnings fill the diagnostic limit here, but an error still rejects the file.
     let warnings = "[[step]]\nrepeat = 60\ndo = \"set wal_compression word${n}\"\n[[step]]\ndo = \"frezze s1\"\n";
     let diagnostics = check("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{warnings}"));
@@ -130,7 +159,10 @@ fn large_files_get_few_diagnostics() {
     assert_eq!(lesson.script.steps.len(), 61, "warnings drop no step");
     let repeated = "title = \"T\"\nsummary = \"S\"\n[[step]]\nrepeat = 1000\nsay = \"a\"\n[[step]]\nsay = \"b\"\n";
     let errors = check("repeated", repeated).shown;
-    assert!(errors.len() == 1 && errors[0].message.contains("at most 1000 steps"), "{errors:?}");
+    assert!(
+        errors.len() == 1 && errors[0].message.contains("at most 1000 steps"),
+        "{errors:?}"
+    );
 }
 
 #[test]
@@ -139,8 +171,10 @@ fn schema_accepts_valid_and_rejects_invalid_files() {
     let validator = jsonschema::draft7::new(&schema).expect("a schema for editors of TOML, which know no later draft");
     let json = |text: &str| toml::from_str::<serde_json::Value>(text).unwrap();
     for (name, text) in SHIPPED.iter().chain(&[("full", FULL)]) {
-        let errors: Vec<String> =
-            validator.iter_errors(&json(text)).map(|e| format!("{}: {e}", e.instance_path())).collect();
+        let errors: Vec<String> = validator
+            .iter_errors(&json(text))
+            .map(|e| format!("{}: {e}", e.instance_path()))
+            .collect();
         assert!(errors.is_empty(), "{name}: {errors:#?}");
     }
     let head = "title = \"T\"\nsummary = \"S\"\n";

@@ -25,7 +25,13 @@ fn follow(messages: &str, piece: usize) -> Vec<WireEvent> {
     talk.on_client_bytes(&[0, 0, 0, 9, 0, 3, 0, 0, 0]);
     let mut seen = Vec::new();
     for message in ["<ZI"].into_iter().chain(messages.split('|')).map(str::as_bytes) {
-        let bytes = [&message[1..2], &(message.len() as u32 + 3).to_be_bytes(), &message[2..], &[0]].concat();
+        let bytes = [
+            &message[1..2],
+            &(message.len() as u32 + 3).to_be_bytes(),
+            &message[2..],
+            &[0],
+        ]
+        .concat();
         if message[0] == b'<' && !message.starts_with(b"<NCRL") {
             expected.extend(&bytes);
         }
@@ -51,15 +57,30 @@ fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
         (">QSELECT oid FROM pg_type|<CSELECT 1|<ZI", ""),
         (">QSELECT 'insert' FROM t FOR UPDATE|<CSELECT 1|<ZI", "read"),
         (&format!(">QDO 'x'|{WROTE}|{COMMITS}|<CDO|<ZI"), "commit"),
-        (&format!(">P\0TABLE x|>B\0|>E|>S|<1|<2|{WROTE}|<s|{COMMITS}|<ZI"), "commit"),
-        (">QINSERT INTO t VALUES (1)|<ESFEHLER\0C25006\0Mnur lesen\0|<ZI", "25006"),
-        (&format!(">QINSERT INTO t VALUES (1); SELECT 1/0|{WROTE}|<CINSERT 0 1|<EC22012\0|<ZI"), "22012"),
+        (
+            &format!(">P\0TABLE x|>B\0|>E|>S|<1|<2|{WROTE}|<s|{COMMITS}|<ZI"),
+            "commit",
+        ),
+        (
+            ">QINSERT INTO t VALUES (1)|<ESFEHLER\0C25006\0Mnur lesen\0|<ZI",
+            "25006",
+        ),
+        (
+            &format!(">QINSERT INTO t VALUES (1); SELECT 1/0|{WROTE}|<CINSERT 0 1|<EC22012\0|<ZI"),
+            "22012",
+        ),
         (">QINSERT INTO t VALUES (1)", "asked waiting"),
         (">P\0DELETE FROM t|>B\0|>E|>S", "asked waiting"),
         (">QSELECT a FROM t FOR UPDATE", "waiting"),
-        (&format!("{open}|>QINSERT INTO t VALUES (1)"), "intransaction unanswered waiting"),
+        (
+            &format!("{open}|>QINSERT INTO t VALUES (1)"),
+            "intransaction unanswered waiting",
+        ),
         (&format!("{open}|>QCOMMIT"), "intransaction asked unanswered waiting"),
-        (&format!("{open}|>QROLLBACK TO s|<CROLLBACK|<ZT|>QCOMMIT|<CCOMMIT|<ZI"), "intransaction"),
+        (
+            &format!("{open}|>QROLLBACK TO s|<CROLLBACK|<ZT|>QCOMMIT|<CCOMMIT|<ZI"),
+            "intransaction",
+        ),
         (&immediate, "intransaction unanswered"),
         (&format!("{immediate}|>QCOMMIT|<CCOMMIT|<ZI"), "intransaction commit"),
         (&format!("{immediate}|>QROLLBACK|<CROLLBACK|<ZI"), "intransaction"),
@@ -70,12 +91,24 @@ fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
         (">P\0SELECT 1|>DS|>H|<1|<t|<T", ""),
         (">P\0SELECT x|>DS|>H|<EC42703\0", "42703"),
         (">QCREATE TABLE t ()|<NCRL003\0|<CCREATE TABLE|<ZI", "altered"),
-        (">QLISTEN \"a-b\"; UNLISTEN *|<CLISTEN|<CUNLISTEN|<ZI", "listen(\"a-b\") unlisten(none)"),
+        (
+            ">QLISTEN \"a-b\"; UNLISTEN *|<CLISTEN|<CUNLISTEN|<ZI",
+            "listen(\"a-b\") unlisten(none)",
+        ),
         (&open, "intransaction unanswered"),
-        (&format!("{open}|>QCOMMIT|{COMMITS}|<EC57P01\0"), "intransaction 57P01 asked unanswered waiting"),
+        (
+            &format!("{open}|>QCOMMIT|{COMMITS}|<EC57P01\0"),
+            "intransaction 57P01 asked unanswered waiting",
+        ),
         (&format!("{open}|>QROLLBACK|<CROLLBACK|<ZI"), "intransaction"),
-        (&format!("{open}|>QCOMMIT|{COMMITS}|<EC40001\0|<ZI"), "intransaction 40001"),
-        (&format!("{open}|>QCOMMIT AND CHAIN|{COMMITS}|<CCOMMIT|<ZT"), "intransaction commit"),
+        (
+            &format!("{open}|>QCOMMIT|{COMMITS}|<EC40001\0|<ZI"),
+            "intransaction 40001",
+        ),
+        (
+            &format!("{open}|>QCOMMIT AND CHAIN|{COMMITS}|<CCOMMIT|<ZT"),
+            "intransaction commit",
+        ),
         (&format!(">QTABLE t|<D{}|<CSELECT 1|<ZI", "x".repeat(70_000)), "read"),
     ] {
         let word = |seen: &WireEvent| match seen {
@@ -89,16 +122,25 @@ fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
         };
         for piece in [1, 3, 7, 100_000] {
             let seen = follow(messages, piece);
-            let last = seen.iter().rfind(|seen| matches!(seen, WireEvent::RequestSent | WireEvent::Answered));
+            let last = seen
+                .iter()
+                .rfind(|seen| matches!(seen, WireEvent::RequestSent | WireEvent::Answered));
             let waiting = (last == Some(&WireEvent::RequestSent)).then(|| "waiting".to_owned());
             assert_eq!(
-                seen.iter().filter_map(word).chain(waiting).collect::<Vec<_>>().join(" "),
+                seen.iter()
+                    .filter_map(word)
+                    .chain(waiting)
+                    .collect::<Vec<_>>()
+                    .join(" "),
                 text,
                 "{messages:.200}"
             );
         }
     }
-    assert_eq!(ProtocolTracker::default().on_client_bytes(&[0, 0, 0, 16, 4, 210, 22, 46, 0, 0, 0, 0, 0, 0, 0, 0]), []);
+    assert_eq!(
+        ProtocolTracker::default().on_client_bytes(&[0, 0, 0, 16, 4, 210, 22, 46, 0, 0, 0, 0, 0, 0, 0, 0]),
+        []
+    );
 }
 
 #[test]
@@ -106,8 +148,13 @@ fn repeated_write_is_recognised_by_text_and_values() {
     let hash = |name: &str, value: &str, result_formats: &str| {
         let length: String = (value.len() as u32).to_be_bytes().map(char::from).iter().collect();
         let bind = format!(">B\0{name}\0\0\0\0\x01{length}{value}{result_formats}");
-        let seen = follow(&format!(">P{name}\0INSERT INTO t VALUES ($1)|{bind}|>E|>S|<1|<2|{WROTE}"), 5_000);
-        let Some(WireEvent::Unanswered(transaction)) = seen.last() else { panic!("{seen:?}") };
+        let seen = follow(
+            &format!(">P{name}\0INSERT INTO t VALUES ($1)|{bind}|>E|>S|<1|<2|{WROTE}"),
+            5_000,
+        );
+        let Some(WireEvent::Unanswered(transaction)) = seen.last() else {
+            panic!("{seen:?}")
+        };
         transaction.statements[0].hash
     };
     let large = "x".repeat(0x1_1000);
@@ -131,7 +178,10 @@ proptest! {
 #[test]
 fn a_seed_gives_each_default_trial_once_in_its_released_order() {
     assert!(TRIALS.iter().all(|(trial, name, _)| trial.to_string() == *name));
-    let plans: BTreeSet<_> = (0..20).chain(0..20).map(|seed| plan_trials_with_pauses(seed, &[])).collect();
+    let plans: BTreeSet<_> = (0..20)
+        .chain(0..20)
+        .map(|seed| plan_trials_with_pauses(seed, &[]))
+        .collect();
     assert_eq!(plans.len(), 20);
     assert!(
         plans
@@ -141,7 +191,10 @@ fn a_seed_gives_each_default_trial_once_in_its_released_order() {
     let all = plan_trials_with_pauses(1, &TRIALS.map(|(trial, ..)| trial));
     assert_eq!(all[..DEFAULT_TRIAL_COUNT], plan_trials_with_pauses(1, &[]));
     assert_eq!(
-        all.iter().map(|(trial, _)| trial.to_string()).collect::<Vec<_>>().join(" "),
+        all.iter()
+            .map(|(trial, _)| trial.to_string())
+            .collect::<Vec<_>>()
+            .join(" "),
         "cut switchover outage restart promotion crash frozen full disconnect"
     );
 }
@@ -156,7 +209,10 @@ fn commit_of(text: &str, table: &str, changes_rows: bool) -> WireEvent {
         tables,
         ..WriteStatement::default()
     };
-    WireEvent::Committed(Transaction { statements: vec![statement], ..Transaction::default() })
+    WireEvent::Committed(Transaction {
+        statements: vec![statement],
+        ..Transaction::default()
+    })
 }
 
 /// The time in milliseconds, the connection, and the event.
@@ -192,17 +248,44 @@ fn recovery_is_evaluated_from_connection_events() {
     for (events, grade, why) in [
         (vec![commit(3_200)], Passed, "Writes succeed again."),
         (vec![commit(8_100)], Failed, "No write succeeded within 5"),
-        (vec![(2_100, 0, WireEvent::RequestSent), commit(3_200)], Failed, "1 connection still waits"),
-        (vec![refused(2_500), commit(3_200)], Failed, "kept 1 connection to the old primary p"),
+        (
+            vec![(2_100, 0, WireEvent::RequestSent), commit(3_200)],
+            Failed,
+            "1 connection still waits",
+        ),
+        (
+            vec![refused(2_500), commit(3_200)],
+            Failed,
+            "kept 1 connection to the old primary p",
+        ),
         (vec![refused(500), refused(2_500), commit(3_200)], Passed, "again"),
-        (vec![refused(2_500), commit(3_200), (5_000, 0, WireEvent::Closed)], Passed, "again"),
-        (vec![refused(8_900), (8_900, 0, WireEvent::Closed)], Failed, "still sends writes"),
+        (
+            vec![refused(2_500), commit(3_200), (5_000, 0, WireEvent::Closed)],
+            Passed,
+            "again",
+        ),
+        (
+            vec![refused(8_900), (8_900, 0, WireEvent::Closed)],
+            Failed,
+            "still sends writes",
+        ),
         (vec![listen(0, 0, "jobs"), commit(3_200)], Failed, "LISTEN on jobs"),
-        (vec![listen(0, 0, "jobs"), commit(3_200), listen(6_000, 1, "jobs")], Passed, "again"),
-        (vec![listen(0, 0, "jobs"), (500, 0, WireEvent::Unlisten(None)), commit(3_200)], Passed, "again"),
+        (
+            vec![listen(0, 0, "jobs"), commit(3_200), listen(6_000, 1, "jobs")],
+            Passed,
+            "again",
+        ),
+        (
+            vec![listen(0, 0, "jobs"), (500, 0, WireEvent::Unlisten(None)), commit(3_200)],
+            Passed,
+            "again",
+        ),
     ] {
         let report = verdict_on(&events, Takeover::Standby);
-        assert!(report.grade == grade && report.why.contains(why), "{events:?}: {report:?}");
+        assert!(
+            report.grade == grade && report.why.contains(why),
+            "{events:?}: {report:?}"
+        );
     }
 }
 
@@ -213,8 +296,22 @@ fn each_regular_statement_must_resume() {
     let claim = |table, changes_rows| commit_of("claim", table, changes_rows);
     let read = |shape| WireEvent::Read(shape, "report".into());
     for (times, connection, before, after, grade, text) in [
-        (REGULAR, 0, claim("jobs", true), Some(claim("jobs", true)), Passed, "again"),
-        (REGULAR, 0, claim("jobs", true), None, Failed, "`claim` no longer runs Every thread"),
+        (
+            REGULAR,
+            0,
+            claim("jobs", true),
+            Some(claim("jobs", true)),
+            Passed,
+            "again",
+        ),
+        (
+            REGULAR,
+            0,
+            claim("jobs", true),
+            None,
+            Failed,
+            "`claim` no longer runs Every thread",
+        ),
         (REGULAR, 0, claim("t", true), None, Failed, "`claim` no longer runs"),
         (
             REGULAR,
@@ -224,7 +321,14 @@ fn each_regular_statement_must_resume() {
             Failed,
             "no longer changes a row of jobs Look for",
         ),
-        (REGULAR, 0, claim("jobs", false), Some(claim("jobs", false)), Passed, "again"),
+        (
+            REGULAR,
+            0,
+            claim("jobs", false),
+            Some(claim("jobs", false)),
+            Passed,
+            "again",
+        ),
         (
             REGULAR,
             0,
@@ -233,11 +337,32 @@ fn each_regular_statement_must_resume() {
             Failed,
             "changes jobs, instead of a.jobs A new connection",
         ),
-        (REGULAR, 0, read(5), Some(read(6)), Failed, "`report` no longer runs Every thread"),
+        (
+            REGULAR,
+            0,
+            read(5),
+            Some(read(6)),
+            Failed,
+            "`report` no longer runs Every thread",
+        ),
         (REGULAR, 1, read(5), None, Failed, "`report` no longer runs Let readers"),
         (REGULAR, 1, read(5), Some(read(5)), Passed, "again"),
-        (&[100, 1_900], 0, claim("jobs", true), None, Inconclusive, "- `claim` Raise --warm-up"),
-        (&[100, 1_900], 0, claim("jobs", true), Some(claim("jobs", true)), Passed, "again"),
+        (
+            &[100, 1_900],
+            0,
+            claim("jobs", true),
+            None,
+            Inconclusive,
+            "- `claim` Raise --warm-up",
+        ),
+        (
+            &[100, 1_900],
+            0,
+            claim("jobs", true),
+            Some(claim("jobs", true)),
+            Passed,
+            "again",
+        ),
     ] {
         let mut events: Vec<TimedEvent> = times.iter().map(|at| (*at, connection, before.clone())).collect();
         events.push(commit(3_200));
@@ -245,7 +370,11 @@ fn each_regular_statement_must_resume() {
         let report = verdict_on(&events, Takeover::Standby);
         let said = format!("{} {}", report.why, report.advice);
         assert!(report.grade == grade && said.contains(text), "{events:?}: {report:?}");
-        assert_eq!(report.metrics.stalled_statements.is_empty(), grade != Failed, "{report:?}");
+        assert_eq!(
+            report.metrics.stalled_statements.is_empty(),
+            grade != Failed,
+            "{report:?}"
+        );
     }
 }
 
@@ -254,7 +383,10 @@ fn setup_statements_are_named_and_fail_no_trial() {
     let mut events = Vec::from([100, 200, 300, 400].map(|at| (at, 0, commit_of("seed", "prices", true))));
     events.push(commit(3_200));
     let report = verdict_on(&events, Takeover::Standby);
-    assert_eq!((report.grade, report.metrics.seldom_statements), (Grade::Passed, vec!["seed".to_owned()]));
+    assert_eq!(
+        (report.grade, report.metrics.seldom_statements),
+        (Grade::Passed, vec!["seed".to_owned()])
+    );
 }
 
 #[test]
@@ -263,7 +395,10 @@ fn a_table_that_changing_statements_write_must_be_written_again() {
     let mut events = Vec::from(writes.map(|(at, text)| (at, 0, commit_of(text, "invoices", true))));
     events.push(commit(3_200));
     let report = verdict_on(&events, Takeover::Standby);
-    assert_eq!((report.grade, report.metrics.stalled_tables), (Grade::Failed, vec!["invoices".to_owned()]));
+    assert_eq!(
+        (report.grade, report.metrics.stalled_tables),
+        (Grade::Failed, vec!["invoices".to_owned()])
+    );
 }
 
 #[test]
@@ -300,7 +435,10 @@ fn evaluate(transactions: &str, ignored_columns: &[&str], has_clean_check: bool)
             "!" => Answer::Missing,
             _ => Answer::Acknowledged,
         };
-        let mut transaction = Transaction { effect: WriteEffect::Insert, ..Transaction::default() };
+        let mut transaction = Transaction {
+            effect: WriteEffect::Insert,
+            ..Transaction::default()
+        };
         for statement in text.trim_start_matches(['?', '!']).split("; ") {
             let (name, change) = statement.split_once(' ').unwrap();
             let (id, shape) = (format!("{number}/{name}"), u64::from(name.as_bytes()[0]));
@@ -328,11 +466,18 @@ fn evaluate(transactions: &str, ignored_columns: &[&str], has_clean_check: bool)
                 ..WriteStatement::default()
             });
         }
-        history.0.push(SentTransaction { transaction, node: "p".parse().unwrap(), answer });
+        history.0.push(SentTransaction {
+            transaction,
+            node: "p".parse().unwrap(),
+            answer,
+        });
     }
     let wanted: Vec<String> = history.statements_to_read().into_values().flatten().collect();
     recorded.retain(|changes| wanted.contains(&changes.statement));
-    let mut report = TrialReport { grade: Grade::Passed, ..TrialReport::skipped(Trial::Crash, String::new()) };
+    let mut report = TrialReport {
+        grade: Grade::Passed,
+        ..TrialReport::skipped(Trial::Crash, String::new())
+    };
     history.evaluate(&recorded, has_clean_check, &mut report);
     report
 }
@@ -343,37 +488,96 @@ fn commits_are_evaluated_from_their_row_changes() {
     let at = |minute: u8| format!("\"2030-01-01 00:{minute:02}:00+00\"");
     let (t0, t1, t30) = (at(0), at(1), at(30));
     for (transactions, grade, why) in [
-        ("a1 >1,x | ?a2 >2,y | a2 >3,y", Failed, "inserted (2,y) into t, and the second inserted (3,y)"),
+        (
+            "a1 >1,x | ?a2 >2,y | a2 >3,y",
+            Failed,
+            "inserted (2,y) into t, and the second inserted (3,y)",
+        ),
         ("a1 >1,x | ?a2 >2,y | a2 >", Passed, "sent 1 again"),
         ("a1 >1,x | ?a2 >2,y | a3 >3,z", Passed, "1 commit got no answer."),
-        (&format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a3 >3,y,{t1}"), Failed, "inserted twice"),
-        ("a1 1,0>1,5 | ?a2 2,0>2,5 | a3 2,5>2,10", Failed, "updated (2,5) to (2,10)"),
-        (&format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a2 2,y,{t0}>2,y,{t1}"), Passed, "sent 1 again"),
-        (&format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a2 2,y,{t0}>2,y,{t30}"), Failed, "changed twice"),
+        (
+            &format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a3 >3,y,{t1}"),
+            Failed,
+            "inserted twice",
+        ),
+        (
+            "a1 1,0>1,5 | ?a2 2,0>2,5 | a3 2,5>2,10",
+            Failed,
+            "updated (2,5) to (2,10)",
+        ),
+        (
+            &format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a2 2,y,{t0}>2,y,{t1}"),
+            Passed,
+            "sent 1 again",
+        ),
+        (
+            &format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a2 2,y,{t0}>2,y,{t30}"),
+            Failed,
+            "changed twice",
+        ),
         (
             "a1 >1,x,1900000000000 | ?a2 >2,y,1900000000100 | a2 2,y,1900000000100>2,y,1900000002000",
             Passed,
             "sent 1 again",
         ),
-        ("a1 >1,x,1900000000 | ?a2 >2,y,1900000001 | a3 >3,y,1900000003", Failed, "inserted twice"),
-        ("a1 >1,x,1800000000 | ?a2 >2,y,1800000000 | a2 2,y,1800000000>2,y,1800000005", Failed, "changed twice"),
-        ("d1 >; a1 >1,x | ?d2 >; a2 >2,y | d2 2,y>; a2 >3,y", Passed, "sent 1 again"),
-        ("d1 0,w>; a1 >2,x | ?d2 1,v>; a2 >3,y | d2 2,x>; a2 >4,y", Failed, "twice"),
-        ("a1 1,7>1,0; b1 1,0>1,5 | ?a2 2,7>2,0; b2 2,0>2,5 | a2 2,5>2,0; b2 2,0>2,5", Passed, "sent 1 again"),
+        (
+            "a1 >1,x,1900000000 | ?a2 >2,y,1900000001 | a3 >3,y,1900000003",
+            Failed,
+            "inserted twice",
+        ),
+        (
+            "a1 >1,x,1800000000 | ?a2 >2,y,1800000000 | a2 2,y,1800000000>2,y,1800000005",
+            Failed,
+            "changed twice",
+        ),
+        (
+            "d1 >; a1 >1,x | ?d2 >; a2 >2,y | d2 2,y>; a2 >3,y",
+            Passed,
+            "sent 1 again",
+        ),
+        (
+            "d1 0,w>; a1 >2,x | ?d2 1,v>; a2 >3,y | d2 2,x>; a2 >4,y",
+            Failed,
+            "twice",
+        ),
+        (
+            "a1 1,7>1,0; b1 1,0>1,5 | ?a2 2,7>2,0; b2 2,0>2,5 | a2 2,5>2,0; b2 2,0>2,5",
+            Passed,
+            "sent 1 again",
+        ),
         ("a1 >1,x | ?a2 >2,y | a2 >; a3 >3,z", Passed, "sent 1 again"),
         ("a1 >1,x | ?a1 >2,x | a1 >3,x", Inconclusive, "identical writes"),
-        ("a1 >1,x | a1 >2,x | ?a2 >3,y | a2 >4,y", Inconclusive, "identical writes"),
+        (
+            "a1 >1,x | a1 >2,x | ?a2 >3,y | a2 >4,y",
+            Inconclusive,
+            "identical writes",
+        ),
         ("a1 >1,k1,x | ?a2 >2,k2,y | a3 >3,k3,y", Inconclusive, "new values"),
         ("a1 >1,x,1 | ?a2 >2,y,1 | a3 2,y,1>2,y,2", Inconclusive, "new values"),
-        ("a1 >1,x,new | b1 1,x,new>1,x,paid | ?a2 >2,y,new | b2 2,y,new>2,y,paid", Passed, "no answer"),
-        ("a1 >1,\"a,b\",x | ?a2 >2,\"a,b\",y | a3 >3,\"a,b\",z", Passed, "no answer"),
+        (
+            "a1 >1,x,new | b1 1,x,new>1,x,paid | ?a2 >2,y,new | b2 2,y,new>2,y,paid",
+            Passed,
+            "no answer",
+        ),
+        (
+            "a1 >1,\"a,b\",x | ?a2 >2,\"a,b\",y | a3 >3,\"a,b\",z",
+            Passed,
+            "no answer",
+        ),
         ("a1 >1,x; b1 >2,x | !a2 >3,y | b2 >4,y", Failed, "Half a transaction"),
         ("a1 >1,x; b1 >2,x | !a2 >3,y | a2 >4,y; b2 >5,y", Passed, ""),
         ("a1 >1,x; b1 >2,x | !a2 >3,y | a2 >4,y | b2 >5,y", Passed, ""),
-        ("a1 >1,x; a2 >2,y | a3 >3,z; a4 >4,v; a5 >5,w | !a6 >6,u | a7 >7,s", Passed, ""),
+        (
+            "a1 >1,x; a2 >2,y | a3 >3,z; a4 >4,v; a5 >5,w | !a6 >6,u | a7 >7,s",
+            Passed,
+            "",
+        ),
     ] {
         let report = evaluate(transactions, &[], false);
-        assert!(report.grade == grade && report.why.contains(why), "{transactions}: {report:?}");
+        assert!(
+            report.grade == grade && report.why.contains(why),
+            "{transactions}: {report:?}"
+        );
     }
 }
 
@@ -385,7 +589,10 @@ fn an_ignored_column_is_not_compared() {
     }
     for name in ["item", "other.extra", "xtra"] {
         let report = evaluate(versions, &[name], false);
-        assert!(report.grade == Grade::Failed && report.advice.contains("change of extra"), "{name}: {report:?}");
+        assert!(
+            report.grade == Grade::Failed && report.advice.contains("change of extra"),
+            "{name}: {report:?}"
+        );
     }
 }
 
@@ -409,8 +616,13 @@ fn the_shop_takes_only_hosts_of_the_lab_and_values_that_libpq_knows() {
         ("host=p connect_timeout=2s", "without a unit"),
         ("host=p target_session_attrs=rw", "read-write"),
     ] {
-        let command = format!("exam cut {conninfo}").parse::<Command>().map_err(|why| why.to_string());
-        let answer = format!("{:?}", command.and_then(|command| check_admission(model.first_group(), &command)));
+        let command = format!("exam cut {conninfo}")
+            .parse::<Command>()
+            .map_err(|why| why.to_string());
+        let answer = format!(
+            "{:?}",
+            command.and_then(|command| check_admission(model.first_group(), &command))
+        );
         assert!(answer.contains(text), "{conninfo}: {answer}");
     }
 }
@@ -422,8 +634,11 @@ fn released_fields_keep_their_values_on_a_fixed_conversation() {
     let mut evidence = Evidence::default();
     evidence.start_fault(0, &node, 5_000);
     let insert = ">QINSERT INTO t VALUES (1)";
-    let conversations =
-        [format!("{insert}|{WROTE}|{COMMITS}"), insert.to_owned(), format!(">QBEGIN|<CBEGIN|<ZT|{insert}")];
+    let conversations = [
+        format!("{insert}|{WROTE}|{COMMITS}"),
+        insert.to_owned(),
+        format!(">QBEGIN|<CBEGIN|<ZT|{insert}"),
+    ];
     for (connection, messages) in (0..).zip(conversations) {
         for event in follow(&messages, 100).into_iter().chain([WireEvent::Closed]) {
             evidence.record_wire_event(100, connection, &node, event);

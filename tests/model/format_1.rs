@@ -14,7 +14,11 @@ use replab::model::{ExactStep, Lab, Stamp, update};
 use replab::recording::{FORMAT, RecordingIndex, format_1, messages};
 
 fn fixture(name: &str) -> Vec<u8> {
-    fs::read(format!("{}/tests/recordings/format-1/{name}.replab", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    fs::read(format!(
+        "{}/tests/recordings/format-1/{name}.replab",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .unwrap()
 }
 
 /// Expected contents of a recording: the moment of its last message, the writes acknowledged since the last reset, and the lesson's actions.
@@ -110,10 +114,22 @@ fn old_recordings_reach_the_same_final_state() {
             "{name}"
         );
         let script = end.shared.script.as_ref().unwrap();
-        assert!(script.results.len() == script.steps.len() && script.results.iter().all(|step| step.ok), "{name}");
-        assert_eq!(end.first_group().verification.as_ref().map(|last| &last.verdict), Some(&Verdict::Sound), "{name}");
-        let actions: Vec<&str> =
-            end.shared.journal.entries_since(0).filter(|e| e.actor == Actor::Script).map(|e| e.text.as_str()).collect();
+        assert!(
+            script.results.len() == script.steps.len() && script.results.iter().all(|step| step.ok),
+            "{name}"
+        );
+        assert_eq!(
+            end.first_group().verification.as_ref().map(|last| &last.verdict),
+            Some(&Verdict::Sound),
+            "{name}"
+        );
+        let actions: Vec<&str> = end
+            .shared
+            .journal
+            .entries_since(0)
+            .filter(|e| e.actor == Actor::Script)
+            .map(|e| e.text.as_str())
+            .collect();
         assert_eq!(actions.len(), text.actions.len(), "{name}: {actions:#?}");
         for (action, was) in actions.iter().zip(text.actions) {
             assert!(action.starts_with(was), "{name}: {action}, where it was {was}");
@@ -131,7 +147,11 @@ fn old_operation_ids_match() {
                 done.insert(*op);
             }
             let effects = update(&mut model, at, msg);
-            ordered.extend(effects.iter().filter_map(|e| if let Effect::Run(op, _) = e { Some(*op) } else { None }));
+            ordered.extend(
+                effects
+                    .iter()
+                    .filter_map(|e| if let Effect::Run(op, _) = e { Some(*op) } else { None }),
+            );
         }
         assert_eq!(ordered, done, "{}", text.name);
     }
@@ -157,8 +177,14 @@ const COMMANDS: &[(&str, &str)] = &[
     (r#"{"Sync":{"First":[1,["s1","s2"]]}}"#, "sync first 1 (s1, s2)"),
     (r#"{"Sync":{"Any":[2,["s1","*"]]}}"#, "sync any 2 (s1, *)"),
     (r#"{"Commit":"remote_apply"}"#, "commit remote_apply"),
-    (r#"{"Set":{"name":"work_mem","value":"8MB","node":null}}"#, "set work_mem '8MB'"),
-    (r#"{"Set":{"name":"wal_sender_timeout","value":"5s","node":"p"}}"#, "set wal_sender_timeout '5s' on p"),
+    (
+        r#"{"Set":{"name":"work_mem","value":"8MB","node":null}}"#,
+        "set work_mem '8MB'",
+    ),
+    (
+        r#"{"Set":{"name":"wal_sender_timeout","value":"5s","node":"p"}}"#,
+        "set wal_sender_timeout '5s' on p",
+    ),
     (r#"{"Clients":8}"#, "clients 8"),
     (r#"{"Rate":{"PerSecond":100}}"#, "rate 100"),
     (r#"{"Rate":"Max"}"#, "rate max"),
@@ -182,7 +208,10 @@ const COMMANDS: &[(&str, &str)] = &[
     (r#"{"Failover":{"allow_loss":false}}"#, "failover"),
     (r#"{"Failover":{"allow_loss":true}}"#, "failover allow-loss"),
     (r#"{"AutoFailover":null}"#, "auto-failover off"),
-    (r#"{"AutoFailover":{"timeout_ms":3000,"fence":true,"allow_loss":false}}"#, "auto-failover on timeout 3s"),
+    (
+        r#"{"AutoFailover":{"timeout_ms":3000,"fence":true,"allow_loss":false}}"#,
+        "auto-failover on timeout 3s",
+    ),
     (
         r#"{"AutoFailover":{"timeout_ms":500,"fence":false,"allow_loss":true}}"#,
         "auto-failover on timeout 500ms no-fence allow-loss",
@@ -203,16 +232,34 @@ const COMMANDS: &[(&str, &str)] = &[
     (r#"{"Link":["Cut",{"Of":"client"}]}"#, "isolate client"),
     (r#"{"Link":["Refuse",{"Between":["p","s1"]}]}"#, "refuse p s1"),
     (r#"{"Link":["Refuse",{"Toward":["s1","p"]}]}"#, "refuse s1 -> p"),
-    (r#"{"Link":["Refuse",{"Across":[["p"],["s1","s2"]]}]}"#, "refuse p | s1 s2"),
-    (r#"{"Link":[{"Slow":{"delay_us":80000,"jitter_us":0}},{"Between":["p","s1"]}]}"#, "slow p s1 80ms"),
-    (r#"{"Link":[{"Slow":{"delay_us":1500,"jitter_us":10}},{"Toward":["p","s1"]}]}"#, "slow p -> s1 1500us ±10us"),
+    (
+        r#"{"Link":["Refuse",{"Across":[["p"],["s1","s2"]]}]}"#,
+        "refuse p | s1 s2",
+    ),
+    (
+        r#"{"Link":[{"Slow":{"delay_us":80000,"jitter_us":0}},{"Between":["p","s1"]}]}"#,
+        "slow p s1 80ms",
+    ),
+    (
+        r#"{"Link":[{"Slow":{"delay_us":1500,"jitter_us":10}},{"Toward":["p","s1"]}]}"#,
+        "slow p -> s1 1500us ±10us",
+    ),
     (
         r#"{"Link":[{"Slow":{"delay_us":80000,"jitter_us":10000}},{"Across":[["p"],["s1","client"]]}]}"#,
         "slow p | s1 client 80ms ±10ms",
     ),
-    (r#"{"Link":[{"Throttle":65536},{"Between":["p","s1"]}]}"#, "throttle p s1 64kB/s"),
-    (r#"{"Link":[{"Throttle":1048576},{"Toward":["p","s1"]}]}"#, "throttle p -> s1 1MB/s"),
-    (r#"{"Link":[{"Throttle":1000},{"Across":[["p"],["s1","s2"]]}]}"#, "throttle p | s1 s2 1000B/s"),
+    (
+        r#"{"Link":[{"Throttle":65536},{"Between":["p","s1"]}]}"#,
+        "throttle p s1 64kB/s",
+    ),
+    (
+        r#"{"Link":[{"Throttle":1048576},{"Toward":["p","s1"]}]}"#,
+        "throttle p -> s1 1MB/s",
+    ),
+    (
+        r#"{"Link":[{"Throttle":1000},{"Across":[["p"],["s1","s2"]]}]}"#,
+        "throttle p | s1 s2 1000B/s",
+    ),
     (r#"{"Heal":null}"#, "heal"),
     (r#"{"Heal":{"Of":"s1"}}"#, "heal s1"),
     (r#"{"Heal":{"Between":["p","s1"]}}"#, "heal p s1"),
@@ -231,9 +278,18 @@ const COMMANDS: &[(&str, &str)] = &[
 
 #[test]
 fn every_command_has_its_text() {
-    let lines = COMMANDS.iter().map(|(old, _)| format!("[7,{{\"Command\":[{old},{{\"Outside\":3}}]}}]\n")).collect();
+    let lines = COMMANDS
+        .iter()
+        .map(|(old, _)| format!("[7,{{\"Command\":[{old},{{\"Outside\":3}}]}}]\n"))
+        .collect();
     let read: Vec<Command> = messages(&format_1::migrate(old(true, &[lines])))
-        .map(|(_, msg)| if let Msg::Command(command, _) = msg { command } else { panic!("{msg:?}") })
+        .map(|(_, msg)| {
+            if let Msg::Command(command, _) = msg {
+                command
+            } else {
+                panic!("{msg:?}")
+            }
+        })
         .collect();
     assert_eq!(read.len(), COMMANDS.len());
     for (command, (old, text)) in read.iter().zip(COMMANDS) {
@@ -245,10 +301,15 @@ fn every_command_has_its_text() {
 fn action_steps_are_unchanged() {
     let line = r#"[7,{"Done":[1,{"result":{"Ok":"Plain"},"steps":["s1: SELECT 1","docker kill replab-a-p","p: pg_rewind -P","s1: its data"]}]}]"#;
     let recording = format_1::migrate(old(true, &[line.to_owned()]));
-    let Some((_, Msg::Done(_, outcome))) = messages(&recording).next() else { panic!("it isn't there") };
+    let Some((_, Msg::Done(_, outcome))) = messages(&recording).next() else {
+        panic!("it isn't there")
+    };
     let note = |text: &str| ExactStep::Note(text.into());
     let steps = [
-        ExactStep::Sql { node: "s1".parse().unwrap(), text: "SELECT 1".into() },
+        ExactStep::Sql {
+            node: "s1".parse().unwrap(),
+            text: "SELECT 1".into(),
+        },
         ExactStep::Engine("docker kill replab-a-p".into()),
         note("p: pg_rewind -P"),
         note("s1: its data"),
@@ -266,9 +327,15 @@ fn damaged_recording_opens_up_to_the_damage() {
         let recording = format_1::migrate(bytes);
         let (reel, end) = RecordingIndex::load(&recording).unwrap();
         let damage = reel.damage.unwrap_or_default();
-        assert!(damage.starts_with("part ") && damage.contains("is damaged: "), "{what}: {damage}");
+        assert!(
+            damage.starts_with("part ") && damage.contains("is damaged: "),
+            "{what}: {damage}"
+        );
         let left: Vec<_> = messages(&recording[..reel.valid_len]).collect();
-        assert!(left.len() > all.len() / 4 && left.len() < all.len() && all.starts_with(&left), "{what}");
+        assert!(
+            left.len() > all.len() / 4 && left.len() < all.len() && all.starts_with(&left),
+            "{what}"
+        );
         assert!(end.first_group().ledger.counts().acked > 0, "{what}");
     }
 }
@@ -276,11 +343,18 @@ fn damaged_recording_opens_up_to_the_damage() {
 #[test]
 fn missing_end_marker_is_reported() {
     let (tick, end) = ("[7,\"Tick\"]\n".to_owned(), String::new());
-    for (marked, members, is_whole) in
-        [(true, vec![tick.clone(), end], true), (true, vec![tick.clone()], false), (false, vec![tick], true)]
-    {
+    for (marked, members, is_whole) in [
+        (true, vec![tick.clone(), end], true),
+        (true, vec![tick.clone()], false),
+        (false, vec![tick], true),
+    ] {
         let (reel, _) = RecordingIndex::load(&format_1::migrate(old(marked, &members))).unwrap();
-        assert_eq!(reel.damage.is_none(), is_whole, "{marked}, {members:?}: {:?}", reel.damage);
+        assert_eq!(
+            reel.damage.is_none(),
+            is_whole,
+            "{marked}, {members:?}: {:?}",
+            reel.damage
+        );
     }
 }
 
@@ -297,7 +371,10 @@ fn unknown_messages_count_as_damage() {
         let recording = format_1::migrate(old(true, &["[7,\"Tick\"]".to_owned(), line.to_owned()]));
         let (reel, _) = RecordingIndex::load(&recording).unwrap();
         assert!(
-            reel.damage.as_deref().unwrap_or_default().starts_with("part 2 is damaged: "),
+            reel.damage
+                .as_deref()
+                .unwrap_or_default()
+                .starts_with("part 2 is damaged: "),
             "{line}: {:?}",
             reel.damage
         );

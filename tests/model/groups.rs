@@ -19,9 +19,20 @@ fn two() -> Lab {
         group: Some(name(group)),
         ..NodePlan::new_primary(name(node))
     };
-    let nodes =
-        vec![plan("p", None, "a"), plan("s1", Some("p"), "a"), plan("q", None, "b"), plan("t1", Some("q"), "b")];
-    let mut lab = Lab::of(Topology { nodes, ..Topology::default() }, None, 0);
+    let nodes = vec![
+        plan("p", None, "a"),
+        plan("s1", Some("p"), "a"),
+        plan("q", None, "b"),
+        plan("t1", Some("q"), "b"),
+    ];
+    let mut lab = Lab::of(
+        Topology {
+            nodes,
+            ..Topology::default()
+        },
+        None,
+        0,
+    );
     lab.finish_startup();
     assert_eq!(lab.model.shared.stage, LabStage::Live);
     sample_all(&mut lab);
@@ -29,10 +40,19 @@ fn two() -> Lab {
 }
 
 fn sample_all(lab: &mut Lab) {
-    for (node, role, cluster) in
-        [("p", Role::Primary, 7), ("s1", Role::Standby, 7), ("q", Role::Primary, 8), ("t1", Role::Standby, 8)]
-    {
-        lab.observe(node, Sample { system_identifier: cluster, ..sample(role, 100) });
+    for (node, role, cluster) in [
+        ("p", Role::Primary, 7),
+        ("s1", Role::Standby, 7),
+        ("q", Role::Primary, 8),
+        ("t1", Role::Standby, 8),
+    ] {
+        lab.observe(
+            node,
+            Sample {
+                system_identifier: cluster,
+                ..sample(role, 100)
+            },
+        );
     }
 }
 
@@ -48,9 +68,16 @@ fn two_primaries_of_two_groups_are_no_split_brain() {
     sample_all(&mut lab);
     for model in groups(&lab) {
         assert_eq!(model.split_brain_primaries(), None);
-        assert_eq!((model.nodes.len(), model.foreign_node.as_ref(), model.faults().len()), (2, None, 0));
+        assert_eq!(
+            (model.nodes.len(), model.foreign_node.as_ref(), model.faults().len()),
+            (2, None, 0)
+        );
     }
-    assert!(!lab.logged("a primary too") && !lab.logged("another cluster"), "{}", lab.last_message());
+    assert!(
+        !lab.logged("a primary too") && !lab.logged("another cluster"),
+        "{}",
+        lab.last_message()
+    );
     let primaries = groups(&lab).map(|model| model.primary.as_ref().unwrap().to_string());
     assert_eq!(primaries, ["p", "q"]);
 }
@@ -58,7 +85,11 @@ fn two_primaries_of_two_groups_are_no_split_brain() {
 #[test]
 fn each_group_has_its_own_ledger() {
     let mut lab = two();
-    let ids = |client, to| IdRange { client, first: 1, last: to };
+    let ids = |client, to| IdRange {
+        client,
+        first: 1,
+        last: to,
+    };
     lab.msg(Msg::Tried(vec![ids(1, 5)]));
     lab.msg(Msg::Wrote(vec![(ids(1, 5), Ack::Acked)]));
     lab.msg(Msg::Of(1, Box::new(Msg::Tried(vec![ids(1, 3)]))));
@@ -78,11 +109,20 @@ fn command_applies_to_the_group_of_its_node() {
         lab.logged("b: q is killed: no server of group b accepts writes until q is started or a standby is promoted")
     );
     let begun = lab.command("promote t1");
-    assert!(matches!(&begun[..], [.., Effect::Run(_, Action::Promote(node))] if *node == name("t1")), "{begun:?}");
+    assert!(
+        matches!(&begun[..], [.., Effect::Run(_, Action::Promote(node))] if *node == name("t1")),
+        "{begun:?}"
+    );
     assert!(lab.command("cut p t1").is_empty());
-    assert_eq!(lab.last_message(), "cut p t1: p and t1 are in different groups, and nothing links them");
+    assert_eq!(
+        lab.last_message(),
+        "cut p t1: p and t1 are in different groups, and nothing links them"
+    );
     assert!(lab.command("kill x").is_empty());
-    assert_eq!(lab.last_message(), "kill x: there is no node x; the nodes are p, s1, q, t1");
+    assert_eq!(
+        lab.last_message(),
+        "kill x: there is no node x; the nodes are p, s1, q, t1"
+    );
 }
 
 #[test]
@@ -106,7 +146,10 @@ fn a_command_without_a_node_says_which_groups_there_are() {
     lab.command("pause by b");
     assert_eq!(groups(&lab).map(|model| model.writer.plan.paused), [false, true]);
     lab.command("sync off in c");
-    assert_eq!(lab.last_message(), "sync off in c: there is no group c; the groups are a, b");
+    assert_eq!(
+        lab.last_message(),
+        "sync off in c: there is no group c; the groups are a, b"
+    );
 }
 
 #[test]
@@ -114,7 +157,10 @@ fn single_group_lab_has_no_group_names() {
     let mut lab = Lab::opened(1, None, 0);
     lab.finish_startup();
     lab.command("write 5 by a");
-    assert_eq!(lab.last_message(), "write 5 by a: this lab has one group, and it has no name: leave `a` out");
+    assert_eq!(
+        lab.last_message(),
+        "write 5 by a: this lab has one group, and it has no name: leave `a` out"
+    );
 }
 
 #[test]
@@ -123,12 +169,21 @@ fn global_commands_run_in_each_group() {
     let begun = lab.command("verify");
     let read: Vec<&Vec<_>> = begun
         .iter()
-        .filter_map(|e| if let Effect::Run(_, Action::Verify(nodes)) = e { Some(nodes) } else { None })
+        .filter_map(|e| {
+            if let Effect::Run(_, Action::Verify(nodes)) = e {
+                Some(nodes)
+            } else {
+                None
+            }
+        })
         .collect();
     assert_eq!(read, [&vec![name("p"), name("s1")], &vec![name("q"), name("t1")]]);
     let mut lab = two();
     let begun = lab.command("reset");
-    let resets = begun.iter().filter(|e| matches!(e, Effect::Run(_, Action::Reset(_)))).count();
+    let resets = begun
+        .iter()
+        .filter(|e| matches!(e, Effect::Run(_, Action::Reset(_))))
+        .count();
     assert_eq!(resets, 1, "{begun:?}");
     lab.complete_last(brought_up([17, 18]));
     assert_eq!(groups(&lab).map(|model| model.system_identifier), [Some(17), Some(18)]);
@@ -137,39 +192,67 @@ fn global_commands_run_in_each_group() {
 #[test]
 fn a_report_has_one_of_each_group_and_their_sum() {
     let mut lab = two();
-    let ids = |client, to| IdRange { client, first: 1, last: to };
+    let ids = |client, to| IdRange {
+        client,
+        first: 1,
+        last: to,
+    };
     lab.msg(Msg::Tried(vec![ids(1, 5)]));
     lab.msg(Msg::Wrote(vec![(ids(1, 4), Ack::Acked)]));
     lab.msg(Msg::Of(1, Box::new(Msg::Tried(vec![ids(1, 3)]))));
     lab.msg(Msg::Of(1, Box::new(Msg::Wrote(vec![(ids(1, 2), Ack::Acked)]))));
     let report = Report::from_lab(&lab.model);
-    assert_eq!((report.writes.tried, report.writes.acked, report.verdict.as_str()), (8, 6, "unknown"));
-    assert_eq!(report.findings, ["a: the nodes were not read", "b: the nodes were not read"]);
+    assert_eq!(
+        (report.writes.tried, report.writes.acked, report.verdict.as_str()),
+        (8, 6, "unknown")
+    );
+    assert_eq!(
+        report.findings,
+        ["a: the nodes were not read", "b: the nodes were not read"]
+    );
     assert!(report.acked_ids.is_empty(), "client 1 is another one in each group");
-    let each: Vec<_> =
-        report.groups.iter().map(|r| (r.group.as_deref(), r.acked_ids[&1].as_slice().to_vec())).collect();
+    let each: Vec<_> = report
+        .groups
+        .iter()
+        .map(|r| (r.group.as_deref(), r.acked_ids[&1].as_slice().to_vec()))
+        .collect();
     assert_eq!(each, [(Some("a"), vec![(1, 4)]), (Some("b"), vec![(1, 2)])]);
     for (_, form) in EXTENSIONS {
         let page = form.render(&report, &lab.model);
-        assert!(page.contains("b: the nodes were not read") || page.contains("Writes of group b"), "{page}");
+        assert!(
+            page.contains("b: the nodes were not read") || page.contains("Writes of group b"),
+            "{page}"
+        );
     }
 }
 
 #[test]
 fn the_screen_shows_one_group_and_g_the_next() {
     let mut lab = two();
-    let ids = |to| IdRange { client: 1, first: 1, last: to };
+    let ids = |to| IdRange {
+        client: 1,
+        first: 1,
+        last: to,
+    };
     lab.msg(Msg::Of(1, Box::new(Msg::Tried(vec![ids(3)]))));
     for (group, label) in ["group_a_80x24", "group_b_80x24"].into_iter().enumerate() {
-        let view = View { group, ..crate::screens::view() };
+        let view = View {
+            group,
+            ..crate::screens::view()
+        };
         assert_snapshot!(label, crate::screens::picture(&lab.model, &view, (80, 24)));
     }
     let mut view = crate::screens::view();
     let mut reported = Vec::new();
     for key in ['W', 'g', 'W', 'g', 'W'] {
         let asked = view.handle_input(&lab.model, KeyInput::Key(Key::Char(key)));
-        reported
-            .extend(asked.map(|intent| if let Intent::Command(c) = intent { c.to_string() } else { String::new() }));
+        reported.extend(asked.map(|intent| {
+            if let Intent::Command(c) = intent {
+                c.to_string()
+            } else {
+                String::new()
+            }
+        }));
     }
     assert_eq!(reported, ["pause by a", "pause by b", "pause by a"]);
 }

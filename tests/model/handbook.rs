@@ -15,7 +15,11 @@ fn handbook_is_up_to_date() {
     let bless = std::env::var_os("REPLAB_BLESS").is_some();
     let lessons = BUILT_IN.read_for_listing().unwrap();
     let mut pages = vec![("README.md".to_owned(), contents(&lessons))];
-    pages.extend(lessons.iter().map(|lesson| (format!("{}.md", lesson.script.name), page(lesson))));
+    pages.extend(
+        lessons
+            .iter()
+            .map(|lesson| (format!("{}.md", lesson.script.name), page(lesson))),
+    );
     pages.push(("../cheat-sheet.md".to_owned(), cheat_sheet(&lessons)));
     let mut there: Vec<String> = Vec::new();
     for entry in fs::read_dir(&dir).unwrap() {
@@ -31,6 +35,9 @@ fn handbook_is_up_to_date() {
             fs::write(&path, &text).unwrap();
         }
         let is = fs::read_to_string(&path).unwrap_or_default();
-        assert!(is == text, "docs/course/{name} is not as its lesson: REPLAB_BLESS=1 cargo test --test model handbook");
+        assert!(
+            is == text,
+            "docs/course/{name} is not as its lesson: REPLAB_BLESS=1 cargo test --test model handbook"
+        );
     }
 }

@@ -32,7 +32,13 @@ fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
 /// Nodes and the panels that are there anyway: the marked picture has each letter and digit of the one without marks.
 #[test]
 fn highlight_hides_nothing() {
-    let clusters = vec![models::frozen(), models::links(), models::promoted(), models::busy(), models::live(6, "")];
+    let clusters = vec![
+        models::frozen(),
+        models::links(),
+        models::promoted(),
+        models::busy(),
+        models::live(6, ""),
+    ];
     for mut model in clusters {
         // A message may lie elsewhere where something is marked.
         model.shared.journal = Journal::default();
@@ -46,7 +52,9 @@ fn highlight_hides_nothing() {
                     |line: &str| spots == ["replication"] && line.contains(['╭', '╰']) && !line.contains('│');
                 let mut rows = plain.lines().zip(marked.lines()).filter(|(old, _)| !is_frame(old));
                 let lost = rows.any(|(old, new)| {
-                    old.chars().zip(new.chars()).any(|(old, new)| old.is_alphanumeric() && old != new)
+                    old.chars()
+                        .zip(new.chars())
+                        .any(|(old, new)| old.is_alphanumeric() && old != new)
                 });
                 // Of a table that continues, the marked node's row comes first.
                 let lost = lost && !plain.contains("▼ ");
@@ -91,7 +99,11 @@ fn alerts_have_a_row_each() {
     assert_eq!(second("s2 streams", &[]), "s2 streams");
     assert_eq!(second("s1 is frozen", &[]), "", "the row above says so");
     assert_eq!(second("8 commits wait for s1", &[]), "8 commits wait for s1");
-    assert_eq!(second("8 commits wait for s1", &["waiting"]), "", "the panel below says so");
+    assert_eq!(
+        second("8 commits wait for s1", &["waiting"]),
+        "",
+        "the panel below says so"
+    );
 }
 
 /// A table that continues says so, and what the text speaks of is among the rows shown.
@@ -100,8 +112,12 @@ fn long_table_starts_with_highlighted_rows() {
     let rows = |words: &str, at: &[&str]| {
         let long = format!("{words}{}", "\n\nAnd so on.".repeat(4));
         let drawn = picture(&reads(models::live(12, ""), &long, at), &view(), (80, 24));
-        let right: String =
-            drawn.lines().skip(3).filter_map(|line| line.split_once("││")).map(|(_, row)| row).collect();
+        let right: String = drawn
+            .lines()
+            .skip(3)
+            .filter_map(|line| line.split_once("││"))
+            .map(|(_, row)| row)
+            .collect();
         assert!(right.contains("▼ ") && right.contains(" more"), "{drawn}");
         right
     };
@@ -113,8 +129,9 @@ fn long_table_starts_with_highlighted_rows() {
 /// The group that a new text speaks of is shown, until the reader chooses another one.
 #[test]
 fn screen_shows_the_highlighted_group() {
-    let nodes: String =
-        ["a", "b", "c"].map(|name| format!("[[cluster.node]]\nname = \"{name}\"\ngroup = \"{name}\"\n")).concat();
+    let nodes: String = ["a", "b", "c"]
+        .map(|name| format!("[[cluster.node]]\nname = \"{name}\"\ngroup = \"{name}\"\n"))
+        .concat();
     let lesson = "[[step]]\nsay = \"One.\"\nat = [\"b\"]\n\
                   [[step]]\nsay = \"Two.\"\nshow = [\"acked(c)\"]\n[[step]]\nsay = \"Three.\"";
     let lesson = format!("title = \"t\"\nsummary = \"s\"\n{nodes}{lesson}");
@@ -124,18 +141,25 @@ fn screen_shows_the_highlighted_group() {
         runtime: "fake".into(),
         source: String::new(),
         topology: Topology::with_primaries(3, 0),
-        script: Some(Script { interactive: true, ..script }),
+        script: Some(Script {
+            interactive: true,
+            ..script
+        }),
         read_only: false,
         writer: WriterPlan::default(),
         disk_floor: 0,
     };
-    let mut lab = crate::support::simulated::Lab { model: Lab::default(), at: 0 };
+    let mut lab = crate::support::simulated::Lab {
+        model: Lab::default(),
+        at: 0,
+    };
     lab.msg(Msg::Open(Box::new(opening)));
     lab.finish_startup();
     crate::masters::sample_all(&mut lab, 100, 0);
     let mut view = view();
     let mut shown = |lab: &Lab, keys: &str| {
-        keys.chars().for_each(|key| drop(view.handle_input(lab, KeyInput::Key(Key::Char(key)))));
+        keys.chars()
+            .for_each(|key| drop(view.handle_input(lab, KeyInput::Key(Key::Char(key)))));
         view.sync_with_lesson(lab);
         let group = lab.group_at(view.group).group_name.clone().unwrap();
         let drawn = picture(lab, &view, (160, 45));
@@ -162,19 +186,41 @@ fn large_print_shows_the_essentials() {
     let steps = vec![observe(), action("kill p"), counts, action("verify"), observe()];
     let reported = |model: &mut Lab, at: usize| {
         let progress = StepProgress::Reading(model.shared.now);
-        model.shared.script =
-            Some(Script { at, progress, steps: steps.clone(), interactive: true, ..Script::default() });
-        let drawn = picture(model, &View { glyphs: Glyphs::Console, ..large() }, (120, 35));
+        model.shared.script = Some(Script {
+            at,
+            progress,
+            steps: steps.clone(),
+            interactive: true,
+            ..Script::default()
+        });
+        let drawn = picture(
+            model,
+            &View {
+                glyphs: Glyphs::Console,
+                ..large()
+            },
+            (120, 35),
+        );
         drawn.lines().nth(3).unwrap().trim().to_owned()
     };
     assert_eq!(reported(&mut model, 0), "WHAT BECAME OF THE WRITES");
     assert_eq!(reported(&mut model, 2), "COMMITS THAT WAIT: 0");
-    assert_eq!(reported(&mut model, 4), "7 ACKNOWLEDGED WRITES ARE MISSING", "p was not read");
+    assert_eq!(
+        reported(&mut model, 4),
+        "7 ACKNOWLEDGED WRITES ARE MISSING",
+        "p was not read"
+    );
     model.groups[0].verification.as_mut().unwrap().unread.clear();
     assert_eq!(reported(&mut model, 4), "7 ACKNOWLEDGED WRITES ARE LOST");
     for size in [(80, 24), (120, 35), (160, 45)] {
-        assert_snapshot!(format!("large_asks_{}x{}", size.0, size.1), picture(&models::lesson_asks(), &large(), size));
-        assert_snapshot!(format!("large_lost_{}x{}", size.0, size.1), picture(&model, &large(), size));
+        assert_snapshot!(
+            format!("large_asks_{}x{}", size.0, size.1),
+            picture(&models::lesson_asks(), &large(), size)
+        );
+        assert_snapshot!(
+            format!("large_lost_{}x{}", size.0, size.1),
+            picture(&model, &large(), size)
+        );
     }
 }
 
@@ -182,7 +228,11 @@ fn large_print_shows_the_essentials() {
 #[test]
 fn large_print_falls_back_to_normal_letters() {
     let third_row = |heading: &str| {
-        let drawn = picture(&reads(models::frozen(), heading, &[]), &View { large: true, ..view() }, (80, 24));
+        let drawn = picture(
+            &reads(models::frozen(), heading, &[]),
+            &View { large: true, ..view() },
+            (80, 24),
+        );
         drawn.lines().nth(3).unwrap().replace(' ', "")
     };
     assert_eq!(third_row("# Что будет с таблицей?"), "ЧТОБУДЕТСТАБЛИЦЕЙ?");
@@ -199,7 +249,15 @@ fn large_print_prefers_the_loss() {
     script.steps[0].kind = StepKind::Observe("# Afterwards".into());
     script.steps[0].show = ["acked", "lost"].map(|metric| metric.parse().unwrap()).into();
     model.shared.script = Some(script);
-    let drawn = picture(&model, &View { glyphs: Glyphs::Console, large: true, ..view() }, (80, 24));
+    let drawn = picture(
+        &model,
+        &View {
+            glyphs: Glyphs::Console,
+            large: true,
+            ..view()
+        },
+        (80, 24),
+    );
     assert_eq!(drawn.lines().nth(3).unwrap().trim(), "7 ACKNOWLEDGED WRITES ARE LOST");
 }
 
@@ -224,7 +282,14 @@ fn text_stays_in_place_throughout_each_lesson() {
 /// The one panel is the user's, else the text's, else that of the last text that had one.
 #[test]
 fn lesson_shows_one_panel() {
-    let titles = ["Replication from", "Commits waiting", "In words", "Writes ·", "Commit latency", "Slots and disk"];
+    let titles = [
+        "Replication from",
+        "Commits waiting",
+        "In words",
+        "Writes ·",
+        "Commit latency",
+        "Slots and disk",
+    ];
     for size in SIZES {
         let mut model = reads(models::frozen(), "One.", &["slots"]);
         let more = [text("Two.", &[]), text("Three.", &["waiting"])].map(|mut script| script.steps.remove(0));
@@ -238,7 +303,10 @@ fn lesson_shows_one_panel() {
             }
             let drawn = picture(&model, &view, size);
             assert!(drawn.contains("❄ s1") && drawn.contains("─ text "), "{drawn}");
-            titles.into_iter().filter(|title| drawn.contains(title)).collect::<Vec<_>>()
+            titles
+                .into_iter()
+                .filter(|title| drawn.contains(title))
+                .collect::<Vec<_>>()
         };
         assert_eq!(shown(0, &[]), ["Slots and disk"]);
         assert_eq!(shown(1, &[]), ["Slots and disk"]);
@@ -252,7 +320,10 @@ fn lesson_shows_one_panel() {
 #[test]
 fn focus_selection_and_highlight_differ_without_colour() {
     use replab::ui::{ColourMode, Shade, render_to_buffer};
-    let view = View { size: (120, 35), ..View::new(ColourMode::None, Shade::Dark) };
+    let view = View {
+        size: (120, 35),
+        ..View::new(ColourMode::None, Shade::Dark)
+    };
     let buf = render_to_buffer(&reads(models::frozen(), "Look.", &["waiting"]), &view);
     let count = |symbol: &str| buf.content.iter().filter(|cell| cell.symbol() == symbol).count();
     assert_eq!((count("┛"), count("╝")), (1, 1));

@@ -41,13 +41,18 @@ impl Lab {
     }
 
     fn of_file(text: &str, by_hand: bool) -> Self {
-        let script = replab::scenario::parse("test", text).unwrap_or_else(|e| panic!("{e}")).script;
+        let script = replab::scenario::parse("test", text)
+            .unwrap_or_else(|e| panic!("{e}"))
+            .script;
         let opening = LabConfig {
             lab: "lab".into(),
             runtime: "fake".into(),
             source: String::new(),
             topology: Topology::primary_with_standbys(1),
-            script: Some(Script { interactive: by_hand, ..script }),
+            script: Some(Script {
+                interactive: by_hand,
+                ..script
+            }),
             read_only: false,
             writer: WriterPlan::default(),
             disk_floor: 0,
@@ -69,7 +74,10 @@ impl Lab {
     /// The nodes run, and startup or a reset with that number is done.
     fn up(&mut self, id: u64) {
         for node in ["p", "s1"] {
-            self.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::State(NodeState::Running))));
+            self.msg(Msg::Observed(Observation::Node(
+                name(node),
+                NodeObservation::State(NodeState::Running),
+            )));
         }
         self.done(OpId(id), Ok(brought_up([7])));
     }
@@ -83,7 +91,10 @@ impl Lab {
 
     /// Freezes a node from outside the lesson.
     pub(super) fn frozen(&mut self, node: &str) {
-        self.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::State(NodeState::Frozen))));
+        self.msg(Msg::Observed(Observation::Node(
+            name(node),
+            NodeObservation::State(NodeState::Frozen),
+        )));
     }
 
     fn msg(&mut self, msg: Msg) {
@@ -114,7 +125,13 @@ impl Lab {
     }
 
     fn done(&mut self, id: OpId, result: Result<OpOutput, String>) {
-        self.msg(Msg::Done(id, OpOutcome { result, steps: Vec::new() }));
+        self.msg(Msg::Done(
+            id,
+            OpOutcome {
+                result,
+                steps: Vec::new(),
+            },
+        ));
     }
 
     /// Answers the last action, which must be SQL.
@@ -169,12 +186,22 @@ fn question_waits_and_is_revealed_before_the_next_text() {
     for _ in 0..3 {
         lab.key(Playback::Hint);
     }
-    assert_eq!((lab.script().hints, lab.script().hints_taken), (2, 2), "there are but two hints");
+    assert_eq!(
+        (lab.script().hints, lab.script().hints_taken),
+        (2, 2),
+        "there are but two hints"
+    );
     lab.key(Playback::Next);
     lab.key(Playback::Answer(7));
-    assert!(matches!(lab.script().progress, StepProgress::Asking(_)), "neither Space nor a wrong digit answers");
+    assert!(
+        matches!(lab.script().progress, StepProgress::Asking(_)),
+        "neither Space nor a wrong digit answers"
+    );
     lab.key(Playback::Answer(0));
-    assert!(lab.model.first_group().writer.plan.paused, "what follows is done at once");
+    assert!(
+        lab.model.first_group().writer.plan.paused,
+        "what follows is done at once"
+    );
     assert_eq!(lab.script().current_step().unwrap().kind_name(), "reveal");
     assert_eq!(lab.script().correct_and_total_answers(), (0, 0), "not revealed yet");
     lab.key(Playback::Next);
@@ -190,7 +217,13 @@ fn unattended_play_skips_questions() {
     let lab = Lab::live(QUESTION, false);
     assert!(lab.script().is_over());
     assert_eq!(lab.details(), ["", "2 choices", "", "The answer is: that", ""]);
-    assert_eq!((lab.script().passed_and_failed_counts(), lab.script().correct_and_total_answers()), ((0, 0), (0, 0)));
+    assert_eq!(
+        (
+            lab.script().passed_and_failed_counts(),
+            lab.script().correct_and_total_answers()
+        ),
+        ((0, 0), (0, 0))
+    );
 }
 
 #[test]
@@ -202,7 +235,11 @@ fn texts_can_be_reread() {
     lab.key(Playback::Answer(1));
     lab.key(Playback::Back);
     lab.key(Playback::Back);
-    assert_eq!((lab.script().reread, lab.script().at), (Some(0), 3), "the lesson itself stays where it is");
+    assert_eq!(
+        (lab.script().reread, lab.script().at),
+        (Some(0), 3),
+        "the lesson itself stays where it is"
+    );
     lab.key(Playback::Next);
     assert_eq!(lab.script().reread, Some(1));
     lab.key(Playback::Next);
@@ -222,7 +259,10 @@ fn jump_resets_the_lab_and_fast_forwards() {
     lab.up(id.0);
     assert_eq!(lab.script().at, 4, "the text of the chapter, on the screen");
     assert!(matches!(lab.script().progress, StepProgress::Reading(_)) && lab.script().jump.is_none());
-    assert!(lab.model.first_group().writer.plan.paused, "what the steps before do is done");
+    assert!(
+        lab.model.first_group().writer.plan.paused,
+        "what the steps before do is done"
+    );
     lab.key(Playback::Restart);
     lab.complete_reset();
     assert!(lab.script().at == 0 && matches!(lab.script().progress, StepProgress::Reading(_)));
@@ -264,17 +304,29 @@ say = "3"
 #[test]
 fn jumps_are_relative_to_the_pending_target() {
     let mut lab = Lab::live(CHAPTERS, true);
-    assert_eq!((lab.script().previous_chapter(), lab.script().next_chapter()), (0, Some(1)));
+    assert_eq!(
+        (lab.script().previous_chapter(), lab.script().next_chapter()),
+        (0, Some(1))
+    );
     lab.key(Playback::Jump(0));
     let (id, action) = lab.actions.pop().unwrap();
     assert!(matches!(action, Action::Reset(_)));
     // The keys again and again, before the reset is done: one reset serves them all.
-    assert_eq!((lab.script().previous_chapter(), lab.script().next_chapter()), (0, Some(4)));
+    assert_eq!(
+        (lab.script().previous_chapter(), lab.script().next_chapter()),
+        (0, Some(4))
+    );
     lab.key(Playback::Jump(1));
     lab.key(Playback::Jump(2));
-    assert_eq!((lab.script().previous_chapter(), lab.script().next_chapter()), (4, None));
+    assert_eq!(
+        (lab.script().previous_chapter(), lab.script().next_chapter()),
+        (4, None)
+    );
     lab.wait_ms(100);
-    assert!(lab.actions.is_empty() && !lab.script().is_over(), "nothing more is asked for, and the lesson lives");
+    assert!(
+        lab.actions.is_empty() && !lab.script().is_over(),
+        "nothing more is asked for, and the lesson lives"
+    );
     lab.up(id.0);
     assert_eq!((lab.script().at, lab.script().jump.is_none()), (5, true));
     assert!(lab.script().skipped, "what was jumped over was not played");
@@ -309,8 +361,15 @@ fn aborted_lesson_stays_at_the_failed_step() {
     let mut lab = Lab::live(&steps, true);
     lab.frozen("s1");
     lab.key(Playback::Next);
-    assert!(lab.script().is_over() && lab.script().results.len() == 2, "{:?}", lab.script().results);
-    assert_eq!((lab.script().previous_chapter(), lab.script().next_chapter()), (0, Some(4)));
+    assert!(
+        lab.script().is_over() && lab.script().results.len() == 2,
+        "{:?}",
+        lab.script().results
+    );
+    assert_eq!(
+        (lab.script().previous_chapter(), lab.script().next_chapter()),
+        (0, Some(4))
+    );
     lab.key(Playback::Jump(2));
     assert!(lab.script().skipped, "chapters that were never come to");
 }
@@ -326,23 +385,40 @@ fn lesson_stops_when_its_action_fails() {
     let script = lab.script();
     assert!(script.is_over() && !script.results[2].ok, "{:?}", script.results);
     assert_eq!(
-        (script.fatal_step_index(), script.displayed_text_index(), script.navigation_step_index()),
+        (
+            script.fatal_step_index(),
+            script.displayed_text_index(),
+            script.navigation_step_index()
+        ),
         (Some(2), Some(1), 2)
     );
     assert_eq!(script.chapter_of(script.current_index()), Some((1, "First")));
     assert_eq!(script.passed_and_failed_counts(), (0, 1), "what failed counts");
     let reported: Vec<String> = lab.model.shared.journal.entries().map(|e| e.text.clone()).collect();
-    assert_eq!(reported.last().unwrap(), "the lesson stops here, at step 3 of 5: the remaining texts would be wrong");
+    assert_eq!(
+        reported.last().unwrap(),
+        "the lesson stops here, at step 3 of 5: the remaining texts would be wrong"
+    );
     let notes = replab::ui::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
-    assert_eq!((notes.step, notes.state.as_str(), &notes.next, &notes.coming), (2, "stopped: it failed", &None, &None));
+    assert_eq!(
+        (notes.step, notes.state.as_str(), &notes.next, &notes.coming),
+        (2, "stopped: it failed", &None, &None)
+    );
     lab.key(Playback::Back);
     lab.key(Playback::Back);
     assert_eq!(lab.script().displayed_text_index(), Some(0));
     for _ in 0..4 {
         lab.key(Playback::Next);
     }
-    assert_eq!(lab.script().displayed_text_index(), Some(1), "the texts after it are not come to");
-    assert!(!replab::report::Report::from_group(lab.model.first_group()).is_success(), "the exit code is 1");
+    assert_eq!(
+        lab.script().displayed_text_index(),
+        Some(1),
+        "the texts after it are not come to"
+    );
+    assert!(
+        !replab::report::Report::from_group(lab.model.first_group()).is_success(),
+        "the exit code is 1"
+    );
 }
 
 #[test]
@@ -358,7 +434,10 @@ fn jump_waits_for_an_unrelated_reset() {
     let (other, _) = lab.actions.pop().unwrap();
     lab.key(Playback::Jump(0));
     lab.wait_ms(100);
-    assert!(lab.actions.is_empty() && !lab.script().is_over(), "neither runs an action nor gives up");
+    assert!(
+        lab.actions.is_empty() && !lab.script().is_over(),
+        "neither runs an action nor gives up"
+    );
     lab.up(other.0);
     lab.wait_ms(100);
     let (id, action) = lab.actions.pop().expect("its own reset");
@@ -392,11 +471,19 @@ fn late_last_answer_does_not_hide_earlier_ones() {
     lab.wait_ms(300);
     assert_eq!(lab.actions.len(), 1, "asked once more");
     lab.wait_ms(800);
-    assert!(lab.details()[0].starts_with("rows 1, where 2 was expected after 11"), "{:?}", lab.details());
+    assert!(
+        lab.details()[0].starts_with("rows 1, where 2 was expected after 11"),
+        "{:?}",
+        lab.details()
+    );
     assert!(!lab.script().is_over(), "a failed observation doesn't end the lesson");
     let mut lab = Lab::live(wish, false);
     lab.wait_ms(1_100);
-    assert!(lab.details()[0].contains("no answer") && lab.script().is_over(), "{:?}", lab.details());
+    assert!(
+        lab.details()[0].contains("no answer") && lab.script().is_over(),
+        "{:?}",
+        lab.details()
+    );
     lab.actions.clear();
 }
 
@@ -404,11 +491,23 @@ fn late_last_answer_does_not_hide_earlier_ones() {
 fn back_goes_to_chapter_start_then_previous_chapter() {
     let mut lab = Lab::live(CHAPTERS, true);
     lab.key(Playback::Next);
-    assert_eq!((lab.script().at, lab.script().previous_chapter()), (2, 0), "at the first text of One");
+    assert_eq!(
+        (lab.script().at, lab.script().previous_chapter()),
+        (2, 0),
+        "at the first text of One"
+    );
     lab.key(Playback::Next);
-    assert_eq!((lab.script().at, lab.script().previous_chapter()), (3, 1), "further into One");
+    assert_eq!(
+        (lab.script().at, lab.script().previous_chapter()),
+        (3, 1),
+        "further into One"
+    );
     lab.key(Playback::Next);
-    assert_eq!((lab.script().at, lab.script().previous_chapter()), (4, 1), "at the start of Two");
+    assert_eq!(
+        (lab.script().at, lab.script().previous_chapter()),
+        (4, 1),
+        "at the start of Two"
+    );
     lab.key(Playback::Next);
     lab.key(Playback::Next);
     assert!(lab.script().is_over() && !lab.script().skipped);
@@ -436,11 +535,17 @@ fn lesson_resumes_where_it_was_left() {
     let steps = "[[step]]\nsql = \"BEGIN\"\non = \"p\"\nsession = \"a\"\n[[step]]\nsay = \"One\"\n\
                  [[step]]\nwait = \"tried >= 5\"\nwithin = \"5s\"\n[[step]]\nsay = \"Two\"\n";
     let mut lab = Lab::live(steps, true);
-    lab.answer(SqlResult { session_state: SessionState::InTransaction, ..SqlResult::default() });
+    lab.answer(SqlResult {
+        session_state: SessionState::InTransaction,
+        ..SqlResult::default()
+    });
     lab.key(Playback::Next);
     assert_eq!(lab.script().at, 2);
     lab.key(Playback::Leave);
-    assert!(lab.model.shared.script.is_none() && !lab.closed, "its sessions stay open");
+    assert!(
+        lab.model.shared.script.is_none() && !lab.closed,
+        "its sessions stay open"
+    );
     lab.wait_ms(60_000);
     lab.key(Playback::Return);
     assert_eq!(lab.script().at, 2, "what it waits for has its whole time again");

@@ -10,7 +10,11 @@ fn lesson(text: &str) -> String {
 }
 
 fn drawn(text: &str, size: (u16, u16)) -> String {
-    picture(&reads(&scenario::parse("t", &lesson(text)).unwrap().script, 0), &view(), size)
+    picture(
+        &reads(&scenario::parse("t", &lesson(text)).unwrap().script, 0),
+        &view(),
+        size,
+    )
 }
 
 fn assert_shows(screen: &str, parts: &[&str]) {
@@ -32,7 +36,10 @@ fn a_wide_table_wraps_or_becomes_a_list_and_loses_no_word() {
     assert_shows(&screen, &["1 │ alpha", "  │ "]);
     assert_shows(&screen, &long.split(' ').collect::<Vec<_>>());
     let row = |word: &str| (0..9).map(|n| format!("| {word}{n} ")).collect::<String>() + "|\n";
-    let screen = drawn(&[row("heading"), "|---".repeat(9) + "|\n", row("value")].concat(), (60, 40));
+    let screen = drawn(
+        &[row("heading"), "|---".repeat(9) + "|\n", row("value")].concat(),
+        (60, 40),
+    );
     assert_shows(&screen, &["• heading0: value0", "  heading8: value8"]);
 }
 
@@ -47,7 +54,10 @@ fn only_safe_links_keep_their_address_and_check_names_the_others() {
     );
     let diagnostics = scenario::check("t", &lesson(text));
     let positions: Vec<_> = diagnostics.shown.iter().map(|d| (d.line, d.column)).collect();
-    assert!(positions == [(6, 8), (6, 37), (6, 68)] && !diagnostics.has_errors(), "{diagnostics}");
+    assert!(
+        positions == [(6, 8), (6, 37), (6, 68)] && !diagnostics.has_errors(),
+        "{diagnostics}"
+    );
 }
 
 #[test]

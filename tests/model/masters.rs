@@ -28,32 +28,75 @@ fn masters(count: usize, standbys: usize) -> Lab {
 /// Each group's newest write that has arrived at each other is so old; this many changes could not be applied.
 pub fn sample_all(lab: &mut Lab, age_ms: u64, errors: u64) {
     let topology = lab.model.shared.topology.clone();
-    let groups: Vec<String> = topology.groups().into_iter().flatten().map(|group| group.to_string()).collect();
+    let groups: Vec<String> = topology
+        .groups()
+        .into_iter()
+        .flatten()
+        .map(|group| group.to_string())
+        .collect();
     for (number, group) in groups.iter().enumerate() {
-        lab.observe(group, Sample { system_identifier: 7 + number as u64, ..sample(Role::Primary, 100) });
+        lab.observe(
+            group,
+            Sample {
+                system_identifier: 7 + number as u64,
+                ..sample(Role::Primary, 100)
+            },
+        );
         let rows = topology.subscriptions.iter().filter(|s| s.to.as_str() == group);
         let row = |name: String| {
             let (origin, running) = (format!("pg_{name}"), errors == 0);
-            SubscriptionRow { origin, name, enabled: true, running, errors, ..Default::default() }
+            SubscriptionRow {
+                origin,
+                name,
+                enabled: true,
+                running,
+                errors,
+                ..Default::default()
+            }
         };
         let beats_us = (0..groups.len()).map(|other| (other, age_ms * 1_000)).collect();
         let rows = rows.map(|s| row(s.name())).collect();
-        let found = SubscriberSample { rows, counts_conflicts: true, beats_us };
-        lab.msg(Msg::Observed(Observation::Node(name(group), NodeObservation::Subscriptions(found))));
+        let found = SubscriberSample {
+            rows,
+            counts_conflicts: true,
+            beats_us,
+        };
+        lab.msg(Msg::Observed(Observation::Node(
+            name(group),
+            NodeObservation::Subscriptions(found),
+        )));
     }
 }
 
 fn states(lab: &Lab) -> Vec<SubscriptionState> {
-    lab.model.shared.subscription_status.iter().map(|flow| flow.state).collect()
+    lab.model
+        .shared
+        .subscription_status
+        .iter()
+        .map(|flow| flow.state)
+        .collect()
 }
 
 #[test]
 fn every_group_receives_the_others_writes() {
     let lab = masters(3, 1);
     let topology = &lab.model.shared.topology;
-    assert_eq!((topology.nodes.len(), topology.subscriptions.len(), topology.min_postgres_major()), (6, 6, Some(16)));
+    assert_eq!(
+        (
+            topology.nodes.len(),
+            topology.subscriptions.len(),
+            topology.min_postgres_major()
+        ),
+        (6, 6, Some(16))
+    );
     assert_eq!(states(&lab), [SubscriptionState::Streaming; 6]);
-    let linked: Vec<&str> = lab.model.first_group().linked_nodes().iter().map(|node| node.as_str()).collect();
+    let linked: Vec<&str> = lab
+        .model
+        .first_group()
+        .linked_nodes()
+        .iter()
+        .map(|node| node.as_str())
+        .collect();
     assert_eq!(linked, ["a", "a1", "b", "c"]);
 }
 
@@ -87,7 +130,10 @@ fn lag_and_recovery_are_each_reported_once() {
 fn a_change_that_cannot_be_applied_holds_back_all_later_ones() {
     let mut lab = masters(2, 0);
     let text = "duplicate key value violates unique constraint \"writes_pkey\"".to_owned();
-    let lines = vec![LogLine { severity: "ERROR".to_owned(), text }];
+    let lines = vec![LogLine {
+        severity: "ERROR".to_owned(),
+        text,
+    }];
     lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
     sample_all(&mut lab, 50, 3);
     assert_eq!(states(&lab), [SubscriptionState::Failing; 2]);
@@ -104,7 +150,10 @@ fn a_change_that_cannot_be_applied_holds_back_all_later_ones() {
 fn drawn(label: &str, lab: &Lab) {
     let view = View { group: 1, ..view() };
     for (width, height) in [(80, 24), (160, 45)] {
-        assert_snapshot!(format!("{label}_{width}x{height}"), picture(&lab.model, &view, (width, height)));
+        assert_snapshot!(
+            format!("{label}_{width}x{height}"),
+            picture(&lab.model, &view, (width, height))
+        );
     }
 }
 
@@ -117,9 +166,24 @@ fn all_groups_are_drawn_with_their_subscriptions() {
     lab.command_ok("cut a c");
     drawn("four", &lab);
     let matrix = picture(&lab.model, &view(), (80, 24));
-    let row = |from: &str| matrix.lines().find(|line| line.contains(&format!("◆ {from} primary"))).unwrap();
-    let cells = |from| row(from).chars().take(34).filter(|c| "·▶╳".contains(*c)).collect::<String>();
-    assert_eq!(["a", "b", "c", "d"].map(cells), ["·▶╳▶", "▶·▶▶", "╳▶·▶", "▶▶▶·"], "{matrix}");
+    let row = |from: &str| {
+        matrix
+            .lines()
+            .find(|line| line.contains(&format!("◆ {from} primary")))
+            .unwrap()
+    };
+    let cells = |from| {
+        row(from)
+            .chars()
+            .take(34)
+            .filter(|c| "·▶╳".contains(*c))
+            .collect::<String>()
+    };
+    assert_eq!(
+        ["a", "b", "c", "d"].map(cells),
+        ["·▶╳▶", "▶·▶▶", "╳▶·▶", "▶▶▶·"],
+        "{matrix}"
+    );
     drawn("three", &masters(3, 0));
 }
 
@@ -127,18 +191,28 @@ fn all_groups_are_drawn_with_their_subscriptions() {
 #[test]
 fn ring_is_drawn_as_a_ring() {
     let mut topology = Topology::with_primaries(3, 0);
-    topology.subscriptions.retain(|sub| ["a b", "b c", "c a"].contains(&format!("{} {}", sub.from, sub.to).as_str()));
+    topology
+        .subscriptions
+        .retain(|sub| ["a b", "b c", "c a"].contains(&format!("{} {}", sub.from, sub.to).as_str()));
     let mut lab = Lab::of(topology, None, 0);
     lab.finish_startup();
     sample_all(&mut lab, 100, 0);
     lab.wait_ms(1_000);
     sample_all(&mut lab, 100, 0);
     for size in [(80, 24), (120, 35)] {
-        assert_snapshot!(format!("ring_{}x{}", size.0, size.1), picture(&lab.model, &view(), size));
+        assert_snapshot!(
+            format!("ring_{}x{}", size.0, size.1),
+            picture(&lab.model, &view(), size)
+        );
     }
     lab.command_ok("cut c a");
     let drawn = picture(&lab.model, &view(), (80, 24));
-    let cluster: String = drawn.lines().skip(3).take(8).flat_map(|line| line.chars().take(34)).collect();
+    let cluster: String = drawn
+        .lines()
+        .skip(3)
+        .take(8)
+        .flat_map(|line| line.chars().take(34))
+        .collect();
     assert_eq!(cluster.matches('╳').count(), 1, "{drawn}");
     assert_snapshot!("ring_cut_80x24", drawn);
 }
@@ -149,14 +223,22 @@ fn arrow_keys_go_from_group_to_group() {
     let mut view = view();
     let mut names = Vec::new();
     for _ in 0..4 {
-        names.push(format!("{} of {}", view.selected_node(lab.model.group_at(view.group)).unwrap().name, view.group));
+        names.push(format!(
+            "{} of {}",
+            view.selected_node(lab.model.group_at(view.group)).unwrap().name,
+            view.group
+        ));
         view.handle_input(&lab.model, KeyInput::Key(Key::Down));
     }
     assert_eq!(names, ["a of 0", "a1 of 0", "b of 1", "b1 of 1"]);
     let size = (160, 45);
     let mut view = View { size, ..view };
     let picture = picture(&lab.model, &view, size);
-    let (y, line) = picture.lines().enumerate().find(|(_, line)| line.contains("◆ a ")).unwrap();
+    let (y, line) = picture
+        .lines()
+        .enumerate()
+        .find(|(_, line)| line.contains("◆ a "))
+        .unwrap();
     let x = line.chars().position(|c| c == '◆').unwrap();
     view.handle_input(&lab.model, KeyInput::Click(x as u16, y as u16));
     assert_eq!((view.group, view.node), (0, Some(name("a"))));
@@ -167,11 +249,19 @@ fn link_between_primaries_can_be_cut_and_healed() {
     let mut lab = masters(2, 1);
     lab.command_ok("cut a b");
     assert!(lab.logged("the link between a and b is cut, silently: neither side is notified"));
-    assert!(lab.model.shared.links.is_cut(&LinkEnd::Node(name("a")), &LinkEnd::Node(name("b"))));
+    assert!(
+        lab.model
+            .shared
+            .links
+            .is_cut(&LinkEnd::Node(name("a")), &LinkEnd::Node(name("b")))
+    );
     lab.command_ok("heal b a");
     assert!(lab.model.shared.links.is_healthy());
     assert!(lab.command("cut a b1").is_empty());
-    assert_eq!(lab.last_message(), "cut a b1: a and b1 are in different groups, and nothing links them");
+    assert_eq!(
+        lab.last_message(),
+        "cut a b1: a and b1 are in different groups, and nothing links them"
+    );
 }
 
 fn item(value: &str, writer: &str, version: &str, made_from: Option<&str>) -> SharedRow {
@@ -193,7 +283,10 @@ fn item(value: &str, writer: &str, version: &str, made_from: Option<&str>) -> Sh
 
 /// Both have changed one row without knowing of each other, and each has the other's value now.
 fn swapped() -> DiffResult {
-    let sides = [Some(item("red", "b", "b 9", Some("a 7"))), Some(item("blue", "a", "a 8", Some("a 7")))];
+    let sides = [
+        Some(item("red", "b", "b 9", Some("a 7"))),
+        Some(item("blue", "a", "a 8", Some("a 7"))),
+    ];
     DiffResult {
         drained: [true; 2],
         identical: 3,
@@ -228,17 +321,29 @@ fn conflict_outcome_shows_both_values() {
         identical: 4,
         ..swapped()
     }));
-    assert_eq!(lab.last_message(), "in replab.items, a and b have converged: 4 rows identical");
+    assert_eq!(
+        lab.last_message(),
+        "in replab.items, a and b have converged: 4 rows identical"
+    );
 }
 
 #[test]
 fn writer_that_saw_the_other_value_is_not_called_blind() {
     let seen = RowDifference {
         id: 1,
-        sides: [Some(item("red", "b", "b 9", Some("a 8"))), Some(item("blue", "a", "a 8", None))],
+        sides: [
+            Some(item("red", "b", "b 9", Some("a 8"))),
+            Some(item("blue", "a", "a 8", None)),
+        ],
     };
-    assert_eq!(seen.describe([&name("a"), &name("b")]), "Row 1: a has \"red\" from b, b has \"blue\" from a");
-    let in_flight = DiffResult { drained: [false, true], ..swapped() };
+    assert_eq!(
+        seen.describe([&name("a"), &name("b")]),
+        "Row 1: a has \"red\" from b, b has \"blue\" from a"
+    );
+    let in_flight = DiffResult {
+        drained: [false, true],
+        ..swapped()
+    };
     let text = "it is not known yet whether a and b are identical: some changes from a have not reached b";
     assert_eq!(in_flight.describe([&name("a"), &name("b")]), text);
 }
@@ -259,7 +364,11 @@ fn copies_are_compared_only_between_groups_that_share_rows() {
     let mut one = Lab::opened(2, None, 0);
     one.finish_startup();
     one.command("diff a b");
-    assert!(one.last_message().contains("`replab up --masters 2`"), "{}", one.last_message());
+    assert!(
+        one.last_message().contains("`replab up --masters 2`"),
+        "{}",
+        one.last_message()
+    );
 }
 
 /// The writer plan of each group: client count and writes per second.
@@ -280,27 +389,52 @@ fn clients_of_a_dead_primary_move_and_return() {
     let mut lab = masters(2, 0);
     lab.command_ok("kill a");
     lab.state("a", NodeState::Exited(Some(137)));
-    assert_eq!(lab.model.first_group().writer.away, None, "it may only have been restarted");
+    assert_eq!(
+        lab.model.first_group().writer.away,
+        None,
+        "it may only have been restarted"
+    );
     lab.model.advance_clock(Stamp(lab.model.shared.now.0 + 1_000_000));
     let orders = writer_plans(&lab.msg(Msg::Tick));
     assert_eq!(orders, [(0, 0, Rate::PerSecond(20)), (1, 8, Rate::PerSecond(40))]);
-    assert_eq!(lab.last_message(), "a: this group has no running server. The writes of 4 clients now go to b");
-    assert_eq!(writer_plans(&lab.command("rate 50 by b")), [(1, 8, Rate::PerSecond(70))]);
+    assert_eq!(
+        lab.last_message(),
+        "a: this group has no running server. The writes of 4 clients now go to b"
+    );
+    assert_eq!(
+        writer_plans(&lab.command("rate 50 by b")),
+        [(1, 8, Rate::PerSecond(70))]
+    );
     // Writer settings for its clients apply wherever they are connected.
     assert!(writer_plans(&lab.command("rate 30 by a")).contains(&(1, 8, Rate::PerSecond(80))));
     assert!(writer_plans(&lab.command("pause by b")).contains(&(1, 4, Rate::PerSecond(30))));
     lab.command("resume by b");
     lab.command("rate 20 by a");
     lab.state("a", NodeState::Running);
-    let orders = writer_plans(&lab.observe("a", Sample { system_identifier: 7, ..sample(Role::Primary, 200) }));
+    let orders = writer_plans(&lab.observe(
+        "a",
+        Sample {
+            system_identifier: 7,
+            ..sample(Role::Primary, 200)
+        },
+    ));
     assert_eq!(orders, [(0, 4, Rate::PerSecond(20)), (1, 4, Rate::PerSecond(50))]);
-    assert_eq!(lab.last_message(), "a: the primary accepts the writes of 4 clients again");
+    assert_eq!(
+        lab.last_message(),
+        "a: the primary accepts the writes of 4 clients again"
+    );
 }
 
 #[test]
 fn where_a_standby_can_take_over_the_clients_wait_for_it() {
     let mut lab = masters(2, 1);
-    lab.observe("a1", Sample { system_identifier: 7, ..standby(100) });
+    lab.observe(
+        "a1",
+        Sample {
+            system_identifier: 7,
+            ..standby(100)
+        },
+    );
     lab.command_ok("kill a");
     lab.state("a", NodeState::Exited(Some(137)));
     lab.wait_ms(3_000);
@@ -310,12 +444,29 @@ fn where_a_standby_can_take_over_the_clients_wait_for_it() {
 /// a is down, and its standby is promoted.
 fn promoted(lab: &mut Lab, master: &str) -> Vec<Effect> {
     let follower = format!("{master}1");
-    lab.observe(&follower, Sample { system_identifier: 7, ..standby(100) });
+    lab.observe(
+        &follower,
+        Sample {
+            system_identifier: 7,
+            ..standby(100)
+        },
+    );
     lab.command_ok(&format!("kill {master}"));
     lab.state(master, NodeState::Exited(Some(137)));
     lab.command(&format!("promote {follower}"));
-    lab.observe(&follower, Sample { timeline: 2, system_identifier: 7, ..sample(Role::Primary, 200) });
-    lab.complete_last(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() })
+    lab.observe(
+        &follower,
+        Sample {
+            timeline: 2,
+            system_identifier: 7,
+            ..sample(Role::Primary, 200)
+        },
+    );
+    lab.complete_last(OpOutput::Promoted {
+        timeline: 2,
+        fork: None,
+        names: String::new(),
+    })
 }
 
 #[test]
@@ -330,21 +481,47 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
         });
         let (node, placed) = led.unwrap_or_else(|| panic!("{master}: {effects:?}"));
         assert_eq!(node, new);
-        let found: Vec<_> = placed.iter().map(|wire| (wire.publisher.as_str(), wire.subscriber.as_str())).collect();
+        let found: Vec<_> = placed
+            .iter()
+            .map(|wire| (wire.publisher.as_str(), wire.subscriber.as_str()))
+            .collect();
         assert_eq!(found, ends);
         // Once; and until it is through, the old ends hold.
         assert!(
-            lab.observe(new.as_str(), Sample { timeline: 2, system_identifier: 7, ..sample(Role::Primary, 210) })
-                .is_empty()
+            lab.observe(
+                new.as_str(),
+                Sample {
+                    timeline: 2,
+                    system_identifier: 7,
+                    ..sample(Role::Primary, 210)
+                }
+            )
+            .is_empty()
         );
         assert!(
-            lab.model.shared.subscription_status.iter().all(|flow| flow.publisher != new && flow.subscriber != new)
+            lab.model
+                .shared
+                .subscription_status
+                .iter()
+                .all(|flow| flow.publisher != new && flow.subscriber != new)
         );
-        lab.complete_last(OpOutput::Reconnected { moved: placed, new_slots: vec![name("b")], missed: Vec::new() });
+        lab.complete_last(OpOutput::Reconnected {
+            moved: placed,
+            new_slots: vec![name("b")],
+            missed: Vec::new(),
+        });
         assert!(
-            lab.model.shared.subscription_status.iter().all(|flow| flow.publisher == new || flow.subscriber == new)
+            lab.model
+                .shared
+                .subscription_status
+                .iter()
+                .all(|flow| flow.publisher == new || flow.subscriber == new)
         );
-        assert!(lab.last_message().contains("so the lab created one"), "{}", lab.last_message());
+        assert!(
+            lab.last_message().contains("so the lab created one"),
+            "{}",
+            lab.last_message()
+        );
     }
 }
 
@@ -352,35 +529,75 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
 fn only_failing_changes_are_skipped() {
     let mut lab = masters(2, 0);
     assert!(lab.command("skip a b").is_empty());
-    assert_eq!(lab.last_message(), "skip a b: b applies what a writes: there is nothing to skip");
-    let line = |severity: &str, text: &str| LogLine { severity: severity.to_owned(), text: text.to_owned() };
+    assert_eq!(
+        lab.last_message(),
+        "skip a b: b applies what a writes: there is nothing to skip"
+    );
+    let line = |severity: &str, text: &str| LogLine {
+        severity: severity.to_owned(),
+        text: text.to_owned(),
+    };
     let context = "processing remote data for replication origin \"pg_a_to_b\" during message type \"INSERT\" for replication target \
                    relation \"replab.items\" in transaction 742, finished at 0/14F3EE8";
-    let lines = vec![line("ERROR", "duplicate key value violates unique constraint"), line("CONTEXT", context)];
+    let lines = vec![
+        line("ERROR", "duplicate key value violates unique constraint"),
+        line("CONTEXT", context),
+    ];
     lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
     sample_all(&mut lab, 50, 3);
     let effects = lab.command("skip a b");
-    let [.., Effect::Run(_, Action::Skip { subscription, node, end })] = &effects[..] else { panic!("{effects:?}") };
-    assert_eq!((subscription.as_str(), node, end.to_string().as_str()), ("a_to_b", &name("b"), "0/14F3EE8"));
+    let [
+        ..,
+        Effect::Run(
+            _,
+            Action::Skip {
+                subscription,
+                node,
+                end,
+            },
+        ),
+    ] = &effects[..]
+    else {
+        panic!("{effects:?}")
+    };
+    assert_eq!(
+        (subscription.as_str(), node, end.to_string().as_str()),
+        ("a_to_b", &name("b"), "0/14F3EE8")
+    );
 }
 
 #[test]
 fn lost_publisher_is_not_an_apply_error() {
     let mut lab = masters(2, 0);
-    let line = |severity: &str, text: &str| LogLine { severity: severity.to_owned(), text: text.to_owned() };
+    let line = |severity: &str, text: &str| LogLine {
+        severity: severity.to_owned(),
+        text: text.to_owned(),
+    };
     let lines = vec![
-        line("LOG", "conflict detected on relation \"replab.items\": conflict=update_origin_differs"),
+        line(
+            "LOG",
+            "conflict detected on relation \"replab.items\": conflict=update_origin_differs",
+        ),
         line("DETAIL", "Updating the row that was modified locally"),
         line(
             "CONTEXT",
             "processing remote data for replication origin \"pg_a_to_b\" in transaction 7, finished at 0/14F3EE8",
         ),
-        line("ERROR", "could not receive data from WAL stream: server closed the connection unexpectedly"),
+        line(
+            "ERROR",
+            "could not receive data from WAL stream: server closed the connection unexpectedly",
+        ),
     ];
     lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
     sample_all(&mut lab, 50, 1);
     assert_eq!(
-        lab.model.shared.subscription_status.iter().find(|flow| flow.to == name("b")).unwrap().state,
+        lab.model
+            .shared
+            .subscription_status
+            .iter()
+            .find(|flow| flow.to == name("b"))
+            .unwrap()
+            .state,
         SubscriptionState::Streaming
     );
     assert!(!lab.logged("b can't apply"));
@@ -398,9 +615,22 @@ fn conflict_counters_are_reported_by_kind() {
         ("delete_origin_differs", 8),
     ];
     let conflicts = kinds.map(|(kind, count)| (kind.to_owned(), count)).into();
-    let row = SubscriptionRow { name: "b_to_a".into(), enabled: true, running: true, conflicts, ..Default::default() };
-    let found = SubscriberSample { rows: vec![row], counts_conflicts: true, beats_us: [(1, 1_000)].into() };
-    lab.msg(Msg::Observed(Observation::Node(name("a"), NodeObservation::Subscriptions(found))));
+    let row = SubscriptionRow {
+        name: "b_to_a".into(),
+        enabled: true,
+        running: true,
+        conflicts,
+        ..Default::default()
+    };
+    let found = SubscriberSample {
+        rows: vec![row],
+        counts_conflicts: true,
+        beats_us: [(1, 1_000)].into(),
+    };
+    lab.msg(Msg::Observed(Observation::Node(
+        name("a"),
+        NodeObservation::Subscriptions(found),
+    )));
     for holds in ["conflicts(a) = 47", "no_row(a) = 3", "origin_differs(a) = 12"] {
         let condition: replab::model::lessons::condition::Condition = holds.parse().unwrap();
         assert!(condition.holds_with_value(lab.model.first_group()).0, "{holds}");
@@ -411,12 +641,23 @@ fn conflict_counters_are_reported_by_kind() {
 fn groups_can_resolve_conflicts_automatically() {
     let mut lab = masters(2, 1);
     let effects = lab.command("conflict-policy last-writer");
-    let [.., Effect::Run(_, Action::SetConflictPolicy { nodes, .. })] = &effects[..] else { panic!("{effects:?}") };
-    assert_eq!(nodes, &[name("a"), name("b")], "a follower gets the triggers from its master");
+    let [.., Effect::Run(_, Action::SetConflictPolicy { nodes, .. })] = &effects[..] else {
+        panic!("{effects:?}")
+    };
+    assert_eq!(
+        nodes,
+        &[name("a"), name("b")],
+        "a follower gets the triggers from its master"
+    );
     lab.complete_last(OpOutput::Plain);
     assert_eq!(lab.model.shared.conflict_policy, ConflictPolicy::LastWriter);
     lab.command("conflict update-update a b");
-    let copies = DiffResult { differences: Vec::new(), differing: 0, identical: 4, ..swapped() };
+    let copies = DiffResult {
+        differences: Vec::new(),
+        differing: 0,
+        identical: 4,
+        ..swapped()
+    };
     let left = Some((item("red", "b", "b 9", Some("a 7")), 1));
     let counted = [Vec::new(), Vec::new()];
     lab.complete_last(OpOutput::ConflictMade(Box::new(ConflictOutcome {
@@ -430,7 +671,11 @@ fn groups_can_resolve_conflicts_automatically() {
     let text = "replication continues, and no client got an error. Both have \"red\". What a wrote is lost, and its client saw a successful commit. PostgreSQL before 18 counts no conflicts";
     assert_eq!(lab.last_message(), text);
     lab.command_ok("reset");
-    assert_eq!(lab.model.shared.conflict_policy, ConflictPolicy::Off, "new servers have no triggers");
+    assert_eq!(
+        lab.model.shared.conflict_policy,
+        ConflictPolicy::Off,
+        "new servers have no triggers"
+    );
 }
 
 /// By key, as at the prompt: the first action compares, and what throws rows away is asked first.
@@ -448,7 +693,10 @@ fn a_key_leads_to_the_rows_that_groups_share() {
     assert!(press(Key::Char('y')).is_some());
     press(Key::Char('G'));
     for (width, height) in [(80, 24), (160, 45)] {
-        assert_snapshot!(format!("copies_{width}x{height}"), picture(&lab.model, &view, (width, height)));
+        assert_snapshot!(
+            format!("copies_{width}x{height}"),
+            picture(&lab.model, &view, (width, height))
+        );
     }
 }
 
@@ -457,17 +705,29 @@ fn a_key_leads_to_the_rows_that_groups_share() {
 fn a_learner_goes_to_the_group_first() {
     let lab = masters(2, 1);
     let command = "sync first 1 (b1) in b".parse().unwrap();
-    let action = Step { by_learner: true, ..Step::new("do", StepKind::Do(vec![command])) };
+    let action = Step {
+        by_learner: true,
+        ..Step::new("do", StepKind::Do(vec![command]))
+    };
     let steps = vec![Step::new("say", StepKind::Say("Wait for b1".into())), action];
     let progress = StepProgress::AwaitingLearner(lab.model.shared.now);
-    let script = Script { steps, at: 1, progress, interactive: true, ..Script::default() };
+    let script = Script {
+        steps,
+        at: 1,
+        progress,
+        interactive: true,
+        ..Script::default()
+    };
     let asks = |group| {
         let mut model = lab.model.clone();
         model.shared.script = Some(script.clone());
         picture(&model, &View { group, ..view() }, (160, 45))
     };
     let (elsewhere, there) = (asks(0), asks(1));
-    assert!(elsewhere.contains("select a server of b with the arrow keys, press s and choose it there"), "{elsewhere}");
+    assert!(
+        elsewhere.contains("select a server of b with the arrow keys, press s and choose it there"),
+        "{elsewhere}"
+    );
     assert!(there.contains("Your turn  press S, or type :sync"), "{there}");
 }
 
@@ -475,28 +735,55 @@ fn a_learner_goes_to_the_group_first() {
 fn dead_publisher_is_not_blamed_for_another_subscriptions_conflict() {
     let mut lab = masters(4, 0);
     lab.command_ok("kill c");
-    let line = |severity: &str, text: &str| LogLine { severity: severity.into(), text: text.into() };
+    let line = |severity: &str, text: &str| LogLine {
+        severity: severity.into(),
+        text: text.into(),
+    };
     for round in 1..=4 {
         let context = "processing remote data for replication origin \"pg_b_to_d\" in transaction 7, finished at 0/64";
         let lines = vec![
             line("ERROR", "could not connect to the publisher: connection refused"),
-            line("ERROR", "conflict detected on relation \"replab.items\": conflict=insert_exists"),
+            line(
+                "ERROR",
+                "conflict detected on relation \"replab.items\": conflict=insert_exists",
+            ),
             line("CONTEXT", context),
         ];
         lab.msg(Msg::Observed(Observation::Node(name("d"), NodeObservation::Log(lines))));
         let row = |from: &str| {
             let (name, errors) = (format!("{from}_to_d"), if from == "a" { 0 } else { round });
             let (origin, running) = (format!("pg_{name}"), from == "a" || round % 2 == 0);
-            SubscriptionRow { origin, name, enabled: true, running, errors, ..Default::default() }
+            SubscriptionRow {
+                origin,
+                name,
+                enabled: true,
+                running,
+                errors,
+                ..Default::default()
+            }
         };
         let beats_us = [(0, 1_000), (1, 9_000_000), (2, 9_000_000)].into();
-        let found = SubscriberSample { rows: ["a", "b", "c"].map(row).into(), counts_conflicts: true, beats_us };
-        lab.msg(Msg::Observed(Observation::Node(name("d"), NodeObservation::Subscriptions(found))));
+        let found = SubscriberSample {
+            rows: ["a", "b", "c"].map(row).into(),
+            counts_conflicts: true,
+            beats_us,
+        };
+        lab.msg(Msg::Observed(Observation::Node(
+            name("d"),
+            NodeObservation::Subscriptions(found),
+        )));
         lab.wait_ms(600);
     }
     let to_d = lab.model.group_at(3).incoming_subscriptions();
-    let errors: Vec<_> =
-        to_d.map(|status| (status.from.as_str(), status.stuck_at.is_some(), status.last_error.is_some())).collect();
+    let errors: Vec<_> = to_d
+        .map(|status| {
+            (
+                status.from.as_str(),
+                status.stuck_at.is_some(),
+                status.last_error.is_some(),
+            )
+        })
+        .collect();
     assert_eq!(errors, [("a", false, false), ("b", true, true), ("c", false, false)]);
     assert_eq!(lab.log_count("d receives nothing from c: c is down"), 1);
     assert!(!lab.logged("a change of c") && !lab.logged("no worker for the changes from c"));
@@ -511,9 +798,21 @@ fn header_and_heal_cover_all_groups() {
         let drawn = picture(&lab.model, &view, (80, 24));
         assert!(drawn.lines().nth(1).unwrap().contains("c is down"), "{drawn}");
         let intents = crate::screens::press(&mut view, &lab.model, Key::Char('B'));
-        assert!(intents.into_iter().any(|intent| matches!(intent, Intent::Command(c) if c.to_string() == "heal")));
+        assert!(
+            intents
+                .into_iter()
+                .any(|intent| matches!(intent, Intent::Command(c) if c.to_string() == "heal"))
+        );
     }
     let effects = lab.command("heal");
-    assert!(effects.iter().any(|e| matches!(e, Effect::Run(_, Action::Power(_, node)) if *node == name("c"))));
-    assert_eq!(lab.log_count("heal"), 1, "neither once for each group, nor \"no fault to heal\"");
+    assert!(
+        effects
+            .iter()
+            .any(|e| matches!(e, Effect::Run(_, Action::Power(_, node)) if *node == name("c")))
+    );
+    assert_eq!(
+        lab.log_count("heal"),
+        1,
+        "neither once for each group, nor \"no fault to heal\""
+    );
 }

@@ -24,7 +24,10 @@ fn letters(text: &str) -> String {
 }
 
 fn read(page: &str) -> String {
-    let texts = page.split('<').filter_map(|tag| Some(tag.split_once('>')?.1)).collect::<String>();
+    let texts = page
+        .split('<')
+        .filter_map(|tag| Some(tag.split_once('>')?.1))
+        .collect::<String>();
     let signs = ["&lt;", "&gt;", "&amp;", "&quot;", "&#39;"];
     letters(&signs.iter().fold(texts, |text, sign| text.replace(sign, "")))
 }
@@ -71,7 +74,10 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
                 assert!(!unlinked.contains(outside), "{name} has {outside}");
             }
             let words = read(&page);
-            for line in texts(end.shared.script.as_ref().unwrap()).iter().flat_map(|text| text.lines()) {
+            for line in texts(end.shared.script.as_ref().unwrap())
+                .iter()
+                .flat_map(|text| text.lines())
+            {
                 let line = line.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
                 assert!(words.contains(&letters(line)), "{name} lacks: {line}");
             }
@@ -84,7 +90,11 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
     });
     let sizes = sizes.into_inner().unwrap();
     let average = sizes.iter().sum::<usize>() / sizes.len();
-    println!("{} pages have {average} bytes on average, the largest {}", sizes.len(), sizes.iter().max().unwrap());
+    println!(
+        "{} pages have {average} bytes on average, the largest {}",
+        sizes.len(),
+        sizes.iter().max().unwrap()
+    );
     assert!(average <= BYTES, "a page has {average} bytes on average");
 }
 
@@ -94,7 +104,9 @@ fn page_of_a_shell_lesson_has_a_transcript_and_links() {
     let (_, page) = exported(&recording);
     let (_, after_command) = page.split_once("<kbd>p$ pg_ctl reload</kbd>").unwrap();
     assert!(
-        after_command.replace('\n', "").starts_with("</pre><pre><samp>server signaled</samp>"),
+        after_command
+            .replace('\n', "")
+            .starts_with("</pre><pre><samp>server signaled</samp>"),
         "{after_command:.200}"
     );
     assert!(page.contains("href=\"https://www.postgresql.org/docs/current/app-pgbasebackup.html\""));
@@ -116,7 +128,10 @@ fn renamed(lesson: &str, from: &str, to: &str) -> Vec<u8> {
     };
     for (at, msg) in messages(recording_bytes) {
         let text = serde_json::to_string(&msg).unwrap().replace(from, to);
-        if part.push_and_check_full(at, &serde_json::from_str(&text).unwrap()).unwrap() {
+        if part
+            .push_and_check_full(at, &serde_json::from_str(&text).unwrap())
+            .unwrap()
+        {
             seal(&mut part, &mut chain);
         }
     }
@@ -130,7 +145,10 @@ fn user_chosen_names_are_escaped() {
     let evil = "</script><script>alert(1)</script><img onerror=alert(2)>";
     let (end, page) = exported(&renamed("01", "greeting", evil));
     assert!(end.shared.sql_results.len() > 1, "its SQL was heard");
-    assert!(page.contains("CREATE TABLE &lt;/script&gt;&lt;script&gt;alert(1)"), "the statement is there");
+    assert!(
+        page.contains("CREATE TABLE &lt;/script&gt;&lt;script&gt;alert(1)"),
+        "the statement is there"
+    );
     assert!(!page.contains("<script>alert") && !page.contains("<img"));
     assert_eq!(page.matches("<script").count(), 2, "the animation and the player");
     assert_eq!(page.matches("</script>").count(), 2);

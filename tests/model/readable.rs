@@ -14,7 +14,16 @@ pub const SIZES: [(u16, u16); 5] = [(60, 20), (80, 24), (120, 35), (160, 45), (2
 
 /// The words of a picture, without its frames.
 pub fn words(drawn: &str) -> String {
-    let bare: String = drawn.chars().map(|c| if "│║┃╭╮╰╯═─".contains(c) { ' ' } else { c }).collect();
+    let bare: String = drawn
+        .chars()
+        .map(|c| {
+            if "│║┃╭╮╰╯═─".contains(c) {
+                ' '
+            } else {
+                c
+            }
+        })
+        .collect();
     bare.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -28,7 +37,10 @@ fn every_choice_of_every_lesson_is_drawn_whole() {
             for size in SIZES {
                 let drawn = picture(&model, &view(), size);
                 for choice in &question.choices {
-                    assert!(words(&drawn).contains(choice.as_str()), "{name}, {size:?}: {choice}\n{drawn}");
+                    assert!(
+                        words(&drawn).contains(choice.as_str()),
+                        "{name}, {size:?}: {choice}\n{drawn}"
+                    );
                 }
             }
         }
@@ -43,7 +55,10 @@ fn every_text_of_every_lesson_fits_the_usual_screen() {
         let script = scenario::parse(name, text).unwrap().script;
         for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.is_text()) {
             let drawn = picture(&reads(&script, at), &view(), (80, 24));
-            if let Some(more) = drawn.lines().find(|line| line.contains('▼') && line.contains(" lines more")) {
+            if let Some(more) = drawn
+                .lines()
+                .find(|line| line.contains('▼') && line.contains(" lines more"))
+            {
                 let more = more.trim_matches(['│', ' ']);
                 long.push(format!("{name}, {} {:?}: {more}", step.kind_name(), step.headline()));
             }
@@ -65,7 +80,9 @@ fn every_learner_action_is_explained() {
             let drawn = picture(&model, &view(), (80, 24));
             let (reported, asked) = (words(&drawn), step.commands()[0].to_string());
             let asked = asked.split_whitespace().take(2).collect::<Vec<_>>().join(" ");
-            let asked = asked.strip_prefix("shell ").map_or_else(|| asked.clone(), |node| format!("{node}$ "));
+            let asked = asked
+                .strip_prefix("shell ")
+                .map_or_else(|| asked.clone(), |node| format!("{node}$ "));
             let is_sql = asked.starts_with("sql ");
             if !reported.contains("Your turn")
                 || !(is_sql || reported.contains(&asked))
@@ -89,17 +106,26 @@ fn blocked_action_is_not_requested() {
     let script = model.shared.script.as_mut().unwrap();
     (script.progress, script.interfering_command) = (StepProgress::AwaitingLearner(now), Some("freeze s1".to_owned()));
     let reported = words(&picture(&model, &view(), (80, 24)));
-    assert!(reported.contains("Your turn s1 is frozen") && reported.contains("Or Space resets the lab"), "{reported}");
+    assert!(
+        reported.contains("Your turn s1 is frozen") && reported.contains("Or Space resets the lab"),
+        "{reported}"
+    );
     assert!(!reported.contains("the lab does it"), "{reported}");
 }
 
 #[test]
 fn a_failure_and_the_verdict_at_every_size() {
-    let verdict = View { windows: vec![Box::new(VerdictWindow)], ..view() };
+    let verdict = View {
+        windows: vec![Box::new(VerdictWindow)],
+        ..view()
+    };
     for size in SIZES {
         let label = |what: &str| format!("{what}_{}x{}", size.0, size.1);
         let stopped = picture(&crate::support::models::lesson_stopped(), &view(), size);
-        assert!(words(&stopped).contains("[ restarts the chapter, X leaves"), "{stopped}");
+        assert!(
+            words(&stopped).contains("[ restarts the chapter, X leaves"),
+            "{stopped}"
+        );
         assert_snapshot!(label("stops"), stopped);
         let model = crate::support::models::promoted();
         let drawn = picture(&model, &verdict, size);
@@ -118,7 +144,10 @@ fn a_lesson_at_every_size() {
     for (word, label) in [("ask", "asks"), ("look", "looks")] {
         let at = script.steps.iter().position(|step| step.kind_name() == word).unwrap();
         for size in SIZES {
-            assert_snapshot!(format!("{label}_{}x{}", size.0, size.1), picture(&reads(&script, at), &view(), size));
+            assert_snapshot!(
+                format!("{label}_{}x{}", size.0, size.1),
+                picture(&reads(&script, at), &view(), size)
+            );
         }
     }
 }
@@ -129,8 +158,11 @@ fn a_small_screen_has_the_drawing() {
     use crate::support::models;
     let reads = |mut model: Lab, text: &str| {
         let steps = vec![Step::new("say", StepKind::Say(text.into()))];
-        model.shared.script =
-            Some(Script { steps, progress: StepProgress::Reading(model.shared.now), ..Script::default() });
+        model.shared.script = Some(Script {
+            steps,
+            progress: StepProgress::Reading(model.shared.now),
+            ..Script::default()
+        });
         picture(&model, &view(), (80, 24))
     };
     let three = models::live(3, "ANY 1 (s1, s2, s3)");
@@ -155,20 +187,30 @@ fn a_small_screen_has_the_drawing() {
 fn a_cut_leaves_the_position_on_the_screen() {
     let mut model = crate::support::models::live(2, "");
     for link in ["p s1", "p s2"] {
-        let pairs = link.parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
+        let pairs = link
+            .parse::<LinkSelector>()
+            .unwrap()
+            .directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, LinkFaultKind::Cut);
     }
     let drawn = (20..26).map(|height| {
         let steps = vec![Step::new("say", StepKind::Say("A line.".into()))];
         let mut model = model.clone();
-        model.shared.script =
-            Some(Script { steps, progress: StepProgress::Reading(model.shared.now), ..Script::default() });
+        model.shared.script = Some(Script {
+            steps,
+            progress: StepProgress::Reading(model.shared.now),
+            ..Script::default()
+        });
         picture(&model, &view(), (80, height))
     });
     let small: Vec<String> = drawn.filter(|drawn| drawn.contains("├◇ s2 standby")).collect();
     assert!(!small.is_empty());
     for drawn in small {
-        let s1 = drawn.lines().skip_while(|line| !line.contains("◇ s1 standby")).nth(1).unwrap();
+        let s1 = drawn
+            .lines()
+            .skip_while(|line| !line.contains("◇ s1 standby"))
+            .nth(1)
+            .unwrap();
         let (before, _) = s1.split_once(" cut").expect("a cut");
         assert!(before.rsplit(['│', '┃']).next().unwrap().contains("0/"), "{drawn}");
     }
@@ -182,7 +224,10 @@ fn the_drawing_marks_synchronous_and_cascading_standbys() {
         let drawn = picture(model, &view(), size);
         let width = usize::from(size.0) * if size.0 > 80 { 38 } else { 45 } / 100;
         let lines = drawn.lines().skip(3).take_while(|line| !line.contains("In words"));
-        lines.map(|line| line.chars().take(width).collect::<String>()).collect::<Vec<_>>().join("\n")
+        lines
+            .map(|line| line.chars().take(width).collect::<String>())
+            .collect::<Vec<_>>()
+            .join("\n")
     };
     for size in [(80, 24), (160, 45)] {
         for (model, word, count) in [

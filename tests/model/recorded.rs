@@ -23,9 +23,10 @@ fn action_of(effect: &Effect) -> Option<String> {
     match effect {
         Effect::Run(_, Action::BringUp(_)) => Some("BringUp".to_owned()),
         Effect::Run(_, Action::Reset(_)) => Some("Reset".to_owned()),
-        Effect::Run(_, Action::Links(links)) => {
-            Some(format!("Links {:?}", links.faults().iter().map(ToString::to_string).collect::<Vec<_>>()))
-        }
+        Effect::Run(_, Action::Links(links)) => Some(format!(
+            "Links {:?}",
+            links.faults().iter().map(ToString::to_string).collect::<Vec<_>>()
+        )),
         Effect::Run(_, Action::SetRegions(_)) => Some("Places".to_owned()),
         Effect::Run(_, action) => Some(format!("{action:?}")),
         Effect::Of(group, effect) => action_of(effect).map(|action| format!("{group}: {action}")),
@@ -36,7 +37,10 @@ fn action_of(effect: &Effect) -> Option<String> {
 /// The current model after a recording's messages, and all the actions it started.
 fn replay(recording: &[u8]) -> (Lab, Vec<String>) {
     let (header, mut from) = read_header(recording).unwrap();
-    assert_eq!(header.replab_recording, FORMAT, "it is of another format: record it again");
+    assert_eq!(
+        header.replab_recording, FORMAT,
+        "it is of another format: record it again"
+    );
     let (mut lab, mut actions) = (Lab::default(), Vec::new());
     while from < recording.len() {
         let part = read_chunk(&recording[from..]).unwrap();
@@ -61,7 +65,10 @@ struct ReplayResult {
 fn play(name: &str, recording: &[u8]) -> ReplayResult {
     let (mut end, actions) = replay(recording);
     let report = Report::from_lab(&end);
-    assert!(report.is_success() && report.expectations.failed == 0 && report.expectations.passed > 0, "{name}");
+    assert!(
+        report.is_success() && report.expectations.failed == 0 && report.expectations.passed > 0,
+        "{name}"
+    );
     let (w, e) = (report.writes, report.expectations);
     let mut text = format!(
         "{} of {}, {}, {} on {}; {w:?}; {} faults, {} timelines; {} s\n",
@@ -77,9 +84,16 @@ fn play(name: &str, recording: &[u8]) -> ReplayResult {
     for action in actions {
         let _ = writeln!(text, "{action}");
     }
-    let edition = Edition { major: major_of(&report.postgres).expect("a version"), solution: 1 };
+    let edition = Edition {
+        major: major_of(&report.postgres).expect("a version"),
+        solution: 1,
+    };
     let today = scenario::load_for_edition(name, edition).unwrap().script.steps;
-    ReplayResult { text, script: end.shared.script.take().expect("a lesson"), today }
+    ReplayResult {
+        text,
+        script: end.shared.script.take().expect("a lesson"),
+        today,
+    }
 }
 
 #[test]
@@ -93,14 +107,22 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
             let again =
                 format!("record it again: REPLAB_BLESS=1 cargo test --test extended -- lesson/docker-18/{name}");
             let recording_bytes = fs::read(dir.join(format!("{name}.replab")));
-            let ReplayResult { text, script, today } =
-                play(name, &recording_bytes.unwrap_or_else(|e| panic!("{name}: {e}; {again}")));
+            let ReplayResult { text, script, today } = play(
+                name,
+                &recording_bytes.unwrap_or_else(|e| panic!("{name}: {e}; {again}")),
+            );
             // What people read may change without a new recording.
             let actions = |steps: &[Step]| {
-                let actions = steps.iter().filter(|step| !step.is_text()).map(|step| step.kind.clone());
+                let actions = steps
+                    .iter()
+                    .filter(|step| !step.is_text())
+                    .map(|step| step.kind.clone());
                 actions.collect::<Vec<_>>()
             };
-            assert!(actions(&script.steps) == actions(&today), "the actions of {name} have changed; {again}");
+            assert!(
+                actions(&script.steps) == actions(&today),
+                "the actions of {name} have changed; {again}"
+            );
             assert_snapshot!(format!("lesson_{name}"), text);
         }
     };
@@ -114,11 +136,18 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
 #[test]
 fn shipped_recordings_are_up_to_date() {
     for (name, recording_bytes) in shipped::SHIPPED {
-        assert!(recording_bytes.len() < 600_000, "{name} has {} bytes", recording_bytes.len());
+        assert!(
+            recording_bytes.len() < 600_000,
+            "{name} has {} bytes",
+            recording_bytes.len()
+        );
         let ReplayResult { text, script, today } = play(name, recording_bytes);
         assert_eq!((script.name.as_str(), script.steps.len()), (*name, today.len()));
         for (was, is) in script.steps.iter().zip(&today) {
-            assert_eq!(was, is, "{name} has changed: assets/recordings/record.sh target/debug/replab {name}");
+            assert_eq!(
+                was, is,
+                "{name} has changed: assets/recordings/record.sh target/debug/replab {name}"
+            );
         }
         assert_snapshot!(format!("shipped_{name}"), text);
     }

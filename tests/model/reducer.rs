@@ -52,11 +52,15 @@ impl Lab {
 
 /// A primary at 100 with these standbys: name, sync_state, replayed.
 fn primary(rule: &str, standbys: &[(&str, &str, u64)], waiting: usize) -> Sample {
-    let row =
-        |(name, sync, at): &(&str, &str, u64)| SenderRow { replay_lag_us: Some(500_000), ..sender(name, sync, *at, 1) };
+    let row = |(name, sync, at): &(&str, &str, u64)| SenderRow {
+        replay_lag_us: Some(500_000),
+        ..sender(name, sync, *at, 1)
+    };
     let mut sample = primary_with_rule(rule);
     sample.senders = standbys.iter().map(row).collect();
-    sample.waiting = (0..waiting).map(|n| crate::support::simulated::waiting(i32::try_from(n).unwrap(), 600)).collect();
+    sample.waiting = (0..waiting)
+        .map(|n| crate::support::simulated::waiting(i32::try_from(n).unwrap(), 600))
+        .collect();
     sample
 }
 
@@ -72,7 +76,11 @@ fn nothing_is_admitted_before_the_lab_is_up() {
 #[test]
 fn rule_without_remaining_standbys_is_reported_as_gone() {
     for (rule, names, text) in [
-        ("FIRST 1 (s2)", "", "the rule FIRST 1 (s2) lists no other standby and is gone: commits wait for no standby"),
+        (
+            "FIRST 1 (s2)",
+            "",
+            "the rule FIRST 1 (s2) lists no other standby and is gone: commits wait for no standby",
+        ),
         ("", "", "there is no synchronous rule"),
         ("ANY 1 (s1, s2)", "ANY 1 (s1)", "the rule was carried over: ANY 1 (s1)"),
     ] {
@@ -81,7 +89,13 @@ fn rule_without_remaining_standbys_is_reported_as_gone() {
         lab.command("switchover s2");
         let id = lab.model.shared.next_op - 1;
         lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
-        let taken = HandoverResult { timeline: 2, fork: None, names: names.into(), missed: vec![], followed: vec![] };
+        let taken = HandoverResult {
+            timeline: 2,
+            fork: None,
+            names: names.into(),
+            missed: vec![],
+            followed: vec![],
+        };
         lab.done(id, Ok(OpOutput::HandedOver(taken)));
         assert!(lab.logged(text), "{rule}: {}", lab.last_message());
     }
@@ -91,15 +105,24 @@ fn rule_without_remaining_standbys_is_reported_as_gone() {
 #[test]
 fn starting_server_is_reported_as_starting() {
     for (why, text) in [
-        ("FATAL 57P03: the database system is starting up", "s1 does not accept connections yet (FATAL 57P03: "),
-        ("FATAL 57P03: the database system is shutting down", "s1 does not accept connections any more (FATAL 57P03: "),
+        (
+            "FATAL 57P03: the database system is starting up",
+            "s1 does not accept connections yet (FATAL 57P03: ",
+        ),
+        (
+            "FATAL 57P03: the database system is shutting down",
+            "s1 does not accept connections any more (FATAL 57P03: ",
+        ),
         ("timed out", "s1 does not answer SQL (timed out)"),
     ] {
         let mut lab = Lab::with(None);
         lab.observe("s1", standby(100));
         for _ in 0..30 {
             lab.wait_ms(100);
-            lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Unreachable(why.into()))));
+            lab.msg(Msg::Observed(Observation::Node(
+                name("s1"),
+                NodeObservation::Unreachable(why.into()),
+            )));
         }
         assert!(lab.logged(text), "{}", lab.last_message());
     }
@@ -133,7 +156,12 @@ fn single_value_result_is_shown() {
         (vec![], "s2 answers: no rows"),
     ] {
         lab.command("sql s2 SELECT 41 + 1");
-        let result = SqlResult { columns: vec!["n".into()], rows, tag: "SELECT n".into(), ..SqlResult::default() };
+        let result = SqlResult {
+            columns: vec!["n".into()],
+            rows,
+            tag: "SELECT n".into(),
+            ..SqlResult::default()
+        };
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Sql(result)));
         assert_eq!(lab.last_message(), text);
     }
@@ -145,7 +173,10 @@ fn waiting_commits_name_the_awaited_standbys() {
     let rule = "FIRST 1 (s1)";
     lab.command("sync first 1 (s1)");
     lab.done(1, Ok(OpOutput::Rule { names: rule.into() }));
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Frozen))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::State(NodeState::Frozen),
+    )));
     lab.observe("p", primary(rule, &[("s1", "sync", 60), ("s2", "async", 100)], 8));
     assert_eq!(lab.model.first_group().commits_awaiting_standby().len(), 8);
     assert!(lab.logged("8 commits wait for a synchronous standby (s1)"));
@@ -177,8 +208,19 @@ fn the_writer_follows_a_promotion_and_the_rule_does_not() {
     lab.command("kill p");
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("promote s1");
-    let effects = lab.done(2, Ok(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
-    assert!(effects.iter().any(|e| matches!(e, Effect::Writer(plan) if plan.target == Some(name("s1")))));
+    let effects = lab.done(
+        2,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names: String::new(),
+        }),
+    );
+    assert!(
+        effects
+            .iter()
+            .any(|e| matches!(e, Effect::Writer(plan) if plan.target == Some(name("s1"))))
+    );
     assert!(lab.last_message().contains("without a synchronous rule"));
     assert_eq!(lab.model.first_group().primary, Some(name("s1")));
     assert!(lab.command("promote s1").is_empty() && lab.last_message().contains("is already a primary"));
@@ -187,10 +229,20 @@ fn the_writer_follows_a_promotion_and_the_rule_does_not() {
 #[test]
 fn commits_left_by_a_promotion_are_not_reported_as_returning() {
     let mut lab = Lab::with(None);
-    lab.observe("p", primary("FIRST 1 (s1)", &[("s1", "sync", 60), ("s2", "async", 100)], 4));
+    lab.observe(
+        "p",
+        primary("FIRST 1 (s1)", &[("s1", "sync", 60), ("s2", "async", 100)], 4),
+    );
     assert!(lab.logged("4 commits wait for a synchronous standby"));
     lab.command("promote s2");
-    lab.done(1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    lab.done(
+        1,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: None,
+            names: String::new(),
+        }),
+    );
     lab.observe("s2", primary("", &[], 0));
     assert!(lab.logged("4 commits still wait on p; the writer moved on"));
     assert!(!lab.logged("no commit is blocked any more"));
@@ -200,27 +252,62 @@ fn commits_left_by_a_promotion_are_not_reported_as_returning() {
 fn standby_ahead_of_its_new_upstream_is_flagged_once() {
     let mut lab = Lab::with(None);
     lab.command("promote s2");
-    lab.done(1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    lab.done(
+        1,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: None,
+            names: String::new(),
+        }),
+    );
     lab.command("follow s1 s2");
     lab.done(2, Ok(OpOutput::Plain));
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/D58450";
     for _ in 0..3 {
-        let line = LogLine { severity: "LOG".into(), text: text.into() };
-        lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(vec![line]))));
+        let line = LogLine {
+            severity: "LOG".into(),
+            text: text.into(),
+        };
+        lab.msg(Msg::Observed(Observation::Node(
+            name("s1"),
+            NodeObservation::Log(vec![line]),
+        )));
     }
-    let summary = lab.model.shared.journal.entries().filter(|e| e.text.starts_with("s1 can't follow s2"));
+    let summary = lab
+        .model
+        .shared
+        .journal
+        .entries()
+        .filter(|e| e.text.starts_with("s1 can't follow s2"));
     assert_eq!(summary.count(), 1);
     // Repeated reports from its upstream don't mean that it follows, and positions in two histories can't be compared.
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
-    let status =
-        lab.model.first_group().replication_status().into_iter().find(|status| status.name.as_str() == "s1").unwrap();
-    assert_eq!((status.link, status.behind, status.lag_us), (LinkStatus::Forked, None, None));
+    let status = lab
+        .model
+        .first_group()
+        .replication_status()
+        .into_iter()
+        .find(|status| status.name.as_str() == "s1")
+        .unwrap();
+    assert_eq!(
+        (status.link, status.behind, status.lag_us),
+        (LinkStatus::Forked, None, None)
+    );
     // Nor can they when it is down.
     lab.observe("s2", primary("", &[], 0));
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Exited(Some(0))))));
-    let status = lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap());
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::State(NodeState::Exited(Some(0))),
+    )));
+    let status = lab
+        .model
+        .first_group()
+        .standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!((status.link, status.behind), (LinkStatus::Disconnected, None));
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Running))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::State(NodeState::Running),
+    )));
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
     lab.command("follow s1 s2");
     assert!(!lab.logged("s1 streams from s2"));
@@ -237,13 +324,22 @@ fn failed_start_shows_the_server_log() {
     lab.command("start s2");
     lab.msg(state(NodeState::Running));
     let lines = [
-        ("FATAL", "requested timeline 2 does not contain minimum recovery point 0/C837F0 on timeline 1"),
+        (
+            "FATAL",
+            "requested timeline 2 does not contain minimum recovery point 0/C837F0 on timeline 1",
+        ),
         ("LOG", "startup process (PID 11354) exited with exit code 1"),
         ("LOG", "terminating any other active server processes"),
         ("FATAL", "the database system is in recovery mode"),
     ];
-    let lines = lines.map(|(severity, text)| LogLine { severity: severity.into(), text: text.into() });
-    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::Log(lines.into()))));
+    let lines = lines.map(|(severity, text)| LogLine {
+        severity: severity.into(),
+        text: text.into(),
+    });
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s2"),
+        NodeObservation::Log(lines.into()),
+    )));
     lab.msg(state(NodeState::Exited(Some(1))));
     lab.done(2, Err("s2 ended while it started".into()));
     assert!(
@@ -253,8 +349,14 @@ fn failed_start_shows_the_server_log() {
     );
     assert!(lab.logged("`rejoin s2` fixes it") && !lab.logged("was killed"));
     let killed = "server process (PID 7) was terminated by signal 9: Killed";
-    let line = LogLine { severity: "LOG".into(), text: killed.into() };
-    lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Log(vec![line]))));
+    let line = LogLine {
+        severity: "LOG".into(),
+        text: killed.into(),
+    };
+    lab.msg(Msg::Observed(Observation::Node(
+        name("p"),
+        NodeObservation::Log(vec![line]),
+    )));
     assert!(lab.logged("a server process of p was killed"));
     let crash = lab.model.groups[0].fault_log.last().unwrap();
     assert_eq!((crash.kind.as_str(), crash.to), ("crash", Some(crash.from)));
@@ -266,8 +368,14 @@ fn full_disk_is_reported_as_cause_of_write_failures() {
     let mut lab = Lab::with(None);
     let full = "could not extend file \"base/16384/16389\": No space left on device";
     let fills = |lab: &mut Lab| {
-        let line = LogLine { severity: "ERROR".into(), text: full.into() };
-        lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Log(vec![line]))));
+        let line = LogLine {
+            severity: "ERROR".into(),
+            text: full.into(),
+        };
+        lab.msg(Msg::Observed(Observation::Node(
+            name("p"),
+            NodeObservation::Log(vec![line]),
+        )));
         let text =
             |entry: &&replab::model::lab::journal::JournalEntry| entry.text.contains("the disk of p's data is full");
         lab.model.shared.journal.entries().filter(text).count()
@@ -283,7 +391,10 @@ fn nothing_cancelled_is_no_warning() {
     let mut lab = Lab::with(None);
     lab.command("cancel");
     lab.done(1, Ok(OpOutput::Sessions(0)));
-    assert_eq!(lab.last_message(), "cancel: no commit waited for a standby, so nothing was done");
+    assert_eq!(
+        lab.last_message(),
+        "cancel: no commit waited for a standby, so nothing was done"
+    );
 }
 
 #[test]
@@ -292,9 +403,20 @@ fn heal_reports_what_remains_and_continues_after_a_refusal() {
     lab.command("kill p");
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("promote s1");
-    lab.done(2, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    lab.done(
+        2,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: None,
+            names: String::new(),
+        }),
+    );
     assert!(lab.command("heal").is_empty());
-    assert!(lab.last_message().contains("p stays down: it was a primary"), "{}", lab.last_message());
+    assert!(
+        lab.last_message().contains("p stays down: it was a primary"),
+        "{}",
+        lab.last_message()
+    );
 
     let mut lab = Lab::with(None);
     lab.command("cut p s1");
@@ -304,7 +426,11 @@ fn heal_reports_what_remains_and_continues_after_a_refusal() {
     lab.msg(Msg::Observed(Observation::Engine(Some("no answer".into()))));
     let effects = lab.command("heal");
     assert!(matches!(effects[..], [Effect::Run(_, Action::Links(_))]), "{effects:?}");
-    assert!(lab.last_message().contains("thaw s2: the engine doesn't answer"), "{}", lab.last_message());
+    assert!(
+        lab.last_message().contains("thaw s2: the engine doesn't answer"),
+        "{}",
+        lab.last_message()
+    );
 }
 
 #[test]
@@ -313,27 +439,42 @@ fn writer_leaves_a_removed_node() {
     lab.command("target s2");
     lab.command("remove s2");
     let effects = lab.done(1, Ok(OpOutput::Plain));
-    assert!(matches!(&effects[..], [Effect::Writer(plan)] if plan.target == Some(name("p"))), "{effects:?}");
+    assert!(
+        matches!(&effects[..], [Effect::Writer(plan)] if plan.target == Some(name("p"))),
+        "{effects:?}"
+    );
 }
 
 #[test]
 fn reset_restores_the_writer_plan() {
     let mut lab = Lab::with(None);
     let first = lab.model.first_group().writer.plan.clone();
-    for text in ["commit remote_apply", "clients 1", "pause", "target s1", "heartbeat off"] {
+    for text in [
+        "commit remote_apply",
+        "clients 1",
+        "pause",
+        "target s1",
+        "heartbeat off",
+    ] {
         lab.command(text);
     }
     lab.command("reset");
     lab.done(1, Ok(brought_up([7])));
-    assert_eq!((&lab.model.first_group().writer.plan, lab.model.first_group().heartbeat), (&first, true));
+    assert_eq!(
+        (&lab.model.first_group().writer.plan, lab.model.first_group().heartbeat),
+        (&first, true)
+    );
 }
 
 /// The faults that the last of these effects carries.
 fn last_faults(effects: &[Effect]) -> String {
     match effects {
-        [.., Effect::Run(_, Action::Links(links))] => {
-            links.faults().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-        }
+        [.., Effect::Run(_, Action::Links(links))] => links
+            .faults()
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", "),
         other => format!("{other:?}"),
     }
 }
@@ -346,7 +487,11 @@ fn play(until_acked: bool) -> model::Lab {
     let mut lab = Lab::with(Some(LESSON));
     lab.done(1, Ok(OpOutput::Plain));
     if until_acked {
-        let range = IdRange { client: 1, first: 1, last: 1 };
+        let range = IdRange {
+            client: 1,
+            first: 1,
+            last: 1,
+        };
         lab.msg(Msg::Tried(vec![range]));
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         lab.msg(Msg::Pulse(WriterPulse::default()));
@@ -386,7 +531,10 @@ fn each_fault_is_logged_from_when_to_when() {
     lab.command("cut p s1");
     lab.done(1, Ok(OpOutput::Plain));
     lab.wait_ms(1_500);
-    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Frozen))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s2"),
+        NodeObservation::State(NodeState::Frozen),
+    )));
     lab.command("heal p s1");
     lab.done(2, Ok(OpOutput::Plain));
     let log = &lab.model.first_group().fault_log;
@@ -399,11 +547,24 @@ fn each_fault_is_logged_from_when_to_when() {
 }
 
 fn answer(node: &str, wal: u64) -> PollAnswer {
-    PollAnswer { node: name(node), timeline: 1, wal: Lsn(wal) }
+    PollAnswer {
+        node: name(node),
+        timeline: 1,
+        wal: Lsn(wal),
+    }
 }
 
 fn actions(effects: &[Effect]) -> Vec<&Action> {
-    effects.iter().filter_map(|e| if let Effect::Run(_, action) = e { Some(action) } else { None }).collect()
+    effects
+        .iter()
+        .filter_map(|e| {
+            if let Effect::Run(_, action) = e {
+                Some(action)
+            } else {
+                None
+            }
+        })
+        .collect()
 }
 
 /// A lab whose detector has seen every node healthy.
@@ -412,7 +573,14 @@ fn watched(rule: &str, setting: &str) -> Lab {
     lab.observe_both(rule);
     assert!(matches!(lab.command(setting)[..], [Effect::Probe(Some(_))]));
     for (node, role) in [("p", Role::Primary), ("s1", Role::Standby), ("s2", Role::Standby)] {
-        lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(100), streams: true }));
+        lab.msg(Msg::Probed(
+            name(node),
+            Probe::Answered {
+                role,
+                wal: Lsn(100),
+                streams: true,
+            },
+        ));
     }
     lab
 }
@@ -423,13 +591,19 @@ fn refuses(lab: &mut Lab) -> Vec<Effect> {
 
 /// p is seen to be down, and then to refuse.
 fn dies(lab: &mut Lab) -> Vec<Effect> {
-    lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::State(NodeState::Exited(Some(137))))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("p"),
+        NodeObservation::State(NodeState::Exited(Some(137))),
+    )));
     refuses(lab)
 }
 
 /// Both standbys have answered it.
 fn asked_both(lab: &mut Lab, id: u64, s1: u64) -> Vec<Effect> {
-    lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s1", s1), answer("s2", 100)])))
+    lab.done(
+        id,
+        Ok(OpOutput::StandbysPolled(vec![answer("s1", s1), answer("s2", 100)])),
+    )
 }
 
 /// A lesson of one step that does these; how that went.
@@ -451,9 +625,17 @@ fn expected_refusals_and_allowed_failures_are_enforced() {
         ("do = \"raise s1\"", vec![], false),
         ("do = \"thaw s1\"\nrefused = \"not frozen\"", vec![], true),
         ("do = \"thaw s1\"\nrefused = \"on holiday\"", vec![], false),
-        ("do = \"kill s1\"\nrefused = \"down already\"", vec![well.clone()], false),
+        (
+            "do = \"kill s1\"\nrefused = \"down already\"",
+            vec![well.clone()],
+            false,
+        ),
         ("do = \"kill s1\"\nrefused = \"burns\"", vec![badly.clone()], true),
-        ("do = [\"thaw s1\", \"kill s1\", \"kill s2\"]\nmay_fail = true", vec![badly, well], true),
+        (
+            "do = [\"thaw s1\", \"kill s1\", \"kill s2\"]\nmay_fail = true",
+            vec![badly, well],
+            true,
+        ),
     ] {
         assert_eq!(one_step(step, &results), wanted, "{step}");
     }
@@ -461,14 +643,25 @@ fn expected_refusals_and_allowed_failures_are_enforced() {
 
 fn present(ranges: &[(u64, u64)]) -> NodeReading {
     let present = [(1, ranges.iter().copied().collect())].into();
-    NodeReading::Rows { present, system_identifier: 7, marker: Some("lab".into()) }
+    NodeReading::Rows {
+        present,
+        system_identifier: 7,
+        marker: Some("lab".into()),
+    }
 }
 
 /// s1 takes over from p under this rule (its own, from then on), and holds what these rows are.
 fn taken_over(lab: &mut Lab, by: &str) {
     let id = lab.model.shared.next_op;
     lab.command(&format!("promote {by}"));
-    lab.done(id, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    lab.done(
+        id,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: None,
+            names: String::new(),
+        }),
+    );
 }
 
 fn verdict(lab: &mut Lab, primary: &str, ranges: &[(u64, u64)]) -> &'static str {

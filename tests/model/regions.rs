@@ -18,7 +18,10 @@ fn two_regions(round_trip_us: u64) -> Lab {
     for (plan, region) in topology.nodes.iter_mut().zip(["eu", "eu", "us"]) {
         plan.region = Some(name(region));
     }
-    topology.distances = vec![Distance { between: [name("eu"), name("us")], round_trip_us }];
+    topology.distances = vec![Distance {
+        between: [name("eu"), name("us")],
+        round_trip_us,
+    }];
     let mut lab = Lab::of(topology, None, 0);
     lab.finish_startup();
     lab
@@ -28,11 +31,20 @@ fn two_regions(round_trip_us: u64) -> Lab {
 fn sample_all(lab: &mut Lab, age_ms: i64) {
     let near = sender("s1", "async", 1_000, 1);
     let far = sender("s2", "async", 900, age_ms);
-    lab.observe("p", Sample { senders: vec![near, far], ..sample(Role::Primary, 1_000) });
+    lab.observe(
+        "p",
+        Sample {
+            senders: vec![near, far],
+            ..sample(Role::Primary, 1_000)
+        },
+    );
 }
 
 fn link(lab: &Lab, node: &str) -> LinkStatus {
-    lab.model.first_group().standby_status(lab.model.first_group().node(&name(node)).unwrap()).link
+    lab.model
+        .first_group()
+        .standby_status(lab.model.first_group().node(&name(node)).unwrap())
+        .link
 }
 
 #[test]
@@ -78,7 +90,10 @@ fn three_regions_are_drawn() {
     crate::masters::sample_all(&mut lab, 100, 0);
     let drawn = |label: &str, lab: &Lab| {
         for (width, height) in [(80, 24), (160, 45)] {
-            assert_snapshot!(format!("{label}_{width}x{height}"), picture(&lab.model, &view(), (width, height)));
+            assert_snapshot!(
+                format!("{label}_{width}x{height}"),
+                picture(&lab.model, &view(), (width, height))
+            );
         }
     };
     drawn("regions", &lab);
@@ -88,7 +103,10 @@ fn three_regions_are_drawn() {
     lab.command_ok("region heal ap");
     assert!(lab.model.shared.links.is_healthy());
     lab.command("region cut af");
-    assert_eq!(lab.last_message(), "region cut af: there is no region af; the regions are ap, eu, us");
+    assert_eq!(
+        lab.last_message(),
+        "region cut af: there is no region af; the regions are ap, eu, us"
+    );
 }
 
 #[test]
@@ -96,8 +114,10 @@ fn region_failure_affects_all_its_servers() {
     let mut lab = two_regions(80_000);
     sample_all(&mut lab, 50);
     let effects = lab.command("region down eu");
-    let killed =
-        effects.iter().filter(|effect| matches!(effect, Effect::Run(_, Action::Power(PowerAction::Kill, _)))).count();
+    let killed = effects
+        .iter()
+        .filter(|effect| matches!(effect, Effect::Run(_, Action::Power(PowerAction::Kill, _))))
+        .count();
     assert_eq!(killed, 2);
 }
 
@@ -113,7 +133,10 @@ fn statement_styles_are_compared_on_screen() {
             .zip(values)
             .collect(),
     };
-    let cases = vec![case("inserts", "100 INSERTs", [8_312.0, 100.0, 120.0]), case("copy", "COPY", [243.0, 3.0, 3.0])];
+    let cases = vec![
+        case("inserts", "100 INSERTs", [8_312.0, 100.0, 120.0]),
+        case("copy", "COPY", [243.0, 3.0, 3.0]),
+    ];
     let table = ComparisonTable {
         subject: ComparisonSubject::Statements,
         cases,
@@ -126,7 +149,10 @@ fn statement_styles_are_compared_on_screen() {
         "compare statements. Time with a round trip of 80 ms: 8.3 s (100 INSERTs), 243 ms (COPY)"
     );
     for (width, height) in [(80, 24), (160, 45)] {
-        assert_snapshot!(format!("compared_{width}x{height}"), picture(&lab.model, &view(), (width, height)));
+        assert_snapshot!(
+            format!("compared_{width}x{height}"),
+            picture(&lab.model, &view(), (width, height))
+        );
     }
 }
 

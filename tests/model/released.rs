@@ -27,7 +27,10 @@ fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
     for commit in ["516ff45", "07995cf", "c484044b", "015e2af0"] {
         let released = fs::read_to_string(format!("{ROOT}/tests/released/{commit}/{kind}.txt")).unwrap();
         let gone: Vec<&str> = released.lines().filter(|line| !exists(line)).collect();
-        assert!(released.lines().count() > 20 && gone.is_empty(), "{kind} of {commit} that are gone: {gone:#?}");
+        assert!(
+            released.lines().count() > 20 && gone.is_empty(),
+            "{kind} of {commit} that are gone: {gone:#?}"
+        );
     }
 }
 
@@ -41,7 +44,12 @@ fn a_released_copy_for_students_needs_no_consent_until_it_is_edited() {
     let copy = include_str!("../released/015e2af0/58-student-copy.toml");
     scenario::parse("copy", copy).unwrap();
     let edited = copy.replace("GRANT SELECT", "GRANT ALL");
-    assert!(scenario::parse("copy", &edited).unwrap_err().to_string().contains("--allow-shell"));
+    assert!(
+        scenario::parse("copy", &edited)
+            .unwrap_err()
+            .to_string()
+            .contains("--allow-shell")
+    );
 }
 
 #[test]
@@ -59,17 +67,25 @@ fn is_known(line: &str) -> bool {
     let mut command = Cli::command();
     for word in line.split(' ') {
         if word.starts_with('-') {
-            let (flag, value) = word.split_once('=').map_or((word, None), |(flag, value)| (flag, Some(value)));
+            let (flag, value) = word
+                .split_once('=')
+                .map_or((word, None), |(flag, value)| (flag, Some(value)));
             let is_it = |arg: &&clap::Arg| match flag.strip_prefix("--") {
                 Some(long) => arg.get_long() == Some(long) || arg.get_all_aliases().unwrap_or_default().contains(&long),
                 None => arg.get_short() == flag.chars().nth(1),
             };
             let arg = command.get_arguments().find(is_it);
             return arg.is_some_and(|arg| {
-                value.is_none_or(|value| arg.get_possible_values().iter().any(|known| known.matches(value, false)))
+                value.is_none_or(|value| {
+                    arg.get_possible_values()
+                        .iter()
+                        .any(|known| known.matches(value, false))
+                })
             });
         }
-        let Some(verb) = command.find_subcommand(word).cloned() else { return false };
+        let Some(verb) = command.find_subcommand(word).cloned() else {
+            return false;
+        };
         command = verb;
     }
     true
@@ -127,16 +143,31 @@ fn report(lesson: &str) -> Value {
 fn printed(words: &[&str], home: &Path) -> Value {
     let mut program = Program::new(env!("CARGO_BIN_EXE_replab"));
     program.args(words).arg("--json").env("DOCKER_HOST", "unix:///nowhere");
-    let out = program.env("XDG_STATE_HOME", home).env("XDG_CACHE_HOME", home).output().unwrap();
+    let out = program
+        .env("XDG_STATE_HOME", home)
+        .env("XDG_CACHE_HOME", home)
+        .output()
+        .unwrap();
     serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{words:?}: {e}: {out:?}"))
 }
 
 #[test]
 fn json_has_its_fields() {
     let actions = vec![ActionReport::default()];
-    let round = RoundReport { actions: actions.clone(), repairs: actions, ..RoundReport::default() };
-    let chaos = ChaosReport { rounds: vec![round], ..ChaosReport::default() };
-    let side = SideReport { node: "p".into(), only: BTreeMap::new(), lost_if_it_loses: 0 };
+    let round = RoundReport {
+        actions: actions.clone(),
+        repairs: actions,
+        ..RoundReport::default()
+    };
+    let chaos = ChaosReport {
+        rounds: vec![round],
+        ..ChaosReport::default()
+    };
+    let side = SideReport {
+        node: "p".into(),
+        only: BTreeMap::new(),
+        lost_if_it_loses: 0,
+    };
     let home = tempfile::tempdir().unwrap();
     let mistakes = format!("{ROOT}/tests/diagnostics/steps.toml");
     let mut today = BTreeSet::new();
@@ -169,10 +200,17 @@ fn json_has_its_fields() {
 /// Parts of the server log aren't listed: PostgreSQL writes those.
 #[test]
 fn released_text_fragments_are_still_played() {
-    let files = ["scenarios", "tests/cases"].into_iter().flat_map(|dir| fs::read_dir(format!("{ROOT}/{dir}")).unwrap());
-    let played: String = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+    let files = ["scenarios", "tests/cases"]
+        .into_iter()
+        .flat_map(|dir| fs::read_dir(format!("{ROOT}/{dir}")).unwrap());
+    let played: String = files
+        .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
+        .collect();
     let fragments = fs::read_to_string(format!("{ROOT}/tests/released/fragments.txt")).unwrap();
-    let missing: Vec<&str> = fragments.lines().filter(|fragment| !played.contains(fragment)).collect();
+    let missing: Vec<&str> = fragments
+        .lines()
+        .filter(|fragment| !played.contains(fragment))
+        .collect();
     assert!(fragments.lines().count() > 10 && missing.is_empty(), "{missing:#?}");
 }
 
@@ -190,7 +228,10 @@ fn lessons_with_released_field_names_parse_identically() {
         if released != *text {
             let parse = |text| scenario::parse_with(name, text, scenario::Edition::default(), scenario::Consent::Given);
             let [old, new] = [released.as_str(), text].map(|text| parse(text).unwrap());
-            assert!(old.script.steps == new.script.steps && old.topology == new.topology, "{name}");
+            assert!(
+                old.script.steps == new.script.steps && old.topology == new.topology,
+                "{name}"
+            );
         }
     }
     assert_eq!(renamed.len(), scenario::fields::ALIASES.len(), "{renamed:?}");
@@ -217,8 +258,19 @@ fn recordings_keep_the_released_spelling() {
 }
 
 /// Fields whose values are sentences, which may be reworded, and the version of the program.
-const PROSE: [&str; 11] =
-    ["losses", "detail", "cause", "findings", "what", "description", "why", "warnings", "outdated", "told", "replab"];
+const PROSE: [&str; 11] = [
+    "losses",
+    "detail",
+    "cause",
+    "findings",
+    "what",
+    "description",
+    "why",
+    "warnings",
+    "outdated",
+    "told",
+    "replab",
+];
 
 /// The values of a JSON document by path, without its prose.
 fn values(value: &Value, path: &str, found: &mut BTreeMap<String, Value>) {
@@ -242,10 +294,16 @@ fn assert_same_values(released_file: &str, today: &Value) {
     let released: Value = serde_json::from_slice(&fs::read(released_file).unwrap()).unwrap();
     let mut expected = BTreeMap::new();
     values(&released, "", &mut expected);
-    let changed = expected.iter().filter(|(path, value)| today.pointer(path) != Some(value));
-    let changed: Vec<String> =
-        changed.map(|(path, value)| format!("{path}: {value}, now {:?}", today.pointer(path))).collect();
-    assert!(expected.len() > 10 && changed.is_empty(), "{released_file}: {changed:#?}");
+    let changed = expected
+        .iter()
+        .filter(|(path, value)| today.pointer(path) != Some(value));
+    let changed: Vec<String> = changed
+        .map(|(path, value)| format!("{path}: {value}, now {:?}", today.pointer(path)))
+        .collect();
+    assert!(
+        expected.len() > 10 && changed.is_empty(),
+        "{released_file}: {changed:#?}"
+    );
 }
 
 /// Each recording in `tests/recordings/format-2` lies next to the report that its release wrote for it.
@@ -271,8 +329,15 @@ fn released_recordings_give_the_same_values() {
 fn printed_for_homework(words: &str) -> Value {
     let folder = format!("{ROOT}/tests/released/015e2af0/homework");
     let mut program = Program::new(env!("CARGO_BIN_EXE_replab"));
-    program.args(words.split(' ')).arg("--json").env("XDG_STATE_HOME", format!("{folder}/state"));
-    let out = program.env("DOCKER_HOST", "unix:///nowhere").current_dir(folder).output().unwrap();
+    program
+        .args(words.split(' '))
+        .arg("--json")
+        .env("XDG_STATE_HOME", format!("{folder}/state"));
+    let out = program
+        .env("DOCKER_HOST", "unix:///nowhere")
+        .current_dir(folder)
+        .output()
+        .unwrap();
     serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{words}: {e}: {out:?}"))
 }
 
@@ -282,7 +347,11 @@ fn a_released_hand_in_gets_the_same_grades() {
     assert_same_values(&format!("{ROOT}/tests/released/015e2af0/homework/grade.json"), &grades);
     for lesson in ["01-grades-students.toml", "corrected-wording.toml"] {
         let grades = printed_for_homework(&format!("grade zoe.replab --lesson {lesson}"));
-        assert_eq!((&grades["students"][0]["points"], &grades["max_points"]), (&json!(5), &json!(7)), "{lesson}");
+        assert_eq!(
+            (&grades["students"][0]["points"], &grades["max_points"]),
+            (&json!(5), &json!(7)),
+            "{lesson}"
+        );
     }
 }
 
@@ -290,5 +359,8 @@ fn a_released_hand_in_gets_the_same_grades() {
 fn a_released_progress_file_is_read() {
     let listed = printed_for_homework("list --course course");
     let progress = &listed[0]["progress"];
-    assert!(progress["done"].is_string() && progress["right"] == 2 && progress["questions"] == 3, "{listed}");
+    assert!(
+        progress["done"].is_string() && progress["right"] == 2 && progress["questions"] == 3,
+        "{listed}"
+    );
 }

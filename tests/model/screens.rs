@@ -60,12 +60,19 @@ fn control_sequences_are_never_drawn() {
     model.shared.runtime = hostile.to_owned();
     if let Some(script) = &mut model.shared.script {
         script.title = hostile.to_owned();
-        let (say, name) = (format!("# {hostile}\n\n`{hostile}`\n\n    {hostile}\n"), hostile.to_owned());
+        let (say, name) = (
+            format!("# {hostile}\n\n`{hostile}`\n\n    {hostile}\n"),
+            hostile.to_owned(),
+        );
         let at = script.at;
         (script.steps[at].kind, script.steps[at].name) = (StepKind::Say(say), name);
         script.steps[at].chapter = Some(hostile.to_owned());
     }
-    for view in [view(), with(ContentsWindow { selected: None }), with(StepsWindow { entry: 0, scroll: 0 })] {
+    for view in [
+        view(),
+        with(ContentsWindow { selected: None }),
+        with(StepsWindow { entry: 0, scroll: 0 }),
+    ] {
         for size in [(80, 24), (160, 45)] {
             let drawn = picture(&model, &view, size);
             let risky =
@@ -91,10 +98,16 @@ fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
         drawn.contains("✖ 7 acknowledged writes") && drawn.contains("No rule guaranteed the missing writes."),
         "{drawn}"
     );
-    assert!(!drawn.contains("No guarantee was broken"), "the loss is the news: {drawn}");
+    assert!(
+        !drawn.contains("No guarantee was broken"),
+        "the loss is the news: {drawn}"
+    );
     model.groups[0].verification.as_mut().unwrap().uncovered = vec!["s2 is ahead of s1".into()];
     let drawn = words(&model);
-    assert!(drawn.contains("The rule didn't guarantee the missing writes, because s2 is ahead of s1."), "{drawn}");
+    assert!(
+        drawn.contains("The rule didn't guarantee the missing writes, because s2 is ahead of s1."),
+        "{drawn}"
+    );
     assert!(!drawn.contains("allowed"), "{drawn}");
 }
 
@@ -104,7 +117,11 @@ fn only_failed_checks_are_shown() {
     let mut model = crate::support::models::lesson();
     let script = model.shared.script.as_mut().unwrap();
     let condition = "verdict = sound".parse().unwrap();
-    script.steps[2].kind = StepKind::Expect { condition, within_ms: 0, during_ms: 0 };
+    script.steps[2].kind = StepKind::Expect {
+        condition,
+        within_ms: 0,
+        during_ms: 0,
+    };
     script.results[2].detail = "writes are missing".into();
     assert!(!picture(&model, &view(), (160, 45)).contains("writes are missing"));
     model.shared.script.as_mut().unwrap().results[2].ok = false;
@@ -122,7 +139,9 @@ fn a_running_lab() {
 
 /// Clients read from two standbys, of which s1 shows everything late.
 fn read_from(mut model: Lab) -> Lab {
-    model.groups[0].readers.set_plan(Some("4 at 200/s from standbys".parse().unwrap()));
+    model.groups[0]
+        .readers
+        .set_plan(Some("4 at 200/s from standbys".parse().unwrap()));
     model.groups[0].readers.targets.nodes = vec![name("s1"), name("s2")];
     let now = model.shared.now;
     for second in (0..40).rev() {
@@ -144,7 +163,9 @@ fn read_from(mut model: Lab) -> Lab {
             p99_us: Some(1_900),
             last_error: None,
         };
-        model.groups[0].readers.record_read_metrics(Stamp(now.0.saturating_sub(second * 1_000_000)), pulse);
+        model.groups[0]
+            .readers
+            .record_read_metrics(Stamp(now.0.saturating_sub(second * 1_000_000)), pulse);
     }
     model
 }
@@ -154,7 +175,11 @@ fn reads() {
     both("reads", &read_from(crate::support::models::loaded()), &view());
     let mut at_reads = view();
     at_reads.focus_on(Panel::Reads);
-    both("reads_beside_a_lesson", &read_from(crate::support::models::lesson()), &at_reads);
+    both(
+        "reads_beside_a_lesson",
+        &read_from(crate::support::models::lesson()),
+        &at_reads,
+    );
     let mut unserved = read_from(crate::support::models::loaded());
     unserved.groups[0].readers.targets.nodes.clear();
     unserved.groups[0].readers.pulse.last_error = Some("s1: no answer to the log-in within 3 s".into());
@@ -166,7 +191,10 @@ fn faults() {
     both("frozen", &crate::support::models::frozen(), &view());
     both("killed", &crate::support::models::killed(), &view());
     both("promoted", &crate::support::models::promoted(), &view());
-    assert_snapshot!("promoted_120x36", picture(&crate::support::models::promoted(), &view(), (120, 36)));
+    assert_snapshot!(
+        "promoted_120x36",
+        picture(&crate::support::models::promoted(), &view(), (120, 36))
+    );
     both("stale", &crate::support::models::stale(), &view());
     both("links", &crate::support::models::links(), &view());
     both("isolated", &crate::support::models::isolated(), &view());
@@ -175,10 +203,18 @@ fn faults() {
     both("slots", &crate::support::models::slots(), &on_slots);
     assert_snapshot!(
         "zoom_Slots",
-        picture(&crate::support::models::slots(), &View { zoom: true, ..on_slots }, (100, 30))
+        picture(
+            &crate::support::models::slots(),
+            &View { zoom: true, ..on_slots },
+            (100, 30)
+        )
     );
     both("split_brain", &crate::support::models::split_brain(), &view());
-    both("left_on_the_old_primary", &crate::support::models::left_on_the_old_primary(), &view());
+    both(
+        "left_on_the_old_primary",
+        &crate::support::models::left_on_the_old_primary(),
+        &view(),
+    );
     assert!(
         picture(&crate::support::models::split_brain(), &view(), (80, 24))
             .contains("SPLIT BRAIN: s1 and p accept writes")
@@ -191,10 +227,14 @@ fn faults() {
     }
     both("waiting_election", &crate::support::models::waiting_election(), &view());
     let waits = picture(&crate::support::models::waiting_election(), &view(), (80, 24));
-    assert!(waits.contains("the election waits for s2") && waits.contains("heartbeat off"), "{waits}");
-    for (cut_off, words) in
-        [(false, "p is silent: failover in 1.5 s"), (true, "p has lost every standby: failover in 1.5 s")]
-    {
+    assert!(
+        waits.contains("the election waits for s2") && waits.contains("heartbeat off"),
+        "{waits}"
+    );
+    for (cut_off, words) in [
+        (false, "p is silent: failover in 1.5 s"),
+        (true, "p has lost every standby: failover in 1.5 s"),
+    ] {
         let model = crate::support::models::counting(cut_off);
         both(if cut_off { "counting_cut_off" } else { "counting" }, &model, &view());
         assert!(picture(&model, &view(), (80, 24)).contains(words));
@@ -219,7 +259,16 @@ fn other_faults_show_next_to_a_cut_if_they_fit() {
 /// In the frame where that is wide enough, else at the primary that began the timeline.
 #[test]
 fn fork_is_shown_at_every_size() {
-    for size in [(80, 24), (100, 30), (110, 36), (120, 36), (134, 40), (136, 40), (137, 40), (160, 45)] {
+    for size in [
+        (80, 24),
+        (100, 30),
+        (110, 36),
+        (120, 36),
+        (134, 40),
+        (136, 40),
+        (137, 40),
+        (160, 45),
+    ] {
         let mut model = crate::support::models::promoted();
         crate::support::models::log(&mut model, 192.0, Actor::Lab, Tone::Plain, "s2 streams", &[]);
         let drawn = picture(&model, &view(), size);
@@ -237,13 +286,27 @@ fn commits_on_an_unresponsive_server_are_unknown() {
     let text = |change: fn(&mut replab::model::Node)| {
         let mut model = crate::support::models::live(2, "");
         change(&mut model.groups[0].nodes[0]);
-        flatten(&picture(&model, &View { focus: Panel::Commits, zoom: true, ..view() }, (160, 45)))
+        flatten(&picture(
+            &model,
+            &View {
+                focus: Panel::Commits,
+                zoom: true,
+                ..view()
+            },
+            (160, 45),
+        ))
     };
     let flushes = "p flushes it ▸ answer";
     let drawn = text(|_| ());
-    assert!(drawn.contains("None: commits don't wait for standbys now.") && drawn.contains(flushes), "{drawn}");
+    assert!(
+        drawn.contains("None: commits don't wait for standbys now.") && drawn.contains(flushes),
+        "{drawn}"
+    );
     let drawn = text(|p| p.unreachable = Some((crate::support::models::at(1.0), "timed out".into())));
-    assert!(drawn.contains("p does not answer: unknown whether commits are blocked."), "{drawn}");
+    assert!(
+        drawn.contains("p does not answer: unknown whether commits are blocked."),
+        "{drawn}"
+    );
     assert!(!drawn.contains("None:") && !drawn.contains(flushes), "{drawn}");
     let drawn = text(|p| p.state = replab::model::nodes::sample::NodeState::Exited(None));
     assert!(
@@ -258,14 +321,28 @@ fn next_standby_after_a_silent_one_is_predicted_correctly() {
     let text = |s2: fn(&mut Lab)| {
         let mut model = crate::support::models::frozen();
         s2(&mut model);
-        flatten(&picture(&model, &View { focus: Panel::Commits, zoom: true, ..view() }, (160, 45)))
+        flatten(&picture(
+            &model,
+            &View {
+                focus: Panel::Commits,
+                zoom: true,
+                ..view()
+            },
+            (160, 45),
+        ))
     };
     let drawn = text(|_| ());
     assert!(drawn.contains("then s2 takes over"), "{drawn}");
     let drawn = text(|m| m.groups[0].nodes[2].state = replab::model::nodes::sample::NodeState::Frozen);
-    assert!(drawn.contains("and then commits still wait: s2 comes next and does not answer"), "{drawn}");
+    assert!(
+        drawn.contains("and then commits still wait: s2 comes next and does not answer"),
+        "{drawn}"
+    );
     let drawn = text(|m| m.groups[0].nodes[0].sample.as_mut().unwrap().senders.truncate(1));
-    assert!(drawn.contains("and then commits still wait: too few standbys are left"), "{drawn}");
+    assert!(
+        drawn.contains("and then commits still wait: too few standbys are left"),
+        "{drawn}"
+    );
 }
 
 /// Clients use a standby only after its promotion, but faults on that link are already marked.
@@ -285,7 +362,11 @@ fn client_link_faults_are_shown_at_the_standby() {
         };
         let border = (0..rows.len()).find(|row| at(*row, " ╳ clients cut ").is_some());
         let border = border.unwrap_or_else(|| panic!("{size:?}\n{drawn}"));
-        assert_eq!(at(border, " ╳ clients cut "), at(border + 1, " ◇ s1 "), "{size:?}\n{drawn}");
+        assert_eq!(
+            at(border, " ╳ clients cut "),
+            at(border + 1, " ◇ s1 "),
+            "{size:?}\n{drawn}"
+        );
     }
     let drawn = picture(&model, &view(), (80, 24));
     let lines: Vec<&str> = drawn.lines().collect();
@@ -309,8 +390,16 @@ fn a_lesson() {
         }
     }
     both("lesson_over", &crate::support::models::lesson_over(), &view());
-    both("contents", &crate::support::models::lesson_asks(), &with(ContentsWindow { selected: None }));
-    both("contents_at_the_end", &crate::support::models::lesson_reveals(), &with(ContentsWindow { selected: Some(2) }));
+    both(
+        "contents",
+        &crate::support::models::lesson_asks(),
+        &with(ContentsWindow { selected: None }),
+    );
+    both(
+        "contents_at_the_end",
+        &crate::support::models::lesson_reveals(),
+        &with(ContentsWindow { selected: Some(2) }),
+    );
 }
 
 /// The picture of a moment of the past, and the keys there.
@@ -320,38 +409,89 @@ fn the_past() {
     use replab::ui::past::{NORMAL_SPEED, position_per_mille};
     use replab::ui::view::Past;
     let (at, end) = (Stamp(190_000_000), Stamp(400_000_000));
-    let marks = [31.5, 120.0, 260.0].map(|s| position_per_mille(crate::support::models::at(s), end)).to_vec();
-    let past = Past { at, end, playing: false, speed: NORMAL_SPEED, live: true, marks, last: "freeze s1".into() };
-    let mut view = View { past: Some(past), ..view() };
+    let marks = [31.5, 120.0, 260.0]
+        .map(|s| position_per_mille(crate::support::models::at(s), end))
+        .to_vec();
+    let past = Past {
+        at,
+        end,
+        playing: false,
+        speed: NORMAL_SPEED,
+        live: true,
+        marks,
+        last: "freeze s1".into(),
+    };
+    let mut view = View {
+        past: Some(past),
+        ..view()
+    };
     both("past", &crate::support::models::frozen(), &view);
     view.windows = vec![Box::new(HelpWindow::new(TABLE))];
     both("past_help", &crate::support::models::frozen(), &view);
     view.windows.clear();
     let text = picture(&crate::support::models::frozen(), &view, (80, 24));
     let line = text.lines().nth(22).unwrap();
-    assert!(line.matches('╋').count() == 2 && line.matches('┼').count() == 1 && line.ends_with("freeze s1"), "{line}");
+    assert!(
+        line.matches('╋').count() == 2 && line.matches('┼').count() == 1 && line.ends_with("freeze s1"),
+        "{line}"
+    );
 }
 
 fn with(window: impl Window) -> View {
-    View { windows: vec![Box::new(window)], ..view() }
+    View {
+        windows: vec![Box::new(window)],
+        ..view()
+    }
 }
 
 fn windows() -> Vec<Box<dyn Window>> {
     let model = crate::support::models::frozen();
     let input = InputLine::with_text("日本 sync first 1 (s1");
     vec![
-        Box::new(HelpWindow { scroll: 3, ..HelpWindow::new(TABLE) }),
-        Box::new(CommandWindow { input: input.clone(), selected: Some(9), recalled: None }),
-        Box::new(ConfirmWindow { question: Confirmation::Run(Command::RESET), choice: 1 }),
-        Box::new(ConfirmWindow { question: Confirmation::Quit, choice: 2 }),
+        Box::new(HelpWindow {
+            scroll: 3,
+            ..HelpWindow::new(TABLE)
+        }),
+        Box::new(CommandWindow {
+            input: input.clone(),
+            selected: Some(9),
+            recalled: None,
+        }),
+        Box::new(ConfirmWindow {
+            question: Confirmation::Run(Command::RESET),
+            choice: 1,
+        }),
+        Box::new(ConfirmWindow {
+            question: Confirmation::Quit,
+            choice: 2,
+        }),
         Box::new(RuleWindow::new(model.first_group())),
         Box::new(WriterWindow { line: 3 }),
-        Box::new(FollowWindow { standby: name("s1"), choice: 7 }),
-        Box::new(SqlWindow { input: input.clone(), scroll: 4, ..SqlWindow::new(name("s1")) }),
-        Box::new(LogsWindow { node: name("p"), filter: input, typing: true, up: 99 }),
-        Box::new(LinkWindow { list: CommandList { with: 9, line: 9 }, amount: 9, ..LinkWindow::new(name("s1")) }),
+        Box::new(FollowWindow {
+            standby: name("s1"),
+            choice: 7,
+        }),
+        Box::new(SqlWindow {
+            input: input.clone(),
+            scroll: 4,
+            ..SqlWindow::new(name("s1"))
+        }),
+        Box::new(LogsWindow {
+            node: name("p"),
+            filter: input,
+            typing: true,
+            up: 99,
+        }),
+        Box::new(LinkWindow {
+            list: CommandList { with: 9, line: 9 },
+            amount: 9,
+            ..LinkWindow::new(name("s1"))
+        }),
         Box::new(StepsWindow { entry: 99, scroll: 99 }),
-        Box::new(FilesWindow { node: name("s1"), scroll: 99 }),
+        Box::new(FilesWindow {
+            node: name("s1"),
+            scroll: 99,
+        }),
         Box::new(ContentsWindow { selected: Some(99) }),
     ]
 }
@@ -422,7 +562,10 @@ proptest! {
 }
 
 fn keyboard() -> Vec<Key> {
-    replab::ui::bindings::TABLE.iter().flat_map(|r| r.keys.iter().copied()).collect()
+    replab::ui::bindings::TABLE
+        .iter()
+        .flat_map(|r| r.keys.iter().copied())
+        .collect()
 }
 
 pub fn press(view: &mut View, model: &Lab, key: Key) -> Vec<Intent> {
@@ -431,7 +574,10 @@ pub fn press(view: &mut View, model: &Lab, key: Key) -> Vec<Intent> {
 
 /// One command out of one key, with the node selected.
 fn command(model: &Lab, node: &str, key: char) -> Option<String> {
-    let mut view = View { node: Some(name(node)), ..view() };
+    let mut view = View {
+        node: Some(name(node)),
+        ..view()
+    };
     match press(&mut view, model, Key::Char(key)).pop() {
         Some(Intent::Command(command)) => Some(command.to_string()),
         _ => view.toast.map(|t| t.text),
@@ -440,13 +586,26 @@ fn command(model: &Lab, node: &str, key: char) -> Option<String> {
 
 #[test]
 fn wait_status_matches_the_commit_list() {
-    let waits: Vec<bool> = all_models().iter().map(|model| !model.first_group().blocked_commits().is_empty()).collect();
-    assert_eq!(waits, all_models().iter().map(|lab| lab.first_group().has_blocked_commits()).collect::<Vec<_>>());
+    let waits: Vec<bool> = all_models()
+        .iter()
+        .map(|model| !model.first_group().blocked_commits().is_empty())
+        .collect();
+    assert_eq!(
+        waits,
+        all_models()
+            .iter()
+            .map(|lab| lab.first_group().has_blocked_commits())
+            .collect::<Vec<_>>()
+    );
     assert!(waits.contains(&true) && waits.contains(&false));
 }
 
 /// The text with lines joined and borders removed.
 fn flatten(drawn: &str) -> String {
     let frames = |c: char| "│┃━─╭╮╰╯┏┓┗┛".contains(c);
-    drawn.replace(frames, " ").split_whitespace().collect::<Vec<_>>().join(" ")
+    drawn
+        .replace(frames, " ")
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }

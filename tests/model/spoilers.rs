@@ -18,17 +18,44 @@ type Messages = Vec<(Stamp, Msg)>;
 /// The recorded lesson with the texts that it has today; None if its actions have changed since.
 fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
     let up = messages.iter().find_map(|(_, msg)| match msg {
-        Msg::Done(_, OpOutcome { result: Ok(OpOutput::BroughtUp { postgres, .. }), .. }) => major_of(postgres),
+        Msg::Done(
+            _,
+            OpOutcome {
+                result: Ok(OpOutput::BroughtUp { postgres, .. }),
+                ..
+            },
+        ) => major_of(postgres),
         _ => None,
     });
-    let today = scenario::load_for_edition(name, Edition { major: up?, solution: 1 }).unwrap().script.steps;
+    let today = scenario::load_for_edition(
+        name,
+        Edition {
+            major: up?,
+            solution: 1,
+        },
+    )
+    .unwrap()
+    .script
+    .steps;
     let actions = |steps: &[Step]| -> Vec<StepKind> {
-        steps.iter().filter(|step| !step.is_text()).map(|step| step.kind.clone()).collect()
+        steps
+            .iter()
+            .filter(|step| !step.is_text())
+            .map(|step| step.kind.clone())
+            .collect()
     };
     let mut recording_bytes = messages.clone();
-    let opened = |msg: &mut Msg| if let Msg::Open(opening) = msg { opening.script.take() } else { None };
-    let (at, mut script) =
-        recording_bytes.iter_mut().enumerate().find_map(|(at, (_, msg))| Some((at, opened(msg)?)))?;
+    let opened = |msg: &mut Msg| {
+        if let Msg::Open(opening) = msg {
+            opening.script.take()
+        } else {
+            None
+        }
+    };
+    let (at, mut script) = recording_bytes
+        .iter_mut()
+        .enumerate()
+        .find_map(|(at, (_, msg))| Some((at, opened(msg)?)))?;
     if actions(&script.steps) != actions(&today) {
         return None;
     }
@@ -57,7 +84,11 @@ fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
             passed.extend((!texts.is_empty()).then_some((number, texts)));
         }
     }
-    lab.shared.script.as_ref().is_some_and(|script| script.results.len() == script.steps.len()).then_some(passed)
+    lab.shared
+        .script
+        .as_ref()
+        .is_some_and(|script| script.results.len() == script.steps.len())
+        .then_some(passed)
 }
 
 /// The lab at each text of a lesson, as a learner sees it who reads along.
@@ -74,14 +105,24 @@ fn read_along(name: &str) -> Vec<(usize, Lab)> {
     for (number, (now, msg)) in recording_bytes.into_iter().enumerate() {
         if let Some((_, texts)) = next.next_if(|(at, _)| *at == number) {
             let mut read = lab.clone();
-            read.shared.script.iter_mut().for_each(|script| script.interactive = true);
+            read.shared
+                .script
+                .iter_mut()
+                .for_each(|script| script.interactive = true);
             update(&mut read, now, msg.clone());
             for text in texts {
                 while at(&read) < text {
                     let asks = matches!(read.shared.script.as_ref().unwrap().progress, StepProgress::Asking(_));
                     let before = at(&read);
-                    update(&mut read, now, Msg::Play(if asks { Playback::Answer(0) } else { Playback::Next }));
-                    assert!(at(&read) > before, "{name} stands at step {before}, before the text of step {text}");
+                    update(
+                        &mut read,
+                        now,
+                        Msg::Play(if asks { Playback::Answer(0) } else { Playback::Next }),
+                    );
+                    assert!(
+                        at(&read) > before,
+                        "{name} stands at step {before}, before the text of step {text}"
+                    );
                 }
                 seen.push((text, read.clone()));
             }
@@ -109,7 +150,11 @@ fn words(text: &str) -> BTreeSet<String> {
 /// Words of a right answer that mean something else on the screen.
 const HARMLESS: [(&str, &str, &str); 5] = [
     ("03-read-replicas", "clients", "how many there are"),
-    ("11-any-tolerates-a-slow-node", "half", "the list of waiting commits has those of half a second"),
+    (
+        "11-any-tolerates-a-slow-node",
+        "half",
+        "the list of waiting commits has those of half a second",
+    ),
     ("18-a-report-freezes-writes", "commits", "the title of a panel"),
     ("32-chatty-protocols", "insert", "a row of the comparison"),
     ("", "answers gives hint", "the keys for any question"),
@@ -124,18 +169,32 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
     for (at, lab) in texts {
         let mut lab = lab.clone();
         let script = lab.shared.script.as_mut().unwrap();
-        let chapter = script.chapter_of(*at).map_or(String::new(), |(_, name)| name.to_owned());
-        let StepKind::Ask(question) = &mut script.steps[*at].kind else { continue };
+        let chapter = script
+            .chapter_of(*at)
+            .map_or(String::new(), |(_, name)| name.to_owned());
+        let StepKind::Ask(question) = &mut script.steps[*at].kind else {
+            continue;
+        };
         let right = question.choices[question.answer].clone();
-        let others = question.choices.iter().filter(|choice| **choice != right).map(|choice| words(choice));
-        let harmless = HARMLESS.iter().filter(|(lesson, ..)| name.starts_with(lesson)).map(|(_, word, _)| words(word));
+        let others = question
+            .choices
+            .iter()
+            .filter(|choice| **choice != right)
+            .map(|choice| words(choice));
+        let harmless = HARMLESS
+            .iter()
+            .filter(|(lesson, ..)| name.starts_with(lesson))
+            .map(|(_, word, _)| words(word));
         // Its chapter's name stands above it.
         let known = others.chain(harmless).chain([words(&question.text), words(&chapter)]);
         let known: BTreeSet<String> = known.flatten().collect();
         let telling: BTreeSet<String> = words(&right).difference(&known).cloned().collect();
         // The choices keep their place, but say nothing.
         for choice in &mut question.choices {
-            *choice = choice.chars().map(|c| if c.is_alphanumeric() { '·' } else { c }).collect();
+            *choice = choice
+                .chars()
+                .map(|c| if c.is_alphanumeric() { '·' } else { c })
+                .collect();
         }
         lab.advance_clock(Stamp(0));
         for (size, blank) in sizes.into_iter().zip(&blank) {
@@ -144,9 +203,14 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
             let text: Vec<&String> = seen.intersection(&telling).collect();
             // The lesson's metrics begin with this sign.
             if !text.is_empty()
-                || ["\n  ◆ ", "\n  ✖ "].iter().any(|sign| drawn.split("─ text ").last().unwrap().contains(sign))
+                || ["\n  ◆ ", "\n  ✖ "]
+                    .iter()
+                    .any(|sign| drawn.split("─ text ").last().unwrap().contains(sign))
             {
-                found.push(format!("{name}, step {}: {right:?} is revealed by {text:?}\n{drawn}", at + 1));
+                found.push(format!(
+                    "{name}, step {}: {right:?} is revealed by {text:?}\n{drawn}",
+                    at + 1
+                ));
             }
         }
     }
@@ -155,12 +219,21 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
 
 /// Texts without the SQL that ran for them, and texts that it leaves no space for.
 fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
-    let runs_sql = |lab: &Lab| !lab.shared.script.as_ref().unwrap().statements_before_shown_text().is_empty();
+    let runs_sql = |lab: &Lab| {
+        !lab.shared
+            .script
+            .as_ref()
+            .unwrap()
+            .statements_before_shown_text()
+            .is_empty()
+    };
     let mut found = Vec::new();
     for (at, lab) in texts.iter().filter(|(_, lab)| runs_sql(lab)) {
         let drawn = picture(lab, &view(), (80, 24));
         let text = drawn.lines().skip_while(|line| !line.contains("─ text "));
-        let lines = text.filter(|line| line.starts_with("  ") && line.contains("→ ")).count();
+        let lines = text
+            .filter(|line| line.starts_with("  ") && line.contains("→ "))
+            .count();
         if !(1..=3).contains(&lines) || ["line more", "lines more"].iter().any(|more| drawn.contains(more)) {
             found.push(format!("{name}, step {}: {lines} answers\n{drawn}", at + 1));
         }
@@ -170,13 +243,19 @@ fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
 
 #[test]
 fn no_screen_answers_its_question_and_each_text_has_its_sql() {
-    let (left, found) = (Mutex::new(SHIPPED.iter().map(|(name, _)| *name)), Mutex::new(Vec::new()));
+    let (left, found) = (
+        Mutex::new(SHIPPED.iter().map(|(name, _)| *name)),
+        Mutex::new(Vec::new()),
+    );
     let read_some = || {
         loop {
             let next = left.lock().unwrap().next();
             let Some(name) = next else { return };
             let texts = read_along(name);
-            found.lock().unwrap().extend(find_spoilers(name, &texts).into_iter().chain(lack_sql(name, &texts)));
+            found
+                .lock()
+                .unwrap()
+                .extend(find_spoilers(name, &texts).into_iter().chain(lack_sql(name, &texts)));
         }
     };
     std::thread::scope(|scope| {
@@ -195,7 +274,14 @@ fn the_journal_hides_what_was_done_for_a_question() {
     let mut lab = crate::lesson::Lab::live(&steps, true);
     lab.key(Playback::Next);
     let shown = |lab: &crate::lesson::Lab| {
-        let drawn = picture(&lab.model, &View { focus: Panel::Journal, ..view() }, (160, 45));
+        let drawn = picture(
+            &lab.model,
+            &View {
+                focus: Panel::Journal,
+                ..view()
+            },
+            (160, 45),
+        );
         ["clients 2", "clients 3"].map(|action| drawn.contains(action))
     };
     assert_eq!(shown(&lab), [true, false]);

@@ -40,12 +40,22 @@ fn task_has_no_deadline_and_accepts_any_solution() {
         "the text stays while the learner acts"
     );
     lab.wait_ms(3_600_000);
-    assert_eq!((lab.script().met.as_slice(), lab.script().is_over()), (&[false, true][..], false));
+    assert_eq!(
+        (lab.script().met.as_slice(), lab.script().is_over()),
+        (&[false, true][..], false)
+    );
     lab.key(Playback::Next);
-    assert!(!lab.script().current_goal_conditions().is_empty(), "Space passes no task");
+    assert!(
+        !lab.script().current_goal_conditions().is_empty(),
+        "Space passes no task"
+    );
     lab.frozen("s1");
     assert_eq!(lab.script().current_step().unwrap().name, "Done");
-    assert_ne!(lab.model.first_group().writer.plan.clients, 3, "the lab's own solution was left to the learner");
+    assert_ne!(
+        lab.model.first_group().writer.plan.clients,
+        3,
+        "the lab's own solution was left to the learner"
+    );
     assert_eq!(lab.script().passed_and_failed_counts(), (1, 0), "one goal, one check");
 }
 
@@ -53,11 +63,20 @@ fn task_has_no_deadline_and_accepts_any_solution() {
 fn what_broke_the_cluster_is_hidden_until_the_goal_is_reached() {
     let mut lab = Lab::live(TASK, true);
     let before = lab.script().first_visible_journal_entry();
-    let text = lab.model.shared.journal.entries_since(0).position(|entry| entry.text.starts_with("pause"));
+    let text = lab
+        .model
+        .shared
+        .journal
+        .entries_since(0)
+        .position(|entry| entry.text.starts_with("pause"));
     assert!(text.is_some_and(|number| number < before), "{text:?} {before}");
     lab.frozen("s1");
     assert_eq!(lab.script().first_visible_journal_entry(), 0);
-    assert_eq!(Lab::live(TASK, false).script().first_visible_journal_entry(), 0, "no learner is guessing");
+    assert_eq!(
+        Lab::live(TASK, false).script().first_visible_journal_entry(),
+        0,
+        "no learner is guessing"
+    );
 }
 
 #[test]
@@ -70,7 +89,11 @@ fn the_contents_hide_it_too() {
     let text = format!("[[step]]\ndo = \"clients 2\"\n[[step]]\nsay = \"Two clients\"\n{TASK}");
     assert!(!listed(&Lab::live(&text, true), 0));
     let lab = Lab::live(&text.replace("hides_journal = true", ""), true);
-    assert_eq!((listed(&lab, 0), listed(&lab, 2)), (true, false), "a text has described the first action");
+    assert_eq!(
+        (listed(&lab, 0), listed(&lab, 2)),
+        (true, false),
+        "a text has described the first action"
+    );
 }
 
 /// A mark would show where to look.
@@ -91,7 +114,13 @@ fn solution_is_shown_after_the_last_hint() {
     lab.key(Playback::Hint);
     assert_eq!(lab.model.first_group().writer.plan.clients, 3);
     lab.frozen("s1");
-    assert_eq!((lab.script().current_step().unwrap().name.as_str(), lab.script().hints_taken), ("Done", 3));
+    assert_eq!(
+        (
+            lab.script().current_step().unwrap().name.as_str(),
+            lab.script().hints_taken
+        ),
+        ("Done", 3)
+    );
 }
 
 #[test]
@@ -100,7 +129,11 @@ fn autoplay_and_chapter_jumps_apply_the_solution() {
     assert_eq!(alone.model.first_group().writer.plan.clients, 3);
     alone.wait_ms(2_000);
     alone.wait_ms(2_000);
-    assert!(alone.script().is_over() && alone.script().passed_and_failed_counts() == (0, 1), "{:?}", alone.details());
+    assert!(
+        alone.script().is_over() && alone.script().passed_and_failed_counts() == (0, 1),
+        "{:?}",
+        alone.details()
+    );
     let mut lab = Lab::live(TASK, true);
     lab.key(Playback::Jump(1));
     lab.complete_reset();
@@ -115,12 +148,24 @@ fn course_has_required_hints_solutions_and_notes() {
     for (name, text) in SHIPPED {
         let lesson = parse(name, text).unwrap();
         let steps = &lesson.script.steps;
-        assert!(steps.iter().any(|step| step.note.is_some()), "{name} has no note for the teacher");
+        assert!(
+            steps.iter().any(|step| step.note.is_some()),
+            "{name} has no note for the teacher"
+        );
         for step in steps.iter().filter(|step| matches!(step.kind, StepKind::Ask(_))) {
             assert!(!step.hints.is_empty(), "{name}: no hint for {}", step.name);
         }
-        let goals: Vec<_> = steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).collect();
-        assert!(goals.iter().all(|goal| goal.hints.len() >= 3), "{name}: fewer than three hints");
-        assert!(goals.is_empty() || lesson.solutions >= 2, "{name} shows only one solution");
+        let goals: Vec<_> = steps
+            .iter()
+            .filter(|step| matches!(step.kind, StepKind::Goal { .. }))
+            .collect();
+        assert!(
+            goals.iter().all(|goal| goal.hints.len() >= 3),
+            "{name}: fewer than three hints"
+        );
+        assert!(
+            goals.is_empty() || lesson.solutions >= 2,
+            "{name} shows only one solution"
+        );
     }
 }

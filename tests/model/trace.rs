@@ -40,17 +40,43 @@ fn trace(rule: &str, level: CommitLevel, standbys: &[Standby], ok_us: Option<u64
         application_name: (*node).to_owned(),
         region: None,
     };
-    let plan = TracePlan { primary: name("p"), level, standbys: standbys.iter().map(planned).collect() };
+    let plan = TracePlan {
+        primary: name("p"),
+        level,
+        standbys: standbys.iter().map(planned).collect(),
+    };
     let connected = || standbys.iter().filter(|(_, _, state, _)| !state.is_empty());
-    let states = connected().filter(|s| s.1 == "p").map(|(node, _, state, _)| (name(node), (*state).into())).collect();
-    let mut trace = CommitTrace::new(OpId(1), plan, TraceClock::HostRelays, SyncSnapshot { rule: rule.into(), states });
+    let states = connected()
+        .filter(|s| s.1 == "p")
+        .map(|(node, _, state, _)| (name(node), (*state).into()))
+        .collect();
+    let mut trace = CommitTrace::new(
+        OpId(1),
+        plan,
+        TraceClock::HostRelays,
+        SyncSnapshot {
+            rule: rule.into(),
+            states,
+        },
+    );
     trace.events.push(event(TraceMessage::Commit, ("client", "p"), 0, 20));
     for &(node, upstream, _, ms) in connected() {
-        let received = trace.events.iter().find(|e| e.message == TraceMessage::Wal && e.to.to_string() == upstream);
+        let received = trace
+            .events
+            .iter()
+            .find(|e| e.message == TraceMessage::Wal && e.to.to_string() == upstream);
         let (sent, travel) = (received.map_or(400, |wal| wal.arrived_us + 600), ms * 1_000 + 20);
-        trace.events.push(event(TraceMessage::Wal, (upstream, node), sent, travel));
-        for (stage, us) in [(TraceMessage::Written, 100), (TraceMessage::Flushed, 500), (TraceMessage::Replayed, 900)] {
-            trace.events.push(event(stage, (node, upstream), sent + travel + us, travel));
+        trace
+            .events
+            .push(event(TraceMessage::Wal, (upstream, node), sent, travel));
+        for (stage, us) in [
+            (TraceMessage::Written, 100),
+            (TraceMessage::Flushed, 500),
+            (TraceMessage::Replayed, 900),
+        ] {
+            trace
+                .events
+                .push(event(stage, (node, upstream), sent + travel + us, travel));
         }
     }
     if let Some(us) = ok_us {
@@ -62,26 +88,48 @@ fn trace(rule: &str, level: CommitLevel, standbys: &[Standby], ok_us: Option<u64
 }
 
 fn first_1() -> CommitTrace {
-    trace("FIRST 1 (s1, s2)", CommitLevel::On, &[("s1", "p", "sync", 40), ("s2", "p", "potential", 0)], Some(81_100))
+    trace(
+        "FIRST 1 (s1, s2)",
+        CommitLevel::On,
+        &[("s1", "p", "sync", 40), ("s2", "p", "potential", 0)],
+        Some(81_100),
+    )
 }
 
 fn any_1() -> CommitTrace {
-    trace("ANY 1 (s1, s2)", CommitLevel::On, &[("s1", "p", "quorum", 40), ("s2", "p", "quorum", 0)], Some(1_100))
+    trace(
+        "ANY 1 (s1, s2)",
+        CommitLevel::On,
+        &[("s1", "p", "quorum", 40), ("s2", "p", "quorum", 0)],
+        Some(1_100),
+    )
 }
 
 fn blocked() -> CommitTrace {
-    trace("FIRST 1 (s1)", CommitLevel::On, &[("s1", "p", "", 0), ("s2", "p", "async", 0)], None)
+    trace(
+        "FIRST 1 (s1)",
+        CommitLevel::On,
+        &[("s1", "p", "", 0), ("s2", "p", "async", 0)],
+        None,
+    )
 }
 
 fn cascade() -> CommitTrace {
-    let standbys = [("s1", "p", "async", 40), ("s2", "s1", "async", 0), ("s3", "p", "async", 0)];
+    let standbys = [
+        ("s1", "p", "async", 40),
+        ("s2", "s1", "async", 0),
+        ("s3", "p", "async", 0),
+    ];
     let mut trace = trace("", CommitLevel::On, &standbys, Some(450));
     trace.plan.standbys[0].region = Some("us".parse().unwrap());
     trace
 }
 
 fn direct() -> CommitTrace {
-    let mut trace = CommitTrace { clock: TraceClock::ClientRelay, ..first_1() };
+    let mut trace = CommitTrace {
+        clock: TraceClock::ClientRelay,
+        ..first_1()
+    };
     trace.events.retain(|event| event.standby().is_none());
     trace
 }
@@ -90,7 +138,13 @@ fn lab_with(traces: &[CommitTrace]) -> Lab {
     let last = traces.last().unwrap();
     let mut lab = models::live(last.plan.standbys.len() as u32, &last.at_commit.rule);
     let reported_at = lab.shared.now;
-    lab.shared.traces = traces.iter().map(|trace| CommitTrace { reported_at, ..trace.clone() }).collect();
+    lab.shared.traces = traces
+        .iter()
+        .map(|trace| CommitTrace {
+            reported_at,
+            ..trace.clone()
+        })
+        .collect();
     lab.shared.now = reported_at.plus_ms(700);
     lab
 }
@@ -103,17 +157,31 @@ fn focused() -> View {
 
 #[test]
 fn small_screen_keeps_each_stage_of_an_asynchronous_standby() {
-    let mut trace = trace("", CommitLevel::On, &[("s1", "p", "async", 0), ("s2", "p", "async", 0)], Some(450));
+    let mut trace = trace(
+        "",
+        CommitLevel::On,
+        &[("s1", "p", "async", 0), ("s2", "p", "async", 0)],
+        Some(450),
+    );
     // s1 has reported two stages in one reply.
-    trace.events.retain(|event| event.message != TraceMessage::Flushed || event.standby() != Some(&name("s1")));
+    trace
+        .events
+        .retain(|event| event.message != TraceMessage::Flushed || event.standby() != Some(&name("s1")));
     let script = replab::scenario::load("01").unwrap().script;
     let explains_replies = |step: &Step| matches!(&step.kind, StepKind::Observe(text) if text.contains("flushes"));
     let mut lab = lab_with(&[trace]);
-    lab.shared.script = reads(&script, script.steps.iter().position(explains_replies).unwrap()).shared.script;
+    lab.shared.script = reads(&script, script.steps.iter().position(explains_replies).unwrap())
+        .shared
+        .script;
 
     let drawn = picture(&lab, &view(), (80, 24));
     let diagram = drawn.split_once(" text ").unwrap().0;
-    assert!(["written", "flushed", "replayed"].iter().all(|stage| diagram.contains(stage)), "{drawn}");
+    assert!(
+        ["written", "flushed", "replayed"]
+            .iter()
+            .all(|stage| diagram.contains(stage)),
+        "{drawn}"
+    );
 }
 
 #[test]
@@ -121,20 +189,73 @@ fn the_last_required_reply_releases_the_commit() {
     use CommitLevel::{Local, Off, On, RemoteApply, RemoteWrite};
     let cases = [
         ("", On, ["async"; 3], 450, "waited for its own disk, and for no standby"),
-        ("FIRST 1 (s1)", Off, ["sync", "async", "async"], 50, "waited for nothing"),
-        ("FIRST 1 (s1)", Local, ["sync", "async", "async"], 450, "and for no standby"),
-        ("FIRST 1 (s1)", RemoteWrite, ["sync", "async", "async"], 62_000, "\"written\" of s1"),
-        ("FIRST 1 (s1)", On, ["sync", "async", "async"], 62_000, "\"flushed\" of s1"),
-        ("FIRST 1 (s1)", RemoteApply, ["sync", "async", "async"], 62_000, "\"replayed\" of s1"),
-        ("FIRST 2 (s2, s3, s1)", On, ["potential", "sync", "sync"], 62_000, "\"flushed\" of s3"),
-        ("ANY 1 (s1, s3)", On, ["quorum", "async", "quorum"], 62_000, "\"flushed\" of s3"),
+        (
+            "FIRST 1 (s1)",
+            Off,
+            ["sync", "async", "async"],
+            50,
+            "waited for nothing",
+        ),
+        (
+            "FIRST 1 (s1)",
+            Local,
+            ["sync", "async", "async"],
+            450,
+            "and for no standby",
+        ),
+        (
+            "FIRST 1 (s1)",
+            RemoteWrite,
+            ["sync", "async", "async"],
+            62_000,
+            "\"written\" of s1",
+        ),
+        (
+            "FIRST 1 (s1)",
+            On,
+            ["sync", "async", "async"],
+            62_000,
+            "\"flushed\" of s1",
+        ),
+        (
+            "FIRST 1 (s1)",
+            RemoteApply,
+            ["sync", "async", "async"],
+            62_000,
+            "\"replayed\" of s1",
+        ),
+        (
+            "FIRST 2 (s2, s3, s1)",
+            On,
+            ["potential", "sync", "sync"],
+            62_000,
+            "\"flushed\" of s3",
+        ),
+        (
+            "ANY 1 (s1, s3)",
+            On,
+            ["quorum", "async", "quorum"],
+            62_000,
+            "\"flushed\" of s3",
+        ),
         ("ANY 2 (*)", On, ["quorum"; 3], 62_000, "\"flushed\" of s3"),
         ("ANY 3 (*)", On, ["quorum"; 3], 62_000, "\"flushed\" of s1"),
         // A connection that is no standby of the lab has confirmed it.
-        ("ANY 1 (s1, other)", On, ["quorum", "async", "async"], 30_000, "was not observed"),
+        (
+            "ANY 1 (s1, other)",
+            On,
+            ["quorum", "async", "async"],
+            30_000,
+            "was not observed",
+        ),
     ];
     for (rule, level, [s1, s2, s3], ok_us, expected) in cases {
-        let trace = trace(rule, level, &[("s1", "p", s1, 30), ("s2", "p", s2, 10), ("s3", "p", s3, 20)], Some(ok_us));
+        let trace = trace(
+            rule,
+            level,
+            &[("s1", "p", s1, 30), ("s2", "p", s2, 10), ("s3", "p", s3, 20)],
+            Some(ok_us),
+        );
         let summary = trace.summary(trace.reported_at);
         assert!(summary.contains(expected), "{rule}, {level}: {summary}");
     }
@@ -144,12 +265,25 @@ fn the_last_required_reply_releases_the_commit() {
 fn a_blocked_commit_names_the_missing_replies() {
     let cases = [
         ("FIRST 1 (s1)", ["", "async", ""], "the reply \"flushed\" of s1."),
-        ("FIRST 2 (s1, s2, s3)", ["", "sync", ""], "1 more reply \"flushed\", of s1 or s3."),
+        (
+            "FIRST 2 (s1, s2, s3)",
+            ["", "sync", ""],
+            "1 more reply \"flushed\", of s1 or s3.",
+        ),
         ("ANY 3 (*)", ["", "quorum", ""], "the replies \"flushed\" of s1 and s3."),
-        ("FIRST 1 (s9)", ["async"; 3], "1 more reply: too few standbys match FIRST 1 (s9)."),
+        (
+            "FIRST 1 (s9)",
+            ["async"; 3],
+            "1 more reply: too few standbys match FIRST 1 (s9).",
+        ),
     ];
     for (rule, [s1, s2, s3], expected) in cases {
-        let trace = trace(rule, CommitLevel::On, &[("s1", "p", s1, 0), ("s2", "p", s2, 0), ("s3", "p", s3, 0)], None);
+        let trace = trace(
+            rule,
+            CommitLevel::On,
+            &[("s1", "p", s1, 0), ("s2", "p", s2, 0), ("s3", "p", s3, 0)],
+            None,
+        );
         assert_eq!(
             trace.summary(trace.reported_at.plus_ms(7_000)),
             format!("The commit has waited 7.0 s for {expected}")
@@ -162,7 +296,10 @@ fn the_model_keeps_two_traces_and_follows_a_blocked_one() {
     let mut lab = simulated::Lab::opened(2, None, 0);
     lab.finish_startup();
     let report = |lab: &mut simulated::Lab, op, trace| {
-        lab.msg(Msg::Reached(op, Milestone::Traced(Box::new(CommitTrace { op, ..trace }))));
+        lab.msg(Msg::Reached(
+            op,
+            Milestone::Traced(Box::new(CommitTrace { op, ..trace })),
+        ));
     };
     let mut ops = Vec::new();
     for trace in [any_1(), first_1(), blocked()] {
@@ -174,8 +311,15 @@ fn the_model_keeps_two_traces_and_follows_a_blocked_one() {
     assert!(lab.command("trace").is_empty() && lab.last_message().contains("still open"));
     report(&mut lab, ops[0], any_1());
     report(&mut lab, ops[2], first_1());
-    assert_eq!(lab.model.shared.traces.iter().map(|trace| trace.op).collect::<Vec<_>>(), ops[1..]);
-    assert!(lab.last_message().contains("of s1 released the commit"), "{}", lab.last_message());
+    assert_eq!(
+        lab.model.shared.traces.iter().map(|trace| trace.op).collect::<Vec<_>>(),
+        ops[1..]
+    );
+    assert!(
+        lab.last_message().contains("of s1 released the commit"),
+        "{}",
+        lab.last_message()
+    );
 }
 
 #[test]
@@ -189,10 +333,20 @@ fn diagrams() {
     ];
     for (case, traces) in cases {
         for size in SIZES {
-            assert_snapshot!(format!("{case}_{}x{}", size.0, size.1), picture(&lab_with(&traces), &focused(), size));
+            assert_snapshot!(
+                format!("{case}_{}x{}", size.0, size.1),
+                picture(&lab_with(&traces), &focused(), size)
+            );
         }
     }
-    let ascii = picture(&lab_with(&[blocked(), first_1()]), &View { glyphs: Glyphs::Ascii, ..focused() }, SIZES[0]);
+    let ascii = picture(
+        &lab_with(&[blocked(), first_1()]),
+        &View {
+            glyphs: Glyphs::Ascii,
+            ..focused()
+        },
+        SIZES[0],
+    );
     assert_snapshot!("ascii_80x24", ascii);
 }
 
@@ -205,7 +359,10 @@ fn the_key_traces_and_the_arrows_step() {
     for event in &trace.events {
         view.handle_input(&lab, KeyInput::Key(Key::Down));
         let (sentence, drawn) = (trace.describe_event(event), picture(&lab, &view, SIZES[0]));
-        assert!(crate::readable::words(&drawn).contains(&sentence), "{sentence}\n{drawn}");
+        assert!(
+            crate::readable::words(&drawn).contains(&sentence),
+            "{sentence}\n{drawn}"
+        );
         if trace.releasing_reply() == Some(event) {
             assert_snapshot!("step_80x24", drawn);
         }
@@ -218,11 +375,17 @@ fn the_key_traces_and_the_arrows_step() {
 #[test]
 fn diagrams_fit_every_screen() {
     let names: Vec<String> = (1..=16).map(|n| format!("s{n}")).collect();
-    let standbys: Vec<Standby> =
-        names.iter().map(|n| (n.as_str(), "p", if n == "s16" { "sync" } else { "async" }, 1)).collect();
+    let standbys: Vec<Standby> = names
+        .iter()
+        .map(|n| (n.as_str(), "p", if n == "s16" { "sync" } else { "async" }, 1))
+        .collect();
     let many = trace("FIRST 1 (s16)", CommitLevel::On, &standbys, Some(3_000));
     assert!(picture(&lab_with(std::slice::from_ref(&many)), &focused(), SIZES[0]).contains("✔ flushed"));
-    for lab in [lab_with(&[cascade(), many]), lab_with(&[blocked(), cascade()]), lab_with(&[direct(), blocked()])] {
+    for lab in [
+        lab_with(&[cascade(), many]),
+        lab_with(&[blocked(), cascade()]),
+        lab_with(&[direct(), blocked()]),
+    ] {
         for size in [(60, 16), (79, 20), (80, 24), (111, 31), (250, 70)] {
             for arrow in [0, 1, 5, 40, 1_000] {
                 let mut view = focused();
@@ -237,8 +400,13 @@ fn diagrams_fit_every_screen() {
 fn wal(start: u64, records: &[(u32, u8, u32)]) -> (Vec<u8>, Vec<Lsn>) {
     let (mut bytes, mut ends) = (Vec::new(), Vec::new());
     for &(xid, manager, length) in records {
-        let mut record =
-            [&length.to_le_bytes()[..], &xid.to_le_bytes(), &8_u64.to_le_bytes(), &[0x80, manager, 0, 0]].concat();
+        let mut record = [
+            &length.to_le_bytes()[..],
+            &xid.to_le_bytes(),
+            &8_u64.to_le_bytes(),
+            &[0x80, manager, 0, 0],
+        ]
+        .concat();
         record.resize(length.next_multiple_of(8) as usize, 0xAB);
         for word in record.chunks(8) {
             let at = start + bytes.len() as u64;

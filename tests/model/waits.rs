@@ -21,19 +21,32 @@ impl Lab {
 
     fn promote(&mut self, node: &str) {
         self.command(&format!("promote {node}"));
-        self.complete_last(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() });
+        self.complete_last(OpOutput::Promoted {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names: String::new(),
+        });
     }
 
     /// A sample of each node: p with all its standbys level and this rule, but for those that last replied this many milliseconds ago.
     fn observe_all(&mut self, rule: &str, silent: &[(&str, i64)]) {
-        let standbys: Vec<String> = self.model.first_group().node_names().skip(1).map(ToString::to_string).collect();
+        let standbys: Vec<String> = self
+            .model
+            .first_group()
+            .node_names()
+            .skip(1)
+            .map(ToString::to_string)
+            .collect();
         let word = if rule.starts_with("ANY") { "quorum" } else { "sync" };
         let rows = standbys.iter().map(|s| {
             let listed = rule.contains(s.as_str());
             let age = silent.iter().find(|(n, _)| n == s).map_or(1, |(_, ms)| *ms);
             row(s, if listed { word } else { "async" }, age)
         });
-        let p = Sample { senders: rows.collect(), ..primary_with_rule(rule) };
+        let p = Sample {
+            senders: rows.collect(),
+            ..primary_with_rule(rule)
+        };
         self.observe("p", p);
         for standby in &standbys {
             self.observe(standby, self::standby(100));
@@ -42,16 +55,35 @@ impl Lab {
 
     /// p lists commits that have waited for this many milliseconds; its standbys as they were.
     fn waiting(&mut self, ages_ms: &[i64]) {
-        let mut p = self.model.first_group().node(&name("p")).unwrap().sample.clone().unwrap();
-        p.waiting = ages_ms.iter().zip(1..).map(|(ms, n)| crate::support::simulated::waiting(n, *ms)).collect();
+        let mut p = self
+            .model
+            .first_group()
+            .node(&name("p"))
+            .unwrap()
+            .sample
+            .clone()
+            .unwrap();
+        p.waiting = ages_ms
+            .iter()
+            .zip(1..)
+            .map(|(ms, n)| crate::support::simulated::waiting(n, *ms))
+            .collect();
         self.observe("p", p);
     }
 
     /// The writer misses answers for so long.
     fn in_flight(&mut self, ages_ms: &[u64]) {
-        let flight = |(ms, client): (&u64, u32)| InFlight { client, seq: 7, age_us: ms * 1_000 };
+        let flight = |(ms, client): (&u64, u32)| InFlight {
+            client,
+            seq: 7,
+            age_us: ms * 1_000,
+        };
         let waiting = ages_ms.iter().zip(1..).map(flight).collect();
-        self.msg(Msg::Pulse(WriterPulse { interval_us: 250_000, waiting, ..WriterPulse::default() }));
+        self.msg(Msg::Pulse(WriterPulse {
+            interval_us: 250_000,
+            waiting,
+            ..WriterPulse::default()
+        }));
     }
 
     fn needs(&self) -> (String, bool) {
@@ -60,7 +92,10 @@ impl Lab {
     }
 
     fn link(&self, node: &str) -> LinkStatus {
-        self.model.first_group().standby_status(self.model.first_group().node(&name(node)).unwrap()).link
+        self.model
+            .first_group()
+            .standby_status(self.model.first_group().node(&name(node)).unwrap())
+            .link
     }
 
     fn value(&self, condition: &str) -> bool {
@@ -81,12 +116,20 @@ fn row(name: &str, sync: &str, reply_age_ms: i64) -> SenderRow {
 fn two_primaries() -> Lab {
     let mut lab = Lab::live(2);
     lab.command("sync any 1 (s1, s2)");
-    lab.complete_last(OpOutput::Rule { names: "ANY 1 (s1, s2)".into() });
+    lab.complete_last(OpOutput::Rule {
+        names: "ANY 1 (s1, s2)".into(),
+    });
     lab.command("target p");
     lab.command_ok("cut p | s1 s2");
     lab.observe_all("ANY 1 (s1, s2)", &[("s1", 700), ("s2", 700)]);
     lab.promote("s1");
-    lab.observe("s1", Sample { timeline: 2, ..primary_with_rule("") });
+    lab.observe(
+        "s1",
+        Sample {
+            timeline: 2,
+            ..primary_with_rule("")
+        },
+    );
     let p = Sample {
         senders: vec![row("s1", "quorum", 3_000), row("s2", "quorum", 3_000)],
         ..primary_with_rule("ANY 1 (s1, s2)")
@@ -101,7 +144,10 @@ fn status_refers_to_the_server_the_clients_use() {
     let mut lab = two_primaries();
     lab.in_flight(&[2_100, 2_100]);
     assert_eq!(
-        (lab.model.first_group().primary.clone(), lab.model.first_group().write_target_name()),
+        (
+            lab.model.first_group().primary.clone(),
+            lab.model.first_group().write_target_name()
+        ),
         (Some(name("s1")), Some(&name("p")))
     );
     assert!(lab.model.first_group().has_other_primary());
@@ -117,17 +163,29 @@ fn status_refers_to_the_server_the_clients_use() {
         words.contains("p. There, a commit returns when any 1 of s1, s2 has flushed it. None answers: commits wait."),
         "{words}"
     );
-    assert!(matches!(lab.link("s2"), LinkStatus::LastKnown { ms, .. } if ms >= 3_000), "{:?}", lab.link("s2"));
+    assert!(
+        matches!(lab.link("s2"), LinkStatus::LastKnown { ms, .. } if ms >= 3_000),
+        "{:?}",
+        lab.link("s2")
+    );
     let countdown = lab.model.first_group().sync_standby_countdown().unwrap();
     assert_eq!((countdown.by, countdown.on), (name("p"), name("s2")));
-    for condition in ["rule = ANY 1 (s1, s2)", "waiting = 2", "longest_wait >= 2s", "streaming = 0"] {
+    for condition in [
+        "rule = ANY 1 (s1, s2)",
+        "waiting = 2",
+        "longest_wait >= 2s",
+        "streaming = 0",
+    ] {
         assert!(lab.value(condition), "{condition}");
     }
     assert!(lab.logged("2 commits wait for a synchronous standby (1 of s1, s2): done on p, not acknowledged"));
     // What the panel shows is what its keys act on.
     for (command, on) in [("cancel", "p"), ("sync off", "p")] {
         let effects = lab.command(command);
-        assert!(format!("{effects:?}").contains(&format!("node: NodeName(\"{on}\")")), "{command}: {effects:?}");
+        assert!(
+            format!("{effects:?}").contains(&format!("node: NodeName(\"{on}\")")),
+            "{command}: {effects:?}"
+        );
         lab.complete_last(if command == "cancel" {
             OpOutput::Sessions(2)
         } else {
@@ -144,12 +202,28 @@ fn no_standby_streams_across_a_cut() {
     let mut lab = two_primaries();
     for age in [4_000, 9_000, 30_000] {
         lab.wait_ms(5_000);
-        lab.observe("p", Sample { senders: vec![row("s2", "quorum", age)], ..primary_with_rule("ANY 1 (s1, s2)") });
-        assert!(matches!(lab.link("s2"), LinkStatus::LastKnown { .. }), "{age}: {:?}", lab.link("s2"));
+        lab.observe(
+            "p",
+            Sample {
+                senders: vec![row("s2", "quorum", age)],
+                ..primary_with_rule("ANY 1 (s1, s2)")
+            },
+        );
+        assert!(
+            matches!(lab.link("s2"), LinkStatus::LastKnown { .. }),
+            "{age}: {:?}",
+            lab.link("s2")
+        );
     }
     assert!(!lab.logged("s2 streams from p"));
     lab.command_ok("heal p s2");
-    lab.observe("p", Sample { senders: vec![row("s2", "quorum", 1)], ..primary_with_rule("ANY 1 (s1, s2)") });
+    lab.observe(
+        "p",
+        Sample {
+            senders: vec![row("s2", "quorum", 1)],
+            ..primary_with_rule("ANY 1 (s1, s2)")
+        },
+    );
     assert!(lab.logged("s2 streams from p"));
 }
 
@@ -182,32 +256,60 @@ fn commit_waits_only_for_required_standbys() {
             lab.command_ok(fault);
         }
         lab.observe_all(rule, silent);
-        let mut p = lab.model.first_group().node(&name("p")).unwrap().sample.clone().unwrap();
+        let mut p = lab
+            .model
+            .first_group()
+            .node(&name("p"))
+            .unwrap()
+            .sample
+            .clone()
+            .unwrap();
         p.senders.retain(|r| !gone.contains(&r.name.as_str()));
         lab.observe("p", p);
         lab.needs()
     };
     let summary = |text: &str, held| (text.to_owned(), held);
     // s2 was just cut: p needs s1, which is healthy, and isn't blocked.
-    assert_eq!(needs("ANY 1 (s1, s2)", 2, &["cut p s2"], &[], &[]), summary("s1", false));
-    assert_eq!(needs("ANY 1 (s1, s2)", 2, &["cut p s2"], &[("s2", 2_000)], &[]), summary("s1", false));
+    assert_eq!(
+        needs("ANY 1 (s1, s2)", 2, &["cut p s2"], &[], &[]),
+        summary("s1", false)
+    );
+    assert_eq!(
+        needs("ANY 1 (s1, s2)", 2, &["cut p s2"], &[("s2", 2_000)], &[]),
+        summary("s1", false)
+    );
     assert_eq!(needs("ANY 1 (s1, s2)", 2, &[], &[], &[]), summary("1 of s1, s2", false));
     assert_eq!(needs("ANY 2 (s1, s2)", 2, &["cut p s2"], &[], &[]), summary("s2", true));
-    assert_eq!(needs("ANY 2 (s1, s2, s3)", 3, &["cut p | s2 s3"], &[], &[]), summary("1 of s2, s3", true));
-    assert_eq!(needs("ANY 2 (s1, s2, s3)", 3, &["cut p s3"], &[], &["s2"]), summary("1 of s2, s3", true));
+    assert_eq!(
+        needs("ANY 2 (s1, s2, s3)", 3, &["cut p | s2 s3"], &[], &[]),
+        summary("1 of s2, s3", true)
+    );
+    assert_eq!(
+        needs("ANY 2 (s1, s2, s3)", 3, &["cut p s3"], &[], &["s2"]),
+        summary("1 of s2, s3", true)
+    );
     // A rule that names the server itself never waits for it.
-    assert_eq!(needs("ANY 1 (p, s1, s2)", 2, &["cut p s1"], &[], &["s2"]), summary("1 of s1, s2", true));
+    assert_eq!(
+        needs("ANY 1 (p, s1, s2)", 2, &["cut p s1"], &[], &["s2"]),
+        summary("1 of s1, s2", true)
+    );
     assert_eq!(needs("FIRST 1 (s1)", 2, &["cut p s1"], &[], &[]), summary("s1", true));
     assert_eq!(needs("FIRST 1 (s1)", 2, &[], &[], &["s1"]), summary("s1", true));
     assert_eq!(needs("FIRST 1 (s1)", 2, &[], &[], &[]), summary("s1", false));
-    assert_eq!(needs("FIRST 2 (s1, s2)", 2, &["cut p s1"], &[], &["s2"]), summary("s1 and s2", true));
+    assert_eq!(
+        needs("FIRST 2 (s1, s2)", 2, &["cut p s1"], &[], &["s2"]),
+        summary("s1 and s2", true)
+    );
     assert_eq!(
         needs("FIRST 2 (s1, s2, s3)", 3, &["cut p s1"], &[], &["s2", "s3"]),
         summary("s1 and 1 of s2, s3", true)
     );
     assert_eq!(needs("", 2, &["cut p s1"], &[], &[]), summary("", false));
     // More than there are.
-    assert_eq!(needs("ANY 3 (s1, s2)", 2, &[], &[], &["s2"]), summary("s2 and another standby", true));
+    assert_eq!(
+        needs("ANY 3 (s1, s2)", 2, &[], &[], &["s2"]),
+        summary("s2 and another standby", true)
+    );
 }
 
 /// At 100 writes a second some commit is always in flight, and none waits.
@@ -220,26 +322,39 @@ fn wait_is_shown_when_long_or_blocked() {
         lab.in_flight(&[u64::try_from(age).unwrap()]);
         lab.wait_ms(200);
         assert_eq!(
-            (lab.model.first_group().blocked_commits(), lab.model.first_group().commits_awaiting_standby().len()),
+            (
+                lab.model.first_group().blocked_commits(),
+                lab.model.first_group().commits_awaiting_standby().len()
+            ),
             (vec![], 1),
             "{age}"
         );
     }
     lab.waiting(&[700, 20]);
-    assert_eq!(lab.model.first_group().blocked_commits().len(), 1, "the one that is long");
+    assert_eq!(
+        lab.model.first_group().blocked_commits().len(),
+        1,
+        "the one that is long"
+    );
     assert!(
-        lab.last_message().contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
+        lab.last_message()
+            .contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
         "{}",
         lab.last_message()
     );
     lab.waiting(&[20]);
-    assert_eq!(lab.last_message(), "no commit is blocked any more", "one is always in flight");
+    assert_eq!(
+        lab.last_message(),
+        "no commit is blocked any more",
+        "one is always in flight"
+    );
     // Blocked by a fault: reported without delay.
     lab.command_ok("cut p | s1 s2");
     lab.waiting(&[20]);
     assert_eq!(lab.model.first_group().blocked_commits().len(), 1);
     assert!(
-        lab.last_message().contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
+        lab.last_message()
+            .contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
         "{}",
         lab.last_message()
     );
@@ -269,7 +384,12 @@ fn missing_reply_is_a_wait_when_long_or_the_link_is_cut() {
     lab.in_flight(&[120]);
     lab.command_ok("cut client p");
     assert_eq!(
-        lab.model.first_group().blocked_commits().iter().map(|w| (w.client.as_str(), w.listed)).collect::<Vec<_>>(),
+        lab.model
+            .first_group()
+            .blocked_commits()
+            .iter()
+            .map(|w| (w.client.as_str(), w.listed))
+            .collect::<Vec<_>>(),
         [("client 1", false)]
     );
 }
@@ -292,17 +412,28 @@ fn no_standby_is_caught_up_with_a_dead_primary() {
     for node in ["s1", "s2"] {
         lab.observe(node, sample(Role::Standby, 100));
     }
-    assert_eq!((lab.link("s1"), behind(&lab)), (LinkStatus::Disconnected, vec![(None, None, false); 2]));
+    assert_eq!(
+        (lab.link("s1"), behind(&lab)),
+        (LinkStatus::Disconnected, vec![(None, None, false); 2])
+    );
     assert!(!lab.value("replay_lag(s1) = 0") && !lab.value("replay_lag(s1) > 0"));
 }
 
 #[test]
 fn standbys_follow_where_there_are_any() {
     let mut lab = Lab::live(1);
-    assert!(lab.model.first_group().describe_rule().contains("Standbys follow later"));
+    assert!(
+        lab.model
+            .first_group()
+            .describe_rule()
+            .contains("Standbys follow later")
+    );
     lab.observe("p", primary_with_rule(""));
     let words = lab.model.first_group().describe_rule();
-    assert!(words.contains("No standby is connected") && !words.contains("follow"), "{words}");
+    assert!(
+        words.contains("No standby is connected") && !words.contains("follow"),
+        "{words}"
+    );
 }
 
 /// What is reported of the rule names the server that has it.
@@ -311,7 +442,10 @@ fn rule_status_names_its_server() {
     let mut lab = two_primaries();
     lab.command("sync off");
     lab.complete_last(OpOutput::Rule { names: String::new() });
-    assert_eq!(lab.last_message(), "the rule is off: commits return when p has flushed them");
+    assert_eq!(
+        lab.last_message(),
+        "the rule is off: commits return when p has flushed them"
+    );
     let words = lab.model.first_group().describe_rule();
     assert!(
         words.starts_with("A commit returns when p has flushed it. Standbys follow later. If p dies and"),
@@ -325,13 +459,24 @@ fn rule_status_names_its_server() {
     );
     lab.command("terminate");
     lab.complete_last(OpOutput::Sessions(1));
-    assert_eq!(lab.last_message(), "1 session ended: its client never learns that the commit is there");
+    assert_eq!(
+        lab.last_message(),
+        "1 session ended: its client never learns that the commit is there"
+    );
     lab.command("sync any 1 (p, s1, s2)");
-    assert!(lab.logged("p is the server itself, not one of its standbys"), "{}", lab.last_message());
+    assert!(
+        lab.logged("p is the server itself, not one of its standbys"),
+        "{}",
+        lab.last_message()
+    );
     // s1 is the lab's primary; here it is a name like any other.
     lab.command_ok("freeze p");
     let words = "p is frozen: connections stay open, and no commit returns until p is thawed or the clients go to another server";
-    assert!(lab.model.first_group().describe_rule().starts_with(words), "{}", lab.model.first_group().describe_rule());
+    assert!(
+        lab.model.first_group().describe_rule().starts_with(words),
+        "{}",
+        lab.model.first_group().describe_rule()
+    );
 }
 
 /// A namesake on the server where the clients are is reported there, and not of the lab's primary.
@@ -350,20 +495,36 @@ fn namesake_is_reported_on_the_server_the_clients_use() {
         invalidated: None,
         copy: None,
     };
-    let other = SenderRow { pid: 99, ..row("s2", "quorum", 1) };
-    let own = SenderRow { pid: 12, ..row("s2", "quorum", 3_000) };
+    let other = SenderRow {
+        pid: 99,
+        ..row("s2", "quorum", 1)
+    };
+    let own = SenderRow {
+        pid: 12,
+        ..row("s2", "quorum", 3_000)
+    };
     lab.observe(
         "p",
-        Sample { senders: vec![own, other], slots: vec![slot("s2", 12)], ..primary_with_rule("ANY 1 (s1, s2)") },
+        Sample {
+            senders: vec![own, other],
+            slots: vec![slot("s2", 12)],
+            ..primary_with_rule("ANY 1 (s1, s2)")
+        },
     );
     let text = "Another connection to p is called s2 too, and PostgreSQL counts both.";
     assert!(lab.logged(text), "{}", lab.last_message());
     let words = lab.model.first_group().describe_rule();
-    assert!(words.contains(text) && words.contains("any 1 of s1, s2, another s2"), "{words}");
+    assert!(
+        words.contains(text) && words.contains("any 1 of s1, s2, another s2"),
+        "{words}"
+    );
     assert!(!words.contains("None answers"), "{words}");
     assert_eq!(lab.needs(), ("another s2".to_owned(), false));
     lab.command("target s1");
-    assert!(!lab.model.first_group().describe_rule().contains(text), "s1 has no such connection");
+    assert!(
+        !lab.model.first_group().describe_rule().contains(text),
+        "s1 has no such connection"
+    );
 }
 
 /// If the writer is pinned to a server, another primary doesn't help.
@@ -372,11 +533,17 @@ fn writes_that_wait_for_a_server_name_it() {
     let mut lab = Lab::live(2);
     lab.command_ok("kill p");
     lab.command("write 5");
-    assert_eq!(lab.last_message(), "write 5: p does not answer; the writes wait until p or another primary takes them");
+    assert_eq!(
+        lab.last_message(),
+        "write 5: p does not answer; the writes wait until p or another primary takes them"
+    );
     lab.command("target p");
     lab.promote("s1");
     lab.command("write 5");
-    assert_eq!(lab.last_message(), "write 5: p does not answer; the writes wait until p takes them");
+    assert_eq!(
+        lab.last_message(),
+        "write 5: p does not answer; the writes wait until p takes them"
+    );
 }
 
 /// Frozen, with a failover counting down: the screen says what ends that.
@@ -394,7 +561,10 @@ fn no_countdown_when_no_heartbeat_can_arrive() {
     for fault in ["freeze p", "kill p"] {
         let mut lab = Lab::live(2);
         lab.command_ok("follow s2 s1");
-        let below = Sample { senders: vec![row("s2", "async", 1)], ..standby(100) };
+        let below = Sample {
+            senders: vec![row("s2", "async", 1)],
+            ..standby(100)
+        };
         lab.observe("s1", below);
         lab.command_ok(fault);
         lab.wait_ms(2_000);
@@ -405,7 +575,9 @@ fn no_countdown_when_no_heartbeat_can_arrive() {
         };
         lab.observe("s2", quiet(2_000));
         assert_eq!(
-            lab.model.first_group().receiver_countdown(lab.model.first_group().node(&name("s2")).unwrap()),
+            lab.model
+                .first_group()
+                .receiver_countdown(lab.model.first_group().node(&name("s2")).unwrap()),
             None,
             "{fault}"
         );

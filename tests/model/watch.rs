@@ -16,12 +16,21 @@ use crate::support::simulated::{Lab, brought_up, name, sample, standby};
 /// "1 tea; 2 milk" is two rows, and "1 tea; ..." a truncated result. "?" is no answer, and "!text" an error.
 fn answer(text: &str) -> WatchAnswer {
     if text == "?" || text.starts_with('!') {
-        return WatchAnswer::Failed { error: text.strip_prefix('!').map(str::to_owned), read_ms_ago: 250 };
+        return WatchAnswer::Failed {
+            error: text.strip_prefix('!').map(str::to_owned),
+            read_ms_ago: 250,
+        };
     }
     let rows = text.split("; ").filter(|row| !["", "..."].contains(row));
-    let rows: Vec<Vec<_>> = rows.map(|row| row.split(' ').map(|value| Some(value.to_owned())).collect()).collect();
+    let rows: Vec<Vec<_>> = rows
+        .map(|row| row.split(' ').map(|value| Some(value.to_owned())).collect())
+        .collect();
     let columns = ["id", "item"].map(str::to_owned)[..rows.first().map_or(2, Vec::len)].to_vec();
-    WatchAnswer::Rows(RowSet { columns, rows, is_truncated: text.ends_with("...") })
+    WatchAnswer::Rows(RowSet {
+        columns,
+        rows,
+        is_truncated: text.ends_with("..."),
+    })
 }
 
 fn answers(lab: &Lab, texts: &[&str]) -> Vec<(NodeName, WatchAnswer)> {
@@ -48,7 +57,10 @@ fn watch(lab: &mut Lab, texts: &[&str]) {
 }
 
 fn change(lab: &mut Lab, texts: &[&str]) {
-    lab.msg(Msg::Watched(lab.model.shared.watch.as_ref().unwrap().id, answers(lab, texts)));
+    lab.msg(Msg::Watched(
+        lab.model.shared.watch.as_ref().unwrap().id,
+        answers(lab, texts),
+    ));
 }
 
 /// A line for each row: its key, and each server's cell, with `*` if it is marked.
@@ -71,7 +83,10 @@ fn compared(lab: &Lab) -> Vec<String> {
 #[test]
 fn rows_are_aligned_and_compared_with_the_primary() {
     let cases: &[(&[&str], &[&str])] = &[
-        (&["1 tea; 2 milk", "1 tea", "1 tea; 2 jam"], &["1|tea|tea|tea", "2|milk|-*|jam*"]),
+        (
+            &["1 tea; 2 milk", "1 tea", "1 tea; 2 jam"],
+            &["1|tea|tea|tea", "2|milk|-*|jam*"],
+        ),
         // A row that only a standby has.
         (&["2 b", "1 a; 2 b", "2 b"], &["1|-*|a|-*", "2|b|b|b"]),
         (&["9 c; 8 b", "8 b; 7 a"], &["9|c|-*", "8|b|b", "7|-*|a"]),
@@ -80,7 +95,10 @@ fn rows_are_aligned_and_compared_with_the_primary() {
         (&["120", "115", "120"], &["|120|115*|120"]),
         (&["120 x", "115 x"], &["|120, x|115, x*"]),
         // Without a unique first column, whole rows are counted.
-        (&["1 a; 1 a; 1 b", "1 a; 1 b"], &["|1, a|1, a", "|1, a|-*", "|1, b|1, b"]),
+        (
+            &["1 a; 1 a; 1 b", "1 a; 1 b"],
+            &["|1, a|1, a", "|1, a|-*", "|1, b|1, b"],
+        ),
         (&["1 a; 2 b", "1 a; ...", "?"], &["1|a|a|?", "2|b|?|?"]),
     ];
     for (results, expected) in cases {
@@ -113,7 +131,10 @@ fn watch_ends_with_off_and_reset_and_ignores_late_answers() {
     lab.msg(Msg::Watched(OpId(99), answers(&lab, &["1 b", "1 c"])));
     assert_eq!(compared(&lab), ["1|a|a"]);
     assert!(lab.command("watch DELETE FROM orders").is_empty() && lab.logged("`watch` takes one query"));
-    assert!(lab.model.redacted(|text| text == "a").shared.watch.is_none(), "viewers see no secret value");
+    assert!(
+        lab.model.redacted(|text| text == "a").shared.watch.is_none(),
+        "viewers see no secret value"
+    );
     assert!(lab.command("watch off").contains(&Effect::Watch(None)) && lab.model.shared.watch.is_none());
     watch(&mut lab, &["1 a", "1 a"]);
     lab.command("reset");
@@ -122,7 +143,10 @@ fn watch_ends_with_off_and_reset_and_ignores_late_answers() {
 
 fn snapshots(label: &str, lab: &Lab) {
     for (width, height) in [(80, 24), (160, 45)] {
-        assert_snapshot!(format!("{label}_{width}x{height}"), picture(&lab.model, &view(), (width, height)));
+        assert_snapshot!(
+            format!("{label}_{width}x{height}"),
+            picture(&lab.model, &view(), (width, height))
+        );
     }
 }
 
@@ -136,20 +160,36 @@ fn swapped_values_are_shown_with_their_history() {
     change(&mut lab, &["1 blue", "1 red"]);
     assert_eq!(compared(&lab), ["1|blue*|red*", "2|-|-"]);
     snapshots("swapped", &lab);
-    let plain = View { glyphs: Glyphs::Ascii, ..View::new(ColourMode::None, Shade::Dark) };
+    let plain = View {
+        glyphs: Glyphs::Ascii,
+        ..View::new(ColourMode::None, Shade::Dark)
+    };
     let drawn = picture(&lab.model, &plain, (80, 24));
-    assert!(drawn.contains("|! blue") && drawn.contains("|! red") && drawn.contains("was white"), "{drawn}");
+    assert!(
+        drawn.contains("|! blue") && drawn.contains("|! red") && drawn.contains("was white"),
+        "{drawn}"
+    );
 }
 
 #[test]
 fn unreadable_servers_are_unknown_or_have_an_age() {
-    let mut lab = cluster(&["1 tea", "1 tea", "1 tea", "!relation \"orders\" does not exist (SQLSTATE 42P01)"]);
+    let mut lab = cluster(&[
+        "1 tea",
+        "1 tea",
+        "1 tea",
+        "!relation \"orders\" does not exist (SQLSTATE 42P01)",
+    ]);
     lab.wait_ms(1_000);
     change(&mut lab, &["1 tea; 2 milk", "?", "1 tea; 2 milk"]);
     lab.state("s1", NodeState::Exited(None));
     lab.wait_ms(3_000);
     let drawn = picture(&lab.model, &view(), (160, 45));
-    assert!(["read 3.3 s ago", "unknown", "s3: relation"].iter().all(|part| drawn.contains(part)), "{drawn}");
+    assert!(
+        ["read 3.3 s ago", "unknown", "s3: relation"]
+            .iter()
+            .all(|part| drawn.contains(part)),
+        "{drawn}"
+    );
     snapshots("unreadable", &lab);
 }
 
@@ -161,8 +201,18 @@ fn differences_come_first_where_space_is_short() {
     texts[14] = &other;
     let lab = cluster(&texts);
     let drawn = picture(&lab.model, &view(), (80, 24));
-    assert!(["≠ jam", "◇ s14", "servers not shown", " more"].iter().all(|part| drawn.contains(part)), "{drawn}");
-    assert_eq!(lab.model.shared.watch.as_ref().unwrap().servers[&name("s14")].results.len(), 1);
+    assert!(
+        ["≠ jam", "◇ s14", "servers not shown", " more"]
+            .iter()
+            .all(|part| drawn.contains(part)),
+        "{drawn}"
+    );
+    assert_eq!(
+        lab.model.shared.watch.as_ref().unwrap().servers[&name("s14")]
+            .results
+            .len(),
+        1
+    );
 }
 
 proptest! {

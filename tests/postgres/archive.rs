@@ -22,7 +22,9 @@ everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
 
 async fn until_holds<R: Runtime>(harness: &mut Harness<R>, condition: &str) {
     let condition: Condition = condition.parse().unwrap();
-    harness.until_true(&condition.text, |m| condition.holds_with_value(m).0).await;
+    harness
+        .until_true(&condition.text, |m| condition.holds_with_value(m).0)
+        .await;
 }
 
 async fn run_all<R: Runtime>(harness: &mut Harness<R>, commands: &[&str]) {
@@ -40,19 +42,35 @@ async fn write_rows<R: Runtime>(harness: &mut Harness<R>, count: u64) {
 /// Compares the lab's listing with `ls`.
 async fn assert_listed<R: Runtime>(harness: &mut Harness<R>, node: &str) {
     let count = harness.model().archive.store.segment_count();
-    harness.command(&format!("shell {node} test $(ls \"$ARCHIVE\" | grep -c '^[0-9A-F]*$') = {count}")).await;
+    harness
+        .command(&format!(
+            "shell {node} test $(ls \"$ARCHIVE\" | grep -c '^[0-9A-F]*$') = {count}"
+        ))
+        .await;
 }
 
 #[track_caller]
 fn assert_logged<R: Runtime>(harness: &Harness<R>, text: &str) {
-    assert!(harness.journal().contains(text), "no `{text}` in\n{}", harness.journal());
+    assert!(
+        harness.journal().contains(text),
+        "no `{text}` in\n{}",
+        harness.journal()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn archive_faults_leave_writes_unarchived_until_healed() {
-    let topology = Topology { archive: ArchiveMode::On, ..Topology::primary_with_standbys(0) };
-    let writer = WriterPlan { paused: true, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(topology, writer).await else { return };
+    let topology = Topology {
+        archive: ArchiveMode::On,
+        ..Topology::primary_with_standbys(0)
+    };
+    let writer = WriterPlan {
+        paused: true,
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::of_processes(topology, writer).await else {
+        return;
+    };
     let lab = &mut harness;
     write_rows(lab, 10).await;
     until_holds(lab, "unarchived_writes = 10").await;
@@ -63,42 +81,82 @@ async fn archive_faults_leave_writes_unarchived_until_healed() {
     write_rows(lab, 7).await;
     lab.command("archive switch").await;
     assert_logged(lab, "p has not archived it: its archive_command fails");
-    assert_eq!((lab.model().unarchived_writes(), lab.model().faults().len()), (Some(27), 2));
+    assert_eq!(
+        (lab.model().unarchived_writes(), lab.model().faults().len()),
+        (Some(27), 2)
+    );
     until_holds(lab, "archiver(p) = failing").await;
-    assert_eq!(lab.psql("p", "SELECT failed_count > 0 FROM pg_stat_archiver").await, "t");
+    assert_eq!(
+        lab.psql("p", "SELECT failed_count > 0 FROM pg_stat_archiver").await,
+        "t"
+    );
     lab.command("archive heal p").await;
     until_holds(lab, "archive_holes = 1").await;
     assert_eq!(lab.model().unarchived_writes(), Some(27), "a restore stops at the hole");
     lab.command("heal").await;
-    assert_eq!((lab.model().unarchived_writes(), lab.model().faults().len()), (Some(0), 0));
+    assert_eq!(
+        (lab.model().unarchived_writes(), lab.model().faults().len()),
+        (Some(0), 0)
+    );
     assert_listed(lab, "p").await;
     harness.close().await;
 }
 
 async fn archiving_is_turned_on_for_old_and_new_nodes<R: Runtime>(mut harness: Harness<R>) {
     let lab = &mut harness;
-    assert!(lab.try_command("archive switch").await.unwrap_err().contains("archiving is off"));
+    assert!(
+        lab.try_command("archive switch")
+            .await
+            .unwrap_err()
+            .contains("archiving is off")
+    );
     run_all(lab, &["stop s2", "archive always"]).await;
     assert_logged(lab, "takes effect only when a server starts: `restart p`, `restart s1`");
-    run_all(lab, &["restart p", "start s2", "add s3", "add x fresh", "stop s1", "rejoin s1 rebuild"]).await;
+    run_all(
+        lab,
+        &[
+            "restart p",
+            "start s2",
+            "add s3",
+            "add x fresh",
+            "stop s1",
+            "rejoin s1 rebuild",
+        ],
+    )
+    .await;
     for node in ["p", "s1", "s2", "s3"] {
         assert_eq!(lab.psql(node, "SHOW archive_mode").await, "always", "{node}");
     }
     until_holds(lab, "archive_mode(x) = off").await;
-    lab.command("shell s3 pg_basebackup -D \"$BACKUPS/by hand\" -h $P_HOST -p $P_PORT -c fast --no-sync").await;
+    lab.command("shell s3 pg_basebackup -D \"$BACKUPS/by hand\" -h $P_HOST -p $P_PORT -c fast --no-sync")
+        .await;
     write_rows(lab, 5).await;
     lab.command("archive switch").await;
-    lab.until_true("the backup", |m| m.restorable().is_some_and(|r| r.backup.as_deref() == Some("by hand"))).await;
+    lab.until_true("the backup", |m| {
+        m.restorable().is_some_and(|r| r.backup.as_deref() == Some("by hand"))
+    })
+    .await;
     assert!(lab.model().archive.store.backups["by hand"].bytes > 10 << 20);
     assert_eq!(lab.model().unarchived_writes(), Some(0));
     // All four archive the same segments, and none takes the others' files for a conflict.
     for node in ["s1", "s2", "s3"] {
-        lab.until_psql(node, "SELECT archived_count > 0, failed_count FROM pg_stat_archiver", "t|0").await;
+        lab.until_psql(
+            node,
+            "SELECT archived_count > 0, failed_count FROM pg_stat_archiver",
+            "t|0",
+        )
+        .await;
     }
     run_all(lab, &["archive off", "restart p"]).await;
     assert_eq!(lab.psql("p", "SHOW archive_mode").await, "off");
-    run_all(lab, &["reset", "shell s1 touch \"$ARCHIVE/.x\" && test -z \"$(ls \"$ARCHIVE\")$(ls \"$BACKUPS\")\""])
-        .await;
+    run_all(
+        lab,
+        &[
+            "reset",
+            "shell s1 touch \"$ARCHIVE/.x\" && test -z \"$(ls \"$ARCHIVE\")$(ls \"$BACKUPS\")\"",
+        ],
+    )
+    .await;
     assert!(!lab.model().has_archive() && lab.model().archive.store.backups.is_empty());
     harness.close().await;
 }
@@ -106,7 +164,17 @@ async fn archiving_is_turned_on_for_old_and_new_nodes<R: Runtime>(mut harness: H
 async fn failover_leaves_a_hole_unless_standbys_archive<R: Runtime>(mut harness: Harness<R>) {
     let lab = &mut harness;
     for (mode, holes, unarchived) in [("on", 2, 25), ("always", 0, 0)] {
-        run_all(lab, &["reset", &format!("archive {mode}"), "restart p", "restart s1", "stop s2"]).await;
+        run_all(
+            lab,
+            &[
+                "reset",
+                &format!("archive {mode}"),
+                "restart p",
+                "restart s1",
+                "stop s2",
+            ],
+        )
+        .await;
         write_rows(lab, 3).await;
         run_all(lab, &["archive switch", "archive fail"]).await;
         for _ in 0..2 {
@@ -114,9 +182,11 @@ async fn failover_leaves_a_hole_unless_standbys_archive<R: Runtime>(mut harness:
             lab.command("archive switch").await;
         }
         let end = lab.psql("p", "SELECT pg_current_wal_lsn()").await;
-        lab.until_psql("s1", &format!("SELECT pg_last_wal_replay_lsn() > '{end}'"), "t").await;
+        lab.until_psql("s1", &format!("SELECT pg_last_wal_replay_lsn() > '{end}'"), "t")
+            .await;
         run_all(lab, &["kill p", "promote s1"]).await;
-        lab.until_true("the writer on s1", |m| m.writer.plan.target == m.primary).await;
+        lab.until_true("the writer on s1", |m| m.writer.plan.target == m.primary)
+            .await;
         write_rows(lab, 5).await;
         lab.command("archive switch").await;
         assert_eq!(lab.psql("s1", "SELECT failed_count FROM pg_stat_archiver").await, "0");
@@ -133,8 +203,17 @@ async fn failover_leaves_a_hole_unless_standbys_archive<R: Runtime>(mut harness:
 
 async fn standby_catches_up_from_the_archive<R: Runtime>(mut harness: Harness<R>) {
     let lab = &mut harness;
-    run_all(lab, &["archive on", "restart p", "set wal_keep_size 0", "set max_slot_wal_keep_size 1MB", "stop s1"])
-        .await;
+    run_all(
+        lab,
+        &[
+            "archive on",
+            "restart p",
+            "set wal_keep_size 0",
+            "set max_slot_wal_keep_size 1MB",
+            "stop s1",
+        ],
+    )
+    .await;
     for _ in 0..5 {
         write_rows(lab, 10).await;
         lab.command("archive switch").await;
@@ -162,7 +241,11 @@ async fn standby_catches_up_from_the_archive<R: Runtime>(mut harness: Harness<R>
 
 async fn full_store_stops_archiving<R: Runtime>(mut harness: Harness<R>) {
     let lab = &mut harness;
-    run_all(lab, &["archive on", "restart p", "archive limit 3MB", "set archive_timeout 1s"]).await;
+    run_all(
+        lab,
+        &["archive on", "restart p", "archive limit 3MB", "set archive_timeout 1s"],
+    )
+    .await;
     until_holds(lab, "archiver(p) = failing").await;
     assert_logged(lab, "the archive is full");
     assert!(!lab.model().heartbeat, "it would fill a segment each second");
@@ -179,20 +262,38 @@ async fn full_store_stops_archiving<R: Runtime>(mut harness: Harness<R>) {
     let asked = lab.model().shared.now;
     lab.command("archive limit 1GB").await;
     until_holds(lab, "archive_waiting(p) = 0").await;
-    assert!(lab.model().shared.now.ms_since(asked) < 20_000, "the archiver wasn't woken");
+    assert!(
+        lab.model().shared.now.ms_since(asked) < 20_000,
+        "the archiver wasn't woken"
+    );
     harness.close().await;
 }
 
 async fn archiving_by_hand_is_watched<R: Runtime>(mut harness: Harness<R>) {
     let lab = &mut harness;
     lab.psql("p", "ALTER SYSTEM SET archive_mode = on").await;
-    run_all(lab, &["set archive_command 'cp %p nowhere/%f' on p", "restart p", "archive switch"]).await;
+    run_all(
+        lab,
+        &[
+            "set archive_command 'cp %p nowhere/%f' on p",
+            "restart p",
+            "archive switch",
+        ],
+    )
+    .await;
     until_holds(lab, "archiver(p) = failing").await;
     assert!(lab.model().archive_warnings()[0].starts_with("p can't archive: pg_wal +"));
     assert!(lab.model().faults().is_empty() && lab.model().unarchived_writes().is_none());
     lab.command("set archive_command 'true' on p").await;
     until_holds(lab, "archiver(p) = working").await;
-    run_all(lab, &["set archive_command 'no-such-program' on p", "sql p SELECT txid_current(), pg_switch_wal()"]).await;
+    run_all(
+        lab,
+        &[
+            "set archive_command 'no-such-program' on p",
+            "sql p SELECT txid_current(), pg_switch_wal()",
+        ],
+    )
+    .await;
     lab.until_true("a warning", |m| !m.archive_warnings().is_empty()).await;
     harness.close().await;
 }
@@ -207,7 +308,10 @@ fn store_is_gone_after_kill_and_clean(backend: Backend) {
     lab.terminate(Signal::KILL);
     let left = env.leftovers(&lab.lab);
     let has_volume = left.iter().any(|one| one.starts_with("volume"));
-    assert!(!left.is_empty() && has_volume != matches!(backend, Backend::Process), "{left:?}");
+    assert!(
+        !left.is_empty() && has_volume != matches!(backend, Backend::Process),
+        "{left:?}"
+    );
     assert!(env.replab(&["clean", &lab.lab]).output().unwrap().status.success());
     env.assert_gone(&[lab.lab.clone()].into());
 }

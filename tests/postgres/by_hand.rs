@@ -30,13 +30,17 @@ fn streams_from(model: Model, node: &str, upstream: &str) -> bool {
 }
 
 async fn alter_system(harness: &mut Harness<impl Runtime>, node: &str, setting: &str, value: &str) {
-    harness.psql(node, &format!("ALTER SYSTEM SET {setting} = $${value}$$")).await;
+    harness
+        .psql(node, &format!("ALTER SYSTEM SET {setting} = $${value}$$"))
+        .await;
     harness.psql(node, "SELECT pg_reload_conf()").await;
 }
 
 async fn until_more_writes(harness: &mut Harness<impl Runtime>) {
     let acked = harness.model().ledger.counts().acked;
-    harness.until_true("more writes", |m| m.ledger.counts().acked > acked + 10).await;
+    harness
+        .until_true("more writes", |m| m.ledger.counts().acked > acked + 10)
+        .await;
 }
 
 async fn assert_nothing_is_lost(harness: &mut Harness<impl Runtime>) {
@@ -49,30 +53,52 @@ async fn assert_nothing_is_lost(harness: &mut Harness<impl Runtime>) {
 
 async fn sql_promotion_repointing_and_rule_are_followed<R: Runtime>(mut harness: Harness<R>) {
     alter_system(&mut harness, "p", "synchronous_standby_names", "FIRST 2 (s1, s2)").await;
-    harness.until_true("the rule", |m| status(m, "s2").sync_state == Some(SyncState::Sync)).await;
+    harness
+        .until_true("the rule", |m| status(m, "s2").sync_state == Some(SyncState::Sync))
+        .await;
     until_more_writes(&mut harness).await;
     harness.command("stop p").await;
     harness.psql("s1", "SELECT pg_promote()").await;
-    harness.until_true("s1 to be the primary", |m| m.primary == Some(name("s1"))).await;
+    harness
+        .until_true("s1 to be the primary", |m| m.primary == Some(name("s1")))
+        .await;
     until_more_writes(&mut harness).await;
 
     // To the server's own address, without a slot and under another name.
-    let (host, port) = harness.session.context.runtime.direct_address(&name("s1")).await.unwrap();
+    let (host, port) = harness
+        .session
+        .context
+        .runtime
+        .direct_address(&name("s1"))
+        .await
+        .unwrap();
     let password = harness.session.context.passwords.replication.reveal().to_owned();
     let conninfo = format!("host={host} port={port} user=replab_repl password={password} application_name=other");
     alter_system(&mut harness, "s2", "primary_slot_name", "").await;
     alter_system(&mut harness, "s2", "primary_conninfo", &conninfo).await;
     alter_system(&mut harness, "s1", "synchronous_standby_names", "other").await;
     let is_sync = |m: Model| streams_from(m, "s2", "s1") && status(m, "s2").sync_state == Some(SyncState::Sync);
-    harness.until_true("s2 to be the synchronous standby of s1", is_sync).await;
+    harness
+        .until_true("s2 to be the synchronous standby of s1", is_sync)
+        .await;
     until_more_writes(&mut harness).await;
-    assert!(!format!("{:?}", harness.session.lab).contains(&password), "the model has the password");
+    assert!(
+        !format!("{:?}", harness.session.lab).contains(&password),
+        "the model has the password"
+    );
 
     // The lab's commands continue from there.
     harness.command("rejoin p").await;
     harness.command("follow s2 p").await;
-    harness.until_true("s2 to follow p", |m| streams_from(m, "s2", "p")).await;
-    assert_eq!(harness.psql("p", "SELECT application_name FROM pg_stat_replication").await, "other");
+    harness
+        .until_true("s2 to follow p", |m| streams_from(m, "s2", "p"))
+        .await;
+    assert_eq!(
+        harness
+            .psql("p", "SELECT application_name FROM pg_stat_replication")
+            .await,
+        "other"
+    );
     harness.command("follow s2 s1").await;
     harness.until_true("s2 to be back", is_sync).await;
     until_more_writes(&mut harness).await;
@@ -82,7 +108,10 @@ async fn sql_promotion_repointing_and_rule_are_followed<R: Runtime>(mut harness:
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
     assert!(journal.contains("the rule on p is FIRST 2 (s1, s2) now"), "{journal}");
-    assert!(journal.contains("s2 is set to follow s1, as application_name other, without a slot"), "{journal}");
+    assert!(
+        journal.contains("s2 is set to follow s1, as application_name other, without a slot"),
+        "{journal}"
+    );
     assert!(!journal.contains("is a primary too"), "{journal}");
     harness.close().await;
 }
@@ -107,24 +136,45 @@ fn assert_shown(harness: &Harness<impl Runtime>, text: &str) {
 async fn a_standby_built_from_nothing_is_like_any_other<R: Runtime>(mut harness: Harness<R>) {
     harness.command("add s3 empty").await;
     assert_shown(&harness, "empty");
-    shell(&mut harness, "s3", "pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast --no-sync && pg_ctl start")
-        .await;
+    shell(
+        &mut harness,
+        "s3",
+        "pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast --no-sync && pg_ctl start",
+    )
+    .await;
     harness
-        .until_true("s3 to stream", |m| m.node(&name("s3")).unwrap().is_standby() && streams_from(m, "s3", "p"))
+        .until_true("s3 to stream", |m| {
+            m.node(&name("s3")).unwrap().is_standby() && streams_from(m, "s3", "p")
+        })
         .await;
     alter_system(&mut harness, "p", "synchronous_standby_names", "p").await;
-    harness.until_true("s3 to be sync", |m| status(m, "s3").sync_state == Some(SyncState::Sync)).await;
-    harness.until_true("guaranteed writes", |m| !m.ledger.guaranteed.is_empty()).await;
+    harness
+        .until_true("s3 to be sync", |m| status(m, "s3").sync_state == Some(SyncState::Sync))
+        .await;
+    harness
+        .until_true("guaranteed writes", |m| !m.ledger.guaranteed.is_empty())
+        .await;
     harness.command("cut p s3").await;
-    harness.until_true("commits to wait", |m| m.blocked_commits().iter().any(|commit| commit.listed)).await;
+    harness
+        .until_true("commits to wait", |m| {
+            m.blocked_commits().iter().any(|commit| commit.listed)
+        })
+        .await;
     harness.command("heal").await;
     until_more_writes(&mut harness).await;
     harness.command("switchover s3").await;
-    harness.until_true("all to follow s3", |m| ["p", "s1", "s2"].iter().all(|n| streams_from(m, n, "s3"))).await;
+    harness
+        .until_true("all to follow s3", |m| {
+            ["p", "s1", "s2"].iter().all(|n| streams_from(m, n, "s3"))
+        })
+        .await;
     until_more_writes(&mut harness).await;
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
-    assert!(journal.contains("s3 is set to follow p, as application_name p, without a slot"), "{journal}");
+    assert!(
+        journal.contains("s3 is set to follow p, as application_name p, without a slot"),
+        "{journal}"
+    );
     assert!(
         journal.contains("s3 has started from a base backup") && !journal.contains("doesn't guarantee"),
         "{journal}"
@@ -147,42 +197,76 @@ async fn a_failover_and_a_rewind_in_the_shell_are_followed<R: Runtime>(mut harne
         &format!("psql -c \"{repoint}\" -c 'ALTER SYSTEM RESET primary_slot_name' && pg_ctl reload"),
     )
     .await;
-    harness.until_true("s2 to follow s1", |m| streams_from(m, "s2", "s1")).await;
+    harness
+        .until_true("s2 to follow s1", |m| streams_from(m, "s2", "s1"))
+        .await;
 
     // The old primary comes back as it was: a split brain.
     shell(&mut harness, "p", "pg_ctl start && psql -c 'CREATE TABLE only_here ()'").await;
-    harness.until_true("a split brain", |m| m.split_brain_primaries().is_some()).await;
+    harness
+        .until_true("a split brain", |m| m.split_brain_primaries().is_some())
+        .await;
     assert_eq!(harness.model().write_target_name(), Some(&name("s1")));
     harness.psql("s1", "CHECKPOINT").await;
     let rewind =
         format!("pg_rewind -D $PGDATA --source-server \"{conninfo} dbname=postgres application_name=p\" -R --no-sync");
     let no_slot = "echo \"primary_slot_name = ''\" >> $PGDATA/postgresql.auto.conf";
-    shell(&mut harness, "p", &format!("pg_ctl stop && {rewind} && {no_slot} && pg_ctl start")).await;
-    harness.until_true("p to follow s1", |m| streams_from(m, "p", "s1") && m.faults().is_empty()).await;
+    shell(
+        &mut harness,
+        "p",
+        &format!("pg_ctl stop && {rewind} && {no_slot} && pg_ctl start"),
+    )
+    .await;
+    harness
+        .until_true("p to follow s1", |m| {
+            streams_from(m, "p", "s1") && m.faults().is_empty()
+        })
+        .await;
     assert_eq!(harness.psql("p", "SELECT to_regclass('only_here') IS NULL").await, "t");
     harness.command("switchover p").await;
-    harness.until_true("both to follow p", |m| streams_from(m, "s1", "p") && streams_from(m, "s2", "p")).await;
+    harness
+        .until_true("both to follow p", |m| {
+            streams_from(m, "s1", "p") && streams_from(m, "s2", "p")
+        })
+        .await;
     until_more_writes(&mut harness).await;
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
-    assert_eq!(journal.matches("p was shut down cleanly, by hand").count(), 2, "{journal}");
-    assert!(journal.contains("p was rewound by pg_rewind") && !journal.contains("went down unexpectedly"), "{journal}");
+    assert_eq!(
+        journal.matches("p was shut down cleanly, by hand").count(),
+        2,
+        "{journal}"
+    );
+    assert!(
+        journal.contains("p was rewound by pg_rewind") && !journal.contains("went down unexpectedly"),
+        "{journal}"
+    );
     harness.close().await;
 }
 
 async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness: Harness<R>) {
     let is = |state: &'static str| {
-        move |m: Model| m.worst_subscription(m.node(&name("x")).unwrap()).map_or("none", |(_, now)| now) == state
+        move |m: Model| {
+            m.worst_subscription(m.node(&name("x")).unwrap())
+                .map_or("none", |(_, now)| now)
+                == state
+        }
     };
     harness.command("remove s2").await;
     harness.command("add x fresh").await;
     for node in ["p", "x"] {
         harness.psql(node, "CREATE TABLE public.t (id int PRIMARY KEY)").await;
     }
-    harness.psql("p", "CREATE PUBLICATION pub FOR TABLE t; INSERT INTO t VALUES (1)").await;
-    let connection = "host=$P_HOST port=$P_PORT user=replab dbname=lab passfile=$PGPASSFILE";
-    shell(&mut harness, "x", &format!("psql -c \"CREATE SUBSCRIPTION sub CONNECTION '{connection}' PUBLICATION pub\""))
+    harness
+        .psql("p", "CREATE PUBLICATION pub FOR TABLE t; INSERT INTO t VALUES (1)")
         .await;
+    let connection = "host=$P_HOST port=$P_PORT user=replab dbname=lab passfile=$PGPASSFILE";
+    shell(
+        &mut harness,
+        "x",
+        &format!("psql -c \"CREATE SUBSCRIPTION sub CONNECTION '{connection}' PUBLICATION pub\""),
+    )
+    .await;
     harness.until_psql("x", "SELECT count(*) FROM t", "1").await;
     harness.until_true("streaming", is("streaming")).await;
     assert_shown(&harness, "←p streaming");
@@ -198,7 +282,12 @@ async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness:
     harness.until_true("no subscription", is("none")).await;
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
-    for text in ["x subscribes to p: sub", "sub on x fails", "sub on x is disabled", "sub on x is dropped"] {
+    for text in [
+        "x subscribes to p: sub",
+        "sub on x fails",
+        "sub on x is disabled",
+        "sub on x is dropped",
+    ] {
         assert!(journal.contains(text), "{text}\n{journal}");
     }
     harness.close().await;

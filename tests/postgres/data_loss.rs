@@ -15,7 +15,11 @@ use replab::runtime::{Provision as _, Runtime};
 type Id = (u32, u64);
 
 fn flat_out() -> WriterPlan {
-    WriterPlan { clients: 8, rate: Rate::Max, ..WriterPlan::default() }
+    WriterPlan {
+        clients: 8,
+        rate: Rate::Max,
+        ..WriterPlan::default()
+    }
 }
 
 everywhere! { flat_out();
@@ -56,9 +60,17 @@ fn acked_ids(report: &str) -> HashSet<Id> {
 fn unknown_ids(model: Model) -> HashSet<Id> {
     let ids = |(client, set): (&u32, &Ranges)| {
         let client = *client;
-        set.as_slice().iter().flat_map(move |(first, last)| (*first..=*last).map(move |seq| (client, seq))).collect()
+        set.as_slice()
+            .iter()
+            .flat_map(move |(first, last)| (*first..=*last).map(move |seq| (client, seq)))
+            .collect()
     };
-    model.ledger.unknown.iter().flat_map(|one| -> Vec<Id> { ids(one) }).collect()
+    model
+        .ledger
+        .unknown
+        .iter()
+        .flat_map(|one| -> Vec<Id> { ids(one) })
+        .collect()
 }
 
 /// What is in the table on a node, as `psql` prints it.
@@ -68,7 +80,9 @@ async fn rows<R: Runtime>(harness: &mut Harness<R>, node: &str) -> HashSet<Id> {
         let (client, seq) = line.split_once('|')?;
         Some((client.parse().ok()?, seq.parse().ok()?))
     };
-    text.lines().map(|line| row(line).unwrap_or_else(|| panic!("{line:?} is no row"))).collect()
+    text.lines()
+        .map(|line| row(line).unwrap_or_else(|| panic!("{line:?} is no row")))
+        .collect()
 }
 
 fn acked(model: Model) -> u64 {
@@ -107,7 +121,10 @@ async fn agree<R: Runtime>(harness: &mut Harness<R>, report: &Report) -> HashSet
 
 async fn agree_on<R: Runtime>(harness: &mut Harness<R>, primary: &str, report: &Report) -> HashSet<Id> {
     let acked = acked_ids(&report.json());
-    assert_eq!(acked.len() as u64, report.writes.acked + report.writes.acked_with_warning);
+    assert_eq!(
+        acked.len() as u64,
+        report.writes.acked + report.writes.acked_with_warning
+    );
     let there = rows(harness, primary).await;
     let lost: HashSet<Id> = acked.difference(&there).copied().collect();
     println!(
@@ -124,7 +141,10 @@ async fn agree_on<R: Runtime>(harness: &mut Harness<R>, primary: &str, report: &
 /// What s2 got before it was cut off, or while s1 was frozen, is stranded there.
 async fn held_by_s2<R: Runtime>(harness: &mut Harness<R>, report: &Report, lost: &HashSet<Id>) {
     let held = rows(harness, "s2").await;
-    assert_eq!(report.writes.stranded, lost.iter().filter(|id| held.contains(id)).count() as u64);
+    assert_eq!(
+        report.writes.stranded,
+        lost.iter().filter(|id| held.contains(id)).count() as u64
+    );
 }
 
 /// The lost writes are found again on the old primary, as soon as that answers.
@@ -133,8 +153,15 @@ async fn stranded_on_p<R: Runtime>(harness: &mut Harness<R>, lost: &HashSet<Id>)
     let report = verify(harness).await;
     let there = rows(harness, "p").await;
     let stranded = lost.iter().filter(|id| there.contains(id)).count() as u64;
-    assert_eq!((report.writes.lost, report.writes.stranded), (lost.len() as u64, stranded));
-    assert_eq!(stranded, lost.len() as u64, "p had acknowledged them all, so it must hold them");
+    assert_eq!(
+        (report.writes.lost, report.writes.stranded),
+        (lost.len() as u64, stranded)
+    );
+    assert_eq!(
+        stranded,
+        lost.len() as u64,
+        "p had acknowledged them all, so it must hold them"
+    );
 }
 
 /// Without a cut hardly anything: what was sent still arrives. What doesn't, the old primary has.
@@ -160,7 +187,11 @@ async fn loss_from_a_cut<R: Runtime>(mut harness: Harness<R>) {
     harness.command("cut p s2").await;
     wait_for_writes(&mut harness, 2_000).await;
     let report = fail_over(&mut harness, &[]).await;
-    assert!(report.writes.lost > 1_000, "the link was cut, and only {} are lost", report.writes.lost);
+    assert!(
+        report.writes.lost > 1_000,
+        "the link was cut, and only {} are lost",
+        report.writes.lost
+    );
     let lost = agree(&mut harness, &report).await;
     held_by_s2(&mut harness, &report, &lost).await;
     stranded_on_p(&mut harness, &lost).await;
@@ -171,10 +202,18 @@ async fn loss_from_a_frozen_standby<R: Runtime>(mut harness: Harness<R>) {
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("freeze s1").await;
     // Data already in socket buffers still arrives after the primary's death: they are filled first.
-    harness.psql("p", "CREATE TABLE filler AS SELECT g, repeat('x', 1000) AS x FROM generate_series(1, 40000) g").await;
+    harness
+        .psql(
+            "p",
+            "CREATE TABLE filler AS SELECT g, repeat('x', 1000) AS x FROM generate_series(1, 40000) g",
+        )
+        .await;
     wait_for_writes(&mut harness, 1_000).await;
     let report = fail_over(&mut harness, &["thaw s1"]).await;
-    assert!(report.writes.lost > 0, "s1 was frozen while 1000 writes were acknowledged");
+    assert!(
+        report.writes.lost > 0,
+        "s1 was frozen while 1000 writes were acknowledged"
+    );
     let lost = agree(&mut harness, &report).await;
     held_by_s2(&mut harness, &report, &lost).await;
     stranded_on_p(&mut harness, &lost).await;
@@ -185,10 +224,16 @@ async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
     harness.command("sync first 1 (s1)").await;
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("cut p s1").await;
-    harness.until_true("all clients wait", |m| m.commits_awaiting_standby().len() == 8).await;
+    harness
+        .until_true("all clients wait", |m| m.commits_awaiting_standby().len() == 8)
+        .await;
     let report = fail_over(&mut harness, &[]).await;
     assert_eq!((report.writes.lost, report.writes.acked_with_warning), (0, 0));
-    assert!(report.writes.unknown >= 8, "those that waited got no answer: {:?}", report.writes);
+    assert!(
+        report.writes.unknown >= 8,
+        "those that waited got no answer: {:?}",
+        report.writes
+    );
     assert!(agree(&mut harness, &report).await.is_empty());
     assert_eq!(harness.model().primary, Some(name("s1")));
     // They wait for nothing but an answer: on p's own disk they are.
@@ -199,29 +244,52 @@ async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
     let missing: Vec<&Id> = unknown.difference(&there).collect();
     assert!(missing.is_empty(), "{missing:?} of {unknown:?}");
     let on_s1 = rows(&mut harness, "s1").await;
-    println!("{} of the {} unknown ones are on s1 too", unknown.intersection(&on_s1).count(), unknown.len());
+    println!(
+        "{} of the {} unknown ones are on s1 too",
+        unknown.intersection(&on_s1).count(),
+        unknown.len()
+    );
     harness.close().await;
 }
 
 /// A guaranteed row is deleted outside the lab, which no rule can prevent: the lab must report the violation.
 async fn missing_guaranteed_write_fails_the_verdict<R: Runtime>(mut harness: Harness<R>) {
     harness.command("sync first 1 (s1)").await;
-    let some =
-        |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
+    let some = |m: Model| {
+        m.ledger
+            .guaranteed
+            .iter()
+            .find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)))
+    };
     // Writes acknowledged before two samples confirmed the rule aren't guaranteed.
     let (client, seq) = harness.until("a guaranteed write", some).await;
     harness.quiesce_writer().await;
     let report = verify(&mut harness).await;
     assert!(agree_on(&mut harness, "p", &report).await.is_empty());
-    harness.psql("p", &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}")).await;
+    harness
+        .psql(
+            "p",
+            &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}"),
+        )
+        .await;
     harness.command("verify").await;
     let report = Report::from_group(harness.model());
     let findings = ["1 lost write was guaranteed by the synchronous rule"];
-    assert_eq!((report.verdict.as_str(), &report.findings[..]), ("broken", &findings.map(str::to_owned)[..]));
+    assert_eq!(
+        (report.verdict.as_str(), &report.findings[..]),
+        ("broken", &findings.map(str::to_owned)[..])
+    );
     assert!(!report.is_success(), "the exit code hangs on this");
-    let lost: Vec<_> = report.lost_ids.iter().map(|(client, ids)| (*client, ids.as_slice().to_vec())).collect();
+    let lost: Vec<_> = report
+        .lost_ids
+        .iter()
+        .map(|(client, ids)| (*client, ids.as_slice().to_vec()))
+        .collect();
     assert_eq!((report.writes.lost, lost), (1, vec![(client, vec![(seq, seq)])]));
-    assert_eq!(agree_on(&mut harness, "p", &report).await, HashSet::from([(client, seq)]));
+    assert_eq!(
+        agree_on(&mut harness, "p", &report).await,
+        HashSet::from([(client, seq)])
+    );
     harness.close().await;
 }
 
@@ -230,16 +298,28 @@ async fn all_wait_behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("sync first 1 (s1)").await;
     wait_for_writes(harness, 500).await;
     harness.command("cut p | s1 s2").await;
-    harness.until_true("all clients wait", |m| m.commits_awaiting_standby().len() == 8).await;
+    harness
+        .until_true("all clients wait", |m| m.commits_awaiting_standby().len() == 8)
+        .await;
 }
 
 async fn waits_that_were_cancelled_are_lost<R: Runtime>(mut harness: Harness<R>) {
     all_wait_behind_a_cut(&mut harness).await;
     for more in 1..=5 {
         harness.command("cancel").await;
-        harness.until_true("acks with a warning", |m| m.ledger.counts().acked_with_warning >= 8 * more).await;
+        harness
+            .until_true("acks with a warning", |m| {
+                m.ledger.counts().acked_with_warning >= 8 * more
+            })
+            .await;
         // Ask the server, because the lab's last sample may predate the cancel.
-        harness.until_psql("p", "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'", "8").await;
+        harness
+            .until_psql(
+                "p",
+                "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'",
+                "8",
+            )
+            .await;
     }
     let report = fail_over(&mut harness, &[]).await;
     let lost = agree(&mut harness, &report).await;
@@ -247,7 +327,10 @@ async fn waits_that_were_cancelled_are_lost<R: Runtime>(mut harness: Harness<R>)
     let is_warned = |(client, seq): &Id| warned.get(client).is_some_and(|set| set.contains(*seq));
     // What waited first may have been in flight already: it arrives, and only its confirmation is cut.
     assert!(lost.len() >= 32 && lost.iter().all(is_warned), "{} lost", lost.len());
-    assert_eq!(harness.model().verification.as_ref().unwrap().lost_warned, lost.len() as u64);
+    assert_eq!(
+        harness.model().verification.as_ref().unwrap().lost_warned,
+        lost.len() as u64
+    );
     harness.close().await;
 }
 
@@ -272,7 +355,10 @@ async fn a_crash_alone_loses_what_was_not_flushed<R: Runtime>(mut harness: Harne
     harness.command("start p").await;
     wait_for_writes(&mut harness, 100).await;
     let report = verify(&mut harness).await;
-    assert_eq!(report.writes.lost, 0, "every one was flushed before it was acknowledged");
+    assert_eq!(
+        report.writes.lost, 0,
+        "every one was flushed before it was acknowledged"
+    );
     assert!(agree_on(&mut harness, "p", &report).await.is_empty());
     harness.command("commit off").await;
     // What the server had just written out when it was killed is there: not every crash loses something.
@@ -296,7 +382,10 @@ async fn lesson_07_loss_matches_psql<R: Runtime>(mut harness: Harness<R>) {
     harness.session.lab.shared.script = Some(replab::scenario::load("07").unwrap().script);
     harness
         .until_true("the lesson's end", |m| {
-            m.shared.script.as_ref().is_some_and(replab::model::lessons::script::Script::is_over)
+            m.shared
+                .script
+                .as_ref()
+                .is_some_and(replab::model::lessons::script::Script::is_over)
         })
         .await;
     let report = Report::from_group(harness.model());
@@ -314,24 +403,45 @@ async fn lesson_07_loss_matches_psql<R: Runtime>(mut harness: Harness<R>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn reinitialised_data_directory_ends_the_run() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), flat_out()).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), flat_out()).await else {
+        return;
+    };
     harness.until_true("acked writes", |m| acked(m) > 100).await;
     harness.quiesce_writer().await;
     harness.command("stop p").await;
     let (lab, p) = (harness.session.context.clone(), name("p"));
     harness.empty_data("p").await;
-    lab.runtime.write_files(&p, &[conf::superuser_password_file(&lab.passwords).unwrap()]).await.unwrap();
+    lab.runtime
+        .write_files(&p, &[conf::superuser_password_file(&lab.passwords).unwrap()])
+        .await
+        .unwrap();
     let made = lab.runtime.run(&p, &conf::initdb_job(&lab.key)).await.unwrap();
     assert_eq!(made.code, Some(0), "{}", made.output);
-    lab.runtime.write_files(&p, &conf::files_after_initdb(&p, &lab.passwords, &[], &[])).await.unwrap();
+    lab.runtime
+        .write_files(&p, &conf::files_after_initdb(&p, &lab.passwords, &[], &[]))
+        .await
+        .unwrap();
     drop(lab);
     harness.command("start p").await;
-    let text = |m: Model| m.shared.journal.entries().filter(|e| e.text.contains("p is another cluster now")).count();
+    let text = |m: Model| {
+        m.shared
+            .journal
+            .entries()
+            .filter(|e| e.text.contains("p is another cluster now"))
+            .count()
+    };
     harness.until_true("the lab to say so", |m| text(m) > 0).await;
     harness.command("verify").await;
     assert_eq!(text(harness.model()), 1, "{}", harness.journal());
     let report = Report::from_group(harness.model());
-    assert_eq!((report.verdict.as_str(), report.writes.lost, report.writes.stranded), ("unknown", 0, 0));
-    assert!(report.error.is_some_and(|why| why.starts_with("p is another cluster now")));
+    assert_eq!(
+        (report.verdict.as_str(), report.writes.lost, report.writes.stranded),
+        ("unknown", 0, 0)
+    );
+    assert!(
+        report
+            .error
+            .is_some_and(|why| why.starts_with("p is another cluster now"))
+    );
     assert_eq!(harness.run_to_end().await, replab::cli::exit::ENGINE);
 }

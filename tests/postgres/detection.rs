@@ -34,21 +34,50 @@ const RECEIVER: &str = "SELECT count(*) FROM pg_stat_wal_receiver WHERE status =
 
 /// From now until `psql` counts no row any more on the node that counts down, compared with its countdown. Who counted down meanwhile.
 async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdown, rows: &str) -> String {
-    let (began, left) = (Instant::now(), Duration::from_millis(countdown.left_ms().expect("a timeout is set")));
+    let (began, left) = (
+        Instant::now(),
+        Duration::from_millis(countdown.left_ms().expect("a timeout is set")),
+    );
     println!("{countdown:?}");
     assert_eq!(countdown.timeout_ms, 5_000);
-    assert!(left < Duration::from_secs(5), "silence is counted from the last message: {left:?}");
+    assert!(
+        left < Duration::from_secs(5),
+        "silence is counted from the last message: {left:?}"
+    );
     let mut counting = BTreeSet::new();
     // The silence of interest lasts five seconds; a shorter one is just a busy server.
     let really = |c: &TimeoutCountdown| c.silent_ms > 2_000;
-    let mut on_sample =
-        |m: Model| counting.extend(m.link_timeout_countdowns().into_iter().filter(really).map(|c| c.by.to_string()));
-    while harness.psql_while(countdown.by.as_str(), rows, &mut on_sample).await.as_deref() != Ok("0") {
-        assert!(began.elapsed() < DEADLINE, "{} doesn't give up\n{}", countdown.by, harness.journal());
+    let mut on_sample = |m: Model| {
+        counting.extend(
+            m.link_timeout_countdowns()
+                .into_iter()
+                .filter(really)
+                .map(|c| c.by.to_string()),
+        )
+    };
+    while harness
+        .psql_while(countdown.by.as_str(), rows, &mut on_sample)
+        .await
+        .as_deref()
+        != Ok("0")
+    {
+        assert!(
+            began.elapsed() < DEADLINE,
+            "{} doesn't give up\n{}",
+            countdown.by,
+            harness.journal()
+        );
     }
     let took = began.elapsed();
-    println!("{} gave up on {} after {took:?}; the countdown showed {left:?}", countdown.by, countdown.on);
-    assert!(took.abs_diff(left) < SLACK, "{} gave up after {took:?}, not {left:?}", countdown.by);
+    println!(
+        "{} gave up on {} after {took:?}; the countdown showed {left:?}",
+        countdown.by, countdown.on
+    );
+    assert!(
+        took.abs_diff(left) < SLACK,
+        "{} gave up after {took:?}, not {left:?}",
+        countdown.by
+    );
     counting.into_iter().collect::<Vec<_>>().join(" ")
 }
 
@@ -59,49 +88,91 @@ async fn streams_again<R: Runtime>(harness: &mut Harness<R>) {
     let streams = |m: Model| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into());
     let sampled = |m: Model| m.node(&name("p")).unwrap().seen > Some(from);
     harness.until_true("s1 to stream", |m| sampled(m) && streams(m)).await;
-    harness.until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty()).await;
+    harness
+        .until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty())
+        .await;
 }
 
 async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut harness: Harness<R>) {
     harness.command("set wal_sender_timeout 5s").await;
     harness.command("set wal_receiver_timeout 5s").await;
-    harness.until_true("an acked write", |m| m.ledger.counts().acked > 20).await;
-    harness.until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty()).await;
+    harness
+        .until_true("an acked write", |m| m.ledger.counts().acked > 20)
+        .await;
+    harness
+        .until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty())
+        .await;
     harness.command("cut p s1").await;
-    let sender = harness.until("the sender's countdown", |m| m.sender_countdown(s1(m))).await;
-    assert_eq!(harness.psql("p", SENDER).await, "1", "PostgreSQL still calls it streaming");
-    assert!(matches!(harness.model().standby_status(s1(harness.model())).link, LinkStatus::LastKnown { .. }));
-    assert_eq!(noticed(&mut harness, sender, SENDER).await, "p s1", "neither hears the other");
-    harness.until_true("the row to go", |m| m.standby_status(s1(m)).link == LinkStatus::Disconnected).await;
-    harness.until_true("the sender's countdown to end", |m| m.sender_countdown(s1(m)).is_none()).await;
+    let sender = harness
+        .until("the sender's countdown", |m| m.sender_countdown(s1(m)))
+        .await;
+    assert_eq!(
+        harness.psql("p", SENDER).await,
+        "1",
+        "PostgreSQL still calls it streaming"
+    );
+    assert!(matches!(
+        harness.model().standby_status(s1(harness.model())).link,
+        LinkStatus::LastKnown { .. }
+    ));
+    assert_eq!(
+        noticed(&mut harness, sender, SENDER).await,
+        "p s1",
+        "neither hears the other"
+    );
+    harness
+        .until_true("the row to go", |m| {
+            m.standby_status(s1(m)).link == LinkStatus::Disconnected
+        })
+        .await;
+    harness
+        .until_true("the sender's countdown to end", |m| m.sender_countdown(s1(m)).is_none())
+        .await;
     harness.command("heal p s1").await;
     streams_again(&mut harness).await;
 
     // A frozen primary neither receives nor sends, so its standbys' receivers detect it.
     harness.command("freeze p").await;
-    let receiver = harness.until("the receiver's countdown", |m| m.receiver_countdown(s1(m))).await;
-    assert!(harness.model().sender_countdown(s1(harness.model())).is_none(), "a frozen primary times out no standby");
+    let receiver = harness
+        .until("the receiver's countdown", |m| m.receiver_countdown(s1(m)))
+        .await;
+    assert!(
+        harness.model().sender_countdown(s1(harness.model())).is_none(),
+        "a frozen primary times out no standby"
+    );
     assert_eq!(noticed(&mut harness, receiver, RECEIVER).await, "s1 s2");
     harness.command("thaw p").await;
-    harness.until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty()).await;
+    harness
+        .until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty())
+        .await;
     harness.close().await;
 }
 
 /// The side that still receives has no countdown.
 async fn one_way_cut_is_noticed_on_one_side<R: Runtime>(mut harness: Harness<R>) {
-    for setting in ["wal_sender_timeout 5s", "wal_receiver_timeout 5s", "wal_receiver_status_interval 1s"] {
+    for setting in [
+        "wal_sender_timeout 5s",
+        "wal_receiver_timeout 5s",
+        "wal_receiver_status_interval 1s",
+    ] {
         harness.command(&format!("set {setting}")).await;
     }
-    harness.until_true("acked writes", |m| m.ledger.counts().acked > 20).await;
+    harness
+        .until_true("acked writes", |m| m.ledger.counts().acked > 20)
+        .await;
     // p has s1's replies all the time; it learns that s1 gave up by the end of its connection.
     harness.command("cut p -> s1").await;
-    let receiver = harness.until("the receiver's countdown", |m| m.receiver_countdown(s1(m))).await;
+    let receiver = harness
+        .until("the receiver's countdown", |m| m.receiver_countdown(s1(m)))
+        .await;
     assert_eq!(noticed(&mut harness, receiver, RECEIVER).await, "s1");
     harness.command("heal p -> s1").await;
     streams_again(&mut harness).await;
     // s1 has all that p sends.
     harness.command("cut s1 -> p").await;
-    let sender = harness.until("the sender's countdown", |m| m.sender_countdown(s1(m))).await;
+    let sender = harness
+        .until("the sender's countdown", |m| m.sender_countdown(s1(m)))
+        .await;
     assert_eq!(noticed(&mut harness, sender, SENDER).await, "p");
     harness.command("heal s1 -> p").await;
     streams_again(&mut harness).await;
@@ -111,22 +182,43 @@ async fn one_way_cut_is_noticed_on_one_side<R: Runtime>(mut harness: Harness<R>)
 /// What the failure detector says at some moment of its countdown, against the moment at which it does take the primary for dead.
 async fn check_detector_countdown<R: Runtime>(mut harness: Harness<R>, fault: &str, cause: FailoverCause) {
     harness.command("auto-failover on timeout 3s no-fence").await;
-    let seen = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.detector.last_answered_at(&name(n)).is_some());
+    let seen = |m: Model| {
+        ["p", "s1", "s2"]
+            .iter()
+            .all(|n| m.detector.last_answered_at(&name(n)).is_some())
+    };
     harness.until_true("the first probes", seen).await;
-    harness.until_true("acked writes", |m| m.ledger.counts().acked > 20).await;
-    harness.until_true("nothing to count down", |m| m.ms_until_failover().is_none()).await;
+    harness
+        .until_true("acked writes", |m| m.ledger.counts().acked > 20)
+        .await;
+    harness
+        .until_true("nothing to count down", |m| m.ms_until_failover().is_none())
+        .await;
     harness.command(fault).await;
-    let (from, (reported, left)) =
-        harness.until("the countdown", |m| Some((m.shared.now, m.ms_until_failover()?))).await;
+    let (from, (reported, left)) = harness
+        .until("the countdown", |m| Some((m.shared.now, m.ms_until_failover()?)))
+        .await;
     let detected = harness.until("the failover", |m| m.handovers.last()?.detected).await;
     let took = Duration::from_millis(detected.ms_since(from));
     println!("{fault}: after {took:?}; the countdown showed {left} ms ({reported:?})");
-    assert_eq!((reported, harness.model().handovers[0].kind), (cause, HandoverKind::Failover(cause)));
+    assert_eq!(
+        (reported, harness.model().handovers[0].kind),
+        (cause, HandoverKind::Failover(cause))
+    );
     assert!(left < 3_000, "it counts from the last good answer: {left} ms");
-    assert!(took.abs_diff(Duration::from_millis(left)) < SLACK, "it took {took:?}, not {left} ms");
-    harness.until_true("the end of it", |m| m.active_handover().is_none()).await;
+    assert!(
+        took.abs_diff(Duration::from_millis(left)) < SLACK,
+        "it took {took:?}, not {left} ms"
+    );
+    harness
+        .until_true("the end of it", |m| m.active_handover().is_none())
+        .await;
     let handover = harness.model().handovers[0].clone();
-    assert!(handover.exact && handover.failed.is_none(), "{handover:?}\n{}", harness.journal());
+    assert!(
+        handover.exact && handover.failed.is_none(),
+        "{handover:?}\n{}",
+        harness.journal()
+    );
     harness.close().await;
 }
 

@@ -73,17 +73,24 @@ impl Lab {
 
     async fn prepare(&self) {
         let (progress, _phases) = mpsc::unbounded_channel();
-        self.runtime.prepare_templates(std::slice::from_ref(&self.template), &progress).await.expect("a template");
+        self.runtime
+            .prepare_templates(std::slice::from_ref(&self.template), &progress)
+            .await
+            .expect("a template");
         self.remember();
     }
 
     /// The template image is this test's own, and goes with it.
     fn remember(&self) {
-        self.image.get_or_init(|| self.runtime.template_image_id().expect("prepared"));
+        self.image
+            .get_or_init(|| self.runtime.template_image_id().expect("prepared"));
     }
 
     async fn up(&self, node: &NodeName) {
-        self.runtime.create(node, DataOrigin::Template(0), &[]).await.expect("created");
+        self.runtime
+            .create(node, DataOrigin::Template(0), &[])
+            .await
+            .expect("created");
         self.runtime.start(node).await.expect("started");
     }
 
@@ -93,7 +100,11 @@ impl Lab {
 
     /// When the node's container was started last.
     async fn started(&self, node: &NodeName) -> Option<String> {
-        let found = self.bare.inspect_container(&self.container(node), None).await.expect("it is there");
+        let found = self
+            .bare
+            .inspect_container(&self.container(node), None)
+            .await
+            .expect("it is there");
         found.state.and_then(|state| state.started_at)
     }
 
@@ -123,23 +134,43 @@ impl Lab {
     /// Creates an unrelated container.
     async fn decoy(&mut self, name: &str, image: &str) -> String {
         let options = CreateContainerOptionsBuilder::new().name(name).build();
-        let body = ContainerCreateBody { image: Some(image.to_owned()), ..ContainerCreateBody::default() };
-        let id = self.bare.create_container(Some(options), body).await.expect("a stranger").id;
+        let body = ContainerCreateBody {
+            image: Some(image.to_owned()),
+            ..ContainerCreateBody::default()
+        };
+        let id = self
+            .bare
+            .create_container(Some(options), body)
+            .await
+            .expect("a stranger")
+            .id;
         self.strangers.push(id.clone());
         id
     }
 
     /// How many containers, networks and volumes of this lab are on the engine.
     async fn left(&self) -> usize {
-        let all = docker::list_leftovers(&self.engine, owner::is_alive).await.expect("a list");
-        all.iter().filter(|one| one.owner.as_ref().is_some_and(|owner| owner.lab == self.owner.lab)).count()
+        let all = docker::list_leftovers(&self.engine, owner::is_alive)
+            .await
+            .expect("a list");
+        all.iter()
+            .filter(|one| one.owner.as_ref().is_some_and(|owner| owner.lab == self.owner.lab))
+            .count()
     }
 
     /// No node may have a volume but the lab's store: one without the lab's label would be left.
     async fn has_volumes(&self, node: &NodeName) -> bool {
-        let found = self.bare.inspect_container(&self.container(node), None).await.expect("inspected");
+        let found = self
+            .bare
+            .inspect_container(&self.container(node), None)
+            .await
+            .expect("inspected");
         let store = format!("replab-{}-store", self.owner.lab);
-        found.mounts.unwrap_or_default().iter().any(|mount| mount.name.as_ref() != Some(&store))
+        found
+            .mounts
+            .unwrap_or_default()
+            .iter()
+            .any(|mount| mount.name.as_ref() != Some(&store))
     }
 }
 
@@ -149,7 +180,11 @@ impl Drop for Lab {
         let (strangers, image) = (std::mem::take(&mut self.strangers), self.image.take());
         let tidy = async move {
             for id in strangers {
-                let options = RemoveContainerOptions { force: true, v: true, link: false };
+                let options = RemoveContainerOptions {
+                    force: true,
+                    v: true,
+                    link: false,
+                };
                 let _ = bare.remove_container(&id, Some(options)).await;
             }
             for left in docker::list_leftovers(&engine, owner::is_alive).await.expect("a list") {
@@ -163,7 +198,11 @@ impl Drop for Lab {
             }
         };
         let other = std::thread::spawn(|| {
-            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(tidy);
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .expect("a runtime")
+                .block_on(tidy);
         });
         if other.join().is_err() {
             eprintln!("lab {} wasn't tidied up", self.owner.lab);
@@ -241,11 +280,15 @@ async fn full_lifecycle(engine: &Engine, image: &docker::Image) {
 
 async fn template_is_created_once(lab: &Lab, engine: &Engine, image: &docker::Image) {
     let begun = Instant::now();
-    let owner = Owner { lab: "00000000".into(), ..lab.owner.clone() };
+    let owner = Owner {
+        lab: "00000000".into(),
+        ..lab.owner.clone()
+    };
     let other = DockerRuntime::new(owner, engine.clone(), image.clone());
     let (progress, mut text) = mpsc::unbounded_channel();
     let (one, two) = tokio::join!(
-        lab.runtime.prepare_templates(std::slice::from_ref(&lab.template), &progress),
+        lab.runtime
+            .prepare_templates(std::slice::from_ref(&lab.template), &progress),
         other.prepare_templates(std::slice::from_ref(&lab.template), &progress)
     );
     one.expect("a template");
@@ -283,7 +326,11 @@ async fn copies_start(lab: &Lab) {
         assert_eq!(query(port, "SELECT count(*) FROM seen").await, "1");
         assert_eq!(query(port, "SHOW data_checksums").await, "on");
     }
-    let err = lab.runtime.create(&names[0], DataOrigin::Template(0), &[]).await.expect_err("twice");
+    let err = lab
+        .runtime
+        .create(&names[0], DataOrigin::Template(0), &[])
+        .await
+        .expect_err("twice");
     assert!(err.to_string().contains("already"), "{err}");
 }
 
@@ -295,7 +342,11 @@ async fn free_space_methods_agree(lab: &Lab) {
 }
 
 async fn containers_are_confined(lab: &Lab) {
-    let found = lab.bare.inspect_container(&lab.container(&name("p")), None).await.expect("inspected");
+    let found = lab
+        .bare
+        .inspect_container(&lab.container(&name("p")), None)
+        .await
+        .expect("inspected");
     assert_confined(&found);
     let config = found.config.expect("config");
     let ports = found.network_settings.and_then(|net| net.ports).unwrap_or_default();
@@ -305,7 +356,10 @@ async fn containers_are_confined(lab: &Lab) {
     assert_eq!(bindings[0].host_port, Some(lab.port(&name("p")).await.to_string()));
     assert!(!lab.has_volumes(&name("p")).await);
     let reported = format!("{:?} {:?} {:?}", config.env, config.cmd, config.labels).to_lowercase();
-    assert!(!reported.contains("password") && reported.contains("replab.lab"), "{reported}");
+    assert!(
+        !reported.contains("password") && reported.contains("replab.lab"),
+        "{reported}"
+    );
 }
 
 async fn job(lab: &Lab, node: &NodeName, program: &str, args: &[&str]) -> String {
@@ -327,15 +381,35 @@ async fn jobs_run(lab: &mut Lab) {
     while lab.events.try_recv().is_ok() {}
     let text = job(lab, &s1, "pg_controldata", &["{data}"]).await;
     assert!(text.contains("shut down"), "{text}");
-    let err = lab.runtime.run(&s2, &NodeJob { program: "true".into(), limit: TIMEOUT, ..NodeJob::default() }).await;
-    assert!(err.expect_err("it is running").to_string().contains("the server is running"));
+    let err = lab
+        .runtime
+        .run(
+            &s2,
+            &NodeJob {
+                program: "true".into(),
+                limit: TIMEOUT,
+                ..NodeJob::default()
+            },
+        )
+        .await;
+    assert!(
+        err.expect_err("it is running")
+            .to_string()
+            .contains("the server is running")
+    );
     // After a kill postmaster.pid says 1, and pg_rewind starts the server for a moment: it must not fail on that.
     lab.runtime.kill(&s2).await.expect("killed");
     lab.until_state(&s2, NodeState::Exited(Some(137))).await;
     let left = job(lab, &s2, "pg_controldata", &["-D", "{data}"]).await;
     assert!(left.contains("in production"), "{left}");
     let from = "host=p user=postgres dbname=postgres";
-    let text = job(lab, &s2, "pg_rewind", &["--target-pgdata", "{data}", "--source-server", from]).await;
+    let text = job(
+        lab,
+        &s2,
+        "pg_rewind",
+        &["--target-pgdata", "{data}", "--source-server", from],
+    )
+    .await;
     assert!(text.contains("crash recovery"), "{text}");
     let endless = NodeJob {
         program: "sleep".into(),
@@ -345,13 +419,20 @@ async fn jobs_run(lab: &mut Lab) {
     };
     let err = lab.runtime.run(&s2, &endless).await.expect_err("too long");
     assert!(err.to_string().contains("1 s"), "{err}");
-    let failing =
-        NodeJob { program: "pg_controldata".into(), args: vec!["/no".into()], limit: TIMEOUT, ..NodeJob::default() };
+    let failing = NodeJob {
+        program: "pg_controldata".into(),
+        args: vec!["/no".into()],
+        limit: TIMEOUT,
+        ..NodeJob::default()
+    };
     assert_eq!(lab.runtime.run(&s2, &failing).await.expect("an end").code, Some(1));
     lab.runtime.start(&s2).await.expect("the server, not a job");
     assert_eq!(query(lab.port(&s2).await, "SELECT count(*) FROM seen").await, "1");
     let seen = lab.until_state(&s2, NodeState::Running).await;
-    let states = seen.iter().filter(|event| matches!(event, RuntimeEvent::State(..))).count();
+    let states = seen
+        .iter()
+        .filter(|event| matches!(event, RuntimeEvent::State(..)))
+        .count();
     assert_eq!(states, 1, "a job was reported as the server: {seen:?}");
     fresh_node(lab).await;
 }
@@ -359,11 +440,23 @@ async fn jobs_run(lab: &mut Lab) {
 /// An empty node, filled by a base backup over the direct address.
 async fn fresh_node(lab: &Lab) {
     let b = name("b");
-    let private = NodeFile { path: NodePath::Private("passfile".into()), text: "x\n".into() };
-    lab.runtime.create(&b, DataOrigin::Empty, &[private]).await.expect("created");
+    let private = NodeFile {
+        path: NodePath::Private("passfile".into()),
+        text: "x\n".into(),
+    };
+    lab.runtime
+        .create(&b, DataOrigin::Empty, &[private])
+        .await
+        .expect("created");
     let (host, port) = lab.runtime.direct_address(&name("p")).await.expect("an address");
     let from = format!("host={host} port={port} user=postgres");
-    job(lab, &b, "pg_basebackup", &["-D", "{data}", "-d", &from, "-R", "-c", "fast", "--no-sync"]).await;
+    job(
+        lab,
+        &b,
+        "pg_basebackup",
+        &["-D", "{data}", "-d", &from, "-R", "-c", "fast", "--no-sync"],
+    )
+    .await;
     lab.runtime.start(&b).await.expect("started");
     assert_eq!(query(lab.port(&b).await, "SELECT pg_is_in_recovery()").await, "t");
     assert!(!lab.has_volumes(&b).await);
@@ -372,17 +465,30 @@ async fn fresh_node(lab: &Lab) {
 async fn addresses_work(lab: &Lab) {
     let p = name("p");
     let peer = lab.runtime.relay_dial_target(&p).await.expect("an address");
-    let DialTarget::Tcp(peer) = peer else { panic!("{peer:?} is not an address") };
-    tokio::net::TcpStream::connect(peer).await.expect("the container's own address answers");
+    let DialTarget::Tcp(peer) = peer else {
+        panic!("{peer:?} is not an address")
+    };
+    tokio::net::TcpStream::connect(peer)
+        .await
+        .expect("the container's own address answers");
     let (site, host) = lab.runtime.relay_site_and_host().await.expect("an address");
-    let RelaySite::Host(listen_address) = site else { panic!("{site:?} isn't on the host") };
-    let listener = tokio::net::TcpListener::bind(listen_address.address()).await.expect("the gateway is ours");
+    let RelaySite::Host(listen_address) = site else {
+        panic!("{site:?} isn't on the host")
+    };
+    let listener = tokio::net::TcpListener::bind(listen_address.address())
+        .await
+        .expect("the gateway is ours");
     let port = listener.local_addr().expect("bound").port();
     // s1 is stopped: a job in it dials this host as a relay's peer would.
     let dial = format!("host={host} port={port} user=postgres connect_timeout=5");
     let s1 = name("s1");
     let args = vec!["-d".to_owned(), dial, "-c".to_owned(), "SELECT 1".to_owned()];
-    let job = NodeJob { program: "psql".into(), args, limit: TIMEOUT, ..NodeJob::default() };
+    let job = NodeJob {
+        program: "psql".into(),
+        args,
+        limit: TIMEOUT,
+        ..NodeJob::default()
+    };
     let (left, accepted) = tokio::join!(lab.runtime.run(&s1, &job), async {
         tokio::time::timeout(TIMEOUT, listener.accept()).await.map(drop)
     });
@@ -395,8 +501,13 @@ async fn decoys_survive(lab: &mut Lab, image: &docker::Image) {
     let one = lab.decoy(&near, &image.id).await;
     let inherits = lab.runtime.template_image_id().expect("prepared");
     let two = lab.decoy(&format!("{near}2"), &inherits).await;
-    let all = docker::list_leftovers(&lab.engine, owner::is_alive).await.expect("a list");
-    let ours: Vec<_> = all.iter().filter(|one| one.owner.as_ref() == Some(&lab.owner)).collect();
+    let all = docker::list_leftovers(&lab.engine, owner::is_alive)
+        .await
+        .expect("a list");
+    let ours: Vec<_> = all
+        .iter()
+        .filter(|one| one.owner.as_ref() == Some(&lab.owner))
+        .collect();
     assert_eq!(ours.len(), 6, "four containers, a network and a volume: {ours:?}");
     assert!(ours.iter().all(|one| one.alive));
     let template = docker::list_cached_images(&lab.engine).await.expect("a list");
@@ -408,19 +519,32 @@ async fn decoys_survive(lab: &mut Lab, image: &docker::Image) {
     println!("three destroyed with their network in {:?}", begun.elapsed());
     lab.runtime.destroy_all().await.expect("again is fine");
     for id in [one, two] {
-        let left = Leftover { kind: "container".into(), id: id.clone(), name: near.clone(), owner: None, alive: false };
+        let left = Leftover {
+            kind: "container".into(),
+            id: id.clone(),
+            name: near.clone(),
+            owner: None,
+            alive: false,
+        };
         docker::remove(&lab.engine, &left).await.expect_err("it isn't ours");
         lab.bare.inspect_container(&id, None).await.expect("the stranger lives");
     }
 }
 
 fn is_labelled(found: &bollard::models::ContainerInspectResponse, key: &str) -> bool {
-    found.config.iter().flat_map(|config| config.labels.iter()).any(|labels| labels.contains_key(key))
+    found
+        .config
+        .iter()
+        .flat_map(|config| config.labels.iter())
+        .any(|labels| labels.contains_key(key))
 }
 
 /// What a container may do and take, as the engine has it.
 fn assert_confined(found: &bollard::models::ContainerInspectResponse) {
-    let (config, host) = (found.config.clone().expect("config"), found.host_config.clone().expect("host config"));
+    let (config, host) = (
+        found.config.clone().expect("config"),
+        found.host_config.clone().expect("host config"),
+    );
     assert_eq!(config.user.as_deref(), Some("postgres"));
     assert_eq!(host.cap_drop, Some(vec!["ALL".to_owned()]));
     assert_eq!(host.security_opt, Some(vec!["no-new-privileges".to_owned()]));
@@ -435,9 +559,14 @@ impl Lab {
     async fn helper_from(&self, image: &str) -> (Leftover, bollard::models::ContainerInspectResponse) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            for left in docker::list_leftovers(&self.engine, owner::is_alive).await.expect("a list") {
+            for left in docker::list_leftovers(&self.engine, owner::is_alive)
+                .await
+                .expect("a list")
+            {
                 // It may be gone by now.
-                let Ok(found) = self.bare.inspect_container(&left.id, None).await else { continue };
+                let Ok(found) = self.bare.inspect_container(&left.id, None).await else {
+                    continue;
+                };
                 let is_node = left.kind == "container" && is_labelled(&found, "replab.node");
                 if !is_node && found.image.as_deref() == Some(image) {
                     return (left, found);
@@ -456,15 +585,31 @@ impl Lab {
             entrypoint: Some(["sh", "-c", script].map(str::to_owned).to_vec()),
             ..ContainerCreateBody::default()
         };
-        let made = self.bare.create_container(None::<CreateContainerOptions>, body).await.expect("a container").id;
+        let made = self
+            .bare
+            .create_container(None::<CreateContainerOptions>, body)
+            .await
+            .expect("a container")
+            .id;
         self.strangers.push(made.clone());
         self.bare.start_container(&made, None).await.expect("started");
         let mut end = self.bare.wait_container(&made, None::<WaitContainerOptions>);
         assert_eq!(end.next().await.expect("an end").expect("a good one").status_code, 0);
         let name = format!("replab-test-slow-{}", self.owner.lab);
-        let options = CommitContainerOptionsBuilder::new().container(&made).repo(&name).build();
-        let env = ["PATH=/usr/local/sbin:/usr/local/bin:/usr/bin:/bin", "PG_MAJOR="].map(str::to_owned).to_vec();
-        let config = ContainerConfig { env: Some(env), ..ContainerConfig::default() };
-        (self.bare.commit_container(options, config).await.expect("an image").id, name)
+        let options = CommitContainerOptionsBuilder::new()
+            .container(&made)
+            .repo(&name)
+            .build();
+        let env = ["PATH=/usr/local/sbin:/usr/local/bin:/usr/bin:/bin", "PG_MAJOR="]
+            .map(str::to_owned)
+            .to_vec();
+        let config = ContainerConfig {
+            env: Some(env),
+            ..ContainerConfig::default()
+        };
+        (
+            self.bare.commit_container(options, config).await.expect("an image").id,
+            name,
+        )
     }
 }

@@ -18,7 +18,11 @@ const CLIENTS: u32 = 4;
 const ROWS: &str = "SELECT count(*) FROM replab.writes";
 
 fn writer() -> WriterPlan {
-    WriterPlan { clients: CLIENTS, rate: Rate::PerSecond(400), ..WriterPlan::default() }
+    WriterPlan {
+        clients: CLIENTS,
+        rate: Rate::PerSecond(400),
+        ..WriterPlan::default()
+    }
 }
 
 everywhere! { writer();
@@ -50,23 +54,42 @@ async fn all_wait<R: Runtime>(harness: &mut Harness<R>) {
 async fn assert_all_blocked<R: Runtime>(harness: &mut Harness<R>, ms: u64, what: &str) {
     all_wait(harness).await;
     let (since, before) = (harness.model().shared.now, acked(harness.model()));
-    harness.until_true("time to pass", |m| m.shared.now.ms_since(since) > ms).await;
-    assert_eq!(acked(harness.model()), before, "{what}: a commit returned\n{}", harness.journal());
-    assert_eq!(harness.model().commits_awaiting_standby().len(), CLIENTS as usize, "{what}");
+    harness
+        .until_true("time to pass", |m| m.shared.now.ms_since(since) > ms)
+        .await;
+    assert_eq!(
+        acked(harness.model()),
+        before,
+        "{what}: a commit returned\n{}",
+        harness.journal()
+    );
+    assert_eq!(
+        harness.model().commits_awaiting_standby().len(),
+        CLIENTS as usize,
+        "{what}"
+    );
 }
 
 async fn commits_return<R: Runtime>(harness: &mut Harness<R>, what: &str) {
     let before = acked(harness.model());
-    harness.until_true(what, |m| acked(m) >= before + u64::from(3 * CLIENTS)).await;
+    harness
+        .until_true(what, |m| acked(m) >= before + u64::from(3 * CLIENTS))
+        .await;
 }
 
 /// How many of these rows `psql` finds on a node.
 async fn count_present<R: Runtime>(harness: &mut Harness<R>, node: &str, ids: &WriteIds) -> u64 {
     let ranges = ids.iter().flat_map(|(client, set)| {
-        set.as_slice().iter().map(move |(first, last)| format!("client = {client} AND seq BETWEEN {first} AND {last}"))
+        set.as_slice()
+            .iter()
+            .map(move |(first, last)| format!("client = {client} AND seq BETWEEN {first} AND {last}"))
     });
     let these = ranges.chain(["false".to_owned()]).collect::<Vec<_>>().join(" OR ");
-    harness.psql(node, &format!("SELECT count(*) FROM replab.writes WHERE {these}")).await.parse().unwrap()
+    harness
+        .psql(node, &format!("SELECT count(*) FROM replab.writes WHERE {these}"))
+        .await
+        .parse()
+        .unwrap()
 }
 
 /// A row of the table: what happens to the waiting commits, what their clients learn, and how the test continues.
@@ -102,11 +125,31 @@ impl Class {
 }
 
 const EVENTS: &[Event] = &[
-    Event { action: "cancel", class: Class::Warned, then: "" },
-    Event { action: "terminate", class: Class::Unknown, then: "" },
-    Event { action: "sync off", class: Class::Acked, then: "sync first 1 (s1)" },
-    Event { action: "stop p", class: Class::Unknown, then: "start p" },
-    Event { action: "kill p", class: Class::Unknown, then: "start p" },
+    Event {
+        action: "cancel",
+        class: Class::Warned,
+        then: "",
+    },
+    Event {
+        action: "terminate",
+        class: Class::Unknown,
+        then: "",
+    },
+    Event {
+        action: "sync off",
+        class: Class::Acked,
+        then: "sync first 1 (s1)",
+    },
+    Event {
+        action: "stop p",
+        class: Class::Unknown,
+        then: "start p",
+    },
+    Event {
+        action: "kill p",
+        class: Class::Unknown,
+        then: "start p",
+    },
 ];
 
 async fn client_outcomes_of_a_waiting_commit<R: Runtime>(mut harness: Harness<R>) {
@@ -126,19 +169,30 @@ async fn client_outcomes_of_a_waiting_commit<R: Runtime>(mut harness: Harness<R>
     client_disconnects(&mut harness).await;
     harness.command("thaw s1").await;
     commits_return(&mut harness, "commits after the thaw").await;
-    assert_eq!(harness.model().ledger.counts().failed, 0, "none of all this is a refusal");
+    assert_eq!(
+        harness.model().ledger.counts().failed,
+        0,
+        "none of all this is a refusal"
+    );
     harness.close().await;
 }
 
 /// A commit that waits is flushed, and no other session sees its row.
 async fn invisible<R: Runtime>(harness: &mut Harness<R>) {
     let waiting: i64 = harness
-        .psql("p", "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'IPC' AND wait_event = 'SyncRep'")
+        .psql(
+            "p",
+            "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'IPC' AND wait_event = 'SyncRep'",
+        )
         .await
         .parse()
         .unwrap();
     assert_eq!(waiting, i64::from(CLIENTS));
-    let rows: u64 = harness.psql("p", "SELECT count(*) FROM replab.writes").await.parse().unwrap();
+    let rows: u64 = harness
+        .psql("p", "SELECT count(*) FROM replab.writes")
+        .await
+        .parse()
+        .unwrap();
     assert_eq!(rows, acked(harness.model()), "only what was acknowledged is visible");
     let statuses = "SELECT string_agg(DISTINCT pg_xact_status(backend_xid::text::xid8), ' ') \
                     FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -154,12 +208,22 @@ async fn another_backend_dies<R: Runtime>(harness: &mut Harness<R>) {
                  WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() AND wait_event IS DISTINCT FROM 'SyncRep'";
     let pid = harness.psql("p", other).await.parse().unwrap();
     harness.kill_process_of("p", pid).await;
-    harness.until_true("unknown outcomes", |m| m.ledger.counts().unknown >= before.unknown + u64::from(CLIENTS)).await;
+    harness
+        .until_true("unknown outcomes", |m| {
+            m.ledger.counts().unknown >= before.unknown + u64::from(CLIENTS)
+        })
+        .await;
     let after = harness.model().ledger.counts();
-    assert_eq!((before.acked, before.acked_with_warning), (after.acked, after.acked_with_warning));
+    assert_eq!(
+        (before.acked, before.acked_with_warning),
+        (after.acked, after.acked_with_warning)
+    );
     harness
         .until_true("the lab to say so", |m| {
-            m.shared.journal.entries().any(|e| e.text.contains("a server process of p was"))
+            m.shared
+                .journal
+                .entries()
+                .any(|e| e.text.contains("a server process of p was"))
         })
         .await;
     harness.until_psql("p", "SELECT 1", "1").await;
@@ -178,11 +242,16 @@ const FIRES_WITHIN: Duration = Duration::from_secs(20);
 
 /// COMMIT inside DO: there statement_timeout does fire, and what it ends is the wait, not the commit.
 async fn a_timeout_in_a_procedure_fires<R: Runtime>(harness: &mut Harness<R>) {
-    harness.psql("p", "CREATE TABLE IF NOT EXISTS replab.probe (id int)").await;
+    harness
+        .psql("p", "CREATE TABLE IF NOT EXISTS replab.probe (id int)")
+        .await;
     harness.command("set statement_timeout 300ms on p").await;
     let body = "DO $$ BEGIN PERFORM set_config('synchronous_commit', 'on', false); \
                 INSERT INTO replab.probe VALUES (1); COMMIT; END $$";
-    let reported = harness.psql_within(FIRES_WITHIN, "p", body).await.expect("statement_timeout is 300 ms");
+    let reported = harness
+        .psql_within(FIRES_WITHIN, "p", body)
+        .await
+        .expect("statement_timeout is 300 ms");
     assert!(reported.contains(CANCELLED), "{reported}");
     harness.command("set statement_timeout 0 on p").await;
     harness.until_psql("p", "SELECT count(*) FROM replab.probe", "1").await;
@@ -199,7 +268,9 @@ async fn timeouts_do_not_fire<R: Runtime>(harness: &mut Harness<R>) {
         // Timers start with a statement or transaction, so release the current waiters and let the next ones start under the timeout.
         let warned = harness.model().ledger.counts().acked_with_warning + u64::from(CLIENTS);
         harness.command("cancel").await;
-        harness.until_true("new writes", |m| m.ledger.counts().acked_with_warning >= warned).await;
+        harness
+            .until_true("new writes", |m| m.ledger.counts().acked_with_warning >= warned)
+            .await;
         assert_all_blocked(harness, 900, timeout).await;
         harness.command(&format!("set {timeout} 0 on p")).await;
     }
@@ -212,15 +283,30 @@ async fn client_disconnects<R: Runtime>(harness: &mut Harness<R>) {
     let before = harness.model().ledger.unknown.clone();
     harness.command("pause").await;
     harness.command("target s2").await;
-    harness.until_true("no answer", |m| m.ledger.counts().pending == 0).await;
+    harness
+        .until_true("no answer", |m| m.ledger.counts().pending == 0)
+        .await;
     let gone = replab::model::work::ledger::ids_difference(&harness.model().ledger.unknown, &before);
-    assert_eq!(gone.values().map(replab::model::basics::ranges::Ranges::count).sum::<u64>(), u64::from(CLIENTS));
+    assert_eq!(
+        gone.values()
+            .map(replab::model::basics::ranges::Ranges::count)
+            .sum::<u64>(),
+        u64::from(CLIENTS)
+    );
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-    assert_eq!(harness.psql("p", waiting).await, CLIENTS.to_string(), "they keep waiting");
+    assert_eq!(
+        harness.psql("p", waiting).await,
+        CLIENTS.to_string(),
+        "they keep waiting"
+    );
     assert_eq!(count_present(harness, "p", &gone).await, 0, "no session sees the rows");
     harness.command("sync off").await;
     harness.until_psql("p", waiting, "0").await;
-    assert_eq!(count_present(harness, "p", &gone).await, u64::from(CLIENTS), "released, they are there");
+    assert_eq!(
+        count_present(harness, "p", &gone).await,
+        u64::from(CLIENTS),
+        "released, they are there"
+    );
     for command in ["sync first 1 (s1)", "target primary", "resume"] {
         harness.command(command).await;
     }
@@ -231,17 +317,35 @@ async fn check_event<R: Runtime>(harness: &mut Harness<R>, event: &Event) {
     let before = harness.model().ledger.counts();
     harness.command(event.action).await;
     let wanted = event.class.count(before) + u64::from(CLIENTS);
-    harness.until_true(event.action, |m| event.class.count(m.ledger.counts()) >= wanted).await;
+    harness
+        .until_true(event.action, |m| event.class.count(m.ledger.counts()) >= wanted)
+        .await;
     let after = harness.model().ledger.counts();
-    for other in [Class::Acked, Class::Warned, Class::Unknown].into_iter().filter(|c| *c != event.class) {
-        assert_eq!(other.count(before), other.count(after), "{}: {other:?} too", event.action);
+    for other in [Class::Acked, Class::Warned, Class::Unknown]
+        .into_iter()
+        .filter(|c| *c != event.class)
+    {
+        assert_eq!(
+            other.count(before),
+            other.count(after),
+            "{}: {other:?} too",
+            event.action
+        );
     }
     if event.then.starts_with("start") {
         harness.command(event.then).await;
     }
     let ids = event.class.ids(harness.model());
-    let all = ids.values().map(replab::model::basics::ranges::Ranges::count).sum::<u64>();
-    assert_eq!(count_present(harness, "p", &ids).await, all, "{}: the rows are there, locally", event.action);
+    let all = ids
+        .values()
+        .map(replab::model::basics::ranges::Ranges::count)
+        .sum::<u64>();
+    assert_eq!(
+        count_present(harness, "p", &ids).await,
+        all,
+        "{}: the rows are there, locally",
+        event.action
+    );
     if event.then.starts_with("sync") {
         harness.command(event.then).await;
     }
@@ -309,13 +413,21 @@ async fn levels_against_faults<R: Runtime>(mut harness: Harness<R>) {
 /// Names are case-insensitive; a cascaded standby doesn't count; each server has its own rule, and one that names itself blocks.
 async fn names_and_roles<R: Runtime>(mut harness: Harness<R>) {
     harness.command("follow s2 s1").await;
-    harness.until_psql("s1", "SELECT count(*) FROM pg_stat_replication", "1").await;
+    harness
+        .until_psql("s1", "SELECT count(*) FROM pg_stat_replication", "1")
+        .await;
     harness.command("sync first 1 (s2)").await;
     assert_all_blocked(&mut harness, 600, "s2 follows s1, so p doesn't see it").await;
     harness.command("sync first 1 (S1)").await;
     commits_return(&mut harness, "S1 is s1").await;
-    assert_eq!(harness.psql("s1", "SHOW synchronous_standby_names").await, "", "the rule isn't replicated");
-    harness.command("set synchronous_standby_names 'FIRST 1 (s1)' on s1").await;
+    assert_eq!(
+        harness.psql("s1", "SHOW synchronous_standby_names").await,
+        "",
+        "the rule isn't replicated"
+    );
+    harness
+        .command("set synchronous_standby_names 'FIRST 1 (s1)' on s1")
+        .await;
     harness.command("kill p").await;
     harness.command("promote s1").await;
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -337,7 +449,9 @@ async fn remote_apply_is_fresh_only_on_the_awaited_standby<R: Runtime>(mut harne
     harness.command("replay pause s2").await;
     let acked_before = acked(harness.model());
     harness.command("write 1").await;
-    harness.until_true("its acknowledgement", |m| acked(m) > acked_before).await;
+    harness
+        .until_true("its acknowledgement", |m| acked(m) > acked_before)
+        .await;
     // Asked once only: acknowledged means visible there.
     assert_eq!(
         harness.psql("s1", ROWS).await,
@@ -345,8 +459,14 @@ async fn remote_apply_is_fresh_only_on_the_awaited_standby<R: Runtime>(mut harne
         "s1 shows it by the time of the acknowledgement"
     );
     let end = harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await;
-    harness.until_psql("s2", &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t").await;
-    assert_eq!(harness.psql("s2", ROWS).await, before.to_string(), "s2 has received it, and doesn't show it");
+    harness
+        .until_psql("s2", &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t")
+        .await;
+    assert_eq!(
+        harness.psql("s2", ROWS).await,
+        before.to_string(),
+        "s2 has received it, and doesn't show it"
+    );
     harness.command("replay resume s2").await;
     harness.until_psql("s2", ROWS, &(before + 1).to_string()).await;
     harness.close().await;
@@ -358,11 +478,21 @@ async fn apply_delay<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("set recovery_min_apply_delay 2s on s1").await;
     commits_return(harness, "commits at `on`").await;
     // The last value may still be that of commits which waited for something else.
-    harness.until_true("quick commits at `on`", |m| m.writer.pulse.p50_us.is_some_and(|us| us < 1_000_000)).await;
+    harness
+        .until_true("quick commits at `on`", |m| {
+            m.writer.pulse.p50_us.is_some_and(|us| us < 1_000_000)
+        })
+        .await;
     harness.command("commit remote_apply").await;
-    harness.until_true("a commit of two seconds", |m| m.writer.pulse.p50_us >= Some(1_900_000)).await;
+    harness
+        .until_true("a commit of two seconds", |m| m.writer.pulse.p50_us >= Some(1_900_000))
+        .await;
     harness.command("set recovery_min_apply_delay 0 on s1").await;
-    harness.until_true("quick commits again", |m| m.writer.pulse.p50_us.is_some_and(|us| us < 1_000_000)).await;
+    harness
+        .until_true("quick commits again", |m| {
+            m.writer.pulse.p50_us.is_some_and(|us| us < 1_000_000)
+        })
+        .await;
 }
 
 /// PostgreSQL counts both standbys under the rule.
@@ -431,13 +561,21 @@ const AVAILABILITY: &[(&str, RangeInclusive<u32>)] = &[
 const NEWEST: u32 = 99;
 
 /// Defaults that differ: the setting, the version with which it changed, what it was and is.
-const DEFAULTS: &[(&str, u32, &str, &str)] =
-    &[("jit", 19, "on", "off"), ("log_lock_waits", 19, "off", "on"), ("max_locks_per_transaction", 19, "64", "128")];
+const DEFAULTS: &[(&str, u32, &str, &str)] = &[
+    ("jit", 19, "on", "off"),
+    ("log_lock_waits", 19, "off", "on"),
+    ("max_locks_per_transaction", 19, "64", "128"),
+];
 
 /// docs/facts.md, "Differences between versions".
 async fn version_differences<R: Runtime>(mut harness: Harness<R>) {
     let major = major_of(&harness.model().shared.postgres).unwrap();
-    assert_eq!(harness.psql("p", "SELECT current_setting('server_version_num')::int / 10000").await, major.to_string());
+    assert_eq!(
+        harness
+            .psql("p", "SELECT current_setting('server_version_num')::int / 10000")
+            .await,
+        major.to_string()
+    );
     for (what, versions) in AVAILABILITY {
         let sql = match what.split_once('.') {
             Some((view, column)) => format!(
@@ -459,7 +597,10 @@ async fn version_differences<R: Runtime>(mut harness: Harness<R>) {
     let waits = "WAIT FOR LSN '0/1' WITH (MODE 'standby_replay', TIMEOUT '5s')";
     match harness.try_psql("s1", waits).await {
         Ok(reported) => assert!(major >= 19 && reported == "success", "{reported} on {major}"),
-        Err(why) => assert!(major < 19 && why.contains("syntax error at or near \"WAIT\""), "{why} on {major}"),
+        Err(why) => assert!(
+            major < 19 && why.contains("syntax error at or near \"WAIT\""),
+            "{why} on {major}"
+        ),
     }
     // The template's own: few of these processes in each of many small servers.
     if let Some(workers) = ["io_workers", "io_min_workers"].get((major as usize).wrapping_sub(18)) {
@@ -474,7 +615,13 @@ async fn a_changed_rule_on_a_quiet_primary<R: Runtime>(harness: &mut Harness<R>,
     harness.quiesce_writer().await;
     harness.command("heartbeat off").await;
     harness.command("sync first 1 (s1)").await;
-    harness.until_psql("p", "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'", "sync").await;
+    harness
+        .until_psql(
+            "p",
+            "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'",
+            "sync",
+        )
+        .await;
     harness.command("freeze s1").await;
     harness.command("write 1").await;
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";

@@ -20,7 +20,11 @@ use replab::model::{Lsn, Model};
 use replab::runtime::Runtime;
 
 fn steady() -> WriterPlan {
-    WriterPlan { clients: 4, rate: Rate::PerSecond(200), ..WriterPlan::default() }
+    WriterPlan {
+        clients: 4,
+        rate: Rate::PerSecond(200),
+        ..WriterPlan::default()
+    }
 }
 
 everywhere! { steady();
@@ -45,7 +49,9 @@ fn acked(m: Model) -> u64 {
 
 async fn wait_for_writes<R: Runtime>(harness: &mut Harness<R>, more: u64) {
     let before = acked(harness.model());
-    harness.until_true("acknowledged writes", |m| acked(m) >= before + more).await;
+    harness
+        .until_true("acknowledged writes", |m| acked(m) >= before + more)
+        .await;
 }
 
 async fn quiesce<R: Runtime>(harness: &mut Harness<R>) {
@@ -55,7 +61,9 @@ async fn quiesce<R: Runtime>(harness: &mut Harness<R>) {
 /// Waits until a standby has received all that its upstream has.
 async fn catch_up<R: Runtime>(harness: &mut Harness<R>, upstream: &str, standby: &str) {
     let end = harness.psql(upstream, "SELECT pg_current_wal_flush_lsn()").await;
-    harness.until_psql(standby, &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t").await;
+    harness
+        .until_psql(standby, &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t")
+        .await;
 }
 
 /// The rows are read and evaluated: how many acknowledged writes are lost.
@@ -63,7 +71,13 @@ async fn lost<R: Runtime>(harness: &mut Harness<R>) -> u64 {
     quiesce(harness).await;
     harness.command("verify").await;
     let verification = harness.model().verification.clone().unwrap();
-    assert_eq!(verification.verdict.word(), "sound", "{:?}\n{}", verification.verdict, harness.journal());
+    assert_eq!(
+        verification.verdict.word(),
+        "sound",
+        "{:?}\n{}",
+        verification.verdict,
+        harness.journal()
+    );
     harness.command("resume").await;
     verification.lost
 }
@@ -81,7 +95,9 @@ async fn assert_standby_of<R: Runtime>(harness: &mut Harness<R>, standby: &str, 
 }
 
 async fn until_logged<R: Runtime>(harness: &mut Harness<R>, part: &str) {
-    harness.until_true(part, |m| m.shared.journal.entries().any(|e| e.text.contains(part))).await;
+    harness
+        .until_true(part, |m| m.shared.journal.entries().any(|e| e.text.contains(part)))
+        .await;
 }
 
 fn last_handover(m: Model<'_>) -> &Handover {
@@ -94,9 +110,16 @@ fn last_rejoin(m: Model<'_>) -> &Rejoined {
 
 /// Asserts that all phases of the last handover are timed and add up.
 async fn check_timings<R: Runtime>(harness: &mut Harness<R>) -> f64 {
-    harness.until_true("the handover report", |m| last_handover(m).reported).await;
+    harness
+        .until_true("the handover report", |m| last_handover(m).reported)
+        .await;
     let split = last_handover(harness.model()).phase_times();
-    let parts = [split.detection_ms, split.election_ms, split.promotion_ms, split.first_ack_ms];
+    let parts = [
+        split.detection_ms,
+        split.election_ms,
+        split.promotion_ms,
+        split.first_ack_ms,
+    ];
     let sum: f64 = parts.iter().map(|p| p.expect("every part is known")).sum();
     let rto = split.rto_ms.unwrap();
     println!("{}", last_handover(harness.model()).timing_summary().unwrap());
@@ -135,7 +158,10 @@ async fn manual_and_automatic_failover<R: Runtime>(mut harness: Harness<R>) {
     let rto = check_timings(&mut harness).await;
     assert!(last_handover(harness.model()).exact);
     let detection = last_handover(harness.model()).phase_times().detection_ms.unwrap();
-    assert!(detection < 1_000.0, "a refused connection is death at once, and it took {detection} ms");
+    assert!(
+        detection < 1_000.0,
+        "a refused connection is death at once, and it took {detection} ms"
+    );
     assert!(rto < 5_000.0, "{rto}");
     wait_for_writes(&mut harness, 100).await;
     let primary = harness.model().primary.clone().unwrap();
@@ -170,20 +196,34 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("kill p").await;
-    harness.until_true("a waiting election", |m| m.active_handover().is_some_and(|h| h.waits_for == ["s1"])).await;
-    assert_eq!(harness.psql("s2", "SELECT pg_is_in_recovery()").await, "t", "no node is promoted meanwhile");
+    harness
+        .until_true("a waiting election", |m| {
+            m.active_handover().is_some_and(|h| h.waits_for == ["s1"])
+        })
+        .await;
+    assert_eq!(
+        harness.psql("s2", "SELECT pg_is_in_recovery()").await,
+        "t",
+        "no node is promoted meanwhile"
+    );
     // A primary that returns meanwhile isn't killed, and remains the primary.
     harness.command("start p").await;
-    harness.until_true("a cancelled election", |m| last_handover(m).cancelled).await;
+    harness
+        .until_true("a cancelled election", |m| last_handover(m).cancelled)
+        .await;
     assert_eq!(harness.model().primary, Some(name("p")));
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("kill p").await;
     harness
-        .until_true("another waiting election", |m| m.active_handover().is_some_and(|h| h.waits_for == ["s1"]))
+        .until_true("another waiting election", |m| {
+            m.active_handover().is_some_and(|h| h.waits_for == ["s1"])
+        })
         .await;
     harness.command("start s1").await;
-    harness.until_true("another primary", |m| m.primary == Some(name("s2"))).await;
+    harness
+        .until_true("another primary", |m| m.primary == Some(name("s2")))
+        .await;
     check_timings(&mut harness).await;
     assert_eq!(harness.psql("s2", "SHOW synchronous_standby_names").await, "ANY 1 (s1)");
     wait_for_writes(&mut harness, 100).await;
@@ -191,16 +231,29 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
     harness.command("stop s1").await;
     harness.command("auto-failover off").await;
     harness.command("kill s2").await;
-    assert_refused(&mut harness, "failover", "no standby answers, so failover is impossible").await;
+    assert_refused(
+        &mut harness,
+        "failover",
+        "no standby answers, so failover is impossible",
+    )
+    .await;
     harness.close().await;
 }
 
 async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
     harness.command("auto-failover on timeout 1s").await;
-    harness.until_true("the first probes", |m| ["p", "s1", "s2"].iter().all(|n| first_probe(m, n))).await;
+    harness
+        .until_true("the first probes", |m| {
+            ["p", "s1", "s2"].iter().all(|n| first_probe(m, n))
+        })
+        .await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("freeze p").await;
-    harness.until_true("another primary", |m| m.handovers.len() == 1 && last_handover(m).reported).await;
+    harness
+        .until_true("another primary", |m| {
+            m.handovers.len() == 1 && last_handover(m).reported
+        })
+        .await;
     let rto = check_timings(&mut harness).await;
     // Silence is counted from the last good answer, up to a probe (100 ms) before the fault.
     assert!((850.0..5_000.0).contains(&rto), "{rto}");
@@ -209,20 +262,39 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
     let now = harness.model().primary.clone().unwrap();
     let other = if now == name("s1") { "s2" } else { "s1" };
     harness.command("rejoin p").await;
-    harness.until_true("its probe", |m| first_probe(m, now.as_str()) && first_probe(m, "p")).await;
+    harness
+        .until_true("its probe", |m| first_probe(m, now.as_str()) && first_probe(m, "p"))
+        .await;
     harness.command(&format!("cut {now} p")).await;
     harness.command(&format!("cut {now} {other}")).await;
-    harness.until_true("a third primary", |m| m.handovers.len() == 2 && last_handover(m).reported).await;
+    harness
+        .until_true("a third primary", |m| {
+            m.handovers.len() == 2 && last_handover(m).reported
+        })
+        .await;
     check_timings(&mut harness).await;
-    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.role() == Some(Role::Primary) && n.is_responding());
+    let is_primary = |m: Model| {
+        m.primary_node()
+            .is_some_and(|n| n.role() == Some(Role::Primary) && n.is_responding())
+    };
     harness.until_true("it to answer", is_primary).await;
     wait_for_writes(&mut harness, 100).await;
     let lost = lost(&mut harness).await;
     harness.command("heal").await;
     harness.command(&format!("rejoin {now}")).await;
-    let only = harness.model().rejoins.iter().map(|(_, _, how)| count(how.only.as_ref().unwrap())).sum::<u64>();
-    assert!(only >= lost, "{lost} lost, and only {only} were stranded where the primaries had been");
-    tokio::time::timeout(Duration::from_mins(1), harness.close()).await.unwrap();
+    let only = harness
+        .model()
+        .rejoins
+        .iter()
+        .map(|(_, _, how)| count(how.only.as_ref().unwrap()))
+        .sum::<u64>();
+    assert!(
+        only >= lost,
+        "{lost} lost, and only {only} were stranded where the primaries had been"
+    );
+    tokio::time::timeout(Duration::from_mins(1), harness.close())
+        .await
+        .unwrap();
 }
 
 /// The control file of a standby that followed a new primary still names the old timeline, and no node streams to it any more: an
@@ -237,8 +309,16 @@ async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut harness: 
     let timeline = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().unwrap().timeline;
     harness.until_true("timeline 2", |m| timeline(m) == 2).await;
     harness.command("kill s1").await;
-    harness.until_psql("s2", "SELECT count(*) FROM pg_stat_wal_receiver", "0").await;
-    let seen = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().is_some_and(|s| s.receiver.is_none());
+    harness
+        .until_psql("s2", "SELECT count(*) FROM pg_stat_wal_receiver", "0")
+        .await;
+    let seen = |m: Model| {
+        m.node(&name("s2"))
+            .unwrap()
+            .sample
+            .as_ref()
+            .is_some_and(|s| s.receiver.is_none())
+    };
     harness.until_true("a sample without a stream", seen).await;
     assert_eq!(timeline(harness.model()), 2, "{}", harness.journal());
     // After a restart only its files identify the timeline.
@@ -253,15 +333,25 @@ async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut harness: 
 async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R>) {
     harness.command("target p").await;
     harness.command("auto-failover on timeout 1s no-fence").await;
-    harness.until_true("the first probes", |m| ["p", "s1", "s2"].iter().all(|n| first_probe(m, n))).await;
+    harness
+        .until_true("the first probes", |m| {
+            ["p", "s1", "s2"].iter().all(|n| first_probe(m, n))
+        })
+        .await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("cut p | s1 s2").await;
-    harness.until_true("another primary", |m| m.handovers.len() == 1 && m.active_handover().is_none()).await;
+    harness
+        .until_true("another primary", |m| {
+            m.handovers.len() == 1 && m.active_handover().is_none()
+        })
+        .await;
     assert_eq!(last_handover(harness.model()).failed, None, "{}", harness.journal());
     let now = harness.model().primary.clone().unwrap();
     assert_ne!(now, name("p"));
     harness
-        .until_true("p as a second primary", |m| m.split_brain_primaries().is_some_and(|all| all.contains(&&name("p"))))
+        .until_true("p as a second primary", |m| {
+            m.split_brain_primaries().is_some_and(|all| all.contains(&&name("p")))
+        })
         .await;
     assert_eq!(harness.model().primary, Some(now.clone()));
     for node in ["p", now.as_str()] {
@@ -277,16 +367,24 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R
     let evaluated = harness.model().verification.clone().unwrap();
     let (theirs, ours) = (&evaluated.sides[&name("p")], &evaluated.sides[&now]);
     // A few of those counted above were in flight to p when the writer moved.
-    assert!(theirs.acked_only >= 150 && ours.acked_only >= 150, "{theirs:?} {ours:?}");
+    assert!(
+        theirs.acked_only >= 150 && ours.acked_only >= 150,
+        "{theirs:?} {ours:?}"
+    );
     assert_eq!((lost, evaluated.lost), (theirs.acked_only, theirs.acked_only));
     until_logged(&mut harness, &format!("Keep {now}: {lost} of p")).await;
-    let (p, new): (u64, u64) =
-        (harness.psql("p", ROWS).await.parse().unwrap(), harness.psql(now.as_str(), ROWS).await.parse().unwrap());
+    let (p, new): (u64, u64) = (
+        harness.psql("p", ROWS).await.parse().unwrap(),
+        harness.psql(now.as_str(), ROWS).await.parse().unwrap(),
+    );
     assert_eq!(p - count(&theirs.only), new - count(&ours.only), "the rest both have");
     for command in ["fence p", "heal", "rejoin p", "resume"] {
         harness.command(command).await;
     }
-    assert_eq!(last_rejoin(harness.model()).only.as_ref().map(count), Ok(count(&theirs.only)));
+    assert_eq!(
+        last_rejoin(harness.model()).only.as_ref().map(count),
+        Ok(count(&theirs.only))
+    );
     harness.close().await;
 }
 
@@ -300,20 +398,40 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
     let all: u64 = harness.psql("p", ROWS).await.parse().unwrap();
     harness.command("stop s1").await;
     harness.command("kill p").await;
-    assert_refused(&mut harness, "failover", "s1 is missing. `failover allow-loss` continues without them").await;
+    assert_refused(
+        &mut harness,
+        "failover",
+        "s1 is missing. `failover allow-loss` continues without them",
+    )
+    .await;
     harness.command("start p").await;
     // Automatic failover also waits until loss is allowed.
     harness.command("auto-failover on timeout 500ms").await;
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
     harness.command("kill p").await;
-    until_logged(&mut harness, "could be lost (`failover allow-loss` continues without them)").await;
+    until_logged(
+        &mut harness,
+        "could be lost (`failover allow-loss` continues without them)",
+    )
+    .await;
     harness.command("failover allow-loss").await;
-    harness.until_true("s2 to take over", |m| m.primary == Some(name("s2")) && m.active_handover().is_none()).await;
+    harness
+        .until_true("s2 to take over", |m| {
+            m.primary == Some(name("s2")) && m.active_handover().is_none()
+        })
+        .await;
     harness.command("auto-failover off").await;
-    until_logged(&mut harness, "acknowledged writes may be lost: only 1 of the 2 required standbys answered").await;
+    until_logged(
+        &mut harness,
+        "acknowledged writes may be lost: only 1 of the 2 required standbys answered",
+    )
+    .await;
     let kept: u64 = harness.psql("s2", ROWS).await.parse().unwrap();
     let lost = lost(&mut harness).await;
-    assert!(lost >= 150 && lost == all - kept, "{lost} lost, {all} there were, {kept} are left");
+    assert!(
+        lost >= 150 && lost == all - kept,
+        "{lost} lost, {all} there were, {kept} are left"
+    );
     until_logged(
         &mut harness,
         "No guarantee was broken: the rule didn't guarantee the missing writes, \
@@ -321,7 +439,11 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
     )
     .await;
     // s1 returns with all of them: it is repointed, and can't follow.
-    until_logged(&mut harness, "s1 still follows p (it is down); it will be repointed to s2").await;
+    until_logged(
+        &mut harness,
+        "s1 still follows p (it is down); it will be repointed to s2",
+    )
+    .await;
     harness.command("start s1").await;
     until_logged(&mut harness, "s1 is back and still follows p").await;
     until_logged(&mut harness, "s1 can't follow s2").await;
@@ -335,12 +457,24 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
 /// Deleting a guaranteed row outside the lab fails the verdict, whatever election came before.
 async fn later_guarantee_is_enforced<R: Runtime>(harness: &mut Harness<R>, primary: &str) {
     wait_for_writes(harness, 50).await;
-    let some =
-        |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
+    let some = |m: Model| {
+        m.ledger
+            .guaranteed
+            .iter()
+            .find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)))
+    };
     let (client, seq) = harness.until("a guaranteed write", some).await;
     quiesce(harness).await;
-    harness.psql(primary, &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}")).await;
+    harness
+        .psql(
+            primary,
+            &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}"),
+        )
+        .await;
     harness.command("verify").await;
     let evaluated = harness.model().verification.clone().unwrap();
-    assert_eq!(evaluated.findings(), ["1 lost write was guaranteed by the synchronous rule"]);
+    assert_eq!(
+        evaluated.findings(),
+        ["1 lost write was guaranteed by the synchronous rule"]
+    );
 }

@@ -24,7 +24,11 @@ const ROWS: &str = "SELECT count(*) FROM replab.writes";
 const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
 fn steady() -> WriterPlan {
-    WriterPlan { clients: 4, rate: Rate::PerSecond(200), ..WriterPlan::default() }
+    WriterPlan {
+        clients: 4,
+        rate: Rate::PerSecond(200),
+        ..WriterPlan::default()
+    }
 }
 
 everywhere! { steady();
@@ -76,13 +80,25 @@ async fn lag_matches_a_row_probe<R: Runtime>(mut harness: Harness<R>) {
     // The heartbeat alone makes a lag too: the probe needs rows.
     harness.until_true("writes", |m| acked(m) > 100).await;
     harness.command("set recovery_min_apply_delay 400ms on s1").await;
-    harness.until_true("s1 to be behind", |m| lag(m).is_some_and(|us| us > 350_000)).await;
+    harness
+        .until_true("s1 to be behind", |m| lag(m).is_some_and(|us| us > 350_000))
+        .await;
     let mut shown = Vec::new();
-    let probed = harness.psql_while("s1", ROW_PROBE, |m| shown.extend(lag(m))).await.unwrap();
+    let probed = harness
+        .psql_while("s1", ROW_PROBE, |m| shown.extend(lag(m)))
+        .await
+        .unwrap();
     shown.sort_unstable();
     let (shown, probed) = (shown[shown.len() / 2] as f64, probed.parse::<f64>().unwrap());
-    println!("lag shown {:.1} ms, a row probe sees {:.1} ms", shown / 1e3, probed / 1e3);
-    assert!((shown - probed).abs() <= (0.1 * probed).max(2_000.0), "shown {shown} us, probed {probed} us");
+    println!(
+        "lag shown {:.1} ms, a row probe sees {:.1} ms",
+        shown / 1e3,
+        probed / 1e3
+    );
+    assert!(
+        (shown - probed).abs() <= (0.1 * probed).max(2_000.0),
+        "shown {shown} us, probed {probed} us"
+    );
     harness.command("set recovery_min_apply_delay default on s1").await;
     harness.command("pause").await;
     harness.until_true("nothing to be behind", |m| lag(m) == Some(0)).await;
@@ -92,13 +108,17 @@ async fn lag_matches_a_row_probe<R: Runtime>(mut harness: Harness<R>) {
 }
 
 async fn all_clients_wait<R: Runtime>(harness: &mut Harness<R>) {
-    harness.until_true("all clients to wait", |m| m.commits_awaiting_standby().len() == 4).await;
+    harness
+        .until_true("all clients to wait", |m| m.commits_awaiting_standby().len() == 4)
+        .await;
     harness.until_psql("p", WAITING, "4").await;
 }
 
 async fn no_commit_waits<R: Runtime>(harness: &mut Harness<R>) {
     let before = acked(harness.model());
-    harness.until_true("acknowledged writes", |m| acked(m) > before + 20).await;
+    harness
+        .until_true("acknowledged writes", |m| acked(m) > before + 20)
+        .await;
 }
 
 /// Pauses the writer and checks the table against the ledger. Returns the number of acknowledged writes.
@@ -131,10 +151,14 @@ async fn seen_after<R: Runtime>(harness: &mut Harness<R>, command: &str, seen: i
 /// How many of these rows a node has.
 async fn rows_of<R: Runtime>(harness: &mut Harness<R>, node: &str, ids: &WriteIds) -> String {
     let ranges = ids.iter().flat_map(|(client, set)| {
-        set.as_slice().iter().map(move |(first, last)| format!("client = {client} AND seq BETWEEN {first} AND {last}"))
+        set.as_slice()
+            .iter()
+            .map(move |(first, last)| format!("client = {client} AND seq BETWEEN {first} AND {last}"))
     });
     let these = ranges.collect::<Vec<_>>().join(" OR ");
-    harness.psql(node, &format!("SELECT count(*) FROM replab.writes WHERE {these}")).await
+    harness
+        .psql(node, &format!("SELECT count(*) FROM replab.writes WHERE {these}"))
+        .await
 }
 
 /// The median, so that outliers don't decide.
@@ -151,7 +175,9 @@ async fn released_after<R: Runtime>(harness: &mut Harness<R>, command: &str) -> 
     let shown = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     harness.until_true("its end", |m| m.shared.ops.is_empty()).await;
     // A new session reports when the server last read its configuration.
-    let reload = harness.psql("p", "SELECT (1e6 * date_part('epoch', pg_conf_load_time()))::bigint").await;
+    let reload = harness
+        .psql("p", "SELECT (1e6 * date_part('epoch', pg_conf_load_time()))::bigint")
+        .await;
     let took = shown.saturating_sub(Duration::from_micros(reload.parse().unwrap()));
     println!("{command}: released {} ms after the reload", took.as_millis());
     took
@@ -161,7 +187,10 @@ async fn rules_and_commits_that_wait<R: Runtime>(mut harness: Harness<R>) {
     let (mut released, mut moved) = (Vec::new(), Vec::new());
     for _ in 0..5 {
         harness.command("sync first 1 (s1)").await;
-        assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "FIRST 1 (s1)");
+        assert_eq!(
+            harness.psql("p", "SHOW synchronous_standby_names").await,
+            "FIRST 1 (s1)"
+        );
         harness.until_psql("p", &sender("s1", "sync_state"), "sync").await;
         harness.command("freeze s1").await;
         all_clients_wait(&mut harness).await;
@@ -175,7 +204,10 @@ async fn rules_and_commits_that_wait<R: Runtime>(mut harness: Harness<R>) {
     }
     println!("released after the reload: {released:?}; where the rule moved on: {moved:?}");
     // The best shows what the lab can do, the median that this is no luck; a slow moment of the machine decides neither.
-    assert!(released.iter().min() < Some(&Duration::from_millis(50)), "released only after {released:?}");
+    assert!(
+        released.iter().min() < Some(&Duration::from_millis(50)),
+        "released only after {released:?}"
+    );
     assert!(
         moved.iter().min() < Some(&Duration::from_millis(150)),
         "released only after {moved:?}, where the rule moved on"
@@ -184,7 +216,10 @@ async fn rules_and_commits_that_wait<R: Runtime>(mut harness: Harness<R>) {
     cancelled_and_terminated(&mut harness).await;
     rules_that_hang(&mut harness).await;
     harness.command("sync any 1 (s1, s2)").await;
-    assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "ANY 1 (s1, s2)");
+    assert_eq!(
+        harness.psql("p", "SHOW synchronous_standby_names").await,
+        "ANY 1 (s1, s2)"
+    );
     harness.until_psql("p", &sender("s2", "sync_state"), "quorum").await;
     harness.command("freeze s1").await;
     no_commit_waits(&mut harness).await;
@@ -196,21 +231,35 @@ async fn cancelled_and_terminated<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("freeze s1").await;
     all_clients_wait(harness).await;
     harness.command("cancel").await;
-    harness.until_true("acks with a warning", |m| m.ledger.counts().acked_with_warning >= 4).await;
+    harness
+        .until_true("acks with a warning", |m| m.ledger.counts().acked_with_warning >= 4)
+        .await;
     let warned = harness.model().ledger.warned.clone();
-    assert_eq!(rows_of(harness, "p", &warned).await, harness.model().ledger.counts().acked_with_warning.to_string());
+    assert_eq!(
+        rows_of(harness, "p", &warned).await,
+        harness.model().ledger.counts().acked_with_warning.to_string()
+    );
     all_clients_wait(harness).await;
     harness.command("terminate").await;
-    harness.until_true("unknown outcomes", |m| m.ledger.counts().unknown >= 4).await;
+    harness
+        .until_true("unknown outcomes", |m| m.ledger.counts().unknown >= 4)
+        .await;
     let unknown = harness.model().ledger.unknown.clone();
-    assert_eq!(rows_of(harness, "p", &unknown).await, harness.model().ledger.counts().unknown.to_string());
+    assert_eq!(
+        rows_of(harness, "p", &unknown).await,
+        harness.model().ledger.counts().unknown.to_string()
+    );
     harness.command("thaw s1").await;
     no_commit_waits(harness).await;
 }
 
 async fn rules_that_hang<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("sync first 1 (nobody)").await;
-    assert!(harness.journal().contains("no standby is called nobody"), "{}", harness.journal());
+    assert!(
+        harness.journal().contains("no standby is called nobody"),
+        "{}",
+        harness.journal()
+    );
     all_clients_wait(harness).await;
     harness.command("sync first 1 (s1)").await;
     harness.command("commit remote_apply").await;
@@ -240,7 +289,10 @@ async fn nodes_come_and_go<R: Runtime>(mut harness: Harness<R>) {
     harness.command("add s3").await;
     assert_eq!(harness.psql("p", &sender("s3", "state")).await, "streaming");
     assert_eq!(
-        (harness.psql("s3", IDENTIFIER).await, harness.psql("p", &slots("s3")).await),
+        (
+            harness.psql("s3", IDENTIFIER).await,
+            harness.psql("p", &slots("s3")).await
+        ),
         (ours.clone(), "1".to_owned())
     );
     // A base backup brings a label, which the server sets aside when it has begun; a copy of the template has none.
@@ -259,9 +311,16 @@ async fn nodes_come_and_go<R: Runtime>(mut harness: Harness<R>) {
     harness.command("follow s2 s1").await;
     harness.until_psql("s1", &sender("s2", "state"), "streaming").await;
     harness.until_psql("p", &sender("s2", "count(*)"), "0").await;
-    assert_eq!(harness.psql("p", &slots("s2")).await, "0", "the old upstream keeps no WAL for it");
+    assert_eq!(
+        harness.psql("p", &slots("s2")).await,
+        "0",
+        "the old upstream keeps no WAL for it"
+    );
     harness.command("stop s2").await;
-    assert!(matches!(harness.model().node(&name("s2")).unwrap().state, NodeState::Exited(_)));
+    assert!(matches!(
+        harness.model().node(&name("s2")).unwrap().state,
+        NodeState::Exited(_)
+    ));
     assert!(harness.try_psql("s2", "SELECT 1").await.is_err());
     harness.command("start s2").await;
     harness.until_psql("s1", &sender("s2", "state"), "streaming").await;
@@ -272,16 +331,25 @@ async fn nodes_come_and_go<R: Runtime>(mut harness: Harness<R>) {
 
 /// The words of every process of this machine, those in containers too.
 fn command_lines() -> Vec<(String, String)> {
-    let processes = std::fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.path().join("cmdline"));
+    let processes = std::fs::read_dir("/proc")
+        .unwrap()
+        .flatten()
+        .map(|entry| entry.path().join("cmdline"));
     let words = |file: std::path::PathBuf| Some((file.display().to_string(), std::fs::read(file).ok()?));
-    processes.filter_map(words).map(|(what, bytes)| (what, String::from_utf8_lossy(&bytes).into_owned())).collect()
+    processes
+        .filter_map(words)
+        .map(|(what, bytes)| (what, String::from_utf8_lossy(&bytes).into_owned()))
+        .collect()
 }
 
 /// No password appears in engine metadata, command lines or a standby's connection string.
 async fn passwords_stay_secret<R: Runtime>(harness: &mut Harness<R>) {
     let passwords = harness.session.context.passwords.clone();
     let mut summary = command_lines();
-    assert!(summary.iter().any(|(_, words)| words.contains("postgres")), "the servers' words are among them");
+    assert!(
+        summary.iter().any(|(_, words)| words.contains("postgres")),
+        "the servers' words are among them"
+    );
     for node in ["p", "s1", "s2"] {
         let conninfo = harness.psql(node, "SHOW primary_conninfo").await;
         assert_eq!(conninfo.contains("passfile="), node != "p", "{node}: {conninfo}");
@@ -292,7 +360,12 @@ async fn passwords_stay_secret<R: Runtime>(harness: &mut Harness<R>) {
         }
     }
     summary.push(("the journal".to_owned(), harness.journal()));
-    for secret in [&passwords.control, &passwords.writer, &passwords.lesson, &passwords.replication] {
+    for secret in [
+        &passwords.control,
+        &passwords.writer,
+        &passwords.lesson,
+        &passwords.replication,
+    ] {
         assert!(secret.reveal().len() > 10);
         let tellers = summary.iter().filter(|(_, text)| text.contains(secret.reveal()));
         let tellers: Vec<&String> = tellers.map(|(what, _)| what).collect();
@@ -317,10 +390,17 @@ async fn killed_and_promoted<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("kill p").await;
     harness.command("promote s1").await;
     assert_eq!(harness.psql("s1", "SELECT pg_is_in_recovery()").await, "f");
-    assert_eq!(harness.psql("s1", "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 8, 1)").await, "2");
+    assert_eq!(
+        harness
+            .psql("s1", "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 8, 1)")
+            .await,
+        "2"
+    );
     no_commit_waits(harness).await;
     harness.until_psql("s1", &sender("s2", "state"), "streaming").await;
-    harness.until_psql("s2", "SELECT received_tli FROM pg_stat_wal_receiver", "2").await;
+    harness
+        .until_psql("s2", "SELECT received_tli FROM pg_stat_wal_receiver", "2")
+        .await;
 }
 
 /// Checks the time from the fault until the lab marks the standby's metrics as stale.
@@ -328,11 +408,23 @@ async fn marked_stale<R: Runtime>(harness: &mut Harness<R>, fault: &str, fix: &s
     let mut fastest = Duration::MAX;
     for _ in 0..3 {
         fastest = fastest.min(seen_after(harness, fault, |m| silent(m, standby)).await);
-        assert_eq!(harness.psql("p", &sender(standby, "state")).await, "streaming", "PostgreSQL knows nothing yet");
+        assert_eq!(
+            harness.psql("p", &sender(standby, "state")).await,
+            "streaming",
+            "PostgreSQL knows nothing yet"
+        );
         harness.command(fix).await;
-        harness.until_true("fresh metrics", |m| matches!(link(m, standby), LinkStatus::Connected(_))).await;
+        harness
+            .until_true("fresh metrics", |m| {
+                matches!(link(m, standby), LinkStatus::Connected(_))
+            })
+            .await;
     }
-    assert!(fastest < Duration::from_secs(1), "{fault}: called old only after {} ms", fastest.as_millis());
+    assert!(
+        fastest < Duration::from_secs(1),
+        "{fault}: called old only after {} ms",
+        fastest.as_millis()
+    );
 }
 
 async fn links_and_faults<R: Runtime>(mut harness: Harness<R>) {
@@ -344,14 +436,20 @@ async fn links_and_faults<R: Runtime>(mut harness: Harness<R>) {
     harness.psql("p", "INSERT INTO probe VALUES (2)").await;
     harness.until_psql("s2", rows, "2").await;
     harness.until_true("s1 to be silent", |m| silent(m, "s1")).await;
-    assert_eq!(harness.psql("s1", rows).await, "1", "the row must not get through a cut");
+    assert_eq!(
+        harness.psql("s1", rows).await,
+        "1",
+        "the row must not get through a cut"
+    );
     harness.command("heal p s1").await;
     let took = harness.until_psql("s1", rows, "2").await;
     println!("the row arrived {} ms after the heal", took.as_millis());
     // Faults belong to pairs, whether there is a link now or not.
     harness.command("cut s1 s2").await;
     harness.command("heal s1 s2").await;
-    harness.until_true("s1 to stream", |m| matches!(link(m, "s1"), LinkStatus::Connected(_))).await;
+    harness
+        .until_true("s1 to stream", |m| matches!(link(m, "s1"), LinkStatus::Connected(_)))
+        .await;
     marked_stale(&mut harness, "cut p s1", "heal", "s1").await;
     marked_stale(&mut harness, "freeze s2", "thaw s2", "s2").await;
     harness.command("freeze p").await;
@@ -378,7 +476,14 @@ async fn many_faults_at_once<R: Runtime>(harness: &mut Harness<R>) {
 
 async fn reset_restores_the_initial_state<R: Runtime>(mut harness: Harness<R>) {
     let old = harness.psql("p", "SELECT pg_postmaster_start_time()").await;
-    for command in ["add s3", "sync first 1 (s1)", "sql p CREATE TABLE junk ()", "cut p s2", "kill s3", "kill p"] {
+    for command in [
+        "add s3",
+        "sync first 1 (s1)",
+        "sql p CREATE TABLE junk ()",
+        "cut p s2",
+        "kill s3",
+        "kill p",
+    ] {
         harness.command(command).await;
     }
     for command in ["clients 1", "commit local", "pause", "heartbeat off"] {
@@ -391,10 +496,16 @@ async fn reset_restores_the_initial_state<R: Runtime>(mut harness: Harness<R>) {
     assert!(reported.contains("back in its initial state after"), "{reported}");
     assert!(!reported.contains("went down unexpectedly"), "{reported}");
     let names: Vec<String> = harness.model().nodes.iter().map(|n| n.name.to_string()).collect();
-    assert_eq!((names.join(" "), harness.model().primary.clone()), ("p s1 s2".to_owned(), Some(name("p"))));
+    assert_eq!(
+        (names.join(" "), harness.model().primary.clone()),
+        ("p s1 s2".to_owned(), Some(name("p")))
+    );
     assert!(harness.model().faults().is_empty());
     assert!(harness.model().heartbeat);
-    let plan = WriterPlan { target: Some(name("p")), ..steady() };
+    let plan = WriterPlan {
+        target: Some(name("p")),
+        ..steady()
+    };
     assert_eq!(harness.model().writer.plan, plan, "the writer restarts");
     assert_ne!(harness.psql("p", "SELECT pg_postmaster_start_time()").await, old);
     assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "");
@@ -404,15 +515,23 @@ async fn reset_restores_the_initial_state<R: Runtime>(mut harness: Harness<R>) {
     no_commit_waits(&mut harness).await;
     quiesce(&mut harness).await;
     let tried: Vec<u32> = harness.model().ledger.tried.keys().copied().collect();
-    assert!(!tried.is_empty() && tried.iter().all(|c| *c <= steady().clients), "clients count from 1: {tried:?}");
+    assert!(
+        !tried.is_empty() && tried.iter().all(|c| *c <= steady().clients),
+        "clients count from 1: {tried:?}"
+    );
     harness.command("verify").await;
     assert_eq!(harness.model().verification.clone().unwrap().verdict.word(), "sound");
     // A reset costs no more than the corresponding startups. Both measurements include the machine's speed.
     let again = harness.command("reset").await;
     let up = harness.model().shared.bring_up_ms.unwrap();
     println!("reset took {spoiled:?}, and {again:?} with nothing broken; {first} and {up} ms of that to come up again");
-    let close = [(spoiled, first), (again, up)].iter().any(|(took, up)| *took < Duration::from_millis(up * 3));
-    assert!(close, "reset took {spoiled:?}, and {again:?} again; coming up {first} and {up} ms");
+    let close = [(spoiled, first), (again, up)]
+        .iter()
+        .any(|(took, up)| *took < Duration::from_millis(up * 3));
+    assert!(
+        close,
+        "reset took {spoiled:?}, and {again:?} again; coming up {first} and {up} ms"
+    );
     harness.close().await;
 }
 
@@ -420,14 +539,26 @@ async fn reset_restores_the_initial_state<R: Runtime>(mut harness: Harness<R>) {
 /// terminated anything.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_end_reason_comes_from_the_server() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), steady()).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), steady()).await else {
+        return;
+    };
     for session in ["a", "b"] {
-        harness.command(&format!("sql p:{session} SELECT pg_backend_pid()")).await;
+        harness
+            .command(&format!("sql p:{session} SELECT pg_backend_pid()"))
+            .await;
     }
     let closed = |m: Model, session: &str| m.shared.sessions[&name(session)].state == SessionState::Closed;
-    let pid = harness.model().shared.sessions[&name("a")].result.as_ref().unwrap().rows[0][0].clone().unwrap();
+    let pid = harness.model().shared.sessions[&name("a")]
+        .result
+        .as_ref()
+        .unwrap()
+        .rows[0][0]
+        .clone()
+        .unwrap();
     harness.kill_process_of("p", pid.parse().unwrap()).await;
-    harness.until_true("both to be over", |m| closed(m, "a") && closed(m, "b")).await;
+    harness
+        .until_true("both to be over", |m| closed(m, "a") && closed(m, "b"))
+        .await;
     let text = harness.journal();
     let gone = |session: &str| {
         format!("the session {session} is gone: its connection to p ended without a message. A killed server process")
@@ -441,6 +572,10 @@ async fn session_end_reason_comes_from_the_server() {
     harness.command("sql p:c SELECT 1").await;
     harness.command("kill p").await;
     harness.until_true("the third to be over", |m| closed(m, "c")).await;
-    assert!(!harness.journal().contains("has ended the session c"), "{}", harness.journal());
+    assert!(
+        !harness.journal().contains("has ended the session c"),
+        "{}",
+        harness.journal()
+    );
     harness.close().await;
 }

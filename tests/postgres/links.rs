@@ -78,7 +78,10 @@ async fn stop_traffic<R: Runtime>(harness: &mut Harness<R>) {
 /// connections, which have to work whatever is broken between the nodes; the heartbeat would write over it.
 async fn probe<R: Runtime>(harness: &mut Harness<R>, standby: &str, limit: Duration) -> Option<Duration> {
     let lab = harness.session.context.clone();
-    let (p, s) = (lab.control_connection(&name("p")).unwrap(), lab.control_connection(&name(standby)).unwrap());
+    let (p, s) = (
+        lab.control_connection(&name("p")).unwrap(),
+        lab.control_connection(&name(standby)).unwrap(),
+    );
     let work = async {
         let beat = fastrand::i64(1..i64::MAX);
         let began = Instant::now();
@@ -101,18 +104,34 @@ async fn probe<R: Runtime>(harness: &mut Harness<R>, standby: &str, limit: Durat
 async fn blocked<R: Runtime>(harness: &mut Harness<R>, standbys: &[&str]) {
     for standby in standbys {
         let came = probe(harness, standby, LONG).await;
-        assert!(came.is_none(), "a row came to {standby} after {came:?}\n{}", harness.journal());
+        assert!(
+            came.is_none(),
+            "a row came to {standby} after {came:?}\n{}",
+            harness.journal()
+        );
     }
 }
 
 async fn arrives<R: Runtime>(harness: &mut Harness<R>, standbys: &[&str]) {
     for standby in standbys {
-        assert!(probe(harness, standby, DEADLINE).await.is_some(), "nothing comes to {standby}\n{}", harness.journal());
+        assert!(
+            probe(harness, standby, DEADLINE).await.is_some(),
+            "nothing comes to {standby}\n{}",
+            harness.journal()
+        );
     }
 }
 
 fn badges(harness: &Harness<impl Runtime>) -> String {
-    harness.model().shared.links.faults().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    harness
+        .model()
+        .shared
+        .links
+        .faults()
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 async fn cuts_both_ways_and_one_way<R: Runtime>(mut harness: Harness<R>) {
@@ -130,7 +149,9 @@ async fn cuts_both_ways_and_one_way<R: Runtime>(mut harness: Harness<R>) {
     assert_eq!(badges(&harness), "p→s1 cut");
     blocked(&mut harness, &["s1"]).await;
     let begun = harness.psql("p", &row("reply_time")).await;
-    harness.until_psql("p", &row(&format!("reply_time > '{begun}'")), "t").await;
+    harness
+        .until_psql("p", &row(&format!("reply_time > '{begun}'")), "t")
+        .await;
     assert_eq!(harness.psql("p", &row("replay_lsn < pg_current_wal_lsn()")).await, "t");
     harness.command("heal p -> s1").await;
     arrives(&mut harness, &["s1"]).await;
@@ -141,14 +162,26 @@ async fn cuts_both_ways_and_one_way<R: Runtime>(mut harness: Harness<R>) {
     harness.command("cut s1 -> p").await;
     let text = harness.psql("p", &row("flush_lsn")).await;
     arrives(&mut harness, &["s1"]).await;
-    assert_eq!(harness.psql("p", &row("flush_lsn")).await, text, "s1's word came through the cut");
+    assert_eq!(
+        harness.psql("p", &row("flush_lsn")).await,
+        text,
+        "s1's word came through the cut"
+    );
     harness.command("write").await;
-    harness.until_true("a commit that waits", |m| m.commits_awaiting_standby().len() == 1).await;
+    harness
+        .until_true("a commit that waits", |m| m.commits_awaiting_standby().len() == 1)
+        .await;
     assert!(harness.psql("s1", "SELECT pg_last_wal_replay_lsn()").await > text);
     let before = acked(harness.model());
     harness.command("heal s1 -> p").await;
     harness.until_true("its return", |m| acked(m) == before + 1).await;
-    assert!(harness.try_command("heal p s1").await.unwrap_err().contains("nothing is wrong with"));
+    assert!(
+        harness
+            .try_command("heal p s1")
+            .await
+            .unwrap_err()
+            .contains("nothing is wrong with")
+    );
     harness.close().await;
 }
 
@@ -161,12 +194,19 @@ async fn refusals_isolation_and_groups<R: Runtime>(mut harness: Harness<R>) {
     let took = harness.until_psql("p", senders, "s2").await;
     println!("the refused standby left after {} ms", took.as_millis());
     blocked(&mut harness, &["s1"]).await;
-    assert_eq!(harness.psql("s1", "SELECT count(*) FROM pg_stat_wal_receiver").await, "0", "it knows at once");
+    assert_eq!(
+        harness.psql("s1", "SELECT count(*) FROM pg_stat_wal_receiver").await,
+        "0",
+        "it knows at once"
+    );
     harness.command("heal s1").await;
     arrives(&mut harness, &["s1"]).await;
 
     harness.command("isolate s1").await;
-    assert_eq!(harness.model().shared.links.isolated_ends(harness.model().node_names()), [LinkEnd::from(name("s1"))]);
+    assert_eq!(
+        harness.model().shared.links.isolated_ends(harness.model().node_names()),
+        [LinkEnd::from(name("s1"))]
+    );
     blocked(&mut harness, &["s1"]).await;
     arrives(&mut harness, &["s2"]).await;
     harness.command("heal s1").await;
@@ -204,11 +244,16 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
     harness.command("rate max").await;
     harness.command("resume").await;
     harness
-        .until_true("the round trip", |m| m.writer.pulse.p50_us.is_some_and(|us| (300_000..500_000).contains(&us)))
+        .until_true("the round trip", |m| {
+            m.writer.pulse.p50_us.is_some_and(|us| (300_000..500_000).contains(&us))
+        })
         .await;
     harness
         .until_true("replies", |m| {
-            matches!(m.standby_status(m.node(&name("s1")).unwrap()).link, LinkStatus::Connected(_))
+            matches!(
+                m.standby_status(m.node(&name("s1")).unwrap()).link,
+                LinkStatus::Connected(_)
+            )
         })
         .await;
     harness.command("heartbeat on").await;
@@ -219,7 +264,10 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
     let end = Instant::now() + Duration::from_secs(3);
     while Instant::now() < end {
         harness.psql("p", "SELECT 1").await;
-        let link = harness.model().standby_status(harness.model().node(&name("s1")).unwrap()).link;
+        let link = harness
+            .model()
+            .standby_status(harness.model().node(&name("s1")).unwrap())
+            .link;
         assert!(matches!(link, LinkStatus::Connected(_)), "{link:?}");
     }
     harness.command("heal s1").await;
@@ -232,7 +280,12 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
     harness.command("throttle p s1 100kB/s").await;
     let (began, before) = (Instant::now(), harness.psql("p", "SELECT pg_current_wal_lsn()").await);
     let filler = "SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 40)";
-    harness.psql("p", &format!("INSERT INTO bulk SELECT ({filler} WHERE n > 0) FROM generate_series(1, 400) n")).await;
+    harness
+        .psql(
+            "p",
+            &format!("INSERT INTO bulk SELECT ({filler} WHERE n > 0) FROM generate_series(1, 400) n"),
+        )
+        .await;
     let size = format!("SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), '{before}')::bigint");
     let size: f64 = harness.psql("p", &size).await.parse().unwrap();
     harness.until_psql("s2", "SELECT count(*) FROM bulk", "400").await;
@@ -251,7 +304,13 @@ async fn faults_outlast_restarts_and_new_links<R: Runtime>(mut harness: Harness<
     for node in ["s1", "p"] {
         harness.command(&format!("kill {node}")).await;
         harness.command(&format!("start {node}")).await;
-        harness.until_psql("p", "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's2'", "1").await;
+        harness
+            .until_psql(
+                "p",
+                "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's2'",
+                "1",
+            )
+            .await;
         blocked(&mut harness, &["s1"]).await;
     }
     harness.command("heal p s1").await;
@@ -260,7 +319,10 @@ async fn faults_outlast_restarts_and_new_links<R: Runtime>(mut harness: Harness<
     harness.command("cut s1 s2").await;
     harness.command("follow s2 s1").await;
     blocked(&mut harness, &["s2"]).await;
-    assert_eq!(harness.psql("s1", "SELECT count(*) FROM pg_stat_replication").await, "0");
+    assert_eq!(
+        harness.psql("s1", "SELECT count(*) FROM pg_stat_replication").await,
+        "0"
+    );
     harness.command("heal s1 s2").await;
     arrives(&mut harness, &["s2"]).await;
     harness.command("throttle p s2 1MB/s").await;
@@ -273,7 +335,11 @@ async fn faults_outlast_restarts_and_new_links<R: Runtime>(mut harness: Harness<
 /// How often a standby was turned away, as far as its log is kept.
 fn rejections(m: Model, standby: &str) -> usize {
     let lines = m.node(&name(standby)).map(|n| n.logs.iter().map(|l| &l.line.text));
-    lines.into_iter().flatten().filter(|text| text.contains("could not connect to the primary server")).count()
+    lines
+        .into_iter()
+        .flatten()
+        .filter(|text| text.contains("could not connect to the primary server"))
+        .count()
 }
 
 /// An engine reuses a stopped container's address for the next one. No standby may stream from the wrong server.
@@ -283,11 +349,22 @@ async fn reused_address_is_not_mistaken_for_a_stopped_node<R: Runtime>(mut harne
     harness.command("start s1").await;
     let before = ["s1", "s2"].map(|standby| rejections(harness.model(), standby));
     for (standby, before) in ["s1", "s2"].into_iter().zip(before) {
-        harness.until_true("it to be turned away", |m| rejections(m, standby) > before + 2).await;
+        harness
+            .until_true("it to be turned away", |m| rejections(m, standby) > before + 2)
+            .await;
     }
-    assert_eq!(harness.psql("s1", "SELECT count(*) FROM pg_stat_replication").await, "0");
+    assert_eq!(
+        harness.psql("s1", "SELECT count(*) FROM pg_stat_replication").await,
+        "0"
+    );
     harness.command("start p").await;
-    harness.until_psql("p", "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "2").await;
+    harness
+        .until_psql(
+            "p",
+            "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'",
+            "2",
+        )
+        .await;
     harness.close().await;
 }
 
@@ -304,10 +381,23 @@ async fn externally_started_node_is_reached_at_its_new_address() {
     harness.command("stop s1").await;
     harness.command("kill p").await;
     for node in ["s1", "p"] {
-        engine.start_container(&format!("replab-{lab}-{node}"), None).await.expect("started");
-        harness.until_true("its state", |m| m.node(&name(node)).is_some_and(|n| n.state == NodeState::Running)).await;
+        engine
+            .start_container(&format!("replab-{lab}-{node}"), None)
+            .await
+            .expect("started");
+        harness
+            .until_true("its state", |m| {
+                m.node(&name(node)).is_some_and(|n| n.state == NodeState::Running)
+            })
+            .await;
     }
-    harness.until_psql("p", "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "2").await;
+    harness
+        .until_psql(
+            "p",
+            "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'",
+            "2",
+        )
+        .await;
     harness.close().await;
 }
 
@@ -316,36 +406,66 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
     let unknown = harness.model().ledger.counts().unknown;
     harness.command("cut client p").await;
     harness.sync_ledger().await;
-    let held = harness.until("writes that hang", |m| (m.ledger.counts().pending == 4).then(|| acked(m))).await;
+    let held = harness
+        .until("writes that hang", |m| {
+            (m.ledger.counts().pending == 4).then(|| acked(m))
+        })
+        .await;
     let there = harness.psql("p", "SELECT count(*) FROM replab.writes").await;
-    harness.until_psql("s1", "SELECT count(*) FROM replab.writes", &there).await;
+    harness
+        .until_psql("s1", "SELECT count(*) FROM replab.writes", &there)
+        .await;
     // What p had done when the link was cut may have been answered in vain.
     let done: u64 = there.parse().unwrap();
-    assert!(acked(harness.model()) == held && (held..=held + 4).contains(&done), "{held} acknowledged, {done} there");
-    assert_eq!(harness.psql("p", "SELECT count(*) FROM replab.writes").await, there, "nothing gets to p, and p serves");
+    assert!(
+        acked(harness.model()) == held && (held..=held + 4).contains(&done),
+        "{held} acknowledged, {done} there"
+    );
+    assert_eq!(
+        harness.psql("p", "SELECT count(*) FROM replab.writes").await,
+        there,
+        "nothing gets to p, and p serves"
+    );
     harness.command("heal client p").await;
     harness.until_true("writes again", |m| acked(m) > held + 20).await;
 
     // p does what it is asked, and its answers are lost in transit.
     harness.command("cut p -> client").await;
     harness.sync_ledger().await;
-    let held = harness.until("answers that don't come", |m| (m.ledger.counts().pending == 4).then(|| acked(m))).await;
-    harness.until_psql("p", "SELECT count(*) FROM replab.writes", &(held + 4).to_string()).await;
+    let held = harness
+        .until("answers that don't come", |m| {
+            (m.ledger.counts().pending == 4).then(|| acked(m))
+        })
+        .await;
+    harness
+        .until_psql("p", "SELECT count(*) FROM replab.writes", &(held + 4).to_string())
+        .await;
     assert_eq!(acked(harness.model()), held);
     harness.command("heal").await;
     harness.until_true("their answers", |m| acked(m) >= held + 4).await;
 
     harness.command("slow client p 80ms").await;
     harness
-        .until_true("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| (160_000..260_000).contains(&us)))
+        .until_true("slow writes", |m| {
+            m.writer.pulse.p50_us.is_some_and(|us| (160_000..260_000).contains(&us))
+        })
         .await;
     let ends = (LinkEnd::Client, LinkEnd::from(name("p")));
-    let turns =
-        |m: Model| m.shared.traffic.iter().find(|t| (&t.from, &t.to) == (&ends.0, &ends.1)).map(|t| t.round_trips);
+    let turns = |m: Model| {
+        m.shared
+            .traffic
+            .iter()
+            .find(|t| (&t.from, &t.to) == (&ends.0, &ends.1))
+            .map(|t| t.round_trips)
+    };
     let before = harness.until("counts", turns).await;
-    harness.until_true("round trips", |m| turns(m).is_some_and(|n| n > before + 4)).await;
+    harness
+        .until_true("round trips", |m| turns(m).is_some_and(|n| n > before + 4))
+        .await;
     harness.command("heal").await;
-    harness.until_true("fast writes", |m| m.writer.pulse.p50_us.is_some_and(|us| us < 100_000)).await;
+    harness
+        .until_true("fast writes", |m| m.writer.pulse.p50_us.is_some_and(|us| us < 100_000))
+        .await;
     assert_eq!(
         harness.model().ledger.counts().unknown,
         unknown,
@@ -353,11 +473,18 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
     );
 
     harness.command("refuse client p").await;
-    harness.until_true("trouble", |m| m.writer.pulse.connected == 0 && m.writer.pulse.last_error.is_some()).await;
+    harness
+        .until_true("trouble", |m| {
+            m.writer.pulse.connected == 0 && m.writer.pulse.last_error.is_some()
+        })
+        .await;
     harness.command("heartbeat off").await;
     arrives(&mut harness, &["s1"]).await;
     harness.command("isolate p").await;
-    assert_eq!(harness.model().shared.links.isolated_ends(harness.model().node_names()), [LinkEnd::from(name("p"))]);
+    assert_eq!(
+        harness.model().shared.links.isolated_ends(harness.model().node_names()),
+        [LinkEnd::from(name("p"))]
+    );
     harness.command("heal p").await;
     let healed = acked(harness.model());
     harness.until_true("writes at last", |m| acked(m) > healed + 20).await;
@@ -368,7 +495,12 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
 
 /// What the quantities of the clients' link to p say: bytes, messages, round trips.
 fn counted(m: Model) -> Option<[u64; 3]> {
-    let now = |quantity: &str| match format!("{quantity}(p) >= 0").parse::<Condition>().unwrap().holds_with_value(m).1 {
+    let now = |quantity: &str| match format!("{quantity}(p) >= 0")
+        .parse::<Condition>()
+        .unwrap()
+        .holds_with_value(m)
+        .1
+    {
         QuantityValue::Number(n) => Some(n as u64),
         _ => None,
     };
@@ -376,19 +508,31 @@ fn counted(m: Model) -> Option<[u64; 3]> {
 }
 
 fn passed(m: Model, from: LinkEnd, to: LinkEnd) -> Option<Traffic> {
-    m.shared.traffic.iter().find(|t| (&t.from, &t.to) == (&from, &to)).cloned()
+    m.shared
+        .traffic
+        .iter()
+        .find(|t| (&t.from, &t.to) == (&from, &to))
+        .cloned()
 }
 
 async fn traffic_is_counted<R: Runtime>(mut harness: Harness<R>) {
     stop_traffic(&mut harness).await;
-    assert_eq!(counted(harness.model()), None, "no relay carries a healthy clients' link");
+    assert_eq!(
+        counted(harness.model()),
+        None,
+        "no relay carries a healthy clients' link"
+    );
     harness.command("slow client p 1ms").await;
     // The clients have come over to the relay by then, and nothing but writes goes there.
     let mut done = acked(harness.model());
     harness.command("write 20").await;
     harness.until_true("their return", |m| acked(m) == done + 20).await;
     let from = harness.model().shared.now;
-    harness.until_true("the next count, twice a second", |m| m.shared.now.ms_since(from) > 1_200).await;
+    harness
+        .until_true("the next count, twice a second", |m| {
+            m.shared.now.ms_since(from) > 1_200
+        })
+        .await;
     let before = harness.until("counts", counted).await;
     let client_traffic = |m: Model| passed(m, LinkEnd::Client, LinkEnd::from(name("p"))).unwrap();
     let (began, mut writes) = (client_traffic(harness.model()), 0);
@@ -399,21 +543,38 @@ async fn traffic_is_counted<R: Runtime>(mut harness: Harness<R>) {
     }
     // A write is Bind, Execute and Sync; its answer BindComplete, CommandComplete and ReadyForQuery.
     let more = |m: Model, i: usize| counted(m).unwrap()[i] - before[i];
-    harness.until_true("40 round trips", |m| more(m, 1) >= 240 && more(m, 2) >= 40).await;
+    harness
+        .until_true("40 round trips", |m| more(m, 1) >= 240 && more(m, 2) >= 40)
+        .await;
     assert_eq!([more(harness.model(), 1), more(harness.model(), 2)], [240, 40]);
     let (ended, bytes) = (client_traffic(harness.model()), more(harness.model(), 0));
     let of = |now: u64, then: u64| now - then;
     assert_eq!(of(ended.up.messages.unwrap(), began.up.messages.unwrap()), 120);
-    let (up, down) = (of(ended.up.bytes, began.up.bytes), of(ended.down.bytes, began.down.bytes));
+    let (up, down) = (
+        of(ended.up.bytes, began.up.bytes),
+        of(ended.down.bytes, began.down.bytes),
+    );
     println!("{bytes} bytes for 40 writes: {up} up, {down} down");
-    assert!(bytes == up + down && up > down && down > 40 * 20, "{up} up, {down} down");
+    assert!(
+        bytes == up + down && up > down && down > 40 * 20,
+        "{up} up, {down} down"
+    );
 
     // A standby connects to its upstream: up go its replies, down comes the WAL.
     let link = |m: Model| passed(m, LinkEnd::from(name("s1")), LinkEnd::from(name("p"))).unwrap();
     let began = link(harness.model());
-    harness.psql("p", "SELECT pg_logical_emit_message(true, 'replab', repeat('x', 400000))").await;
-    harness.until_true("the WAL", |m| link(m).down.bytes >= began.down.bytes + 400_000).await;
-    harness.until_true("replies", |m| link(m).up.bytes > began.up.bytes).await;
+    harness
+        .psql(
+            "p",
+            "SELECT pg_logical_emit_message(true, 'replab', repeat('x', 400000))",
+        )
+        .await;
+    harness
+        .until_true("the WAL", |m| link(m).down.bytes >= began.down.bytes + 400_000)
+        .await;
+    harness
+        .until_true("replies", |m| link(m).up.bytes > began.up.bytes)
+        .await;
     let up = link(harness.model()).up.bytes - began.up.bytes;
     assert!(up < 40_000, "{up} bytes of replies");
     harness.close().await;

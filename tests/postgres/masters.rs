@@ -25,7 +25,9 @@ async fn counted(harness: &mut Harness<DockerRuntime>, node: &str) -> Vec<Writer
     let mut ends: Vec<&str> = rows.values().copied().collect();
     for line in changes.lines() {
         let fields: Vec<&str> = line.split('|').collect();
-        let [version, from, item, deletes, writer] = fields[..] else { panic!("{line}") };
+        let [version, from, item, deletes, writer] = fields[..] else {
+            panic!("{line}")
+        };
         made_from.insert(version, from);
         writers.insert(version, writer);
         if deletes == "t" && !rows.contains_key(item) {
@@ -40,9 +42,10 @@ async fn counted(harness: &mut Harness<DockerRuntime>, node: &str) -> Vec<Writer
     }
     let mut all: BTreeMap<&str, WriterChanges> = BTreeMap::new();
     for (version, writer) in writers {
-        let of = all
-            .entry(writer)
-            .or_insert_with(|| WriterChanges { writer: writer.to_owned(), ..WriterChanges::default() });
+        let of = all.entry(writer).or_insert_with(|| WriterChanges {
+            writer: writer.to_owned(),
+            ..WriterChanges::default()
+        });
         of.changes += 1;
         of.lost += u64::from(!alive.contains(version));
     }
@@ -60,34 +63,56 @@ const FAULTS: [&[&str]; 5] = [
 
 async fn run(major: u32, seed: u64) {
     let mut rng = fastrand::Rng::with_seed(seed);
-    let writer = WriterPlan { rate: Rate::PerSecond(60), ..WriterPlan::default() };
-    let Some(mut harness) = Harness::in_docker(major, Topology::with_primaries(2, 0), writer).await else { return };
+    let writer = WriterPlan {
+        rate: Rate::PerSecond(60),
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::in_docker(major, Topology::with_primaries(2, 0), writer).await else {
+        return;
+    };
     let rows = rng.u32(3..30);
     let policy = rng.choice(["off", "last-writer", "first-writer"]).unwrap();
     println!("seed {seed}: conflict policy {policy}, {rows} rows");
     harness.command(&format!("conflict-policy {policy}")).await;
     for group in ["a", "b"] {
-        harness.command(&format!("mix 10/75/15 over {rows} rows by {group}")).await;
+        harness
+            .command(&format!("mix 10/75/15 over {rows} rows by {group}"))
+            .await;
     }
     for _ in 0..3 {
         let fault = rng.choice(FAULTS).unwrap();
         for command in fault {
             harness.command(command).await;
             let past = harness.model().shared.now;
-            harness.until_true("a while", |m| m.shared.now.ms_since(past) > 700).await;
+            harness
+                .until_true("a while", |m| m.shared.now.ms_since(past) > 700)
+                .await;
         }
     }
     for command in ["pause by a", "pause by b", "diff a b"] {
         harness.command(command).await;
     }
-    harness.until_true("the last writes", |m| m.ledger.counts().pending == 0).await;
+    harness
+        .until_true("the last writes", |m| m.ledger.counts().pending == 0)
+        .await;
     let copies = harness.model().shared.copies.clone().expect("a comparison").1;
     assert_eq!(copies.drained, [true; 2], "{}", harness.journal());
     harness.command("verify").await;
     for (number, node) in ["a", "b"].into_iter().enumerate() {
         let own = counted(&mut harness, node).await;
-        let reported = harness.session.lab.group_at(number).verification.clone().expect("a verdict");
-        assert_eq!(reported.written.as_ref(), Some(&own), "{node}, seed {seed}\n{}", harness.journal());
+        let reported = harness
+            .session
+            .lab
+            .group_at(number)
+            .verification
+            .clone()
+            .expect("a verdict");
+        assert_eq!(
+            reported.written.as_ref(),
+            Some(&own),
+            "{node}, seed {seed}\n{}",
+            harness.journal()
+        );
         assert!(own.iter().map(|of| of.changes).sum::<u64>() > 100, "{own:?}");
         assert_eq!(reported.lost, 0, "{node}");
     }
@@ -128,8 +153,13 @@ async fn an_independent_reader_counts_the_same_with_more_seeds() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn tables_change_everywhere_under_load() {
-    let writer = WriterPlan { rate: Rate::PerSecond(300), ..WriterPlan::default() };
-    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), writer).await else { return };
+    let writer = WriterPlan {
+        rate: Rate::PerSecond(300),
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), writer).await else {
+        return;
+    };
     harness.until_true("writes", |m| m.ledger.counts().acked > 100).await;
     for text in [
         "ALTER TABLE replab.writes ADD COLUMN note text DEFAULT 'none'",
@@ -142,7 +172,10 @@ async fn tables_change_everywhere_under_load() {
     harness.psql("a", "INSERT INTO replab.notes VALUES (1, 'from a')").await;
     harness.until_psql("b", "SELECT text FROM replab.notes", "from a").await;
     // An impossible change is rejected and has no effect.
-    for (text, why) in [("CREATE TABLE keyless (id int)", "primary key"), ("ALTER TABLE nowhere ADD a int", "42P01")] {
+    for (text, why) in [
+        ("CREATE TABLE keyless (id int)", "primary key"),
+        ("ALTER TABLE nowhere ADD a int", "42P01"),
+    ] {
         let refused = harness.try_command(&format!("ddl {text}")).await.unwrap_err();
         assert!(refused.contains(why), "{refused}");
         assert_eq!(harness.psql("a", "SELECT to_regclass('keyless') IS NULL").await, "t");
@@ -172,24 +205,42 @@ async fn any_table_is_compared() {
         '2026-12-21 12:00+00'::timestamptz + g * interval '1 min', g * interval '1 day', decode(lpad(to_hex(g), 8, '0'), 'hex') \
         FROM generate_series(1, 20000) g";
     let tables = [
-        ("a", "CREATE TABLE t (id int PRIMARY KEY, v text, f float8, n numeric, d timestamptz, i interval, b bytea)"),
-        ("b", "CREATE TABLE t (b bytea, i interval, d timestamptz, n numeric, f float8, v text, id int PRIMARY KEY)"),
+        (
+            "a",
+            "CREATE TABLE t (id int PRIMARY KEY, v text, f float8, n numeric, d timestamptz, i interval, b bytea)",
+        ),
+        (
+            "b",
+            "CREATE TABLE t (b bytea, i interval, d timestamptz, n numeric, f float8, v text, id int PRIMARY KEY)",
+        ),
     ];
     for (node, table) in tables {
         harness.psql(node, table).await;
         harness.psql(node, fill).await;
         // Without a key, and with rows that are there several times.
-        harness.psql(node, "CREATE TABLE bag AS SELECT g % 10 AS v FROM generate_series(1, 1000) g").await;
+        harness
+            .psql(
+                node,
+                "CREATE TABLE bag AS SELECT g % 10 AS v FROM generate_series(1, 1000) g",
+            )
+            .await;
     }
-    for setting in
-        ["datestyle = 'German'", "timezone = 'Asia/Tokyo'", "extra_float_digits = 0", "bytea_output = 'escape'"]
-    {
+    for setting in [
+        "datestyle = 'German'",
+        "timezone = 'Asia/Tokyo'",
+        "extra_float_digits = 0",
+        "bytea_output = 'escape'",
+    ] {
         harness.psql("b", &format!("ALTER DATABASE lab SET {setting}")).await;
     }
     harness.command("diff a b t").await;
     let copies = |harness: &Harness<DockerRuntime>| harness.model().shared.copies.clone().expect("a comparison").1;
     let found = copies(&harness);
-    assert_eq!((found.convergence_label(), found.identical), ("converged", 20_000), "{found:?}");
+    assert_eq!(
+        (found.convergence_label(), found.identical),
+        ("converged", 20_000),
+        "{found:?}"
+    );
     for change in [
         "INSERT INTO t (id) VALUES (0), (20001)",
         "DELETE FROM t WHERE id = 20000",
@@ -202,21 +253,39 @@ async fn any_table_is_compared() {
     }
     harness.command("diff a b t").await;
     let found = copies(&harness);
-    assert_eq!((found.convergence_label(), found.identical, found.differing), ("diverged", 19_995, 7), "{found:?}");
+    assert_eq!(
+        (found.convergence_label(), found.identical, found.differing),
+        ("diverged", 19_995, 7),
+        "{found:?}"
+    );
     let mut keys: Vec<&str> = found.other_tables.iter().map(|row| row.key.as_str()).collect();
     keys.sort_unstable();
-    assert_eq!(keys, ["(0)", "(15077)", "(20000)", "(20001)", "(5000)", "(77)", "(9000)"]);
+    assert_eq!(
+        keys,
+        ["(0)", "(15077)", "(20000)", "(20001)", "(5000)", "(77)", "(9000)"]
+    );
     harness.command("diff a b bag").await;
     let found = copies(&harness);
-    assert_eq!((found.convergence_label(), found.differing), ("diverged", 1), "{found:?}");
-    assert_eq!(found.other_tables[0].sides, ["(3), 100 times", "(3), 99 times"].map(|text| Some(text.to_owned())));
+    assert_eq!(
+        (found.convergence_label(), found.differing),
+        ("diverged", 1),
+        "{found:?}"
+    );
+    assert_eq!(
+        found.other_tables[0].sides,
+        ["(3), 100 times", "(3), 99 times"].map(|text| Some(text.to_owned()))
+    );
     let refused = harness.try_command("diff a b nothing").await.unwrap_err();
     assert!(refused.contains("a has no ordinary table nothing"), "{refused}");
     // Two rows have each other's value there.
     harness.psql("a", "CREATE UNIQUE INDEX ON t (v)").await;
     harness.command("resolve a b keep b t").await;
     let found = copies(&harness);
-    assert_eq!((found.convergence_label(), found.identical), ("converged", 20_001), "{found:?}");
+    assert_eq!(
+        (found.convergence_label(), found.identical),
+        ("converged", 20_001),
+        "{found:?}"
+    );
     let refused = harness.try_command("resolve a b keep a bag").await.unwrap_err();
     assert!(refused.contains("it has no primary key"), "{refused}");
     harness.close().await;
@@ -225,16 +294,38 @@ async fn any_table_is_compared() {
 /// A column that the user has added to the lab's own table is compared, and kept where rows are repaired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_repaired_with_all_columns() {
-    let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), quiet).await else { return };
+    let quiet = WriterPlan {
+        paused: true,
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), quiet).await else {
+        return;
+    };
     let word = |harness: &Harness<DockerRuntime>| {
-        harness.model().shared.copies.clone().expect("a comparison").1.convergence_label()
+        harness
+            .model()
+            .shared
+            .copies
+            .clone()
+            .expect("a comparison")
+            .1
+            .convergence_label()
     };
     let row = "SELECT value, note FROM replab.items WHERE id = 7";
-    harness.command("ddl ALTER TABLE replab.items ADD COLUMN note text").await;
-    harness.psql("a", "INSERT INTO replab.items (id, value, note) VALUES (7, 'x', E'two\\tparts')").await;
+    harness
+        .command("ddl ALTER TABLE replab.items ADD COLUMN note text")
+        .await;
+    harness
+        .psql(
+            "a",
+            "INSERT INTO replab.items (id, value, note) VALUES (7, 'x', E'two\\tparts')",
+        )
+        .await;
     harness.command("diff a b").await;
-    assert_eq!((word(&harness), harness.psql("b", row).await), ("converged", "x|two\tparts".to_owned()));
+    assert_eq!(
+        (word(&harness), harness.psql("b", row).await),
+        ("converged", "x|two\tparts".to_owned())
+    );
     // One column of the lab's own, and one that was added.
     for (column, kept) in [("value", "a"), ("note", "b")] {
         let change = |node: &str| {
@@ -248,7 +339,10 @@ async fn rows_are_repaired_with_all_columns() {
         harness.command(&format!("resolve a b keep {kept}")).await;
         assert_eq!(word(&harness), "converged", "{column}\n{}", harness.journal());
     }
-    assert_eq!([harness.psql("a", row).await, harness.psql("b", row).await], ["of a|of b", "of a|of b"]);
+    assert_eq!(
+        [harness.psql("a", row).await, harness.psql("b", row).await],
+        ["of a|of b", "of a|of b"]
+    );
     // Keys that sort in another order than their text does.
     for node in ["a", "b"] {
         let keys = "SELECT chr(65 + g % 26 + 32 * (g % 2)) || g FROM generate_series(1, 3000) g";
@@ -262,7 +356,10 @@ async fn rows_are_repaired_with_all_columns() {
             .await;
     }
     harness.command("diff a b words").await;
-    assert_eq!(harness.model().shared.copies.as_ref().map(|(_, found)| found.identical), Some(3_000));
+    assert_eq!(
+        harness.model().shared.copies.as_ref().map(|(_, found)| found.identical),
+        Some(3_000)
+    );
     harness.close().await;
 }
 
@@ -270,20 +367,40 @@ async fn rows_are_repaired_with_all_columns() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn sequential_update_from_another_server_is_not_a_lost_change() {
-    let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), quiet).await else { return };
-    harness.command("ddl CREATE TABLE tea (id int PRIMARY KEY, v text)").await;
-    harness.psql("a", "INSERT INTO tea SELECT g, 'a' FROM generate_series(1, 2) g").await;
+    let quiet = WriterPlan {
+        paused: true,
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), quiet).await else {
+        return;
+    };
+    harness
+        .command("ddl CREATE TABLE tea (id int PRIMARY KEY, v text)")
+        .await;
+    harness
+        .psql("a", "INSERT INTO tea SELECT g, 'a' FROM generate_series(1, 2) g")
+        .await;
     harness.until_psql("b", "SELECT count(*) FROM tea", "2").await;
     harness.psql("b", "UPDATE tea SET v = 'b' WHERE id = 1").await;
     harness.until_psql("a", "SELECT v FROM tea WHERE id = 1", "b").await;
     harness.psql("b", "DELETE FROM tea WHERE id = 2").await;
     let counted = |harness: &Harness<DockerRuntime>| {
-        let to_a = harness.model().shared.subscription_status.iter().find(|flow| flow.to.as_str() == "a").unwrap();
+        let to_a = harness
+            .model()
+            .shared
+            .subscription_status
+            .iter()
+            .find(|flow| flow.to.as_str() == "a")
+            .unwrap();
         [to_a.conflicts, to_a.no_row, to_a.origin_differs].map(Option::unwrap_or_default)
     };
     harness
-        .until_true("both counted", |m| m.shared.subscription_status.iter().any(|flow| flow.origin_differs == Some(2)))
+        .until_true("both counted", |m| {
+            m.shared
+                .subscription_status
+                .iter()
+                .any(|flow| flow.origin_differs == Some(2))
+        })
         .await;
     assert_eq!(counted(&harness), [2, 0, 2]);
     let by_hand = "SELECT confl_update_origin_differs, confl_delete_origin_differs, confl_update_missing FROM pg_stat_subscription_stats";
@@ -291,7 +408,9 @@ async fn sequential_update_from_another_server_is_not_a_lost_change() {
     // One duplicate key is tried again and again.
     harness.command("conflict insert-insert a b").await;
     harness
-        .until_true("several attempts", |m| m.shared.subscription_status.iter().any(|flow| flow.conflicts > Some(4)))
+        .until_true("several attempts", |m| {
+            m.shared.subscription_status.iter().any(|flow| flow.conflicts > Some(4))
+        })
         .await;
     assert_eq!(counted(&harness)[1..], [0, 2]);
     harness.close().await;
@@ -317,7 +436,15 @@ async fn diverging_orders(harness: &mut Harness<DockerRuntime>, policy: &str) ->
             })
             .await;
         harness.command("diff a b").await;
-        match harness.model().shared.copies.as_ref().expect("a comparison").1.convergence_label() {
+        match harness
+            .model()
+            .shared
+            .copies
+            .as_ref()
+            .expect("a comparison")
+            .1
+            .convergence_label()
+        {
             "converged" => {}
             "diverged" => {
                 parting.push(order);
@@ -333,9 +460,16 @@ async fn diverging_orders(harness: &mut Harness<DockerRuntime>, policy: &str) ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn the_earlier_write_stays_unless_it_is_followed_by_another() {
-    let writer = WriterPlan { paused: true, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), writer).await else { return };
-    harness.psql("a", "INSERT INTO replab.items (id, value) VALUES (1, 'first')").await;
+    let writer = WriterPlan {
+        paused: true,
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), writer).await else {
+        return;
+    };
+    harness
+        .psql("a", "INSERT INTO replab.items (id, value) VALUES (1, 'first')")
+        .await;
     harness.until_psql("b", "SELECT count(*) FROM replab.items", "1").await;
     assert_eq!(diverging_orders(&mut harness, "last-writer").await, [""; 0]);
     assert_eq!(diverging_orders(&mut harness, "first-writer").await, ["aba", "bab"]);

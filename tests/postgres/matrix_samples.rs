@@ -7,8 +7,16 @@ use crate::support::env::{Backend, block_on};
 
 /// Runs a cell with its built-in assertions; the tests here add further ones.
 fn cell(backend: Backend, fault: &str, mode: &str) -> Option<Cell> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    backend.is_available().then(|| runtime.block_on(play(backend, fault, mode)).expect("this backend has the cell"))
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap();
+    backend.is_available().then(|| {
+        runtime
+            .block_on(play(backend, fault, mode))
+            .expect("this backend has the cell")
+    })
 }
 
 #[test]
@@ -63,7 +71,10 @@ fn between_primaries_a_cut_stops_no_client() {
 #[ignore = "long: the extended suite runs it"]
 fn a_lost_engine_is_no_loss_of_writes() {
     if let Some(cell) = cell(Backend::Docker(18), "lose-engine", "async") {
-        assert!(cell.messages.iter().any(|s| s.contains("the engine stopped answering")), "{cell:?}");
+        assert!(
+            cell.messages.iter().any(|s| s.contains("the engine stopped answering")),
+            "{cell:?}"
+        );
     }
 }
 
@@ -74,7 +85,10 @@ fn the_page_has_every_fault_and_mode() {
     for fault in FAULTS {
         let section = page.split("\n## ").find(|s| s.lines().next() == Some(fault.name));
         let section = section.unwrap_or_else(|| panic!("docs/faults.md lacks {}", fault.name));
-        for (mode, fault) in MODES.iter().filter_map(|mode| Some((mode, faults::fault(fault.key, mode)?))) {
+        for (mode, fault) in MODES
+            .iter()
+            .filter_map(|mode| Some((mode, faults::fault(fault.key, mode)?)))
+        {
             let row = format!("| {} | {} |", mode.name, fault.symptom(mode).description());
             assert!(section.contains(&row), "{}: no {row}", fault.name);
         }
@@ -82,12 +96,20 @@ fn the_page_has_every_fault_and_mode() {
     let cells: Vec<Cell> = page::BACKENDS
         .into_iter()
         .flat_map(|g| MODES.iter().map(move |mode| (g, mode)))
-        .flat_map(|(g, mode)| FAULTS.iter().filter_map(move |f| Some((g, mode, faults::fault(f.key, mode)?))))
+        .flat_map(|(g, mode)| {
+            FAULTS
+                .iter()
+                .filter_map(move |f| Some((g, mode, faults::fault(f.key, mode)?)))
+        })
         .filter(|(g, mode, fault)| page::exists(*g, fault, mode))
         .map(|(g, mode, fault)| some(g, fault.key, mode.name, fault.symptom(mode)))
         .collect();
     let written = page::write(&cells).unwrap();
-    assert_eq!(written.split("\n## ").next(), page.split("\n## ").next(), "the page's head is an older one");
+    assert_eq!(
+        written.split("\n## ").next(),
+        page.split("\n## ").next(),
+        "the page's head is an older one"
+    );
     assert!(
         page::write(&cells[1..]).unwrap_err().starts_with("kill-primary, async"),
         "a page with a hole isn't written"

@@ -4,8 +4,14 @@
 use crate::support::env::Backend;
 
 fn assert_no_mismatch(backend: Backend, seed: u64) {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let Some(tally) = runtime.block_on(crate::oracle::play::play(backend, seed, 2)) else { return };
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap();
+    let Some(tally) = runtime.block_on(crate::oracle::play::play(backend, seed, 2)) else {
+        return;
+    };
     println!(
         "{} captures, {} nodes evaluated, {} read from, {} programs",
         tally.captures, tally.evaluated, tally.read, tally.programs
@@ -17,7 +23,10 @@ fn assert_no_mismatch(backend: Backend, seed: u64) {
         return;
     }
     assert!(tally.findings.is_empty(), "{:#?}", tally.findings);
-    assert!(tally.captures >= 6 && tally.evaluated >= 12 && tally.read > 0, "{tally:?}");
+    assert!(
+        tally.captures >= 6 && tally.evaluated >= 12 && tally.read > 0,
+        "{tally:?}"
+    );
 }
 
 #[test]

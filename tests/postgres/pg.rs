@@ -12,7 +12,11 @@ use replab::pg::{ControlError, sql};
 async fn streaming(primary: &TestServer, name: &str) -> Sample {
     wait_for("a streaming standby", async || {
         let sample = primary.control.sample().await.unwrap();
-        sample.senders.iter().any(|s| s.name == name && s.state == Stream::Streaming).then_some(sample)
+        sample
+            .senders
+            .iter()
+            .any(|s| s.name == name && s.state == Stream::Streaming)
+            .then_some(sample)
     })
     .await
 }
@@ -22,7 +26,10 @@ async fn samples_of_a_primary_and_its_standby() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
     let statements = lab.passwords.set_passwords_sql().unwrap();
-    p.control.initialize_cluster(&statements, &lab.passwords, "12345678", &[]).await.unwrap();
+    p.control
+        .initialize_cluster(&statements, &lab.passwords, "12345678", &[])
+        .await
+        .unwrap();
     p.control.execute(&sql::create_slots(&["s1"])).await.unwrap();
     p.control.execute(&sql::create_slots(&["s1"])).await.unwrap();
     let s1 = lab.standby("s1", p.address.port()).await;
@@ -36,17 +43,29 @@ async fn samples_of_a_primary_and_its_standby() {
     assert_eq!((sample.slots[0].name.as_str(), sample.slots[0].active), ("s1", false));
     assert!(sample.receiver.is_none() && sample.waiting.is_empty() && sample.replayed.is_none());
     p.control.write_heartbeat(0, 7).await.unwrap();
-    let seen = wait_for("the beat", async || latest_heartbeat(&s1.control).await.unwrap().filter(|b| *b == 7)).await;
+    let seen = wait_for("the beat", async || {
+        latest_heartbeat(&s1.control).await.unwrap().filter(|b| *b == 7)
+    })
+    .await;
     assert_eq!(seen, 7);
     let there = s1.control.sample().await.unwrap();
     assert_eq!((there.role, there.timeline), (Role::Standby, 1));
     assert_eq!(there.system_identifier, sample.system_identifier);
-    assert_eq!(there.receiver.as_ref().unwrap().sender, format!("127.0.0.1:{}", p.address.port()));
+    assert_eq!(
+        there.receiver.as_ref().unwrap().sender,
+        format!("127.0.0.1:{}", p.address.port())
+    );
     assert!(there.replayed.unwrap() <= there.wal && there.replay_age_us.is_some());
     assert!(!there.replay_paused);
-    let late = wait_for("the marker on the standby", async || s1.control.sample().await.ok()?.lab_marker).await;
+    let late = wait_for("the marker on the standby", async || {
+        s1.control.sample().await.ok()?.lab_marker
+    })
+    .await;
     assert_eq!(late, "12345678");
-    assert_eq!(s1.control.write_heartbeat(0, 8).await.unwrap_err().sqlstate(), Some("25006"));
+    assert_eq!(
+        s1.control.write_heartbeat(0, 8).await.unwrap_err().sqlstate(),
+        Some("25006")
+    );
     assert!(s1.control.execute(sql::NUDGE).await.is_ok());
     p.control.execute(&sql::drop_slot("s1")).await.unwrap();
     p.control.execute(&sql::drop_slot("s1")).await.unwrap();
@@ -55,18 +74,28 @@ async fn samples_of_a_primary_and_its_standby() {
 #[tokio::test]
 async fn passwords_are_replaced_and_never_logged() {
     let Some(lab) = Lab::new() else { return };
-    let p = lab.primary("p", &["log_statement=all", "log_min_messages=debug1"]).await;
+    let p = lab
+        .primary("p", &["log_statement=all", "log_min_messages=debug1"])
+        .await;
     let s1 = lab.standby("s1", p.address.port()).await;
     streaming(&p, "s1").await;
     let stranger = replab::pg::Control::new(p.address, vec![lab.key.secret.clone()]);
     let refused = stranger.sample().await.unwrap_err();
-    assert!(refused.is_wrong_password(), "the template's key opens no longer: {refused}");
+    assert!(
+        refused.is_wrong_password(),
+        "the template's key opens no longer: {refused}"
+    );
     wait_for("the new password on the standby", async || {
         let late = replab::pg::Control::new(s1.address, vec![lab.passwords.control.clone()]);
         late.sample().await.ok()
     })
     .await;
-    for secret in [&lab.passwords.control, &lab.passwords.writer, &lab.passwords.replication, &lab.key.secret] {
+    for secret in [
+        &lab.passwords.control,
+        &lab.passwords.writer,
+        &lab.passwords.replication,
+        &lab.key.secret,
+    ] {
         assert!(!p.log().contains(secret.reveal()) && !s1.log().contains(secret.reveal()));
     }
 }
@@ -78,27 +107,44 @@ async fn promote_pause_and_settings() {
     let s1 = lab.standby("s1", p.address.port()).await;
     streaming(&p, "s1").await;
     s1.control.execute(sql::REPLAY_PAUSE).await.unwrap();
-    wait_for("the pause", async || s1.control.sample().await.unwrap().replay_paused.then_some(())).await;
+    wait_for("the pause", async || {
+        s1.control.sample().await.unwrap().replay_paused.then_some(())
+    })
+    .await;
     p.psql("insert into replab.writes(client, seq) values (1, 1), (1, 2), (1, 4), (2, 9)");
     assert!(!is_visible(&s1.control, 1, 1).await);
     s1.control.execute(sql::REPLAY_RESUME).await.unwrap();
     wait_for("the rows", async || is_visible(&s1.control, 2, 9).await.then_some(())).await;
-    let NodeReading::Rows { present, system_identifier, .. } = s1.control.read_visible_writes().await.unwrap() else {
+    let NodeReading::Rows {
+        present,
+        system_identifier,
+        ..
+    } = s1.control.read_visible_writes().await.unwrap()
+    else {
         panic!()
     };
-    assert_eq!((present[&1].as_slice(), present[&2].as_slice()), (&[(1, 2), (4, 4)][..], &[(9, 9)][..]));
+    assert_eq!(
+        (present[&1].as_slice(), present[&2].as_slice()),
+        (&[(1, 2), (4, 4)][..], &[(9, 9)][..])
+    );
     assert_eq!(system_identifier, p.control.sample().await.unwrap().system_identifier);
     p.control.alter_system("wal_sender_timeout", Some("3s")).await.unwrap();
     wait_for("the setting", async || {
         (p.control.sample().await.unwrap().settings.wal_sender_timeout_ms == 3_000).then_some(())
     })
     .await;
-    let bad = p.control.alter_system("work_mem", Some("it's \\ wrong")).await.unwrap_err();
+    let bad = p
+        .control
+        .alter_system("work_mem", Some("it's \\ wrong"))
+        .await
+        .unwrap_err();
     assert_eq!(bad.sqlstate(), Some("22023"), "{bad}");
     assert!(p.control.alter_system("work_mem; drop", None).await.is_err());
     s1.control.execute(sql::PROMOTE).await.unwrap();
-    let sample =
-        wait_for("the promotion", async || s1.control.sample().await.ok().filter(|s| s.role == Role::Primary)).await;
+    let sample = wait_for("the promotion", async || {
+        s1.control.sample().await.ok().filter(|s| s.role == Role::Primary)
+    })
+    .await;
     assert_eq!(sample.timeline, 2);
     assert!(s1.control.wal_insert_lsn().await.unwrap() >= sample.wal);
 }
@@ -115,10 +161,19 @@ async fn a_blocked_commit_shows_and_emptied_names_release_it() {
     psql.args(["-X", "-q", "-h", "127.0.0.1", "-U", "replab", "-d", "lab", "-c", insert]);
     let mut blocked = psql.arg("-p").arg(p.address.port().to_string()).spawn().unwrap();
     let waiting = wait_for("a waiting commit", async || {
-        p.control.sample().await.ok()?.waiting.into_iter().find(|w| w.age_us > 100_000)
+        p.control
+            .sample()
+            .await
+            .ok()?
+            .waiting
+            .into_iter()
+            .find(|w| w.age_us > 100_000)
     })
     .await;
-    assert!(waiting.query.contains("insert into replab.writes") && waiting.application == "psql", "{waiting:?}");
+    assert!(
+        waiting.query.contains("insert into replab.writes") && waiting.application == "psql",
+        "{waiting:?}"
+    );
     assert!(!is_visible(&p.control, 1, 1).await);
     let began = Instant::now();
     p.control.set_sync_standby_names("").await.unwrap();
@@ -141,7 +196,10 @@ async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
     let error = p.control.sample().await.unwrap_err();
     assert!(matches!(error, ControlError::Timeout(_)), "{error}");
     assert!(began.elapsed() < Duration::from_secs(3));
-    p.control.sample().await.expect("a new connection, though the old one hangs");
+    p.control
+        .sample()
+        .await
+        .expect("a new connection, though the old one hangs");
     for pid in backends.split(' ') {
         let pid = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
         rustix::process::kill_process(pid, rustix::process::Signal::CONT).unwrap();
@@ -149,7 +207,10 @@ async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
     p.kill();
     let error = wait_for("the loss", async || p.control.sample().await.err()).await;
     let text = error.sqlstate() == Some("57P01"); // "unexpected postmaster exit"
-    assert!(text || matches!(error, ControlError::Lost(_) | ControlError::Connect(..)), "{error}");
+    assert!(
+        text || matches!(error, ControlError::Lost(_) | ControlError::Connect(..)),
+        "{error}"
+    );
     let error = p.control.sample().await.unwrap_err();
     assert!(matches!(error, ControlError::Connect(..)), "{error}");
 }
@@ -160,7 +221,11 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
     let Some(lab) = Lab::new() else { return };
     let mut p = lab.primary("p", &[]).await;
     p.control.execute(&sql::create_slots(&["s2"])).await.unwrap();
-    let from = Upstream { host: "127.0.0.1".to_owned(), port: p.address.port(), slot: Some("s2".to_owned()) };
+    let from = Upstream {
+        host: "127.0.0.1".to_owned(),
+        port: p.address.port(),
+        slot: Some("s2".to_owned()),
+    };
     let passfile = |node: &str| lab_passfile(&lab, node);
     let files = |node: &str, from: &Upstream| {
         conf::standby_files(&node.parse().unwrap(), from, &passfile(node), &lab.passwords, &[], &[])
@@ -172,28 +237,49 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
     streaming(&p, "s2").await;
     // The old primary continues writing after the promotion, stops, and is rewound.
     s2.control.execute(sql::PROMOTE).await.unwrap();
-    wait_for("promotion", async || (s2.control.sample().await.unwrap().role == Role::Primary).then_some(())).await;
+    wait_for("promotion", async || {
+        (s2.control.sample().await.unwrap().role == Role::Primary).then_some(())
+    })
+    .await;
     p.psql("insert into replab.writes(client, seq) values (1, 1)");
     p.stop();
     s2.psql("insert into replab.writes(client, seq) values (1, 2)");
     s2.control.checkpoint().await.unwrap();
-    let source = Upstream { host: "127.0.0.1".to_owned(), port: s2.address.port(), slot: None };
+    let source = Upstream {
+        host: "127.0.0.1".to_owned(),
+        port: s2.address.port(),
+        slot: None,
+    };
     let reported = lab.job("p", &conf::rewind_job(&source));
     assert!(reported.contains("Done!"), "{reported}");
     lab.fill("p", &noop(), &[], &files("p", &source));
     let p = lab.launch("p");
     p.control.wait_until_ready(START).await.unwrap();
     streaming(&s2, "p").await;
-    wait_for("the row", async || (p.psql("select seq from replab.writes") == "2").then_some(())).await;
+    wait_for("the row", async || {
+        (p.psql("select seq from replab.writes") == "2").then_some(())
+    })
+    .await;
     let key = &lab.key;
     let fresh = conf::files_after_initdb(&"x".parse().unwrap(), &lab.passwords, &[], &[]);
-    lab.fill("x", &conf::initdb_job(key), &[conf::superuser_password_file(&lab.passwords).unwrap()], &fresh);
+    lab.fill(
+        "x",
+        &conf::initdb_job(key),
+        &[conf::superuser_password_file(&lab.passwords).unwrap()],
+        &fresh,
+    );
     let x = lab.launch("x");
     x.control.wait_until_ready(START).await.unwrap();
     let sample = x.control.sample().await.unwrap();
     assert_eq!((sample.role, sample.lab_marker), (Role::Primary, None));
-    assert_ne!(sample.system_identifier, p.control.sample().await.unwrap().system_identifier);
-    assert!(matches!(x.control.write_heartbeat(0, 1).await, Err(ControlError::Malformed(_))));
+    assert_ne!(
+        sample.system_identifier,
+        p.control.sample().await.unwrap().system_identifier
+    );
+    assert!(matches!(
+        x.control.write_heartbeat(0, 1).await,
+        Err(ControlError::Malformed(_))
+    ));
 }
 
 fn lab_passfile(lab: &Lab, node: &str) -> String {
@@ -229,5 +315,8 @@ async fn a_rule_on_the_command_line_beats_alter_system() {
     let written = "SELECT setting FROM pg_file_settings WHERE name = 'synchronous_standby_names'";
     assert_eq!(p.psql(written), "FIRST 1 (s2)", "written down, and of no effect");
     let sample = p.control.sample().await.unwrap();
-    assert_eq!(sample.settings.synchronous_standby_names, "FIRST 1 (s1)", "the lab shows the one in force");
+    assert_eq!(
+        sample.settings.synchronous_standby_names, "FIRST 1 (s1)",
+        "the lab shows the one in force"
+    );
 }

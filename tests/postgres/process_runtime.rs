@@ -38,7 +38,10 @@ impl Lab {
     }
 
     async fn create(&self, node: &NodeName) {
-        self.runtime.create(node, DataOrigin::Template(0), &[]).await.expect("created");
+        self.runtime
+            .create(node, DataOrigin::Template(0), &[])
+            .await
+            .expect("created");
     }
 
     async fn address(&self, node: &NodeName) -> SocketAddr {
@@ -52,7 +55,9 @@ impl Lab {
     }
 
     fn data(&self, node: &NodeName) -> PathBuf {
-        let version = self.runtime.server_side_path(node, &NodePath::Data("PG_VERSION".to_owned()));
+        let version = self
+            .runtime
+            .server_side_path(node, &NodePath::Data("PG_VERSION".to_owned()));
         Path::new(&version).parent().expect("a directory").to_owned()
     }
 
@@ -65,7 +70,11 @@ impl Lab {
         assert!(!self.runtime.lab_dir().exists());
         for data in data {
             let deleted = PathBuf::from(format!("{} (deleted)", data.display()));
-            assert!(pids(&data).is_empty() && pids(&deleted).is_empty(), "{}", data.display());
+            assert!(
+                pids(&data).is_empty() && pids(&deleted).is_empty(),
+                "{}",
+                data.display()
+            );
         }
     }
 }
@@ -85,7 +94,10 @@ fn template() -> TemplateSpec {
 }
 
 fn temp_dir() -> TempDir {
-    let dir = tempfile::Builder::new().prefix("replab-test-").tempdir().expect("a directory");
+    let dir = tempfile::Builder::new()
+        .prefix("replab-test-")
+        .tempdir()
+        .expect("a directory");
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o711)).expect("open for the servers' user");
     dir
 }
@@ -101,10 +113,20 @@ async fn lab_owned_by(owner: Owner) -> Option<Lab> {
 async fn lab_of(owner: Owner, programs: Programs) -> Lab {
     let dir = temp_dir();
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("replab-templates");
-    let dirs = Dirs { cache, state: dir.path().join("state") };
+    let dirs = Dirs {
+        cache,
+        state: dir.path().join("state"),
+    };
     let runtime = ProcessRuntime::new(owner, &dirs, programs).expect("a runtime");
-    runtime.prepare_templates(&[template()], &progress().0).await.expect("a template");
-    Lab { runtime, dirs, _dir: dir }
+    runtime
+        .prepare_templates(&[template()], &progress().0)
+        .await
+        .expect("a template");
+    Lab {
+        runtime,
+        dirs,
+        _dir: dir,
+    }
 }
 
 async fn lab() -> Option<Lab> {
@@ -117,7 +139,10 @@ fn name(text: &str) -> NodeName {
 
 /// A session on a node as soon as it accepts one.
 async fn session(at: SocketAddr) -> Client {
-    let config = format!("host=127.0.0.1 port={} user=postgres dbname=postgres connect_timeout=2", at.port());
+    let config = format!(
+        "host=127.0.0.1 port={} user=postgres dbname=postgres connect_timeout=2",
+        at.port()
+    );
     let deadline = Instant::now() + DEADLINE;
     loop {
         match tokio_postgres::connect(&config, NoTls).await {
@@ -132,12 +157,18 @@ async fn session(at: SocketAddr) -> Client {
 }
 
 async fn text(client: &Client, sql: &str) -> String {
-    let row = timeout(DEADLINE, client.query_one(sql, &[])).await.expect("in time").expect("a row");
+    let row = timeout(DEADLINE, client.query_one(sql, &[]))
+        .await
+        .expect("in time")
+        .expect("a row");
     row.get(0)
 }
 
 async fn next(events: &mut mpsc::Receiver<RuntimeEvent>) -> RuntimeEvent {
-    timeout(DEADLINE, events.recv()).await.expect("an event in time").expect("the stream is open")
+    timeout(DEADLINE, events.recv())
+        .await
+        .expect("an event in time")
+        .expect("the stream is open")
 }
 
 async fn next_state(events: &mut mpsc::Receiver<RuntimeEvent>) -> NodeState {
@@ -151,27 +182,42 @@ async fn next_state(events: &mut mpsc::Receiver<RuntimeEvent>) -> NodeState {
 
 fn job(program: &str, args: &[&str], limit: Duration) -> NodeJob {
     let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-    NodeJob { program: program.to_owned(), args, limit, ..NodeJob::default() }
+    NodeJob {
+        program: program.to_owned(),
+        args,
+        limit,
+        ..NodeJob::default()
+    }
 }
 
 /// Process ids that work in this directory (Linux).
 fn pids(data: &Path) -> Vec<i32> {
     let entries = fs::read_dir("/proc").into_iter().flatten();
     let ids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    ids.filter(|pid: &i32| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == data)).collect()
+    ids.filter(|pid: &i32| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == data))
+        .collect()
 }
 
 /// The shared memory that these processes have mapped: a killed server leaves it behind.
 fn shared_memory(pids: &[i32]) -> BTreeSet<PathBuf> {
-    let maps = pids.iter().map(|pid| fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default());
+    let maps = pids
+        .iter()
+        .map(|pid| fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default());
     let files = |map: String| {
-        map.lines().filter_map(|line| Some(line.split_once("/dev/shm/")?.1.into())).collect::<Vec<String>>()
+        map.lines()
+            .filter_map(|line| Some(line.split_once("/dev/shm/")?.1.into()))
+            .collect::<Vec<String>>()
     };
-    maps.flat_map(files).map(|name| Path::new("/dev/shm").join(name)).collect()
+    maps.flat_map(files)
+        .map(|name| Path::new("/dev/shm").join(name))
+        .collect()
 }
 
 fn listed(dirs: &Dirs, id: &str) -> Leftover {
-    let found: Vec<_> = clean::list_leftovers(dirs).into_iter().filter(|one| one.id == id).collect();
+    let found: Vec<_> = clean::list_leftovers(dirs)
+        .into_iter()
+        .filter(|one| one.id == id)
+        .collect();
     assert_eq!(found.len(), 1, "{found:?}");
     found[0].clone()
 }
@@ -180,7 +226,10 @@ fn listed(dirs: &Dirs, id: &str) -> Leftover {
 async fn template_is_created_once() {
     let Some(programs) = programs() else { return };
     let dir = temp_dir();
-    let dirs = Dirs { cache: dir.path().join("cache"), state: dir.path().join("state") };
+    let dirs = Dirs {
+        cache: dir.path().join("cache"),
+        state: dir.path().join("state"),
+    };
     let first =
         ProcessRuntime::new(owner::this_process_as_owner("00000001"), &dirs, programs.clone()).expect("a runtime");
     let second = ProcessRuntime::new(owner::this_process_as_owner("00000002"), &dirs, programs).expect("a runtime");
@@ -196,14 +245,20 @@ async fn template_is_created_once() {
     assert!(text.recv().await.is_some_and(|step| step.contains("initdb")));
     while text.try_recv().is_ok() {}
     let began = Instant::now();
-    first.prepare_templates(std::slice::from_ref(&template), &tx).await.expect("cached");
+    first
+        .prepare_templates(std::slice::from_ref(&template), &tx)
+        .await
+        .expect("cached");
     println!("a cached template is found in {:?}", began.elapsed());
     assert!(text.try_recv().is_err(), "nothing is rebuilt");
     let of_cache = |one: &Leftover| one.id.starts_with(&*dirs.cache.to_string_lossy());
     let in_cache: Vec<Leftover> = clean::list_leftovers(&dirs).into_iter().filter(of_cache).collect();
     assert!(in_cache.len() == 1 && in_cache[0].kind == "template", "{in_cache:?}");
     clean::remove(&in_cache[0]).expect("removed");
-    second.prepare_templates(std::slice::from_ref(&template), &tx).await.expect("rebuilt");
+    second
+        .prepare_templates(std::slice::from_ref(&template), &tx)
+        .await
+        .expect("rebuilt");
     assert!(text.try_recv().is_ok());
     for runtime in [first, second] {
         runtime.destroy_all().await.expect("removed");
@@ -213,12 +268,22 @@ async fn template_is_created_once() {
 #[tokio::test]
 async fn failed_template_creation_leaves_nothing() {
     let Some(lab) = lab().await else { return };
-    let broken = TemplateSpec { sql: "SELECT 1/0;".to_owned(), ..template() };
-    let error = lab.runtime.prepare_templates(&[broken], &progress().0).await.expect_err("no template");
+    let broken = TemplateSpec {
+        sql: "SELECT 1/0;".to_owned(),
+        ..template()
+    };
+    let error = lab
+        .runtime
+        .prepare_templates(&[broken], &progress().0)
+        .await
+        .expect_err("no template");
     assert!(error.why.contains("division by zero"), "{error}");
     let unfinished =
         |one: &Leftover| one.name.contains("unfinished") && lab.id().ends_with(&one.owner.as_ref().expect("one").lab);
-    let left: Vec<_> = clean::list_leftovers(&lab.dirs).into_iter().filter(unfinished).collect();
+    let left: Vec<_> = clean::list_leftovers(&lab.dirs)
+        .into_iter()
+        .filter(unfinished)
+        .collect();
     assert!(left.is_empty(), "{left:?}");
     lab.assert_destroyed().await;
 }
@@ -230,7 +295,10 @@ async fn clones_start_together_and_are_copies_of_one_system() {
     let began = Instant::now();
     tokio::join!(lab.create(&one), lab.create(&two));
     println!("two copies at once: {:?}", began.elapsed());
-    assert!(lab.runtime.create(&one, DataOrigin::Empty, &[]).await.is_err(), "the name is taken");
+    assert!(
+        lab.runtime.create(&one, DataOrigin::Empty, &[]).await.is_err(),
+        "the name is taken"
+    );
     let began = Instant::now();
     let (first, second) = tokio::join!(lab.start(&one), lab.start(&two));
     println!("two starts at once, until both take a session: {:?}", began.elapsed());
@@ -256,14 +324,20 @@ async fn a_frozen_node_takes_no_writes_until_it_is_thawed() {
     assert!(lab.runtime.freeze(&node).await.is_err(), "it doesn't run");
     let client = lab.start(&node).await;
     assert_eq!(next_state(&mut events).await, NodeState::Running);
-    client.execute("INSERT INTO probe VALUES (1)", &[]).await.expect("written");
+    client
+        .execute("INSERT INTO probe VALUES (1)", &[])
+        .await
+        .expect("written");
     let began = Instant::now();
     lab.runtime.freeze(&node).await.expect("frozen");
     println!("freeze: {:?}", began.elapsed());
     assert_eq!(next_state(&mut events).await, NodeState::Frozen);
     let write = client.execute("INSERT INTO probe VALUES (2)", &[]);
     tokio::pin!(write);
-    assert!(timeout(Duration::from_millis(400), &mut write).await.is_err(), "the session is stopped");
+    assert!(
+        timeout(Duration::from_millis(400), &mut write).await.is_err(),
+        "the session is stopped"
+    );
     let stop = lab.runtime.stop(&node, DEADLINE).await;
     assert!(stop.is_err_and(|error| error.hint.is_some()), "a frozen one can't stop");
     lab.runtime.thaw(&node).await.expect("thawed");
@@ -283,10 +357,16 @@ async fn killed_node_leaves_no_process_and_restarts() {
     for frozen in [false, true] {
         let client = lab.start(&node).await;
         assert_eq!(next_state(&mut events).await, NodeState::Running);
-        client.execute("INSERT INTO probe SELECT count(*) FROM probe", &[]).await.expect("written");
+        client
+            .execute("INSERT INTO probe SELECT count(*) FROM probe", &[])
+            .await
+            .expect("written");
         let servers = pids(&data);
         let memory = shared_memory(&servers);
-        assert!(servers.len() > 4 && memory.iter().any(|file| file.exists()), "{memory:?}");
+        assert!(
+            servers.len() > 4 && memory.iter().any(|file| file.exists()),
+            "{memory:?}"
+        );
         if frozen {
             lab.runtime.freeze(&node).await.expect("frozen");
             assert_eq!(next_state(&mut events).await, NodeState::Frozen);
@@ -294,13 +374,20 @@ async fn killed_node_leaves_no_process_and_restarts() {
         let began = Instant::now();
         lab.runtime.kill(&node).await.expect("killed");
         println!("kill (frozen: {frozen}): {:?}", began.elapsed());
-        assert!(pids(&data).is_empty() && !memory.iter().any(|file| file.exists()), "{memory:?}");
+        assert!(
+            pids(&data).is_empty() && !memory.iter().any(|file| file.exists()),
+            "{memory:?}"
+        );
         assert_eq!(next_state(&mut events).await, NodeState::Exited(Some(137)));
         assert!(data.join("postmaster.pid").exists(), "it was no clean stop");
         assert_eq!(lab.address(&node).await, address, "the port stays");
     }
     let client = lab.start(&node).await;
-    assert_eq!(text(&client, "SELECT count(*)::text FROM probe").await, "2", "both commits came back");
+    assert_eq!(
+        text(&client, "SELECT count(*)::text FROM probe").await,
+        "2",
+        "both commits came back"
+    );
     lab.assert_destroyed().await;
 }
 
@@ -327,13 +414,26 @@ async fn fast_stop_is_clean_and_its_log_is_reported() {
         }
     }
     assert_eq!(code, Some(Some(0)));
-    let ready = logged.iter().find(|line| line.text.contains("ready to accept connections"));
+    let ready = logged
+        .iter()
+        .find(|line| line.text.contains("ready to accept connections"));
     assert_eq!(ready.map(|line| line.severity.as_str()), Some("LOG"), "{logged:?}");
     let output = lab.runtime.run(&node, &control).await.expect("ran");
-    assert!(output.code == Some(0) && output.output.contains("shut down"), "{}", output.output);
-    let failing = lab.runtime.run(&node, &job("pg_controldata", &["-D", "{private}"], DEADLINE)).await.expect("ran");
+    assert!(
+        output.code == Some(0) && output.output.contains("shut down"),
+        "{}",
+        output.output
+    );
+    let failing = lab
+        .runtime
+        .run(&node, &job("pg_controldata", &["-D", "{private}"], DEADLINE))
+        .await
+        .expect("ran");
     assert!(failing.code == Some(1) && !failing.output.is_empty(), "{failing:?}");
-    assert!(lab.runtime.run(&node, &job("/bin/sh", &[], DEADLINE)).await.is_err(), "only programs of PostgreSQL");
+    assert!(
+        lab.runtime.run(&node, &job("/bin/sh", &[], DEADLINE)).await.is_err(),
+        "only programs of PostgreSQL"
+    );
     lab.assert_destroyed().await;
 }
 
@@ -342,13 +442,34 @@ async fn files_are_put_and_read_where_the_server_finds_them() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
     let private = NodePath::Private("passfile".to_owned());
-    let file = NodeFile { path: private.clone(), text: "*:*:*:*:x\n".to_owned() };
-    lab.runtime.create(&node, DataOrigin::Template(0), &[file]).await.expect("created");
-    assert_eq!(lab.runtime.read(&node, &private).await.expect("read").as_deref(), Some("*:*:*:*:x\n"));
-    let mode = fs::metadata(lab.runtime.server_side_path(&node, &private)).expect("there").permissions().mode();
+    let file = NodeFile {
+        path: private.clone(),
+        text: "*:*:*:*:x\n".to_owned(),
+    };
+    lab.runtime
+        .create(&node, DataOrigin::Template(0), &[file])
+        .await
+        .expect("created");
+    assert_eq!(
+        lab.runtime.read(&node, &private).await.expect("read").as_deref(),
+        Some("*:*:*:*:x\n")
+    );
+    let mode = fs::metadata(lab.runtime.server_side_path(&node, &private))
+        .expect("there")
+        .permissions()
+        .mode();
     assert_eq!(mode & 0o777, 0o600);
-    assert_eq!(lab.runtime.read(&node, &NodePath::Data("standby.signal".to_owned())).await.expect("read"), None);
-    let outside = NodeFile { path: NodePath::Data("../../../lab.json".to_owned()), text: String::new() };
+    assert_eq!(
+        lab.runtime
+            .read(&node, &NodePath::Data("standby.signal".to_owned()))
+            .await
+            .expect("read"),
+        None
+    );
+    let outside = NodeFile {
+        path: NodePath::Data("../../../lab.json".to_owned()),
+        text: String::new(),
+    };
     assert!(lab.runtime.write_files(&node, &[outside]).await.is_err());
     let link = NodePath::Data("link".to_owned());
     std::os::unix::fs::symlink("/etc/passwd", lab.runtime.server_side_path(&node, &link)).expect("linked");
@@ -362,26 +483,55 @@ async fn a_base_backup_fills_an_empty_node() {
     let [source, copy] = [name("n1"), name("n2")];
     lab.create(&source).await;
     drop(lab.start(&source).await);
-    lab.runtime.create(&copy, DataOrigin::Empty, &[]).await.expect("created");
+    lab.runtime
+        .create(&copy, DataOrigin::Empty, &[])
+        .await
+        .expect("created");
     let port = lab.address(&source).await.port().to_string();
-    let args = ["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-D", "{data}", "-R", "-c", "fast", "--no-sync"];
+    let args = [
+        "-h",
+        "127.0.0.1",
+        "-p",
+        &port,
+        "-U",
+        "postgres",
+        "-D",
+        "{data}",
+        "-R",
+        "-c",
+        "fast",
+        "--no-sync",
+    ];
     let began = Instant::now();
-    let output = lab.runtime.run(&copy, &job("pg_basebackup", &args, DEADLINE)).await.expect("ran");
+    let output = lab
+        .runtime
+        .run(&copy, &job("pg_basebackup", &args, DEADLINE))
+        .await
+        .expect("ran");
     println!("base backup: {:?}", began.elapsed());
     assert_eq!(output.code, Some(0), "{}", output.output);
     let client = lab.start(&copy).await;
     assert_eq!(text(&client, "SELECT pg_is_in_recovery()::text").await, "true");
     lab.runtime.destroy(&copy).await.expect("destroyed");
-    lab.runtime.create(&copy, DataOrigin::Empty, &[]).await.expect("created");
+    lab.runtime
+        .create(&copy, DataOrigin::Empty, &[])
+        .await
+        .expect("created");
     let in_time = job("pg_basebackup", &args, Duration::from_millis(1));
     let late = lab.runtime.run(&copy, &in_time).await.expect_err("killed at the limit");
-    assert!(late.why.contains("killed") && pids(&lab.data(&copy)).is_empty(), "{late}");
+    assert!(
+        late.why.contains("killed") && pids(&lab.data(&copy)).is_empty(),
+        "{late}"
+    );
     lab.assert_destroyed().await;
 }
 
 #[tokio::test]
 async fn leftovers_of_a_dead_owner_are_removed() {
-    let gone = Owner { pid_start: 1, ..owner::this_process_as_owner(owner::new_lab_id()) };
+    let gone = Owner {
+        pid_start: 1,
+        ..owner::this_process_as_owner(owner::new_lab_id())
+    };
     let Some(lab) = lab_owned_by(gone).await else { return };
     let node = name("n1");
     lab.create(&node).await;
@@ -389,7 +539,10 @@ async fn leftovers_of_a_dead_owner_are_removed() {
     let (id, data) = (lab.id(), lab.data(&node));
     let found = listed(&lab.dirs, &id);
     assert!(!found.alive && found.kind == "process tree", "{found:?}");
-    let other = Leftover { owner: None, ..found.clone() };
+    let other = Leftover {
+        owner: None,
+        ..found.clone()
+    };
     assert!(clean::remove(&other).is_err(), "another owner than the list showed");
     assert!(!pids(&data).is_empty());
     clean::remove(&found).expect("removed");
@@ -402,10 +555,17 @@ async fn foreign_directory_is_never_removed() {
     let Some(lab) = lab().await else { return };
     let foreign = lab.runtime.lab_dir().with_file_name("precious");
     fs::create_dir(&foreign).expect("made");
-    assert!(clean::list_leftovers(&lab.dirs).iter().all(|one| !one.id.ends_with("precious")));
+    assert!(
+        clean::list_leftovers(&lab.dirs)
+            .iter()
+            .all(|one| !one.id.ends_with("precious"))
+    );
     let mine = listed(&lab.dirs, &lab.id());
     assert!(mine.alive && mine.kind == "folder", "{mine:?}");
-    let forged = Leftover { id: foreign.to_string_lossy().into_owned(), ..mine.clone() };
+    let forged = Leftover {
+        id: foreign.to_string_lossy().into_owned(),
+        ..mine.clone()
+    };
     assert!(clean::remove(&forged).is_err());
     let claimed_dead = Leftover { alive: false, ..mine };
     assert!(clean::remove(&claimed_dead).is_err(), "its owner lives");

@@ -19,19 +19,46 @@ const NEWER: &str = include_str!("../recipes/newer.sh");
 const ONE_WAY: &str = include_str!("../recipes/one_way.sh");
 const MISSING_WAL: &str = include_str!("../recipes/missing_wal.sh");
 const RESTORE: &str = include_str!("../recipes/restore.sh");
-const STORIES: &[&str] = &[FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER, ONE_WAY, MISSING_WAL, RESTORE];
+const STORIES: &[&str] = &[
+    FAILOVER,
+    SUBSCRIPTION,
+    COMMITS,
+    STANDBYS,
+    NEWER,
+    ONE_WAY,
+    MISSING_WAL,
+    RESTORE,
+];
 
 /// The commands and the query of a recipe, as a lesson shows them.
 fn read_from_screen(recipe: &Recipe) -> [String; 2] {
-    let lesson = format!("title = 'T'\nsummary = 'S'\nown_server = '{}'\n[[step]]\nsay = 'Hello'", recipe.name);
-    let screen = picture(&reads(&scenario::parse("recipe", &lesson).unwrap().script, 1), &view(), (80, 24));
+    let lesson = format!(
+        "title = 'T'\nsummary = 'S'\nown_server = '{}'\n[[step]]\nsay = 'Hello'",
+        recipe.name
+    );
+    let screen = picture(
+        &reads(&scenario::parse("recipe", &lesson).unwrap().script, 1),
+        &view(),
+        (80, 24),
+    );
     let lines = lesson_lines(&screen);
 
-    let has_prompt = |line: &str| line.split_whitespace().next().is_some_and(|word| word.ends_with(['$', '#']));
-    let code: Vec<&str> =
-        lines.into_iter().skip_while(|line| !has_prompt(line)).take_while(|line| !line.contains("https:")).collect();
+    let has_prompt = |line: &str| {
+        line.split_whitespace()
+            .next()
+            .is_some_and(|word| word.ends_with(['$', '#']))
+    };
+    let code: Vec<&str> = lines
+        .into_iter()
+        .skip_while(|line| !has_prompt(line))
+        .take_while(|line| !line.contains("https:"))
+        .collect();
     let margin = code[0].len() - code[0].trim_start().len();
-    let code: Vec<&str> = code.iter().filter(|line| !line.is_empty()).map(|line| &line[margin..]).collect();
+    let code: Vec<&str> = code
+        .iter()
+        .filter(|line| !line.is_empty())
+        .map(|line| &line[margin..])
+        .collect();
     let (commands, query) = code.split_at(code.len() - recipe.query.lines().count());
     [commands.join("\n"), query.join("\n")]
 }
@@ -53,13 +80,17 @@ fn tell(mut shell: Command, story: &str) {
 
 /// With the PostgreSQL that is installed.
 fn tell_here(story: &str) {
-    let Some(bin) = pgserver::programs_or_skip() else { return };
+    let Some(bin) = pgserver::programs_or_skip() else {
+        return;
+    };
     let mut ports = std::collections::BTreeSet::new();
     while ports.len() < 4 {
         ports.insert(free_port().to_string());
     }
     let mut shell = pgserver::command("/bin/sh".as_ref());
-    shell.env("PATH", format!("{}:/usr/bin:/bin", bin.display())).env("PORTS", Vec::from_iter(ports).join(" "));
+    shell
+        .env("PATH", format!("{}:/usr/bin:/bin", bin.display()))
+        .env("PORTS", Vec::from_iter(ports).join(" "));
     tell(shell, story);
 }
 
@@ -107,7 +138,14 @@ fn all_recipes_work_in_docker_18() {
     }
     for story in STORIES {
         let mut shell = Command::new("docker");
-        shell.args(["run", "--rm", "--init", "--network=none", "--user=postgres", "--env=PORTS=6001 6002 6003 6004"]);
+        shell.args([
+            "run",
+            "--rm",
+            "--init",
+            "--network=none",
+            "--user=postgres",
+            "--env=PORTS=6001 6002 6003 6004",
+        ]);
         shell.args(["--entrypoint=sh", "replab/postgres:18"]);
         tell(shell, story);
     }
@@ -115,9 +153,17 @@ fn all_recipes_work_in_docker_18() {
 
 #[test]
 fn each_recipe_is_followed_and_its_query_is_checked() {
-    let lines: Vec<&str> = STORIES.iter().chain([&SITE]).flat_map(|story| story.lines()).map(str::trim).collect();
+    let lines: Vec<&str> = STORIES
+        .iter()
+        .chain([&SITE])
+        .flat_map(|story| story.lines())
+        .map(str::trim)
+        .collect();
     for name in SHIPPED_RECIPES.iter().map(|recipe| &recipe.name) {
-        assert!(lines.iter().any(|line| line.split(' ').take(2).eq(["follow", name])), "no story follows {name}");
+        assert!(
+            lines.iter().any(|line| line.split(' ').take(2).eq(["follow", name])),
+            "no story follows {name}"
+        );
         let asks = |line: &&str| line.starts_with(&format!("shows {name} ")) || line.contains(&format!("ask {name}"));
         assert!(lines.iter().any(asks), "no story checks the query of {name}");
     }

@@ -48,9 +48,19 @@ async fn connection_to_file() -> (Relay, TcpStream, UnixStream) {
 fn spawn_helper(helper: &RelayHelper) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
     let piped = std::process::Stdio::piped;
-    let mut child = command.arg("relay").stdin(piped()).stdout(piped()).kill_on_drop(true).spawn().unwrap();
+    let mut child = command
+        .arg("relay")
+        .stdin(piped())
+        .stdout(piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
     let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
-    drop(helper.spawn_control_task(async { Ok(tokio::io::join(output, input)) }).unwrap());
+    drop(
+        helper
+            .spawn_control_task(async { Ok(tokio::io::join(output, input)) })
+            .unwrap(),
+    );
     child
 }
 
@@ -65,14 +75,24 @@ async fn sidecar_connection() -> (Relay, TcpStream, TcpStream, (Relay, Child, st
     // Helpers all start at the same port and normally have their own network, so only one runs at a time here.
     let turn = crate::support::env::lock("sidecar-port");
     // One that was just ended may have it for a moment longer.
-    drop(wait_for("the helpers' port", async || TcpListener::bind(("0.0.0.0", 10_000)).await.ok()).await);
+    drop(
+        wait_for("the helpers' port", async || {
+            TcpListener::bind(("0.0.0.0", 10_000)).await.ok()
+        })
+        .await,
+    );
     let helper = RelayHelper::default();
     let child = spawn_helper(&helper);
     let listener = TcpListener::bind(ANY).await.unwrap();
     let (_, text) = watch::channel(Some(listener.local_addr().unwrap().into()));
     let relay = Relay::listen_at(RelaySite::Sidecar(helper.clone()), text).unwrap();
     drop(connect_to(&relay).await);
-    drop(timeout(TIMEOUT, listener.accept()).await.expect("the helper's relay leads there").unwrap());
+    drop(
+        timeout(TIMEOUT, listener.accept())
+            .await
+            .expect("the helper's relay leads there")
+            .unwrap(),
+    );
     let there = helper.dial_target(SocketAddr::new(ANY.ip(), relay.port()));
     let (_, text) = watch::channel(Some(there));
     let tunnel = Relay::listen_at(ListenAddress::on_loopback(ANY), text).unwrap();
@@ -86,14 +106,30 @@ fn bytes(seed: u64, length: usize) -> Vec<u8> {
 }
 
 fn slow(delay_ms: u64, jitter_ms: u64) -> DirectionFaults {
-    DirectionFaults { slow: LinkDelay::new(delay_ms * 1_000, jitter_ms * 1_000), ..DirectionFaults::default() }
+    DirectionFaults {
+        slow: LinkDelay::new(delay_ms * 1_000, jitter_ms * 1_000),
+        ..DirectionFaults::default()
+    }
 }
 
 /// Cut, slow, throttled, or some of it; never refused.
 fn any_lane(random: &mut fastrand::Rng) -> DirectionFaults {
-    let slow = if random.bool() { LinkDelay::new(random.u64(500..3_000), random.u64(0..500)) } else { None };
-    let rate = if random.u8(..) < 80 { Some(random.u64(1_000_000..50_000_000)) } else { None };
-    DirectionFaults { cut: random.u8(..) < 80, slow, rate, ..DirectionFaults::default() }
+    let slow = if random.bool() {
+        LinkDelay::new(random.u64(500..3_000), random.u64(0..500))
+    } else {
+        None
+    };
+    let rate = if random.u8(..) < 80 {
+        Some(random.u64(1_000_000..50_000_000))
+    } else {
+        None
+    };
+    DirectionFaults {
+        cut: random.u8(..) < 80,
+        slow,
+        rate,
+        ..DirectionFaults::default()
+    }
 }
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -147,14 +183,20 @@ async fn restarted_helper_gets_the_current_state() {
     assert_eq!((before.up.bytes, before.opened, before.open), (1, 2, 1));
     child.kill().await.unwrap();
     assert!(matches!(near.read(&mut [0]).await, Ok(0) | Err(_)), "it has ended");
-    wait_for("the end of its counts", async || (relay.stats().open == 0).then_some(())).await;
+    wait_for("the end of its counts", async || {
+        (relay.stats().open == 0).then_some(())
+    })
+    .await;
     drop((near, far));
     let _child = spawn_helper(&relay.helper().expect("it is there"));
     let mut near = connect_to(&relay).await;
     near.write_u8(8).await.unwrap();
     assert!(!receives(&mut near, 0, false).await, "the link is still cut");
     relay.set_faults(RelayFaults::default());
-    wait_for("a count", async || (relay.synced_stats().await.opened == 3).then_some(())).await;
+    wait_for("a count", async || {
+        (relay.synced_stats().await.opened == 3).then_some(())
+    })
+    .await;
 }
 
 async fn arrive_whole(
@@ -186,7 +228,11 @@ async fn arrive_whole(
         relay.set_faults(RelayFaults::default());
     };
     let (mut got_up, mut got_down) = (Vec::new(), Vec::new());
-    let (one, two, ()) = tokio::join!(far_in.read_to_end(&mut got_up), near_in.read_to_end(&mut got_down), faults);
+    let (one, two, ()) = tokio::join!(
+        far_in.read_to_end(&mut got_up),
+        near_in.read_to_end(&mut got_down),
+        faults
+    );
     one.unwrap();
     two.unwrap();
     assert!(got_up == up && got_down == down, "seed {seed}");
@@ -194,7 +240,11 @@ async fn arrive_whole(
     answering.await.unwrap();
     let reading = relay.synced_stats().await;
     assert_eq!((reading.up.bytes, reading.down.bytes), (3_000_000, 2_000_000));
-    assert_eq!((reading.up.messages, reading.down.messages), (None, None), "that was no PostgreSQL");
+    assert_eq!(
+        (reading.up.messages, reading.down.messages),
+        (None, None),
+        "that was no PostgreSQL"
+    );
     wait_for("the connection's end", async || (relay.stats().open == 0).then_some(())).await;
 }
 
@@ -202,7 +252,10 @@ async fn arrive_whole(
 async fn connections_are_refused_until_an_upstream_is_set() {
     let (relay, tx) = relay_to(None);
     let mut waits = TcpStream::connect(relay.address()).await.unwrap();
-    assert!(timeout(QUIET, waits.read_u8()).await.is_err(), "no target is set yet: it waits");
+    assert!(
+        timeout(QUIET, waits.read_u8()).await.is_err(),
+        "no target is set yet: it waits"
+    );
     tx.send_replace(Some(DialTarget::Down));
     assert_eq!(waits.read(&mut [0]).await.unwrap(), 0, "closed");
     let mut late = TcpStream::connect(relay.address()).await.unwrap();
@@ -227,7 +280,10 @@ async fn pending_connect_is_aborted_when_the_upstream_changes() {
     }
     let (relay, tx) = relay_to(Some(there));
     let mut near = TcpStream::connect(relay.address()).await.unwrap();
-    assert!(timeout(QUIET, near.read_u8()).await.is_err(), "the connection attempt is in progress");
+    assert!(
+        timeout(QUIET, near.read_u8()).await.is_err(),
+        "the connection attempt is in progress"
+    );
     let listener = TcpListener::bind(ANY).await.unwrap();
     tx.send_replace(Some(listener.local_addr().unwrap().into()));
     let reached = timeout(TIMEOUT, listener.accept()).await;
@@ -259,7 +315,10 @@ async fn a_relay_outlives_its_upstream_and_follows_it() {
     let (relay, tx) = relay_to(None);
     let mut rest = Vec::new();
     let mut early = TcpStream::connect(relay.address()).await.unwrap();
-    assert!(timeout(Duration::from_millis(100), early.read(&mut [0])).await.is_err(), "it waits for an upstream");
+    assert!(
+        timeout(Duration::from_millis(100), early.read(&mut [0])).await.is_err(),
+        "it waits for an upstream"
+    );
     let listener = TcpListener::bind(ANY).await.unwrap();
     tx.send_replace(Some(listener.local_addr().unwrap().into()));
     drop(listener.accept().await.unwrap());
@@ -296,9 +355,16 @@ async fn a_cut_between_a_standby_and_its_primary_is_proved_by_a_probe() {
     };
     assert!(arrives(1, Duration::from_secs(10)).await);
     relay.set_faults(RelayFaults::cut());
-    assert!(!arrives(2, Duration::from_millis(500)).await, "the probe passed a cut link");
+    assert!(
+        !arrives(2, Duration::from_millis(500)).await,
+        "the probe passed a cut link"
+    );
     let sample = p.control.sample().await.unwrap();
-    assert_eq!(sample.senders[0].state, Stream::Streaming, "no reset: the primary doesn't know yet");
+    assert_eq!(
+        sample.senders[0].state,
+        Stream::Streaming,
+        "no reset: the primary doesn't know yet"
+    );
     relay.set_faults(RelayFaults::default());
     assert!(arrives(3, Duration::from_secs(2)).await, "the link was healed");
 }
@@ -322,11 +388,18 @@ async fn messages_and_round_trips_of_a_real_session_are_counted() {
     }
     let after = wait_for("all that has passed", all).await;
     let sent = |p: DirectionTraffic| p.messages.expect("nothing was lost");
-    assert_eq!(after.round_trips - before.round_trips, 10, "one statement, one round trip");
+    assert_eq!(
+        after.round_trips - before.round_trips,
+        10,
+        "one statement, one round trip"
+    );
     // Bind, Execute, Sync; BindComplete, CommandComplete, ReadyForQuery.
     let (up, down) = (sent(after.up) - sent(before.up), sent(after.down) - sent(before.down));
     println!("{up} messages up, {down} down in 10 statements");
-    assert!(up >= 30 && up % 10 == 0 && down >= 30 && down % 10 == 0, "{up} up, {down} down");
+    assert!(
+        up >= 30 && up % 10 == 0 && down >= 30 && down % 10 == 0,
+        "{up} up, {down} down"
+    );
     // The same inside a stream of WAL.
     let (stream, _tx) = relay_to(Some(p.address));
     let s1 = lab.standby("s1", stream.port()).await;
@@ -389,7 +462,8 @@ async fn listener_refuses_while_it_has_no_upstream() {
         tx.send_replace(Some(DialTarget::Down));
         wait_for("a refusal", async || {
             let came = TcpStream::connect(relay.address()).await;
-            came.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused).then_some(())
+            came.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+                .then_some(())
         })
         .await;
         tx.send_replace(Some(there.clone()));
@@ -404,9 +478,21 @@ async fn round_trips(server: &crate::support::pgserver::TestServer, script: &str
     let file = dir.path().join("script.sql");
     std::fs::write(&file, script).unwrap();
     let mut bench = server.program("pgbench");
-    bench.args(["-n", "-M", "prepared", "-t", &transactions.to_string(), "-f"]).arg(&file);
-    bench.args(["-h", "127.0.0.1", "-p", &relay.port().to_string(), "-U", "replab", "lab"]);
-    let ended = tokio::task::spawn_blocking(move || bench.output().unwrap()).await.unwrap();
+    bench
+        .args(["-n", "-M", "prepared", "-t", &transactions.to_string(), "-f"])
+        .arg(&file);
+    bench.args([
+        "-h",
+        "127.0.0.1",
+        "-p",
+        &relay.port().to_string(),
+        "-U",
+        "replab",
+        "lab",
+    ]);
+    let ended = tokio::task::spawn_blocking(move || bench.output().unwrap())
+        .await
+        .unwrap();
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
     relay.synced_stats().await.round_trips
 }
@@ -417,8 +503,14 @@ async fn pgbench_takes_as_many_round_trips_as_are_counted() {
     let Some(lab) = Lab::new() else { return };
     let server = lab.primary("p", &[]).await;
     let plain = "SELECT 1;\nSELECT 2;\nSELECT 3;\n";
-    for (script, each) in [(plain.to_owned(), 3), (format!("\\startpipeline\n{plain}\\endpipeline\n"), 1)] {
-        let (few, many) = (round_trips(&server, &script, 10).await, round_trips(&server, &script, 30).await);
+    for (script, each) in [
+        (plain.to_owned(), 3),
+        (format!("\\startpipeline\n{plain}\\endpipeline\n"), 1),
+    ] {
+        let (few, many) = (
+            round_trips(&server, &script, 10).await,
+            round_trips(&server, &script, 30).await,
+        );
         assert_eq!(many - few, 20 * each, "{script}");
     }
 }

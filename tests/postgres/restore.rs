@@ -43,8 +43,10 @@ async fn write(harness: &mut Harness<impl Runtime>, count: u64) {
 
 /// Present, left out and missing.
 async fn counts(harness: &mut Harness<impl Runtime>, node: &str) -> [u64; 3] {
-    let read =
-        |m: replab::model::Model| m.restored_writes(m.node(&name(node))?).map(|w| [w.present, w.left_out, w.missing]);
+    let read = |m: replab::model::Model| {
+        m.restored_writes(m.node(&name(node))?)
+            .map(|w| [w.present, w.left_out, w.missing])
+    };
     harness.until("the counts", read).await
 }
 
@@ -55,22 +57,41 @@ fn assert_logged(harness: &Harness<impl Runtime>, part: &str) {
 async fn assert_cluster_is_undisturbed(harness: &mut Harness<impl Runtime>) {
     harness.command("verify").await;
     let model = harness.model();
-    assert_eq!((model.primary.clone(), model.writer.plan.target.clone()), (Some(name("p")), Some(name("p"))));
-    assert_eq!((model.faults(), model.timelines.len()), (vec![], 1), "{}", harness.journal());
+    assert_eq!(
+        (model.primary.clone(), model.writer.plan.target.clone()),
+        (Some(name("p")), Some(name("p")))
+    );
+    assert_eq!(
+        (model.faults(), model.timelines.len()),
+        (vec![], 1),
+        "{}",
+        harness.journal()
+    );
     let read = model.verification.as_ref().unwrap();
-    assert!(read.verdict == Verdict::Sound && read.is_healthy() && read.nodes.len() == 3, "{read:?}");
+    assert!(
+        read.verdict == Verdict::Sound && read.is_healthy() && read.nodes.len() == 3,
+        "{read:?}"
+    );
 }
 
 async fn assert_refused(harness: &mut Harness<impl Runtime>, command: &str, part: &str) {
     let why = harness.try_command(command).await.expect_err(command);
     assert!(why.contains(part), "{command}: {why}\n{}", harness.journal());
-    assert_eq!((harness.model().nodes.len(), harness.model().recovery.restores.len()), (3, 0));
+    assert_eq!(
+        (harness.model().nodes.len(), harness.model().recovery.restores.len()),
+        (3, 0)
+    );
 }
 
 async fn dropped_table_comes_back_beside_the_cluster(mut harness: Harness<impl Runtime>) {
     start_archiving(&mut harness, "on").await;
     harness.command("sync any 1 (s1, s2)").await;
-    harness.psql("p", "CREATE TABLE public.orders AS SELECT generate_series(1, 100) AS id").await;
+    harness
+        .psql(
+            "p",
+            "CREATE TABLE public.orders AS SELECT generate_series(1, 100) AS id",
+        )
+        .await;
     harness.command("backup").await;
     write(&mut harness, 30).await;
     harness.psql("p", "DROP TABLE public.orders").await;
@@ -83,7 +104,10 @@ async fn dropped_table_comes_back_beside_the_cluster(mut harness: Harness<impl R
     assert_eq!(harness.psql("r", ROWS).await, "30");
     assert_logged(&harness, "restored from b1");
     assert_logged(&harness, "orders can be read only after `promote r`");
-    let why = harness.try_psql("r", "SELECT count(*) FROM public.orders").await.unwrap_err();
+    let why = harness
+        .try_psql("r", "SELECT count(*) FROM public.orders")
+        .await
+        .unwrap_err();
     assert!(why.contains("lock timeout"), "{why}");
     assert_cluster_is_undisturbed(&mut harness).await;
 
@@ -99,7 +123,15 @@ async fn dropped_table_comes_back_beside_the_cluster(mut harness: Harness<impl R
     harness.command("kill p").await;
     harness.command("failover").await;
     assert!([Some(name("s1")), Some(name("s2"))].contains(&harness.model().primary));
-    assert_eq!(harness.psql("paused", "SELECT pg_is_in_recovery(), current_setting('primary_conninfo')").await, "t|");
+    assert_eq!(
+        harness
+            .psql(
+                "paused",
+                "SELECT pg_is_in_recovery(), current_setting('primary_conninfo')"
+            )
+            .await,
+        "t|"
+    );
     harness.command("remove r").await;
     harness.close().await;
 }
@@ -119,12 +151,29 @@ async fn each_kind_of_target_stops_where_it_says(mut harness: Harness<impl Runti
     write(&mut harness, 7).await;
     harness.command("archive switch").await;
     let journal_time = format!("{}.{:06}", now.format_elapsed(), now.0 % 1_000_000);
-    for target in [lsn.as_str(), &time, &format!("before {xid}"), "here", &journal_time, "ago"] {
+    for target in [
+        lsn.as_str(),
+        &time,
+        &format!("before {xid}"),
+        "here",
+        &journal_time,
+        "ago",
+    ] {
         harness.sync_ledger().await;
         let ago = format!("{}ms ago", harness.model().shared.now.ms_since(now));
-        harness.command(&format!("restore r to {}", if target == "ago" { ago.as_str() } else { target })).await;
+        harness
+            .command(&format!(
+                "restore r to {}",
+                if target == "ago" { ago.as_str() } else { target }
+            ))
+            .await;
         assert_eq!(counts(&mut harness, "r").await, [10, 7, 0], "{target}");
-        assert_eq!(harness.psql("r", "SELECT count(*), pg_is_in_recovery() FROM replab.writes").await, "10|t");
+        assert_eq!(
+            harness
+                .psql("r", "SELECT count(*), pg_is_in_recovery() FROM replab.writes")
+                .await,
+            "10|t"
+        );
         harness.command("remove r").await;
     }
     write(&mut harness, 3).await;
@@ -141,7 +190,12 @@ async fn unreachable_targets_leave_no_node(mut harness: Harness<impl Runtime>) {
     harness.command("restore-point early").await;
     harness.command("backup").await;
     for target in ["early", "00:00", "1h ago", "0/1000", "before 5"] {
-        assert_refused(&mut harness, &format!("restore r to {target}"), "the backup b1 is newer than the target").await;
+        assert_refused(
+            &mut harness,
+            &format!("restore r to {target}"),
+            "the backup b1 is newer than the target",
+        )
+        .await;
     }
     assert_refused(&mut harness, "restore r to 2200-01-01 00:00", "in the future").await;
     assert_refused(&mut harness, "restore r before drop", "drop").await;
@@ -169,7 +223,9 @@ async fn copy_that_archives_misleads_the_next_restore(mut harness: Harness<impl 
     write(&mut harness, 10).await;
     harness.command("archive switch").await;
     harness.command("restore test archive on").await;
-    harness.until_true("its history file", |m| m.archive.store.newest_timeline() == Some(2)).await;
+    harness
+        .until_true("its history file", |m| m.archive.store.newest_timeline() == Some(2))
+        .await;
     write(&mut harness, 40).await;
     harness.command("archive switch").await;
     harness.command("restore wrong").await;
@@ -185,8 +241,12 @@ async fn copy_that_archives_misleads_the_next_restore(mut harness: Harness<impl 
 
 async fn restore_by_hand_is_recognised(mut harness: Harness<impl Runtime>) {
     start_archiving(&mut harness, "on").await;
-    harness.command("shell p pg_basebackup -D $BACKUPS/mine -c fast --no-sync").await;
-    harness.until_true("the backup", |m| m.recovery.backup(&name("mine")).is_some()).await;
+    harness
+        .command("shell p pg_basebackup -D $BACKUPS/mine -c fast --no-sync")
+        .await;
+    harness
+        .until_true("the backup", |m| m.recovery.backup(&name("mine")).is_some())
+        .await;
     write(&mut harness, 8).await;
     harness.psql("p", "SELECT pg_create_restore_point('here')").await;
     write(&mut harness, 3).await;
@@ -200,16 +260,23 @@ async fn restore_by_hand_is_recognised(mut harness: Harness<impl Runtime>) {
     harness.command("add r empty").await;
     harness.command(&restore("recovery_target_name = 'here'")).await;
     assert_eq!(counts(&mut harness, "r").await, [8, 3, 0]);
-    assert_logged(&harness, "r is a restored copy: it runs archive recovery from the backup mine");
+    assert_logged(
+        &harness,
+        "r is a restored copy: it runs archive recovery from the backup mine",
+    );
     harness.psql("r", "SELECT pg_wal_replay_resume()").await;
-    harness.until_true("the promotion", |m| m.recovery.restores[0].promoted_to == Some(2)).await;
+    harness
+        .until_true("the promotion", |m| m.recovery.restores[0].promoted_to == Some(2))
+        .await;
     assert_cluster_is_undisturbed(&mut harness).await;
 
     // The same node and backup again. Without a target it may be promoted before its first sample.
     write(&mut harness, 2).await;
     harness.command("shell r pg_ctl stop").await;
     harness.command(&restore("")).await;
-    harness.until_true("the second restore", |m| m.recovery.restores.len() == 2).await;
+    harness
+        .until_true("the second restore", |m| m.recovery.restores.len() == 2)
+        .await;
     assert_eq!(counts(&mut harness, "r").await, [11, 0, 2]);
     harness.command("restore own from mine to here").await;
     assert_eq!(counts(&mut harness, "own").await, [8, 5, 0]);
@@ -221,10 +288,16 @@ async fn backups_respect_the_size_limit(mut harness: Harness<impl Runtime>) {
     harness.command("archive limit 50MB").await;
     harness.command("backup").await;
     assert_logged(&harness, "doesn't archive its WAL");
-    harness.until_true("the listing", |m| m.recovery.backups[0].is_listed == Some(true)).await;
+    harness
+        .until_true("the listing", |m| m.recovery.backups[0].is_listed == Some(true))
+        .await;
     assert_refused(&mut harness, "backup", "`archive limit SIZE`").await;
-    harness.command("shell p rm -r $BACKUPS/b1 && test -z \"$(ls -A $BACKUPS)\"").await;
-    harness.until_true("its removal", |m| m.recovery.available_backups().count() == 0).await;
+    harness
+        .command("shell p rm -r $BACKUPS/b1 && test -z \"$(ls -A $BACKUPS)\"")
+        .await;
+    harness
+        .until_true("its removal", |m| m.recovery.available_backups().count() == 0)
+        .await;
     assert_refused(&mut harness, "restore r", "there is no base backup").await;
     harness.command("backup").await;
     harness.command("restore r").await;

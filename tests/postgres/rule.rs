@@ -34,23 +34,38 @@ async fn stop_a_checkpoint<R: replab::runtime::Runtime>(harness: &mut Harness<R>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
     let writer = WriterPlan::default();
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), writer).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), writer).await else {
+        return;
+    };
     harness.command("pause").await;
     harness.command("freeze s1").await;
     let checkpointer = stop_a_checkpoint(&mut harness).await;
     let sync = harness.model().shared.next_op;
-    harness.session.submit("sync first 1 (s1)".parse().unwrap(), CommandOrigin::User);
+    harness
+        .session
+        .submit("sync first 1 (s1)".parse().unwrap(), CommandOrigin::User);
     harness.until_psql("p", SHOWN, "t").await;
     assert_eq!(
-        harness.psql_within(Duration::from_secs(5), "p", COMMIT).await.as_deref(),
+        harness
+            .psql_within(Duration::from_secs(5), "p", COMMIT)
+            .await
+            .as_deref(),
         Some(""),
         "it waits for no standby yet"
     );
     let runs = |m: replab::model::Model| m.shared.ops.contains_key(&replab::model::basics::ids::OpId(sync));
-    assert!(runs(harness.model()), "the lab doesn't say that the rule is in force\n{}", harness.journal());
+    assert!(
+        runs(harness.model()),
+        "the lab doesn't say that the rule is in force\n{}",
+        harness.journal()
+    );
     kill_process(checkpointer, Signal::CONT).unwrap();
     harness.until_true("the rule to be in force", |m| !runs(m)).await;
-    assert_eq!(harness.psql_within(Duration::from_secs(1), "p", COMMIT).await, None, "a commit waits for s1 now");
+    assert_eq!(
+        harness.psql_within(Duration::from_secs(1), "p", COMMIT).await,
+        None,
+        "a commit waits for s1 now"
+    );
     harness.command("thaw s1").await;
     harness.close().await;
 }

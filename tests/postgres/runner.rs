@@ -62,10 +62,19 @@ struct Run {
 }
 
 pub fn main() -> ExitCode {
-    let Options { libtest: mut args, mut more_filters, no_capture, child } = Options::parse();
+    let Options {
+        libtest: mut args,
+        mut more_filters,
+        no_capture,
+        child,
+    } = Options::parse();
     let mut tests: Vec<&Test> = inventory::iter::<Test>().collect();
     if let Some(name) = child {
-        (tests.iter().find(|test| test.name() == name).expect("a test of this name").run)();
+        (tests
+            .iter()
+            .find(|test| test.name() == name)
+            .expect("a test of this name")
+            .run)();
         if let Some(why) = skip::take_reasons() {
             fs::write(reason_file(&env::run_dir(), &name), why).unwrap();
         }
@@ -74,14 +83,20 @@ pub fn main() -> ExitCode {
     tests.sort_by_key(|test| test.name());
     more_filters.extend(args.filter.take());
     let runs_any = select(&mut args, &more_filters, &tests) && !args.list;
-    args.test_threads = args.test_threads.or_else(|| std::env::var("RUST_TEST_THREADS").ok()?.parse().ok());
+    args.test_threads = args
+        .test_threads
+        .or_else(|| std::env::var("RUST_TEST_THREADS").ok()?.parse().ok());
 
     let dir = tempfile::Builder::new().prefix("replab-tests-").tempdir().unwrap();
     // Root drops privileges, so the servers' user needs access.
     fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).unwrap();
     let run = Arc::new(Run {
         dir: dir.path().to_owned(),
-        environment: if runs_any { postgresql::fetch_if_missing() } else { Vec::new() },
+        environment: if runs_any {
+            postgresql::fetch_if_missing()
+        } else {
+            Vec::new()
+        },
         captures: !(args.nocapture || args.show_output || no_capture),
         skipped: Mutex::default(),
     });
@@ -97,10 +112,21 @@ pub fn main() -> ExitCode {
 /// libtest-mimic takes only one filter, so this replaces all filters by the names to leave out. Returns whether a test is left.
 fn select(args: &mut Arguments, filters: &[String], tests: &[&Test]) -> bool {
     let is_left_out = |name: &&str| {
-        let matches = |filter: &String| if args.exact { name == filter } else { name.contains(filter.as_str()) };
+        let matches = |filter: &String| {
+            if args.exact {
+                name == filter
+            } else {
+                name.contains(filter.as_str())
+            }
+        };
         !(filters.is_empty() || filters.iter().any(matches)) || args.skip.iter().any(matches)
     };
-    args.skip = tests.iter().map(|test| test.name()).filter(is_left_out).map(str::to_owned).collect();
+    args.skip = tests
+        .iter()
+        .map(|test| test.name())
+        .filter(is_left_out)
+        .map(str::to_owned)
+        .collect();
     args.exact = true;
     args.skip.len() < tests.len()
 }
@@ -114,16 +140,25 @@ impl Run {
         // Not a pipe, which a leaked process would keep open.
         let log = self.dir.join(format!("{name}.log"));
         let mut child = Command::new(std::env::current_exe()?);
-        child.args(["--child", name]).envs(self.environment.clone()).env(env::RUN_DIR, &self.dir);
+        child
+            .args(["--child", name])
+            .envs(self.environment.clone())
+            .env(env::RUN_DIR, &self.dir);
         if self.captures {
             let output = File::create(&log)?;
             child.stdout(output.try_clone()?).stderr(output);
         }
         let status = child.status()?;
         if !status.success() {
-            return Err(format!("{}{status}", String::from_utf8_lossy(&fs::read(log).unwrap_or_default())).into());
+            return Err(format!(
+                "{}{status}",
+                String::from_utf8_lossy(&fs::read(log).unwrap_or_default())
+            )
+            .into());
         }
-        let Ok(why) = fs::read_to_string(reason_file(&self.dir, name)) else { return Ok(Completion::Completed) };
+        let Ok(why) = fs::read_to_string(reason_file(&self.dir, name)) else {
+            return Ok(Completion::Completed);
+        };
         *self.skipped.lock().unwrap().entry(why.clone()).or_default() += 1;
         Ok(Completion::ignored_with(format!("skipped: {why}")))
     }
@@ -131,7 +166,11 @@ impl Run {
     fn print_skipped(&self) {
         let skipped = self.skipped.lock().unwrap();
         if !skipped.is_empty() {
-            eprintln!("{}: {} of the ignored tests", skip::SUMMARY, skipped.values().sum::<usize>());
+            eprintln!(
+                "{}: {} of the ignored tests",
+                skip::SUMMARY,
+                skipped.values().sum::<usize>()
+            );
             for (why, count) in skipped.iter() {
                 eprintln!("{count:5}  {why}");
             }

@@ -30,7 +30,10 @@ async fn the_table_has_every_setting<R: Runtime>(mut harness: Harness<R>) {
         let row = table.get(&name).map_or(row.clone(), |known| known.union(&row));
         table.insert(name, row);
     }
-    let after: String = table.iter().map(|(name, row)| format!("{name}\t{}\n", row.0.join("\t"))).collect();
+    let after: String = table
+        .iter()
+        .map(|(name, row)| format!("{name}\t{}\n", row.0.join("\t")))
+        .collect();
     if std::env::var_os("SETTINGS").is_some_and(|what| what == "write") {
         std::fs::write(&file, &after).unwrap();
     } else {
@@ -47,7 +50,10 @@ fn read(line: &str) -> (String, SettingRow) {
     let mut fields = line.split('\t').map(str::to_owned);
     let name = fields.next().unwrap();
     // What ends the last line is trimmed from what psql says.
-    (name, SettingRow(std::array::from_fn(|_| fields.next().unwrap_or_default())))
+    (
+        name,
+        SettingRow(std::array::from_fn(|_| fields.next().unwrap_or_default())),
+    )
 }
 
 impl SettingRow {
@@ -64,7 +70,10 @@ impl SettingRow {
             _ => ours.clone(),
         };
         let mut all: Vec<&str> = words.split(',').filter(|word| !word.is_empty()).collect();
-        all.extend(o[5].split(',').filter(|word| !word.is_empty() && !words.split(',').any(|known| known == *word)));
+        all.extend(
+            o[5].split(',')
+                .filter(|word| !word.is_empty() && !words.split(',').any(|known| known == *word)),
+        );
         all.retain(|_| kind == "enum");
         let (least, greatest) = (wider(least, &o[2], -1.0), wider(greatest, &o[3], 1.0));
         // Where one version can change it while it runs, the lab can't refuse it.
@@ -74,6 +83,13 @@ impl SettingRow {
 }
 
 fn lacks_nothing(before: &str, after: &str, version: &str) {
-    let new: Vec<&str> = after.lines().filter(|line| !before.lines().any(|known| known == *line)).collect();
-    assert!(new.is_empty(), "settings.tsv lacks what PostgreSQL {version} has:\n{}", new.join("\n"));
+    let new: Vec<&str> = after
+        .lines()
+        .filter(|line| !before.lines().any(|known| known == *line))
+        .collect();
+    assert!(
+        new.is_empty(),
+        "settings.tsv lacks what PostgreSQL {version} has:\n{}",
+        new.join("\n")
+    );
 }

@@ -19,7 +19,9 @@ const PAUSED: &str = "SELECT pg_get_wal_replay_pause_state()";
 
 async fn until<R: Runtime>(harness: &mut Harness<R>, condition: &str) {
     let condition: Condition = condition.parse().unwrap();
-    harness.until_true(&condition.text, |m| condition.holds_with_value(m).0).await;
+    harness
+        .until_true(&condition.text, |m| condition.holds_with_value(m).0)
+        .await;
 }
 
 /// Raises the setting on the primary first, the common mistake. Returns the old and new values.
@@ -49,13 +51,28 @@ async fn each_setting_too_low_is_reported_and_fixed<R: Runtime>(mut harness: Har
             harness.until_psql(standby, PAUSED, "paused").await;
             let why = format!("{setting} {old} < {new} on p");
             let text = format!("{standby} has stopped replaying: {why}");
-            harness.until_true(&text, |m| m.shared.journal.entries().any(|e| e.text.starts_with(&text))).await;
+            harness
+                .until_true(&text, |m| m.shared.journal.entries().any(|e| e.text.starts_with(&text)))
+                .await;
             let fault = Fault::ReplayStopped(name(standby), why.clone());
-            assert!(harness.model().faults().contains(&fault), "{:?}", harness.model().faults());
-            assert!(harness.try_command(&format!("promote {standby}")).await.unwrap_err().contains(&why));
+            assert!(
+                harness.model().faults().contains(&fault),
+                "{:?}",
+                harness.model().faults()
+            );
+            assert!(
+                harness
+                    .try_command(&format!("promote {standby}"))
+                    .await
+                    .unwrap_err()
+                    .contains(&why)
+            );
         }
         let refused = harness.try_command("replay resume s1").await.unwrap_err();
-        assert!(refused.contains("resumed, it would shut down. `raise s1` fixes it"), "{refused}");
+        assert!(
+            refused.contains("resumed, it would shut down. `raise s1` fixes it"),
+            "{refused}"
+        );
         harness.command("heal").await;
         both_replay(&mut harness).await;
         for standby in ["s1", "s2"] {
@@ -85,7 +102,11 @@ async fn manual_pause_is_distinguished<R: Runtime>(mut harness: Harness<R>) {
     until(&mut harness, "replay_paused_by(s1) = person").await;
     harness.command("heal").await;
     both_replay(&mut harness).await;
-    assert!(!harness.journal().contains("s1 has stopped replaying"), "{}", harness.journal());
+    assert!(
+        !harness.journal().contains("s1 has stopped replaying"),
+        "{}",
+        harness.journal()
+    );
     harness.close().await;
 }
 
@@ -102,7 +123,13 @@ async fn a_standby_that_starts_with_too_low_a_setting<R: Runtime>(mut harness: H
     assert!(harness.journal().contains(&text), "{}", harness.journal());
     harness.command("raise s1").await;
     until(&mut harness, "replay_paused_by(s1) = nobody").await;
-    assert!(harness.try_command("raise s1").await.unwrap_err().contains("no setting of s1 is known to be too low"));
+    assert!(
+        harness
+            .try_command("raise s1")
+            .await
+            .unwrap_err()
+            .contains("no setting of s1 is known to be too low")
+    );
     // Resumed outside the lab it goes down.
     drop(harness.try_psql("s2", "SELECT pg_wal_replay_resume()").await);
     until(&mut harness, "state(s2) = down").await;

@@ -33,7 +33,9 @@ fn slot(model: Model) -> Option<Slot> {
 
 async fn until_status<R: Runtime>(harness: &mut Harness<R>, status: &str) {
     let condition: Condition = format!("slot_status(s1) = {status}").parse().unwrap();
-    harness.until_true(&condition.text, |m| condition.holds_with_value(m).0).await;
+    harness
+        .until_true(&condition.text, |m| condition.holds_with_value(m).0)
+        .await;
     let sql = "SELECT wal_status FROM pg_replication_slots WHERE slot_name = 's1'";
     assert_eq!(harness.psql("p", sql).await, status, "PostgreSQL's own word");
 }
@@ -51,17 +53,30 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
         harness.command(&format!("set {setting}")).await;
     }
     until_status(&mut harness, "reserved").await;
-    assert_eq!(slot(harness.model()).and_then(|s| s.limit), None, "PostgreSQL's default is no limit");
+    assert_eq!(
+        slot(harness.model()).and_then(|s| s.limit),
+        None,
+        "PostgreSQL's default is no limit"
+    );
     // A leftover slot: a later standby with that name must not inherit a lost one.
     harness
-        .psql("p", "SELECT pg_create_physical_replication_slot(name, true) FROM (VALUES ('s3'), ('s4')) t (name)")
+        .psql(
+            "p",
+            "SELECT pg_create_physical_replication_slot(name, true) FROM (VALUES ('s3'), ('s4')) t (name)",
+        )
         .await;
     harness.command("stop s1").await;
     wal(&mut harness, 45).await;
     until_status(&mut harness, "extended").await;
-    harness.until_true("all that is kept", |m| slot(m).and_then(|s| s.retained_wal_bytes()) > Some(40 << 20)).await;
+    harness
+        .until_true("all that is kept", |m| {
+            slot(m).and_then(|s| s.retained_wal_bytes()) > Some(40 << 20)
+        })
+        .await;
     harness.command("set max_slot_wal_keep_size 64MB on p").await;
-    harness.until_true("the limit", |m| slot(m).and_then(|s| s.limit) == Some(64 << 20)).await;
+    harness
+        .until_true("the limit", |m| slot(m).and_then(|s| s.limit) == Some(64 << 20))
+        .await;
     // Each checkpoint resets the count of what was written since, so that the server starts none itself here.
     harness.psql("p", "CHECKPOINT").await;
     wal(&mut harness, 12).await;
@@ -71,8 +86,16 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
     until_status(&mut harness, "unreserved").await;
     harness.psql("p", "CHECKPOINT").await;
     until_status(&mut harness, "lost").await;
-    assert_eq!(slot(harness.model()).and_then(|s| s.retained_wal_bytes()), None, "it keeps nothing any more");
-    let why = if major(harness.model()) >= 17 { " (wal_removed)" } else { "" };
+    assert_eq!(
+        slot(harness.model()).and_then(|s| s.retained_wal_bytes()),
+        None,
+        "it keeps nothing any more"
+    );
+    let why = if major(harness.model()) >= 17 {
+        " (wal_removed)"
+    } else {
+        ""
+    };
     let words = format!("the slot s1 on p is lost{why}: the standby s1 can't use this slot");
     assert!(harness.journal().contains(&words), "{}", harness.journal());
     // An orphaned slot is dropped by the suggested command.
@@ -81,9 +104,18 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
         "the slot s4 on p is lost{why}: it can't be used any more, and no standby of p streams from it. `{drop}`"
     );
     // The server ends one slot after the other, and a sample may come in between.
-    harness.until_true("s4's end", |m| m.shared.journal.entries().any(|e| e.text.contains(&text))).await;
+    harness
+        .until_true("s4's end", |m| {
+            m.shared.journal.entries().any(|e| e.text.contains(&text))
+        })
+        .await;
     harness.command(drop).await;
-    assert_eq!(harness.psql("p", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 's4'").await, "0");
+    assert_eq!(
+        harness
+            .psql("p", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 's4'")
+            .await,
+        "0"
+    );
     rebuilt(&mut harness).await;
     let s3 = "SELECT wal_status, active FROM pg_replication_slots WHERE slot_name = 's3'";
     assert_eq!(harness.psql("p", s3).await, "lost|f");
@@ -102,11 +134,23 @@ async fn rejoined_standby_leaves_no_slot_behind() {
     };
     harness.command("add c from s1").await;
     let slots = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'c'";
-    assert_eq!((harness.psql("s1", slots).await.as_str(), harness.psql("p", slots).await.as_str()), ("1", "0"));
+    assert_eq!(
+        (
+            harness.psql("s1", slots).await.as_str(),
+            harness.psql("p", slots).await.as_str()
+        ),
+        ("1", "0")
+    );
     for command in ["kill c", "rejoin c"] {
         harness.command(command).await;
     }
-    assert_eq!((harness.psql("s1", slots).await.as_str(), harness.psql("p", slots).await.as_str()), ("0", "1"));
+    assert_eq!(
+        (
+            harness.psql("s1", slots).await.as_str(),
+            harness.psql("p", slots).await.as_str()
+        ),
+        ("0", "1")
+    );
     harness.close().await;
 }
 
@@ -119,8 +163,11 @@ async fn external_slots_stay_and_are_reported() {
     };
     let long = "a_slot_of_a_consumer_with_a_long_name";
     let make = |slot: &str| format!("SELECT pg_create_physical_replication_slot('{slot}', true)");
-    for sql in [make("archiver"), make(long), "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')".to_owned()]
-    {
+    for sql in [
+        make("archiver"),
+        make(long),
+        "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')".to_owned(),
+    ] {
         harness.psql("p", &sql).await;
     }
     harness.command("switchover s1").await;
@@ -150,21 +197,34 @@ async fn a_failover_slot_outlives_two_handovers() {
     for command in ["set hot_standby_feedback on", "set sync_replication_slots on"] {
         harness.command(command).await;
     }
-    harness.psql("p", "SELECT pg_create_logical_replication_slot('app', 'pgoutput', false, false, true)").await;
+    harness
+        .psql(
+            "p",
+            "SELECT pg_create_logical_replication_slot('app', 'pgoutput', false, false, true)",
+        )
+        .await;
     let has_copy = "SELECT synced AND NOT temporary FROM pg_replication_slots WHERE slot_name = 'app'";
     for (old, new) in [("p", "s1"), ("s1", "p")] {
         // A standby keeps a copy only from a position that the slot's reader has passed.
         let began = Instant::now();
         while harness.psql(new, has_copy).await != "t" {
             assert!(began.elapsed() < DEADLINE, "{}", harness.journal());
-            for sql in ["pg_log_standby_snapshot()", "pg_replication_slot_advance('app', pg_current_wal_lsn())"] {
+            for sql in [
+                "pg_log_standby_snapshot()",
+                "pg_replication_slot_advance('app', pg_current_wal_lsn())",
+            ] {
                 harness.psql(old, &format!("SELECT {sql}")).await;
             }
         }
         harness.command(&format!("switchover {new}")).await;
         assert_eq!(harness.psql(old, "SHOW sync_replication_slots").await, "on");
     }
-    assert_eq!(harness.psql("p", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'app'").await, "1");
+    assert_eq!(
+        harness
+            .psql("p", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'app'")
+            .await,
+        "1"
+    );
     harness.close().await;
 }
 
@@ -174,22 +234,34 @@ fn major(model: Model) -> u32 {
 
 /// A lost slot is refused in other words since 18 (docs/facts.md, "Slots").
 fn refusal(model: Model) -> &'static str {
-    if major(model) >= 18 { "can no longer access replication slot \"s1\"" } else { "has already been removed" }
+    if major(model) >= 18 {
+        "can no longer access replication slot \"s1\""
+    } else {
+        "has already been removed"
+    }
 }
 
 async fn until_refused<R: Runtime>(harness: &mut Harness<R>) {
     let words = refusal(harness.model());
-    harness.until_true(words, |m| s1(m).logs.iter().any(|l| l.line.text.contains(words))).await;
+    harness
+        .until_true(words, |m| s1(m).logs.iter().any(|l| l.line.text.contains(words)))
+        .await;
 }
 
 /// s1 can't stream any more, though it tries again and again (then its link says "startup" for a moment); rebuilt it does.
 async fn rebuilt<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("start s1").await;
     until_refused(harness).await;
-    harness.until_true("s1 to be disconnected", |m| m.standby_status(s1(m)).link == LinkStatus::Disconnected).await;
+    harness
+        .until_true("s1 to be disconnected", |m| {
+            m.standby_status(s1(m)).link == LinkStatus::Disconnected
+        })
+        .await;
     harness.command("rejoin s1").await;
     harness
-        .until_true("s1 to stream", |m| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into()))
+        .until_true("s1 to stream", |m| {
+            m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into())
+        })
         .await;
     until_status(harness, "reserved").await;
 }
@@ -209,7 +281,9 @@ async fn an_idle_slot_is_lost_on_19() {
 /// From 18 on: a slot that is unused for so long is lost at the next checkpoint, however little it keeps; not before.
 async fn an_idle_slot_is_lost(major: u32) {
     let topology = Topology::primary_with_standbys(2);
-    let Some(mut harness) = Harness::in_docker(major, topology, WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::in_docker(major, topology, WriterPlan::default()).await else {
+        return;
+    };
     until_status(&mut harness, "reserved").await;
     harness.command("set idle_replication_slot_timeout 1s on p").await;
     harness.command("stop s1").await;
@@ -221,7 +295,11 @@ async fn an_idle_slot_is_lost(major: u32) {
     let why = "SELECT string_agg(slot_name || ' ' || coalesce(invalidation_reason, 'fine'), ', ' ORDER BY slot_name) \
                FROM pg_replication_slots";
     assert_eq!(harness.psql("p", why).await, "s1 idle_timeout, s2 fine");
-    assert!(harness.journal().contains("the slot s1 on p is lost (idle_timeout): "), "{}", harness.journal());
+    assert!(
+        harness.journal().contains("the slot s1 on p is lost (idle_timeout): "),
+        "{}",
+        harness.journal()
+    );
     // The new slot waits for the copy to be made, and making one begins with a checkpoint.
     harness.command("set idle_replication_slot_timeout 0 on p").await;
     rebuilt(&mut harness).await;
@@ -230,32 +308,70 @@ async fn an_idle_slot_is_lost(major: u32) {
 
 /// What `df` says of the disk that holds the test's directories, and here the engine's too.
 fn df() -> u64 {
-    let out = Command::new("df").args(["--output=avail", "-B1"]).arg(env!("CARGO_TARGET_TMPDIR")).output().unwrap();
-    String::from_utf8_lossy(&out.stdout).lines().last().unwrap().trim().parse().unwrap()
+    let out = Command::new("df")
+        .args(["--output=avail", "-B1"])
+        .arg(env!("CARGO_TARGET_TMPDIR"))
+        .output()
+        .unwrap();
+    String::from_utf8_lossy(&out.stdout)
+        .lines()
+        .last()
+        .unwrap()
+        .trim()
+        .parse()
+        .unwrap()
 }
 
 async fn a_low_disk_holds_the_writer<R: Runtime>(mut harness: Harness<R>) {
     let free = harness.until("a sample of the disk", |m| m.shared.disk_free).await;
     println!("free: {free}, by df: {}", df());
-    assert!(free.abs_diff(df()) < 4 << 30, "others write here too, but not that much");
+    assert!(
+        free.abs_diff(df()) < 4 << 30,
+        "others write here too, but not that much"
+    );
     // Writes requested outside the plan are held, too.
     harness.command("write 200000").await;
-    harness.until_true("acked writes", |m| m.ledger.counts().acked > 10).await;
+    harness
+        .until_true("acked writes", |m| m.ledger.counts().acked > 10)
+        .await;
     // More than any disk has.
     harness.session.lab.shared.disk_floor = 1 << 60;
     harness.until_true("the writer to be held", |m| m.shared.disk_low).await;
-    harness.until_true("no write in progress", |m| m.ledger.counts().pending == 0 && m.writer.pulse.commits == 0).await;
+    harness
+        .until_true("no write in progress", |m| {
+            m.ledger.counts().pending == 0 && m.writer.pulse.commits == 0
+        })
+        .await;
     let rows = harness.psql("p", "SELECT count(*) FROM replab.writes").await;
-    assert!(harness.try_command("write 3").await.unwrap_err().contains("free some disk space"));
+    assert!(
+        harness
+            .try_command("write 3")
+            .await
+            .unwrap_err()
+            .contains("free some disk space")
+    );
     harness.command("rate max").await;
     let seen = harness.model().shared.now;
-    harness.until_true("a second", |m| m.shared.now.ms_since(seen) > 1_000).await;
-    assert_eq!(harness.psql("p", "SELECT count(*) FROM replab.writes").await, rows, "it writes nothing");
+    harness
+        .until_true("a second", |m| m.shared.now.ms_since(seen) > 1_000)
+        .await;
+    assert_eq!(
+        harness.psql("p", "SELECT count(*) FROM replab.writes").await,
+        rows,
+        "it writes nothing"
+    );
     harness.session.lab.shared.disk_floor = 1 << 20;
     let acked = harness.model().ledger.counts().acked;
-    harness.until_true("acked writes again", |m| m.ledger.counts().acked > acked + 10).await;
-    let text: Vec<&JournalEntry> =
-        harness.model().shared.journal.entries().filter(|e| e.text.contains("free")).collect();
+    harness
+        .until_true("acked writes again", |m| m.ledger.counts().acked > acked + 10)
+        .await;
+    let text: Vec<&JournalEntry> = harness
+        .model()
+        .shared
+        .journal
+        .entries()
+        .filter(|e| e.text.contains("free"))
+        .collect();
     assert_eq!(text.len(), 2, "{text:#?}");
     harness.close().await;
 }
@@ -273,7 +389,9 @@ async fn an_unreserved_slot_can_go_back<R: Runtime>(mut harness: Harness<R>) {
     assert!(!harness.journal().contains("extended"), "{}", harness.journal());
     harness.command("start s1").await;
     harness
-        .until_true("s1 to stream", |m| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into()))
+        .until_true("s1 to stream", |m| {
+            m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into())
+        })
         .await;
     until_status(&mut harness, "reserved").await;
     harness.close().await;
@@ -285,36 +403,57 @@ async fn an_unreserved_slot_can_go_back<R: Runtime>(mut harness: Harness<R>) {
 #[ignore = "long: the extended suite runs it"]
 async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     let topology = Topology::primary_with_standbys(2);
-    let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
+        return;
+    };
     let guaranteed = |m: Model| count(&m.ledger.guaranteed);
     harness.command("sync any 1 (s1, s2)").await;
     harness.until_true("guaranteed writes", |m| guaranteed(m) > 20).await;
     let (mut receiver, _dir) = receivewal(&harness, "s1").await;
-    harness.until_true("two to be seen", |m| m.other_senders_with_same_name(s1(m)).len() == 1).await;
+    harness
+        .until_true("two to be seen", |m| m.other_senders_with_same_name(s1(m)).len() == 1)
+        .await;
     let rows = "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's1' AND sync_state = 'quorum'";
     harness.until_psql("p", rows, "2").await;
     let text = "Another connection to p is called s1 too, and PostgreSQL counts both.";
-    harness.until_true("the words", |m| m.describe_rule().contains(text)).await;
+    harness
+        .until_true("the words", |m| m.describe_rule().contains(text))
+        .await;
     for standby in ["s1", "s2"] {
         harness.command(&format!("freeze {standby}")).await;
     }
     harness
-        .until_true("s1 to be silent", |m| matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. }))
+        .until_true("s1 to be silent", |m| {
+            matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. })
+        })
         .await;
     let (before, acked) = (guaranteed(harness.model()), harness.model().ledger.counts().acked);
-    harness.until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40).await;
+    harness
+        .until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40)
+        .await;
     assert_eq!(guaranteed(harness.model()), before);
     // Commits return, and they aren't reported as blocked.
     let words = harness.model().describe_rule();
-    assert!(words.contains("any 1 of s1, another s1, s2") && !words.contains("None answers"), "{words}");
+    assert!(
+        words.contains("any 1 of s1, another s1, s2") && !words.contains("None answers"),
+        "{words}"
+    );
     let needs = harness.model().required_standbys();
     assert_eq!((needs.describe().as_str(), needs.blocked), ("another s1", false));
     receiver.kill().await.unwrap();
-    harness.until_true("commits to wait", |m| m.describe_rule().contains("None answers: commits wait.")).await;
+    harness
+        .until_true("commits to wait", |m| {
+            m.describe_rule().contains("None answers: commits wait.")
+        })
+        .await;
     harness.command("heal").await;
-    harness.until_true("guaranteed writes again", |m| guaranteed(m) > before + 20).await;
+    harness
+        .until_true("guaranteed writes again", |m| guaranteed(m) > before + 20)
+        .await;
     assert!(
-        harness.journal().contains("only standbys of the lab count for the rule of p again"),
+        harness
+            .journal()
+            .contains("only standbys of the lab count for the rule of p again"),
         "{}",
         harness.journal()
     );
@@ -323,8 +462,13 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     let (mut receiver, _dir) = receivewal(&harness, "s1").await;
     harness.until_psql("p", rows, "1").await;
     let text = "A connection to p is called s1 and isn't the standby s1, but PostgreSQL counts it.";
-    harness.until_true("the words", |m| m.describe_rule().contains(text)).await;
-    assert_eq!(harness.model().standby_status(s1(harness.model())).link, LinkStatus::Disconnected);
+    harness
+        .until_true("the words", |m| m.describe_rule().contains(text))
+        .await;
+    assert_eq!(
+        harness.model().standby_status(s1(harness.model())).link,
+        LinkStatus::Disconnected
+    );
     receiver.kill().await.unwrap();
     harness.close().await;
 }
@@ -334,28 +478,59 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
 #[ignore = "long: the extended suite runs it"]
 async fn a_receiver_that_is_no_node_confirms_commits() {
     let topology = Topology::primary_with_standbys(1);
-    let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
+        return;
+    };
     let (mut receiver, _dir) = receivewal(&harness, "recv").await;
     // Connected is not enough: PostgreSQL counts a receiver only once it has flushed something.
     let confirms = |row: &SenderRow| row.name == "recv" && row.state == Stream::Streaming && row.flush.is_some();
-    let senders = |m: Model| m.primary_node().and_then(|p| p.sample.clone()).map_or(Vec::new(), |s| s.senders);
-    harness.until_true("the receiver to confirm", |m| senders(m).iter().any(confirms)).await;
+    let senders = |m: Model| {
+        m.primary_node()
+            .and_then(|p| p.sample.clone())
+            .map_or(Vec::new(), |s| s.senders)
+    };
+    harness
+        .until_true("the receiver to confirm", |m| senders(m).iter().any(confirms))
+        .await;
     harness.command("sync first 1 (recv)").await;
-    assert!(!harness.journal().contains("no standby is called"), "{}", harness.journal());
+    assert!(
+        !harness.journal().contains("no standby is called"),
+        "{}",
+        harness.journal()
+    );
     harness.command("freeze s1").await;
     for (rule, words, whom) in [
-        ("first 1 (recv)", "A commit returns only after recv has flushed it.", "recv"),
-        ("any 1 (*)", "A commit returns when any standby that connects (s1, recv) has flushed it. If one more", "recv"),
+        (
+            "first 1 (recv)",
+            "A commit returns only after recv has flushed it.",
+            "recv",
+        ),
+        (
+            "any 1 (*)",
+            "A commit returns when any standby that connects (s1, recv) has flushed it. If one more",
+            "recv",
+        ),
     ] {
         harness.command(&format!("sync {rule}")).await;
         harness
-            .until_true("s1 to be silent", |m| matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. }))
+            .until_true("s1 to be silent", |m| {
+                matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. })
+            })
             .await;
         let acked = harness.model().ledger.counts().acked;
-        harness.until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40).await;
-        assert!(harness.model().describe_rule().starts_with(words), "{}", harness.model().describe_rule());
+        harness
+            .until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40)
+            .await;
+        assert!(
+            harness.model().describe_rule().starts_with(words),
+            "{}",
+            harness.model().describe_rule()
+        );
         assert_eq!(
-            (harness.model().required_standbys().describe().as_str(), harness.model().required_standbys().blocked),
+            (
+                harness.model().required_standbys().describe().as_str(),
+                harness.model().required_standbys().blocked
+            ),
             (whom, false)
         );
     }
@@ -363,7 +538,11 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
     harness.command("commit remote_apply").await;
     let waits = "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     harness.until_psql("p", waits, "t").await;
-    harness.until_true("the words", |m| m.describe_rule().contains("recv replays nothing, so commits wait.")).await;
+    harness
+        .until_true("the words", |m| {
+            m.describe_rule().contains("recv replays nothing, so commits wait.")
+        })
+        .await;
     let replays = "SELECT replay_lsn IS NULL FROM pg_stat_replication WHERE application_name = 'recv'";
     assert_eq!(harness.psql("p", replays).await, "t");
     receiver.kill().await.unwrap();
@@ -378,7 +557,12 @@ async fn receivewal<R: Runtime>(harness: &Harness<R>, called: &str) -> (tokio::p
     let to = format!("host={host} port={port} user=replab_repl application_name={called}");
     let mut receivewal =
         tokio::process::Command::new(crate::support::pgserver::programs().unwrap().join("pg_receivewal"));
-    receivewal.args(["--synchronous", "--no-loop", "-D"]).arg(dir.path()).args(["-d", &to]);
-    receivewal.env("PGPASSWORD", lab.passwords.replication.reveal()).kill_on_drop(true);
+    receivewal
+        .args(["--synchronous", "--no-loop", "-D"])
+        .arg(dir.path())
+        .args(["-d", &to]);
+    receivewal
+        .env("PGPASSWORD", lab.passwords.replication.reveal())
+        .kill_on_drop(true);
     (receivewal.spawn().unwrap(), dir)
 }

@@ -16,7 +16,9 @@ const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 
 async fn lab() -> Option<Harness<ProcessRuntime>> {
     let harness = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await;
     let mut harness = harness?;
-    harness.until_true("acked writes", |m| m.ledger.counts().acked > 20).await;
+    harness
+        .until_true("acked writes", |m| m.ledger.counts().acked > 20)
+        .await;
     Some(harness)
 }
 
@@ -25,10 +27,21 @@ fn link(model: Model, node: &str) -> LinkStatus {
 }
 
 fn picture(model: Model, width: u16, height: u16) -> String {
-    let lab = Lab { shared: model.shared.clone(), groups: vec![model.group.clone()] };
+    let lab = Lab {
+        shared: model.shared.clone(),
+        groups: vec![model.group.clone()],
+    };
     let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
-    terminal.draw(|frame| ui::render(frame, &lab, &View::new(ColourMode::Full, Shade::Dark))).unwrap();
-    terminal.backend().buffer().content.iter().map(ratatui::buffer::Cell::symbol).collect()
+    terminal
+        .draw(|frame| ui::render(frame, &lab, &View::new(ColourMode::Full, Shade::Dark)))
+        .unwrap();
+    terminal
+        .backend()
+        .buffer()
+        .content
+        .iter()
+        .map(ratatui::buffer::Cell::symbol)
+        .collect()
 }
 
 /// The clients stay on p under its rule, cut off from both standbys, and s1 is promoted over there.
@@ -39,25 +52,47 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     for command in ["sync any 1 (s1, s2)", "target p", "cut p | s1 s2"] {
         harness.command(command).await;
     }
-    harness.until_true("all clients to wait", |m| m.blocked_commits().iter().filter(|w| w.listed).count() == 4).await;
+    harness
+        .until_true("all clients to wait", |m| {
+            m.blocked_commits().iter().filter(|w| w.listed).count() == 4
+        })
+        .await;
     harness.command("promote s1").await;
     let from = harness.model().shared.now;
-    let sampled = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.node(&name(n)).unwrap().seen > Some(from));
+    let sampled = |m: Model| {
+        ["p", "s1", "s2"]
+            .iter()
+            .all(|n| m.node(&name(n)).unwrap().seen > Some(from))
+    };
     harness.until_true("a sample of each", sampled).await;
     harness
-        .until_true("silence to be known", |m| matches!(link(m, "s2"), LinkStatus::LastKnown { ms, .. } if ms > 1_500))
+        .until_true(
+            "silence to be known",
+            |m| matches!(link(m, "s2"), LinkStatus::LastKnown { ms, .. } if ms > 1_500),
+        )
         .await;
     let model = harness.model();
-    assert_eq!((model.primary.as_ref(), model.write_target_name()), (Some(&name("s1")), Some(&name("p"))));
+    assert_eq!(
+        (model.primary.as_ref(), model.write_target_name()),
+        (Some(&name("s1")), Some(&name("p")))
+    );
     assert_eq!(
         (model.required_standbys().describe(), model.required_standbys().blocked),
         ("1 of s1, s2".to_owned(), true)
     );
-    assert_eq!(model.blocked_commits().iter().filter(|w| w.listed).count(), 4, "{}", harness.journal());
+    assert_eq!(
+        model.blocked_commits().iter().filter(|w| w.listed).count(),
+        4,
+        "{}",
+        harness.journal()
+    );
     let rule = model.write_target_rule_text().unwrap().to_owned();
     for (width, height) in [(160, 45), (80, 24)] {
         let drawn = picture(model, width, height);
-        assert!(drawn.contains("p: ANY 1 (s1, s2)") && drawn.contains("Commits waiting on p: 4"), "{drawn}");
+        assert!(
+            drawn.contains("p: ANY 1 (s1, s2)") && drawn.contains("Commits waiting on p: 4"),
+            "{drawn}"
+        );
         assert!(!drawn.contains("waits for an answer"), "{drawn}");
     }
     assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, rule);
@@ -65,12 +100,20 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     assert_eq!(harness.psql("s1", WAITING).await, "0");
     // Only s1 gets heartbeats now: no standby may be shown as streaming from p, even while p's walsender still says so.
     let until = harness.model().shared.now.0 + 3_000_000;
-    harness.until_true("three seconds more", |m| m.shared.now.0 > until).await;
+    harness
+        .until_true("three seconds more", |m| m.shared.now.0 > until)
+        .await;
     assert!(matches!(link(harness.model(), "s2"), LinkStatus::LastKnown { .. }));
-    assert!(!harness.journal().contains("s2 streams from p"), "{}", harness.journal());
+    assert!(
+        !harness.journal().contains("s2 streams from p"),
+        "{}",
+        harness.journal()
+    );
     // The panel's key acts on what the panel shows.
     harness.command("cancel").await;
-    harness.until_true("answers with a warning", |m| m.ledger.counts().acked_with_warning >= 4).await;
+    harness
+        .until_true("answers with a warning", |m| m.ledger.counts().acked_with_warning >= 4)
+        .await;
     harness.command("sync off").await;
     assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "");
     harness.close().await;
@@ -84,12 +127,19 @@ async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
     for command in ["sync any 1 (s1, s2)", "rate 100", "cut p s2"] {
         harness.command(command).await;
     }
-    let (before, listed, samples) = (harness.model().ledger.counts().acked, Cell::new(0_usize), Cell::new(0_usize));
+    let (before, listed, samples) = (
+        harness.model().ledger.counts().acked,
+        Cell::new(0_usize),
+        Cell::new(0_usize),
+    );
     // What a busy machine really makes wait is long; everything else is not to be shown.
     let check = |m: Model| {
         // A machine that is stalled for half a second makes s1 silent: then commits are held.
         if matches!(link(m, "s1"), LinkStatus::Connected(_)) {
-            assert_eq!((m.required_standbys().describe(), m.required_standbys().blocked), ("s1".to_owned(), false));
+            assert_eq!(
+                (m.required_standbys().describe(), m.required_standbys().blocked),
+                ("s1".to_owned(), false)
+            );
             let long = m.commits_awaiting_standby().iter().any(|w| w.age_us > 400_000)
                 || m.writer.pulse.waiting.iter().any(|flight| flight.age_us > 400_000);
             assert!(long || m.blocked_commits().is_empty(), "{:?}", m.blocked_commits());
@@ -99,7 +149,11 @@ async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
         m.ledger.counts().acked > before + 400
     };
     harness.until_true("400 writes more", check).await;
-    println!("{} samples of the model, {} commits listed in all of them", samples.get(), listed.get());
+    println!(
+        "{} samples of the model, {} commits listed in all of them",
+        samples.get(),
+        listed.get()
+    );
     harness.close().await;
 }
 
@@ -116,9 +170,22 @@ async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
     assert_eq!(harness.psql("p", row).await, "streaming");
     // Where the close can be seen, it is reported: by the kill, or by a sample that arrives before the kill has finished.
     harness.command("kill s2").await;
-    let reports = ["s2 is killed: its connections closed at once, so p knows", "s2 is not connected to p any more"];
-    assert!(reports.iter().any(|text| harness.journal().contains(text)), "{}", harness.journal());
-    harness.until_psql("p", "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's2'", "0").await;
+    let reports = [
+        "s2 is killed: its connections closed at once, so p knows",
+        "s2 is not connected to p any more",
+    ];
+    assert!(
+        reports.iter().any(|text| harness.journal().contains(text)),
+        "{}",
+        harness.journal()
+    );
+    harness
+        .until_psql(
+            "p",
+            "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's2'",
+            "0",
+        )
+        .await;
     assert_eq!(harness.psql("p", row).await, "streaming");
     harness.close().await;
 }
@@ -137,8 +204,16 @@ async fn a_switchover_is_undone_at_once() {
     harness.command("sql s1 SELECT pg_wal_replay_pause()").await;
     harness.command("replay resume s1").await;
     harness.command("replay pause s1").await;
-    assert_eq!(harness.psql("s1", "SELECT pg_get_wal_replay_pause_state() <> 'not paused'").await, "t");
+    assert_eq!(
+        harness
+            .psql("s1", "SELECT pg_get_wal_replay_pause_state() <> 'not paused'")
+            .await,
+        "t"
+    );
     harness.command("replay resume s1").await;
-    assert_eq!(harness.psql("s1", "SELECT pg_get_wal_replay_pause_state()").await, "not paused");
+    assert_eq!(
+        harness.psql("s1", "SELECT pg_get_wal_replay_pause_state()").await,
+        "not paused"
+    );
     harness.close().await;
 }

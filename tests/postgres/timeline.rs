@@ -32,7 +32,11 @@ async fn lost_interval_holds_exactly_the_writes_that_psql_finds_missing() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("failover.replab");
     // With one client, writes are acknowledged in the order of the WAL.
-    let writer = WriterPlan { clients: 1, rate: Rate::PerSecond(100), ..WriterPlan::default() };
+    let writer = WriterPlan {
+        clients: 1,
+        rate: Rate::PerSecond(100),
+        ..WriterPlan::default()
+    };
     let Some(mut harness) = Harness::of_processes_recorded(Topology::primary_with_standbys(1), writer, &file).await
     else {
         return;
@@ -50,31 +54,64 @@ async fn lost_interval_holds_exactly_the_writes_that_psql_finds_missing() {
     harness.command("start p").await;
     let since = harness.model().shared.now;
     harness
-        .until_true("a split brain", |m| m.split_brain_primaries().is_some() && m.shared.now.ms_since(since) > 900)
+        .until_true("a split brain", |m| {
+            m.split_brain_primaries().is_some() && m.shared.now.ms_since(since) > 900
+        })
         .await;
     harness.command("fence p").await;
     harness.command("verify").await;
     let rows = harness.psql("s1", "SELECT client, seq FROM replab.writes").await;
-    let (live, rto_ms) = (harness.model().incidents.clone(), harness.model().handovers[0].phase_times().rto_ms);
+    let (live, rto_ms) = (
+        harness.model().incidents.clone(),
+        harness.model().handovers[0].phase_times().rto_ms,
+    );
     harness.close().await;
 
     let recording = std::fs::read(&file).unwrap();
     let (present, acks): (BTreeSet<&str>, _) = (rows.lines().collect(), ack_times(&recording));
-    let times_of =
-        |is_there| acks.iter().filter(|(id, _)| present.contains(id.as_str()) == is_there).map(|(_, at)| *at).collect();
+    let times_of = |is_there| {
+        acks.iter()
+            .filter(|(id, _)| present.contains(id.as_str()) == is_there)
+            .map(|(_, at)| *at)
+            .collect()
+    };
     let (missing, kept): (Vec<Stamp>, Vec<Stamp>) = (times_of(false), times_of(true));
-    let [loss] = &live.losses[..] else { panic!("{:?}", live.losses) };
+    let [loss] = &live.losses[..] else {
+        panic!("{:?}", live.losses)
+    };
     let (from, to) = (loss.period.from, loss.period.to);
-    assert!(missing.len() >= 40 && loss.period.writes == missing.len() as u64, "{loss:?}, {} missing", missing.len());
+    assert!(
+        missing.len() >= 40 && loss.period.writes == missing.len() as u64,
+        "{loss:?}, {} missing",
+        missing.len()
+    );
     assert_eq!((missing.iter().min(), missing.iter().max()), (Some(&from), Some(&to)));
     // The writer reports its answers in batches: the first one of the interval may also have the last writes that survived.
     assert_eq!(kept.iter().find(|at| from < **at && **at <= to), None, "{loss:?}");
 
-    let [outage] = live.outages[..] else { panic!("{:?}", live.outages) };
-    assert!(times[1] <= outage.from && outage.from <= times[2] && times[2] < outage.to, "{outage:?} {times:?}");
+    let [outage] = live.outages[..] else {
+        panic!("{:?}", live.outages)
+    };
+    assert!(
+        times[1] <= outage.from && outage.from <= times[2] && times[2] < outage.to,
+        "{outage:?} {times:?}"
+    );
     assert_eq!(Some(outage.to.ms_since(outage.from)), rto_ms.map(|ms| ms as u64));
-    let kinds: Vec<_> = live.diagram(live.incidents.last(), None, 100, 9).brackets.iter().map(|b| b.kind).collect();
-    assert_eq!(kinds, [BracketKind::Loss, BracketKind::SplitBrain, BracketKind::Outage, BracketKind::Fork]);
+    let kinds: Vec<_> = live
+        .diagram(live.incidents.last(), None, 100, 9)
+        .brackets
+        .iter()
+        .map(|b| b.kind)
+        .collect();
+    assert_eq!(
+        kinds,
+        [
+            BracketKind::Loss,
+            BracketKind::SplitBrain,
+            BracketKind::Outage,
+            BracketKind::Fork
+        ]
+    );
 
     let replayed = RecordingIndex::load(&recording).unwrap().1.groups.remove(0).incidents;
     assert_eq!((replayed.losses, replayed.outages), (live.losses, live.outages));

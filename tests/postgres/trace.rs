@@ -23,7 +23,11 @@ async fn complete_trace(harness: &mut Harness<impl Runtime>) -> CommitTrace {
         let has_replayed = |node| trace.first_reply(node, TraceMessage::Replayed).is_some();
         trace.answer().is_some() && trace.plan.standbys.iter().all(|standby| has_replayed(&standby.node))
     };
-    harness.until("a complete trace", |model| Some(last_trace(model)).filter(is_complete).cloned()).await
+    harness
+        .until("a complete trace", |model| {
+            Some(last_trace(model)).filter(is_complete).cloned()
+        })
+        .await
 }
 
 async fn trace_after(harness: &mut Harness<impl Runtime>, commands: &[&str]) -> CommitTrace {
@@ -35,12 +39,20 @@ async fn trace_after(harness: &mut Harness<impl Runtime>, commands: &[&str]) -> 
 
 fn wal_to<'a>(trace: &'a CommitTrace, standby: &str) -> &'a TraceEvent {
     let is_it = |event: &&TraceEvent| event.message == TraceMessage::Wal && event.to.to_string() == standby;
-    trace.events.iter().find(is_it).unwrap_or_else(|| panic!("no WAL to {standby}: {trace:#?}"))
+    trace
+        .events
+        .iter()
+        .find(is_it)
+        .unwrap_or_else(|| panic!("no WAL to {standby}: {trace:#?}"))
 }
 
 /// Microseconds from the departure of the WAL until the standby's first reply has arrived.
 fn round_trip_us(trace: &CommitTrace, standby: &str) -> u64 {
-    trace.first_reply(&name(standby), TraceMessage::Written).unwrap().arrived_us - wal_to(trace, standby).sent_us
+    trace
+        .first_reply(&name(standby), TraceMessage::Written)
+        .unwrap()
+        .arrived_us
+        - wal_to(trace, standby).sent_us
 }
 
 /// A slow link, a blocked commit, a cascade and a slow client, on a primary with two standbys.
@@ -50,7 +62,14 @@ async fn traces_obey_their_links<R: Runtime>(mut harness: Harness<R>) {
     assert_eq!(trace.released_by(), Some("s1"), "{trace:#?}");
     assert!(trace.releasing_reply().unwrap().message >= TraceMessage::Flushed);
     let is_sidecar = harness.model().shared.platform.sidecar_reason.is_some();
-    assert_eq!(trace.clock, if is_sidecar { TraceClock::SidecarRelays } else { TraceClock::HostRelays });
+    assert_eq!(
+        trace.clock,
+        if is_sidecar {
+            TraceClock::SidecarRelays
+        } else {
+            TraceClock::HostRelays
+        }
+    );
 
     harness.listen();
     let (program, lab) = (env!("CARGO_BIN_EXE_replab"), &harness.model().shared.lab);
@@ -58,27 +77,58 @@ async fn traces_obey_their_links<R: Runtime>(mut harness: Harness<R>) {
     let printed = harness.during(script.output(), |_| ()).await.unwrap();
     let reply: serde_json::Value = serde_json::from_slice(&printed.stdout).unwrap_or_else(|_| panic!("{printed:?}"));
     let (report, first) = (&reply["trace"], &reply["trace"]["events"][0]);
-    assert!(report["released_by"] == "s1" && report["wait_us"].as_u64() >= Some(80_000), "{reply}");
-    assert!(first["message"] == "commit" && first["from"] == "client" && first["sent_us"] == 0, "{reply}");
+    assert!(
+        report["released_by"] == "s1" && report["wait_us"].as_u64() >= Some(80_000),
+        "{reply}"
+    );
+    assert!(
+        first["message"] == "commit" && first["from"] == "client" && first["sent_us"] == 0,
+        "{reply}"
+    );
 
     harness.command("cut s1 -> p").await;
     harness.command("trace").await;
-    harness.until_true("the WAL", |m| last_trace(m).first_reply(&name("s2"), TraceMessage::Flushed).is_some()).await;
+    harness
+        .until_true("the WAL", |m| {
+            last_trace(m).first_reply(&name("s2"), TraceMessage::Flushed).is_some()
+        })
+        .await;
     let blocked = last_trace(harness.model()).clone();
     assert_eq!(blocked.missing_replies(), Some((1, vec![&name("s1")])), "{blocked:#?}");
     let waits =
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'replab trace' AND wait_event = 'SyncRep'";
     harness.command("trace").await;
-    assert_eq!(harness.psql("p", waits).await, "1", "a second trace sends no second commit");
+    assert_eq!(
+        harness.psql("p", waits).await,
+        "1",
+        "a second trace sends no second commit"
+    );
     harness.command("heal").await;
     let released = complete_trace(&mut harness).await;
-    assert_eq!((released.op, released.released_by()), (blocked.op, Some("s1")), "{released:#?}");
+    assert_eq!(
+        (released.op, released.released_by()),
+        (blocked.op, Some("s1")),
+        "{released:#?}"
+    );
     assert!(released.answer().unwrap().sent_us >= 2_000_000, "{released:#?}");
 
-    let trace = trace_after(&mut harness, &["sync off", "follow s2 s1", "slow s1 s2 20ms", "slow client p 10ms"]).await;
-    assert_eq!((trace.released_by(), wal_to(&trace, "s2").from.to_string().as_str()), (Some("none"), "s1"));
-    assert!(wal_to(&trace, "s2").sent_us >= wal_to(&trace, "s1").arrived_us, "{trace:#?}");
-    assert!(round_trip_us(&trace, "s2") >= 40_000 && wal_to(&trace, "s1").sent_us >= 10_000, "{trace:#?}");
+    let trace = trace_after(
+        &mut harness,
+        &["sync off", "follow s2 s1", "slow s1 s2 20ms", "slow client p 10ms"],
+    )
+    .await;
+    assert_eq!(
+        (trace.released_by(), wal_to(&trace, "s2").from.to_string().as_str()),
+        (Some("none"), "s1")
+    );
+    assert!(
+        wal_to(&trace, "s2").sent_us >= wal_to(&trace, "s1").arrived_us,
+        "{trace:#?}"
+    );
+    assert!(
+        round_trip_us(&trace, "s2") >= 40_000 && wal_to(&trace, "s1").sent_us >= 10_000,
+        "{trace:#?}"
+    );
     assert!(trace.answer().unwrap().arrived_us >= 20_000, "{trace:#?}");
     harness.close().await;
 }
@@ -97,15 +147,24 @@ async fn sidecar_relays_trace_on_one_clock() {
 /// For each seed: a rule, a level and three delays, while the writers write. The test evaluates the rule itself.
 async fn check_seeds(seeds: Range<u64>) {
     let topology = Topology::primary_with_standbys(3);
-    let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
+        return;
+    };
     let mut previous_ms = [("", 0); 3];
     for seed in seeds {
         let mut rng = SeededRng::new(seed, 0);
         let mut listed = rng.sample(&["s1", "s2", "s3"], 3);
         listed.truncate(rng.between(1, 3) as usize);
-        let (method, count) = (*rng.pick(&["first", "any"]).unwrap(), rng.between(1, listed.len() as u64) as usize);
+        let (method, count) = (
+            *rng.pick(&["first", "any"]).unwrap(),
+            rng.between(1, listed.len() as u64) as usize,
+        );
         let (level, is_off) = (*rng.pick(&CommitLevel::ALL).unwrap(), rng.chance(10));
-        let rule = if is_off { "off".to_owned() } else { format!("{method} {count} ({})", listed.join(", ")) };
+        let rule = if is_off {
+            "off".to_owned()
+        } else {
+            format!("{method} {count} ({})", listed.join(", "))
+        };
         let delays_ms = ["s1", "s2", "s3"].map(|standby| (standby, rng.between(1, 40)));
         // A delay that the link already has would be refused.
         for (standby, ms) in delays_ms.iter().filter(|delay| !previous_ms.contains(delay)) {
@@ -127,9 +186,15 @@ async fn check_seeds(seeds: Range<u64>) {
             }
         };
         listed.truncate(if method == "first" { count } else { 3 });
-        let mut replies: Vec<_> = listed.iter().map(|s| trace.first_reply(&name(s), stage).unwrap()).collect();
+        let mut replies: Vec<_> = listed
+            .iter()
+            .map(|s| trace.first_reply(&name(s), stage).unwrap())
+            .collect();
         replies.sort_by_key(|reply| reply.arrived_us);
-        assert!(replies[count - 1].arrived_us <= trace.answer().unwrap().sent_us, "{case}");
+        assert!(
+            replies[count - 1].arrived_us <= trace.answer().unwrap().sent_us,
+            "{case}"
+        );
         assert_eq!(
             trace.releasing_reply().map(|reply| reply.arrived_us),
             Some(replies[count - 1].arrived_us),
@@ -155,9 +220,15 @@ async fn ok_never_precedes_the_required_replies_for_200_seeds() {
 #[ignore = "long: the extended suite runs it"]
 async fn blocked_commits_end_in_every_way() {
     let topology = Topology::primary_with_standbys(2);
-    let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
+        return;
+    };
     let cases: [(&[&str], &str, &str); 5] = [
-        (&["sync first 1 (s1, s2)", "freeze s1"], "kill s1", "s2 became synchronous"),
+        (
+            &["sync first 1 (s1, s2)", "freeze s1"],
+            "kill s1",
+            "s2 became synchronous",
+        ),
         (&["sync first 1 (s1)"], "cancel", "The wait was cancelled"),
         (&[], "sync off", "synchronous_standby_names changed to ''"),
         (&["sync first 1 (s1)"], "start s1", "of s1 released the commit"),
@@ -167,9 +238,15 @@ async fn blocked_commits_end_in_every_way() {
         for command in setup.iter().chain(&["trace"]) {
             harness.command(command).await;
         }
-        assert_eq!(last_trace(harness.model()).missing_replies(), Some((1, vec![&name("s1")])), "{end}");
+        assert_eq!(
+            last_trace(harness.model()).missing_replies(),
+            Some((1, vec![&name("s1")])),
+            "{end}"
+        );
         harness.command(end).await;
-        harness.until_true(expected, |m| last_trace(m).outcome != TraceOutcome::Waiting).await;
+        harness
+            .until_true(expected, |m| last_trace(m).outcome != TraceOutcome::Waiting)
+            .await;
         assert!(harness.journal().contains(expected), "{end}\n{}", harness.journal());
     }
     assert!(harness.try_command("trace").await.unwrap_err().contains("p is down"));
@@ -185,7 +262,11 @@ async fn commit_lsn_is_the_servers<R: Runtime>(mut harness: Harness<R>) {
     let mut equal = 0;
     for _ in 0..5 {
         let traced = trace_after(&mut harness, &[]).await.commit_lsn.unwrap();
-        let flushed: Lsn = harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await.parse().unwrap();
+        let flushed: Lsn = harness
+            .psql("p", "SELECT pg_current_wal_flush_lsn()")
+            .await
+            .parse()
+            .unwrap();
         assert!(traced <= flushed, "{traced} {flushed}");
         equal += u32::from(traced == flushed);
     }
@@ -204,12 +285,23 @@ async fn direct_links_show_only_the_client() {
     }
     let topology = Topology::primary_with_standbys(1);
     let walled = Harness::in_docker_firewalled(18, RelayMode::Host, topology, WriterPlan::default()).await;
-    let Some((mut harness, _proxy, _firewall)) = walled else { return };
+    let Some((mut harness, _proxy, _firewall)) = walled else {
+        return;
+    };
     harness.command("sync first 1 (s1)").await;
     harness.command("trace").await;
-    let trace = harness.until("the OK", |m| last_trace(m).answer().map(|_| last_trace(m).clone())).await;
+    let trace = harness
+        .until("the OK", |m| last_trace(m).answer().map(|_| last_trace(m).clone()))
+        .await;
     let messages: Vec<_> = trace.events.iter().map(|event| event.message).collect();
-    assert_eq!((messages, trace.released_by()), (vec![TraceMessage::Commit, TraceMessage::Answer], None));
-    assert!(harness.journal().contains("WAL and replies can't be observed"), "{}", harness.journal());
+    assert_eq!(
+        (messages, trace.released_by()),
+        (vec![TraceMessage::Commit, TraceMessage::Answer], None)
+    );
+    assert!(
+        harness.journal().contains("WAL and replies can't be observed"),
+        "{}",
+        harness.journal()
+    );
     harness.close().await;
 }

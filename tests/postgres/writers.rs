@@ -21,7 +21,9 @@ async fn write(lab: &Lab, server: &TestServer, seq: u64) -> JoinHandle<WriteOutc
     wire.prepare_write(None).await.unwrap();
     tokio::spawn(async move {
         let mut classifier = Classifier::default();
-        wire.send(Insert::new(1, "x").unwrap().message_for_seq(seq)).await.unwrap();
+        wire.send(Insert::new(1, "x").unwrap().message_for_seq(seq))
+            .await
+            .unwrap();
         match wire.read_outcome(&mut classifier).await {
             Ok(outcome) => outcome,
             Err(_) => classifier.outcome_after_disconnect(),
@@ -40,7 +42,14 @@ async fn waiting_write(lab: &Lab, server: &TestServer, seq: u64) -> (JoinHandle<
     set_unsatisfiable_rule(server).await;
     let write = write(lab, server, seq).await;
     let pid = wait_for("a waiting commit", async || {
-        server.control.sample().await.ok()?.waiting.first().map(|waiting| waiting.pid)
+        server
+            .control
+            .sample()
+            .await
+            .ok()?
+            .waiting
+            .first()
+            .map(|waiting| waiting.pid)
     })
     .await;
     assert!(!is_visible(&server.control, 1, seq).await);
@@ -64,19 +73,35 @@ async fn the_classifiers_table_on_a_real_server() {
     let outcome = write(&lab, &p, 1).await.await.unwrap();
     assert_eq!((outcome.ack, code(&outcome)), (Ack::Failed, Some("23505")));
     let (cancelled, _) = waiting_write(&lab, &p, 2).await;
-    assert_eq!(p.control.query_value::<u64>(&sql::cancel_sync_waits(false)).await.unwrap(), 1);
+    assert_eq!(
+        p.control
+            .query_value::<u64>(&sql::cancel_sync_waits(false))
+            .await
+            .unwrap(),
+        1
+    );
     let outcome = cancelled.await.unwrap();
     assert_eq!((outcome.ack, code(&outcome)), (Ack::AckedWithWarning, Some("01000")));
     assert!(is_there(&p, 2).await, "there, locally");
     let (terminated, _) = waiting_write(&lab, &p, 3).await;
-    assert_eq!(p.control.query_value::<u64>(&sql::cancel_sync_waits(true)).await.unwrap(), 1);
+    assert_eq!(
+        p.control
+            .query_value::<u64>(&sql::cancel_sync_waits(true))
+            .await
+            .unwrap(),
+        1
+    );
     let outcome = terminated.await.unwrap();
     assert_eq!((outcome.ack, code(&outcome)), (Ack::Unknown, Some("57P01")));
     assert!(is_there(&p, 3).await);
     let (released, _) = waiting_write(&lab, &p, 4).await;
     p.control.set_sync_standby_names("").await.unwrap();
     let outcome = released.await.unwrap();
-    assert_eq!((outcome.ack, outcome.diagnostic), (Ack::Acked, None), "no warning when the names are emptied");
+    assert_eq!(
+        (outcome.ack, outcome.diagnostic),
+        (Ack::Acked, None),
+        "no warning when the names are emptied"
+    );
     let (stopped, _) = waiting_write(&lab, &p, 5).await;
     p.stop();
     assert_eq!(stopped.await.unwrap().ack, Ack::Unknown);
@@ -96,7 +121,10 @@ async fn a_killed_neighbour_and_a_lost_socket_leave_it_unknown() {
     lost.abort();
     assert!(lost.await.unwrap_err().is_cancelled());
     let still = p.control.sample().await.unwrap().waiting;
-    assert!(still.iter().any(|waiting| waiting.pid == pid), "the backend keeps waiting");
+    assert!(
+        still.iter().any(|waiting| waiting.pid == pid),
+        "the backend keeps waiting"
+    );
     p.control.set_sync_standby_names("").await.unwrap();
     wait_for("the row", async || is_there(&p, 1).await.then_some(())).await;
     let (crashed, pid) = waiting_write(&lab, &p, 2).await;
@@ -109,7 +137,10 @@ async fn a_killed_neighbour_and_a_lost_socket_leave_it_unknown() {
     assert_eq!(outcome.ack, Ack::Unknown, "{outcome:?}");
     assert!(matches!(code(&outcome), Some("57P02") | None), "{outcome:?}");
     p.control.wait_until_ready(START).await.unwrap();
-    assert!(is_there(&p, 2).await, "committed, though the warning speaks of rolling back");
+    assert!(
+        is_there(&p, 2).await,
+        "committed, though the warning speaks of rolling back"
+    );
 }
 
 /// In the extended protocol `CommandComplete` comes before the commit is done, so it acknowledges nothing.
@@ -120,14 +151,22 @@ async fn command_complete_reaches_a_terminated_waiter() {
     set_unsatisfiable_rule(&p).await;
     let mut wire = Wire::connect(&p.login(&lab.passwords.writer, &[])).await.unwrap();
     wire.prepare_write(None).await.unwrap();
-    wire.send(Insert::new(1, "x").unwrap().message_for_seq(1)).await.unwrap();
-    wait_for("a waiting commit", async || p.control.sample().await.ok()?.waiting.pop()).await;
+    wire.send(Insert::new(1, "x").unwrap().message_for_seq(1))
+        .await
+        .unwrap();
+    wait_for("a waiting commit", async || {
+        p.control.sample().await.ok()?.waiting.pop()
+    })
+    .await;
     p.control.execute(&sql::cancel_sync_waits(true)).await.unwrap();
     let mut tags = String::new();
     while let Ok(frame) = wire.next_frame().await {
         tags.push(char::from(frame.tag));
     }
-    assert!(tags.starts_with("2CN"), "BindComplete, CommandComplete, WARNING: {tags}");
+    assert!(
+        tags.starts_with("2CN"),
+        "BindComplete, CommandComplete, WARNING: {tags}"
+    );
     assert!(!tags.contains('Z'));
 }
 
@@ -153,7 +192,10 @@ impl WriterTotals {
                 }
                 for (range, ack) in completed {
                     for seq in range.first..=range.last {
-                        assert!(self.tried.contains(&(range.client, seq)), "completed before it was tried");
+                        assert!(
+                            self.tried.contains(&(range.client, seq)),
+                            "completed before it was tried"
+                        );
                         assert_eq!(self.completed.insert((range.client, seq), ack), None, "completed twice");
                     }
                 }
@@ -186,7 +228,11 @@ impl WriterHarness {
     fn from(lab: &Lab, first_client: u32) -> Self {
         let (tx, events) = mpsc::channel(16);
         let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, tx).unwrap();
-        Self { writers, events, seen: WriterTotals::default() }
+        Self {
+            writers,
+            events,
+            seen: WriterTotals::default(),
+        }
     }
 
     async fn until(&mut self, what: &str, mut done: impl FnMut(&WriterTotals) -> bool) {
@@ -209,18 +255,31 @@ impl WriterHarness {
         });
         self.writers.stop().await;
         let seen = taking.await.unwrap();
-        assert_eq!(seen.tried.len(), seen.completed.len(), "after the end nothing is in flight");
+        assert_eq!(
+            seen.tried.len(),
+            seen.completed.len(),
+            "after the end nothing is in flight"
+        );
         seen
     }
 }
 
 fn plan(server: &TestServer, clients: u32) -> WriterConfig {
-    WriterConfig { target: Some(server.address), clients, ..WriterConfig::default() }
+    WriterConfig {
+        target: Some(server.address),
+        clients,
+        ..WriterConfig::default()
+    }
 }
 
 async fn agrees(server: &TestServer, seen: &WriterTotals) {
-    assert_eq!(server.psql("select count(*) from replab.writes"), seen.count(Ack::Acked).to_string());
-    let NodeReading::Rows { present, .. } = server.control.read_visible_writes().await.unwrap() else { panic!() };
+    assert_eq!(
+        server.psql("select count(*) from replab.writes"),
+        seen.count(Ack::Acked).to_string()
+    );
+    let NodeReading::Rows { present, .. } = server.control.read_visible_writes().await.unwrap() else {
+        panic!()
+    };
     assert_eq!(ledger::count(&present), seen.count(Ack::Acked) as u64);
 }
 
@@ -229,27 +288,51 @@ async fn ledger_agrees_with_psql() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
     let mut desk = WriterHarness::open(&lab);
-    desk.writers.set_plan(WriterConfig { level: CommitLevel::Off, ..plan(&p, 8) });
+    desk.writers.set_plan(WriterConfig {
+        level: CommitLevel::Off,
+        ..plan(&p, 8)
+    });
     desk.until("5000 writes", |seen| seen.completed.len() > 5_000).await;
-    desk.writers.set_plan(WriterConfig { payload_bytes: 5_000, level: CommitLevel::Local, ..plan(&p, 3) });
-    desk.until("5 clients gone", |seen| seen.states.values().filter(|s| **s == ClientState::Gone).count() == 5).await;
+    desk.writers.set_plan(WriterConfig {
+        payload_bytes: 5_000,
+        level: CommitLevel::Local,
+        ..plan(&p, 3)
+    });
+    desk.until("5 clients gone", |seen| {
+        seen.states.values().filter(|s| **s == ClientState::Gone).count() == 5
+    })
+    .await;
     // Wait until all have switched, or one that is still switching at the pause writes once more.
     let changed = desk.seen.completed.len();
-    desk.until("writes at the new level", |seen| seen.completed.len() > changed + 100).await;
-    desk.writers.set_plan(WriterConfig { paused: true, ..plan(&p, 3) });
-    desk.until("quiet", |seen| seen.tried.len() == seen.completed.len()).await;
+    desk.until("writes at the new level", |seen| seen.completed.len() > changed + 100)
+        .await;
+    desk.writers.set_plan(WriterConfig {
+        paused: true,
+        ..plan(&p, 3)
+    });
+    desk.until("quiet", |seen| seen.tried.len() == seen.completed.len())
+        .await;
     let before = desk.seen.tried.len();
     desk.writers.request_write_burst(1);
     desk.writers.request_write_burst(10);
     desk.until("11 more", |seen| seen.completed.len() >= before + 11).await;
-    desk.writers.set_plan(WriterConfig { paused: true, ..plan(&p, 12) });
-    desk.until("clients of new numbers", |seen| seen.states.get(&17) == Some(&ClientState::Connected)).await;
+    desk.writers.set_plan(WriterConfig {
+        paused: true,
+        ..plan(&p, 12)
+    });
+    desk.until("clients of new numbers", |seen| {
+        seen.states.get(&17) == Some(&ClientState::Connected)
+    })
+    .await;
     // They come with the next pulse.
     desk.until("their latencies", |seen| seen.latencies > 5_000).await;
     let seen = desk.close().await;
     assert_eq!(seen.completed.len(), before + 11);
     assert_eq!(seen.count(Ack::Acked), seen.tried.len());
-    assert_ne!(p.psql("select count(*) from replab.writes where length(payload) = 5000"), "0");
+    assert_ne!(
+        p.psql("select count(*) from replab.writes where length(payload) = 5000"),
+        "0"
+    );
     agrees(&p, &seen).await;
 }
 
@@ -261,7 +344,10 @@ async fn killed_server_leaves_unknowns_and_counting_continues() {
     desk.writers.set_plan(plan(&p, 4));
     desk.until("writes", |seen| seen.completed.len() > 200).await;
     p.kill();
-    desk.until("refusals", |seen| seen.states.values().any(|s| matches!(s, ClientState::Refused(_)))).await;
+    desk.until("refusals", |seen| {
+        seen.states.values().any(|s| matches!(s, ClientState::Refused(_)))
+    })
+    .await;
     let (at, port) = (desk.seen.completed.len(), p.address.port());
     drop(p);
     wait_for("the end of the old server's children", async || {
@@ -270,17 +356,34 @@ async fn killed_server_leaves_unknowns_and_counting_continues() {
     .await;
     let p = lab.launch_at("p", port);
     p.control.wait_until_ready(START).await.unwrap();
-    desk.until("writes after the restart", |seen| seen.completed.len() > at + 200).await;
+    desk.until("writes after the restart", |seen| seen.completed.len() > at + 200)
+        .await;
     let seen = desk.close().await;
-    let unknown: Vec<_> = seen.completed.iter().filter(|(_, ack)| **ack == Ack::Unknown).map(|(id, _)| *id).collect();
+    let unknown: Vec<_> = seen
+        .completed
+        .iter()
+        .filter(|(_, ack)| **ack == Ack::Unknown)
+        .map(|(id, _)| *id)
+        .collect();
     assert!((1..=8).contains(&unknown.len()), "{unknown:?}");
     assert_eq!(seen.count(Ack::Acked) + unknown.len(), seen.tried.len());
     let present: usize = p.psql("select count(*) from replab.writes").parse().unwrap();
     let acked = seen.count(Ack::Acked);
-    assert!((acked..=acked + unknown.len()).contains(&present), "{acked} acked, {present} present");
+    assert!(
+        (acked..=acked + unknown.len()).contains(&present),
+        "{acked} acked, {present} present"
+    );
     for client in 1..=4 {
-        let numbers: Vec<_> = seen.tried.iter().filter(|(c, _)| *c == client).map(|(_, seq)| *seq).collect();
-        assert!(numbers.iter().copied().eq(1..=numbers.len() as u64), "no number twice, none left out");
+        let numbers: Vec<_> = seen
+            .tried
+            .iter()
+            .filter(|(c, _)| *c == client)
+            .map(|(_, seq)| *seq)
+            .collect();
+        assert!(
+            numbers.iter().copied().eq(1..=numbers.len() as u64),
+            "no number twice, none left out"
+        );
     }
 }
 
@@ -292,15 +395,31 @@ async fn blocked_write_is_reported_and_retargeting_makes_it_unknown() {
     set_unsatisfiable_rule(&p).await;
     let mut desk = WriterHarness::open(&lab);
     desk.writers.set_plan(plan(&p, 3));
-    desk.until("waiting writes", |seen| seen.waiting.len() == 3 && seen.waiting[0].1 > 200).await;
+    desk.until("waiting writes", |seen| {
+        seen.waiting.len() == 3 && seen.waiting[0].1 > 200
+    })
+    .await;
     assert_eq!(desk.seen.completed.len(), 0, "no class by time");
     let began = Instant::now();
-    desk.writers.set_plan(WriterConfig { rate: Some(50.0), ..plan(&s1, 2) });
+    desk.writers.set_plan(WriterConfig {
+        rate: Some(50.0),
+        ..plan(&s1, 2)
+    });
     desk.until("unknowns", |seen| seen.count(Ack::Unknown) == 3).await;
     assert!(began.elapsed() < Duration::from_secs(1));
-    desk.until("refused writes", |seen| seen.count(Ack::Failed) >= 6 && seen.waiting.is_empty()).await;
-    assert!(desk.seen.reported.iter().any(|reported| reported.contains("25006")), "{:?}", desk.seen.reported);
-    desk.writers.set_plan(WriterConfig { target: None, ..plan(&s1, 2) });
+    desk.until("refused writes", |seen| {
+        seen.count(Ack::Failed) >= 6 && seen.waiting.is_empty()
+    })
+    .await;
+    assert!(
+        desk.seen.reported.iter().any(|reported| reported.contains("25006")),
+        "{:?}",
+        desk.seen.reported
+    );
+    desk.writers.set_plan(WriterConfig {
+        target: None,
+        ..plan(&s1, 2)
+    });
     let seen = desk.close().await;
     assert_eq!(seen.count(Ack::Unknown), 3);
     assert_eq!(seen.count(Ack::Acked), 0);
@@ -313,13 +432,18 @@ async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
     let p = lab.primary("p", &[]).await;
     for (rate, clients, first) in [(10.0, 4, 1), (500.0, 4, 11)] {
         let mut desk = WriterHarness::from(&lab, first);
-        desk.writers.set_plan(WriterConfig { rate: Some(rate), level: CommitLevel::Off, ..plan(&p, clients) });
+        desk.writers.set_plan(WriterConfig {
+            rate: Some(rate),
+            level: CommitLevel::Off,
+            ..plan(&p, clients)
+        });
         desk.until("the beginning", |seen| !seen.tried.is_empty()).await;
         // The pacer drops backlog after a moment, so the best of three windows measures the rate rather than the machine.
         let mut off = Vec::new();
         while off.len() < 3 && off.iter().all(|off| *off >= 0.15) {
             let (began, from) = (Instant::now(), desk.seen.tried.len());
-            desk.until("two seconds", |_| began.elapsed() > Duration::from_secs(2)).await;
+            desk.until("two seconds", |_| began.elapsed() > Duration::from_secs(2))
+                .await;
             let got = (desk.seen.tried.len() - from) as f64 / began.elapsed().as_secs_f64();
             off.push((got / rate - 1.0).abs());
         }
@@ -339,14 +463,25 @@ async fn nothing_is_lost_while_events_are_not_consumed() {
     let p = lab.primary("p", &[]).await;
     let (tx, events) = mpsc::channel(1);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tx).unwrap();
-    writers.set_plan(WriterConfig { level: CommitLevel::Off, ..plan(&p, 2) });
+    writers.set_plan(WriterConfig {
+        level: CommitLevel::Off,
+        ..plan(&p, 2)
+    });
     let rows = || p.psql("select count(*) from replab.writes").parse::<u64>().unwrap();
     wait_for("rows", async || (rows() > 100).then_some(())).await;
     // Ranges stay few, so the clients continue; what matters is that nothing is lost when the lab wakes up.
-    let mut desk = WriterHarness { writers, events, seen: WriterTotals::default() };
+    let mut desk = WriterHarness {
+        writers,
+        events,
+        seen: WriterTotals::default(),
+    };
     desk.until("completed writes", |seen| seen.completed.len() > 100).await;
-    desk.writers.set_plan(WriterConfig { paused: true, ..plan(&p, 2) });
-    desk.until("quiet", |seen| seen.tried.len() == seen.completed.len()).await;
+    desk.writers.set_plan(WriterConfig {
+        paused: true,
+        ..plan(&p, 2)
+    });
+    desk.until("quiet", |seen| seen.tried.len() == seen.completed.len())
+        .await;
     agrees(&p, &desk.close().await).await;
 }
 
@@ -357,24 +492,49 @@ async fn the_prompt_brings_rows_tags_notices_and_errors() {
     let text = "select generate_series(1, 500) as n; do $$ begin raise notice 'hello'; end $$; select 1/0; select 2";
     let answer = p
         .control
-        .run_sql_text(Privileges::Owner, text, QueryLimits { rows: 3, ..QueryLimits::default() })
+        .run_sql_text(
+            Privileges::Owner,
+            text,
+            QueryLimits {
+                rows: 3,
+                ..QueryLimits::default()
+            },
+        )
         .await
         .unwrap();
-    let ServerMessage::Rows { columns, rows, more } = &answer.messages[0] else { panic!("{answer:?}") };
-    assert_eq!((columns.as_slice(), rows.len(), *more), (["n".to_owned()].as_slice(), 3, 497));
+    let ServerMessage::Rows { columns, rows, more } = &answer.messages[0] else {
+        panic!("{answer:?}")
+    };
+    assert_eq!(
+        (columns.as_slice(), rows.len(), *more),
+        (["n".to_owned()].as_slice(), 3, 497)
+    );
     assert_eq!(answer.messages[1], ServerMessage::Tag("SELECT 500".to_owned()));
     assert!(matches!(&answer.messages[2], ServerMessage::Notice(notice) if notice.message == "hello"));
     assert!(matches!(answer.messages.last(), Some(ServerMessage::Error(error)) if error.code == "22012"));
     let copy = p
         .control
-        .run_sql_text(Privileges::Owner, "copy replab.marker from stdin; select 1", QueryLimits::default())
+        .run_sql_text(
+            Privileges::Owner,
+            "copy replab.marker from stdin; select 1",
+            QueryLimits::default(),
+        )
         .await
         .unwrap();
-    assert!(matches!(copy.messages.last(), Some(ServerMessage::Error(error)) if error.code == "57014"), "{copy:?}");
+    assert!(
+        matches!(copy.messages.last(), Some(ServerMessage::Error(error)) if error.code == "57014"),
+        "{copy:?}"
+    );
     set_unsatisfiable_rule(&p).await;
-    let limits = QueryLimits { time: Duration::from_millis(700), ..QueryLimits::default() };
-    let blocked =
-        p.control.run_sql_text(Privileges::Owner, "insert into replab.marker values ('x')", limits).await.unwrap();
+    let limits = QueryLimits {
+        time: Duration::from_millis(700),
+        ..QueryLimits::default()
+    };
+    let blocked = p
+        .control
+        .run_sql_text(Privileges::Owner, "insert into replab.marker values ('x')", limits)
+        .await
+        .unwrap();
     assert!(blocked.unfinished, "{blocked:?}");
 }
 
@@ -384,5 +544,8 @@ async fn refused_writer_gets_a_readable_error() {
     let p = lab.primary("p", &[]).await;
     let wrong = replab::pg::Secret::new("wrong");
     let error = Wire::connect(&p.login(&wrong, &[])).await.unwrap_err();
-    assert!(matches!(&error, WireError::Server(reported) if reported.code == "28P01"), "{error}");
+    assert!(
+        matches!(&error, WireError::Server(reported) if reported.code == "28P01"),
+        "{error}"
+    );
 }

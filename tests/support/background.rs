@@ -30,7 +30,10 @@ impl BackgroundLab {
         let mut line = String::new();
         while !line.contains("nodes are up") {
             line.clear();
-            assert!(lines.read_line(&mut line).unwrap() > 0, "the background lab did not start");
+            assert!(
+                lines.read_line(&mut line).unwrap() > 0,
+                "the background lab did not start"
+            );
         }
         // Drain the remaining output until it exits.
         std::thread::spawn(move || drop(lines.read_to_end(&mut Vec::new())));

@@ -27,11 +27,18 @@ exec "$@""#;
 /// What runs these words there.
 pub fn bare(here: &Path, words: &[&str]) -> Vec<String> {
     let here = here.to_string_lossy();
-    ["unshare", "--mount", "sh", "-c", BARE, "sh", &here].iter().chain(words).map(|word| (*word).to_owned()).collect()
+    ["unshare", "--mount", "sh", "-c", BARE, "sh", &here]
+        .iter()
+        .chain(words)
+        .map(|word| (*word).to_owned())
+        .collect()
 }
 
 /// Whether a file system can be mounted here; if not, the test is skipped.
 pub fn may_mount() -> bool {
-    let may = Command::new("unshare").args(["--mount", "true"]).status().is_ok_and(|status| status.success());
+    let may = Command::new("unshare")
+        .args(["--mount", "true"])
+        .status()
+        .is_ok_and(|status| status.success());
     super::skip::require(may, "needs root, for a mount namespace")
 }

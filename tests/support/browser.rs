@@ -29,10 +29,20 @@ impl Browser {
     pub fn start((width, height): (u32, u32)) -> Self {
         let home = tempfile::tempdir().unwrap();
         let mut command = Command::new("sh");
-        command.args(["-c", START]).env("HOME", home.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .args(["-c", START])
+            .env("HOME", home.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let answers = BufReader::new(child.stdout.take().unwrap());
-        let mut browser = Self { child, answers, calls: 0, session: Value::Null, _home: home };
+        let mut browser = Self {
+            child,
+            answers,
+            calls: 0,
+            session: Value::Null,
+            _home: home,
+        };
         let tab = browser.call("Target.createTarget", json!({"url": "about:blank"}))["targetId"].take();
         browser.session =
             browser.call("Target.attachToTarget", json!({"targetId": tab, "flatten": true}))["sessionId"].take();
@@ -49,11 +59,21 @@ impl Browser {
         if !self.session.is_null() {
             order["sessionId"] = self.session.clone();
         }
-        drop(self.child.stdin.as_ref().unwrap().write_all(format!("{order}\0").as_bytes()));
+        drop(
+            self.child
+                .stdin
+                .as_ref()
+                .unwrap()
+                .write_all(format!("{order}\0").as_bytes()),
+        );
         loop {
             let mut bytes = Vec::new();
             self.answers.read_until(0, &mut bytes).unwrap();
-            assert_eq!(bytes.pop(), Some(0), "the browser has ended, or is missing: apt-get install chromium");
+            assert_eq!(
+                bytes.pop(),
+                Some(0),
+                "the browser has ended, or is missing: apt-get install chromium"
+            );
             let mut answer: Value = serde_json::from_slice(&bytes).unwrap();
             assert_ne!(answer["method"], "Runtime.exceptionThrown", "{answer}");
             if answer["id"] == self.calls {
@@ -64,7 +84,9 @@ impl Browser {
 
     pub fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({"url": url}));
-        self.until(&format!("location.href === {url:?} && document.readyState === 'complete'"));
+        self.until(&format!(
+            "location.href === {url:?} && document.readyState === 'complete'"
+        ));
     }
 
     pub fn eval(&mut self, script: &str) -> Value {
@@ -73,7 +95,10 @@ impl Browser {
 
     /// The text that a user sees.
     pub fn text(&mut self) -> String {
-        self.eval("document.body.innerText").as_str().unwrap_or_default().to_owned()
+        self.eval("document.body.innerText")
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
     }
 
     pub fn until(&mut self, condition: &str) {
@@ -101,8 +126,9 @@ impl Browser {
     /// Presses the mouse at one share of an element's width, and lets it go at another.
     pub fn drag(&mut self, selector: &str, from: f64, to: f64) {
         let element = format!("document.querySelector({selector:?})");
-        let rect =
-            self.eval(&format!("{element}.scrollIntoViewIfNeeded(), {element}.getBoundingClientRect().toJSON()"));
+        let rect = self.eval(&format!(
+            "{element}.scrollIntoViewIfNeeded(), {element}.getBoundingClientRect().toJSON()"
+        ));
         let [x, y, width, height] = ["x", "y", "width", "height"].map(|name| rect[name].as_f64().expect(selector));
         assert!(width > 0.0, "{selector} is not visible");
         for (kind, at) in [("mousePressed", from), ("mouseMoved", to), ("mouseReleased", to)] {
@@ -116,7 +142,9 @@ impl Browser {
     pub fn screenshot(&mut self, name: &str) {
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pictures");
         let packed = self.call("Page.captureScreenshot", json!({}))["data"].take();
-        let bytes = base64::engine::general_purpose::STANDARD.decode(packed.as_str().unwrap()).unwrap();
+        let bytes = base64::engine::general_purpose::STANDARD
+            .decode(packed.as_str().unwrap())
+            .unwrap();
         std::fs::create_dir_all(&dir).unwrap();
         std::fs::write(dir.join(format!("{name}.png")), bytes).unwrap();
     }

@@ -39,26 +39,55 @@ impl EmptyEngine {
 
     /// One whose API has this version.
     pub fn of_api(api: &'static str) -> Self {
-        Self::of(tempfile::tempdir().unwrap(), MockConfig { api, real: None, pull: Pull::Fails })
+        Self::of(
+            tempfile::tempdir().unwrap(),
+            MockConfig {
+                api,
+                real: None,
+                pull: Pull::Fails,
+            },
+        )
     }
 
     /// An engine whose registry stalls.
     pub fn that_stalls() -> Self {
-        Self::of(tempfile::tempdir().unwrap(), MockConfig { api: "1.44", real: None, pull: Pull::Stalls })
+        Self::of(
+            tempfile::tempdir().unwrap(),
+            MockConfig {
+                api: "1.44",
+                real: None,
+                pull: Pull::Stalls,
+            },
+        )
     }
 
     /// One that becomes the real one, images and all, when something was pulled, if it can do that, or else when [`Self::mark`] is made.
     pub fn until_filled(real: &Path, pulls: bool) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let real = Some((dir.path().join("filled"), real.to_owned()));
-        Self::of(dir, MockConfig { api: "1.41", real, pull: if pulls { Pull::Works } else { Pull::Fails } })
+        Self::of(
+            dir,
+            MockConfig {
+                api: "1.41",
+                real,
+                pull: if pulls { Pull::Works } else { Pull::Fails },
+            },
+        )
     }
 
     fn of(dir: tempfile::TempDir, kind: MockConfig) -> Self {
-        let engine = Self { dir, kind: Arc::new(kind) };
+        let engine = Self {
+            dir,
+            kind: Arc::new(kind),
+        };
         let listener = UnixListener::bind(engine.socket()).unwrap();
         let kind = Arc::clone(&engine.kind);
-        std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(kind.serve(stream))));
+        std::thread::spawn(move || {
+            listener
+                .incoming()
+                .flatten()
+                .for_each(|stream| drop(kind.serve(stream)))
+        });
         engine
     }
 

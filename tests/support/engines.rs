@@ -29,15 +29,27 @@ const LOCAL: &str =
     r#"docker() { DOCKER_TLS_VERIFY= DOCKER_HOST="unix://${FAR_KEYS%/keys}/engine.sock" command docker "$@"; }"#;
 /// Engines reached as remote ones, and the shell setup for each.
 const REMOTE: [(&str, &str); 2] = [
-    ("docker-28-ssh", "export DOCKER_HOST=ssh://root@127.0.0.1/run/engine.sock"),
-    ("docker-28-tls", "export DOCKER_HOST=tcp://127.0.0.1:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=$FAR_KEYS"),
+    (
+        "docker-28-ssh",
+        "export DOCKER_HOST=ssh://root@127.0.0.1/run/engine.sock",
+    ),
+    (
+        "docker-28-tls",
+        "export DOCKER_HOST=tcp://127.0.0.1:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=$FAR_KEYS",
+    ),
 ];
 
 /// The program with these arguments on this engine, with the engine's image and a shell's `$0` and `$@`.
 pub fn on_engine(engine: &str, env: &TestEnv, script: &str, words: &[&str]) -> Command {
     let mut command = Command::new("timeout");
-    command.args(["-k", "30", LIMIT]).args(script_args(engine, script)).args(words);
-    command.envs(env.env()).env("REPLAB_ENGINES", cache_dir()).stdin(Stdio::null());
+    command
+        .args(["-k", "30", LIMIT])
+        .args(script_args(engine, script))
+        .args(words);
+    command
+        .envs(env.env())
+        .env("REPLAB_ENGINES", cache_dir())
+        .stdin(Stdio::null());
     command
 }
 
@@ -56,12 +68,17 @@ pub fn lock() -> std::fs::File {
 /// The script that brings this engine up, with what it shall run: `$0` is the program.
 fn script_args(engine: &str, script: &str) -> Vec<String> {
     let far = REMOTE.into_iter().find(|(name, _)| *name == engine);
-    let (engine, reach) =
-        far.map_or((engine, String::new()), |(_, reach)| ("docker-28-far", format!("{reach}\n{LOCAL}\n")));
+    let (engine, reach) = far.map_or((engine, String::new()), |(_, reach)| {
+        ("docker-28-far", format!("{reach}\n{LOCAL}\n"))
+    });
     let making = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engines/engine.sh");
     let (making, script) = (making.display().to_string(), format!("{reach}{script}"));
     let program = env!("CARGO_BIN_EXE_replab");
-    ["bash", &making, engine, "--image", IMAGE, "--", "bash", "-c", &script, program].map(str::to_owned).to_vec()
+    [
+        "bash", &making, engine, "--image", IMAGE, "--", "bash", "-c", &script, program,
+    ]
+    .map(str::to_owned)
+    .to_vec()
 }
 
 /// Runs a script on this engine: `$0` is the program. None after skipping the test, if the engine can't run here.
@@ -81,12 +98,20 @@ pub fn run(engine: &str, script: &str) -> Option<Output> {
 
 /// Skips a test for a reason from [`skip_reason`].
 pub fn skip(why: &str) {
-    let skip = if why == UNTESTED { super::skip::skip_even_on_ci } else { super::skip::skip };
+    let skip = if why == UNTESTED {
+        super::skip::skip_even_on_ci
+    } else {
+        super::skip::skip
+    };
     skip(&format!("needs another engine: {why}"));
 }
 
 /// Why the engine can't run here, where that is so.
 pub fn skip_reason(status: ExitStatus, printed: &str) -> Option<String> {
-    let last = printed.lines().last().and_then(|line| line.strip_prefix(MESSAGE_PREFIX));
-    last.filter(|_| status.code() == Some(UNSUPPORTED_STATUS)).map(str::to_owned)
+    let last = printed
+        .lines()
+        .last()
+        .and_then(|line| line.strip_prefix(MESSAGE_PREFIX));
+    last.filter(|_| status.code() == Some(UNSUPPORTED_STATUS))
+        .map(str::to_owned)
 }

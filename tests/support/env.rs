@@ -50,7 +50,10 @@ impl Backend {
 
 /// Runs a future to its end, in a test that isn't async.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     runtime.block_on(future)
 }
 
@@ -98,7 +101,11 @@ impl TestEnv {
         let dir = tempfile::Builder::new().prefix("replab-e2e-").tempdir().unwrap();
         // Root drops privileges, so the servers' user needs access.
         fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).unwrap();
-        Self { dir, backend, labs: Mutex::default() }
+        Self {
+            dir,
+            backend,
+            labs: Mutex::default(),
+        }
     }
 
     /// Registers a lab for removal if the test fails.
@@ -128,7 +135,10 @@ impl TestEnv {
 
     /// The directories as the library wants them.
     pub fn dirs(&self) -> Dirs {
-        Dirs { cache: Self::cache().join("replab"), state: self.path().join("state/replab") }
+        Dirs {
+            cache: Self::cache().join("replab"),
+            state: self.path().join("state/replab"),
+        }
     }
 
     /// The program with these arguments.
@@ -145,20 +155,34 @@ impl TestEnv {
     /// The ids of labs that a process owns.
     pub fn labs_of(&self, pid: u32) -> BTreeSet<String> {
         let mut labs = BTreeSet::new();
-        for dir in self.lab_dirs().iter().flat_map(|f| fs::read_dir(f).into_iter().flatten().flatten()) {
+        for dir in self
+            .lab_dirs()
+            .iter()
+            .flat_map(|f| fs::read_dir(f).into_iter().flatten().flatten())
+        {
             let text = fs::read_to_string(dir.path().join("lab.json")).unwrap_or_default();
-            if text.split([',', '}']).any(|part| part.replace(' ', "").trim().ends_with(&format!("\"pid\":{pid}"))) {
+            if text
+                .split([',', '}'])
+                .any(|part| part.replace(' ', "").trim().ends_with(&format!("\"pid\":{pid}")))
+            {
                 labs.insert(dir.file_name().to_string_lossy().into_owned());
             }
         }
-        labs.extend(on_engine(&format!("replab.owner={pid}")).into_iter().filter_map(|(_, lab)| lab));
+        labs.extend(
+            on_engine(&format!("replab.owner={pid}"))
+                .into_iter()
+                .filter_map(|(_, lab)| lab),
+        );
         self.labs.lock().unwrap().extend(labs.clone());
         labs
     }
 
     fn lab_dirs(&self) -> [PathBuf; 2] {
         let uid = rustix::process::geteuid().as_raw();
-        [self.path().join("state/replab/labs"), PathBuf::from(format!("/var/tmp/replab-{uid}/state/labs"))]
+        [
+            self.path().join("state/replab/labs"),
+            PathBuf::from(format!("/var/tmp/replab-{uid}/state/labs")),
+        ]
     }
 
     /// Creates an unrelated resource with a lab-like name: an unlabelled container, or a sibling directory.
@@ -180,11 +204,17 @@ impl TestEnv {
 
     /// Everything there still is of a lab: containers, networks, volumes, directories, processes.
     pub fn leftovers(&self, lab: &str) -> Vec<String> {
-        let mut found: Vec<String> =
-            on_engine(&format!("replab.lab={lab}")).into_iter().map(|(what, _)| what).collect();
+        let mut found: Vec<String> = on_engine(&format!("replab.lab={lab}"))
+            .into_iter()
+            .map(|(what, _)| what)
+            .collect();
         for dir in self.lab_dirs() {
             let inside = fs::read_dir(dir).into_iter().flatten().flatten();
-            found.extend(inside.filter(|e| e.file_name().to_string_lossy().contains(lab)).map(|e| format!("{e:?}")));
+            found.extend(
+                inside
+                    .filter(|e| e.file_name().to_string_lossy().contains(lab))
+                    .map(|e| format!("{e:?}")),
+            );
         }
         for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
             let cwd = fs::read_link(process.path().join("cwd")).unwrap_or_default();
@@ -228,7 +258,12 @@ impl Decoy {
             Self::Folder(dir) => fs::remove_dir(dir).unwrap(),
             Self::Container(id) => block_on(async {
                 let options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
-                raw_engine().await.unwrap().remove_container(&id, Some(options)).await.unwrap();
+                raw_engine()
+                    .await
+                    .unwrap()
+                    .remove_container(&id, Some(options))
+                    .await
+                    .unwrap();
             }),
         }
     }
@@ -236,8 +271,17 @@ impl Decoy {
 
 async fn create_decoy(name: &str) -> String {
     let options = CreateContainerOptionsBuilder::new().name(name).build();
-    let body = ContainerCreateBody { image: Some("replab/postgres:18".to_owned()), ..ContainerCreateBody::default() };
-    raw_engine().await.unwrap().create_container(Some(options), body).await.unwrap().id
+    let body = ContainerCreateBody {
+        image: Some("replab/postgres:18".to_owned()),
+        ..ContainerCreateBody::default()
+    };
+    raw_engine()
+        .await
+        .unwrap()
+        .create_container(Some(options), body)
+        .await
+        .unwrap()
+        .id
 }
 
 /// A direct engine client, independent of the lab; None if there is no engine.
@@ -251,7 +295,10 @@ pub async fn raw_engine() -> Option<bollard::Docker> {
 /// Removes only what a failed test left behind.
 impl Drop for TestEnv {
     fn drop(&mut self) {
-        for left in clean::list_leftovers(&self.dirs()).iter().filter(|l| Path::new(&l.id).starts_with(self.path())) {
+        for left in clean::list_leftovers(&self.dirs())
+            .iter()
+            .filter(|l| Path::new(&l.id).starts_with(self.path()))
+        {
             drop(clean::remove(left));
         }
         let labs = std::mem::take(&mut *self.labs.lock().unwrap_or_else(PoisonError::into_inner));
@@ -263,7 +310,10 @@ impl Drop for TestEnv {
 
 async fn remove_from_engine(labs: BTreeSet<String>) {
     let Ok(engine) = Engine::connect().await else { return };
-    for left in docker::list_leftovers(&engine, owner::is_alive).await.unwrap_or_default() {
+    for left in docker::list_leftovers(&engine, owner::is_alive)
+        .await
+        .unwrap_or_default()
+    {
         if left.owner.as_ref().is_some_and(|o| labs.contains(&o.lab)) {
             drop(docker::remove(&engine, &left).await);
         }
@@ -278,7 +328,9 @@ fn on_engine(label: &str) -> Vec<(String, Option<String>)> {
 }
 
 async fn list_on_engine(label: &str) -> Vec<(String, Option<String>)> {
-    let Some(bare) = raw_engine().await else { return Vec::new() };
+    let Some(bare) = raw_engine().await else {
+        return Vec::new();
+    };
     let filters = HashMap::from([("label".to_owned(), vec![label.to_owned()])]);
     let lab = |labels: Option<HashMap<String, String>>| labels.unwrap_or_default().remove("replab.lab");
     let containers = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
@@ -291,8 +343,17 @@ async fn list_on_engine(label: &str) -> Vec<(String, Option<String>)> {
     for one in bare.list_networks(Some(networks)).await.unwrap() {
         found.push((format!("network {:?}", one.name), lab(one.labels)));
     }
-    for one in bare.list_volumes(Some(volumes)).await.unwrap().volumes.unwrap_or_default() {
-        found.push((format!("volume {}", one.name), Some(one.labels).and_then(|l| lab(Some(l)))));
+    for one in bare
+        .list_volumes(Some(volumes))
+        .await
+        .unwrap()
+        .volumes
+        .unwrap_or_default()
+    {
+        found.push((
+            format!("volume {}", one.name),
+            Some(one.labels).and_then(|l| lab(Some(l))),
+        ));
     }
     found
 }

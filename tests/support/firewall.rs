@@ -20,7 +20,12 @@ fn iptables(what: &str, bridge: &str) -> bool {
     let words = ["INPUT", "-i", bridge, "-p", "tcp", "--syn", "-j", "DROP"];
     let mut command = Command::new("iptables");
     // Wait for the lock, in case another process is changing the rules.
-    command.args(["-w", "10", what]).args(words).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command
+        .args(["-w", "10", what])
+        .args(words)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
 }
 
@@ -62,6 +67,10 @@ impl Firewall {
 
 impl Drop for Firewall {
     fn drop(&mut self) {
-        assert!(iptables("-D", &self.bridge) || std::thread::panicking(), "the rule for {} stays", self.bridge);
+        assert!(
+            iptables("-D", &self.bridge) || std::thread::panicking(),
+            "the rule for {} stays",
+            self.bridge
+        );
     }
 }

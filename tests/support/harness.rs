@@ -58,7 +58,11 @@ impl Harness<ProcessRuntime> {
         let env = TestEnv::on(Backend::Process)?;
         let programs = Programs::find(None, None).expect("they are there");
         let lab = owner::new_lab_id();
-        let header = Header { replab_recording: FORMAT, lab: lab.clone(), ..Header::default() };
+        let header = Header {
+            replab_recording: FORMAT,
+            lab: lab.clone(),
+            ..Header::default()
+        };
         let recorder = Recorder::start(&RecordingTarget::File(file.to_owned()), header).unwrap();
         let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &env.dirs(), programs).unwrap();
         Some(Self::open_recorded(env, runtime, lab, (topology, writer), Some(recorder)).await)
@@ -83,15 +87,29 @@ impl Harness<DockerRuntime> {
         let (engine, image) = super::images::engine_or_skip(major).await?;
         let mut proxy = EngineProxy::new(engine.socket());
         proxy.open(true);
-        let through = Engine::connect_to_socket(&proxy.socket()).await.expect("the engine behind the proxy");
-        Some((Self::on(through, image, (owner::new_lab_id(), RelayMode::Auto), topology, writer).await, proxy))
+        let through = Engine::connect_to_socket(&proxy.socket())
+            .await
+            .expect("the engine behind the proxy");
+        Some((
+            Self::on(through, image, (owner::new_lab_id(), RelayMode::Auto), topology, writer).await,
+            proxy,
+        ))
     }
 
     /// A container lab with sidecar relays.
     pub async fn in_docker_with_sidecar(major: u32, topology: Topology, writer: WriterPlan) -> Option<Self> {
         super::pgserver::programs_or_skip()?;
         let (engine, image) = super::images::engine_or_skip(major).await?;
-        Some(Self::on(engine, image, (owner::new_lab_id(), RelayMode::Sidecar), topology, writer).await)
+        Some(
+            Self::on(
+                engine,
+                image,
+                (owner::new_lab_id(), RelayMode::Sidecar),
+                topology,
+                writer,
+            )
+            .await,
+        )
     }
 
     /// The same behind a firewall that was there before anything was done in the lab's network.
@@ -105,15 +123,19 @@ impl Harness<DockerRuntime> {
         let (engine, image) = super::images::engine_or_skip(major).await?;
         let mut proxy = EngineProxy::new(engine.socket());
         let gate = proxy.open_gated();
-        let through = Engine::connect_to_socket(&proxy.socket()).await.expect("the engine behind the proxy");
+        let through = Engine::connect_to_socket(&proxy.socket())
+            .await
+            .expect("the engine behind the proxy");
         let lab = owner::new_lab_id();
         let walled = async {
             let firewall = Firewall::around(&lab).await;
             gate.cancel();
             firewall
         };
-        let (harness, firewall) =
-            tokio::join!(Self::on(through, image, (lab.clone(), relays), topology, writer), walled);
+        let (harness, firewall) = tokio::join!(
+            Self::on(through, image, (lab.clone(), relays), topology, writer),
+            walled
+        );
         Some((harness, proxy, firewall))
     }
 
@@ -150,7 +172,12 @@ impl<R: Runtime> Harness<R> {
         env.register_lab(&lab);
         let key = TemplateKey::load_or_create(&env.dirs().cache).unwrap();
         let opening = LabConfig {
-            runtime: if runtime.engine_cli_and_name_prefix().is_some() { "docker" } else { "process" }.to_owned(),
+            runtime: if runtime.engine_cli_and_name_prefix().is_some() {
+                "docker"
+            } else {
+                "process"
+            }
+            .to_owned(),
             lab,
             source: String::new(),
             topology,
@@ -159,8 +186,15 @@ impl<R: Runtime> Harness<R> {
             writer,
             disk_floor: 0,
         };
-        let mut harness = Self { session: LabSession::open(runtime, key, opening, recorder).unwrap(), env };
-        harness.until("the lab to start", |m| (m.shared.stage != LabStage::Starting).then_some(())).await;
+        let mut harness = Self {
+            session: LabSession::open(runtime, key, opening, recorder).unwrap(),
+            env,
+        };
+        harness
+            .until("the lab to start", |m| {
+                (m.shared.stage != LabStage::Starting).then_some(())
+            })
+            .await;
         assert_eq!(harness.session.lab.shared.stage, LabStage::Live);
         assert!(
             harness.model().nodes.iter().all(|n| n.seen.is_some()),
@@ -176,7 +210,9 @@ impl<R: Runtime> Harness<R> {
 
     /// Opens the lab's socket in its own home.
     pub fn listen(&mut self) {
-        self.session.open_control_socket(&self.env.dirs().state.join("run")).unwrap();
+        self.session
+            .open_control_socket(&self.env.dirs().state.join("run"))
+            .unwrap();
     }
 
     /// `replab run` against a listening lab: this shell script finds the lab's servers.
@@ -247,8 +283,11 @@ impl<R: Runtime> Harness<R> {
         let (first, began) = (self.model().shared.next_op, Instant::now());
         self.session.submit(command, CommandOrigin::User);
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
-        self.until_true(text, |m| ids.iter().all(|id| !m.shared.ops.contains_key(id))).await;
-        let failed = ids.iter().find_map(|id| self.model().shared.finished_ops.get(id).cloned().flatten());
+        self.until_true(text, |m| ids.iter().all(|id| !m.shared.ops.contains_key(id)))
+            .await;
+        let failed = ids
+            .iter()
+            .find_map(|id| self.model().shared.finished_ops.get(id).cloned().flatten());
         println!("{text}: {} ms", began.elapsed().as_millis());
         failed.map_or(Ok(began.elapsed()), Err)
     }
@@ -257,7 +296,8 @@ impl<R: Runtime> Harness<R> {
     pub async fn sync_ledger(&mut self) {
         for _ in 0..2 {
             let last = self.model().writer.pulse_at;
-            self.until_true("a pulse of the writer", |m| m.writer.pulse_at > last).await;
+            self.until_true("a pulse of the writer", |m| m.writer.pulse_at > last)
+                .await;
         }
     }
 
@@ -265,7 +305,8 @@ impl<R: Runtime> Harness<R> {
     pub async fn quiesce_writer(&mut self) {
         self.command("pause").await;
         self.sync_ledger().await;
-        self.until_true("no write in flight", |m| m.ledger.counts().pending == 0).await;
+        self.until_true("no write in flight", |m| m.ledger.counts().pending == 0)
+            .await;
     }
 
     /// The output of plain `psql` on a node, in database `lab`. Its commits don't wait for a standby.
@@ -284,14 +325,23 @@ impl<R: Runtime> Harness<R> {
     /// The same, inspecting the model meanwhile.
     pub async fn psql_while(&mut self, node: &str, sql: &str, inspect: impl FnMut(Model)) -> Result<String, String> {
         // A separately initialised server (the tests call it x) has no database of the lab's.
-        self.psql_in(if node == "x" { "postgres" } else { "lab" }, node, sql, inspect).await
+        self.psql_in(if node == "x" { "postgres" } else { "lab" }, node, sql, inspect)
+            .await
     }
 
     /// Everything that `psql` prints within a time: answers, notices and errors. None: it was not done by then, and is ended.
     pub async fn psql_within(&mut self, limit: Duration, node: &str, sql: &str) -> Option<String> {
         let mut psql = self.psql_for("lab", node, sql).await.unwrap();
-        let output = self.during(tokio::time::timeout(limit, psql.output()), |_| ()).await.ok()?.unwrap();
-        Some([output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat())
+        let output = self
+            .during(tokio::time::timeout(limit, psql.output()), |_| ())
+            .await
+            .ok()?
+            .unwrap();
+        Some(
+            [output.stdout, output.stderr]
+                .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+                .concat(),
+        )
     }
 
     /// The same of several nodes at once, each with this much time; one that fails or doesn't answer by then is left out.
@@ -304,8 +354,12 @@ impl<R: Runtime> Harness<R> {
             }
         }
         let ended = self.during(futures_util::future::join_all(asked), |_| ()).await;
-        let good = ended.into_iter().flatten().filter(|(_, output)| output.status.success());
-        good.map(|(node, output)| (node, String::from_utf8_lossy(&output.stdout).trim().to_owned())).collect()
+        let good = ended
+            .into_iter()
+            .flatten()
+            .filter(|(_, output)| output.status.success());
+        good.map(|(node, output)| (node, String::from_utf8_lossy(&output.stdout).trim().to_owned()))
+            .collect()
     }
 
     /// The same in the given database.
@@ -319,17 +373,44 @@ impl<R: Runtime> Harness<R> {
         let mut psql = self.psql_for(database, node, sql).await?;
         let output = self.during(psql.output(), inspect).await.map_err(|e| e.to_string())?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        if output.status.success() {
+            Ok(text(&output.stdout))
+        } else {
+            Err(text(&output.stderr))
+        }
     }
 
     async fn psql_for(&self, database: &str, node: &str, sql: &str) -> Result<tokio::process::Command, String> {
-        let address = self.session.context.runtime.control_address(&name(node)).await.map_err(|e| e.to_string())?;
+        let address = self
+            .session
+            .context
+            .runtime
+            .control_address(&name(node))
+            .await
+            .map_err(|e| e.to_string())?;
         let programs = super::pgserver::programs().expect("they are there");
         let mut psql = tokio::process::Command::new(programs.join("psql"));
-        psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-U", "replab", "-d", database, "-h"]);
-        psql.arg(address.ip().to_string()).arg("-p").arg(address.port().to_string()).args(["-c", sql]);
+        psql.args([
+            "-X",
+            "-A",
+            "-t",
+            "-q",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-U",
+            "replab",
+            "-d",
+            database,
+            "-h",
+        ]);
+        psql.arg(address.ip().to_string())
+            .arg("-p")
+            .arg(address.port().to_string())
+            .args(["-c", sql]);
         psql.env("PGPASSWORD", self.session.context.passwords.control.reveal());
-        psql.env("PGOPTIONS", "-c synchronous_commit=local").env("PGCONNECT_TIMEOUT", "5").stdin(Stdio::null());
+        psql.env("PGOPTIONS", "-c synchronous_commit=local")
+            .env("PGCONNECT_TIMEOUT", "5")
+            .stdin(Stdio::null());
         psql.kill_on_drop(true);
         Ok(psql)
     }
@@ -342,7 +423,11 @@ impl<R: Runtime> Harness<R> {
             if printed.as_deref() == Ok(wanted) {
                 return began.elapsed();
             }
-            assert!(began.elapsed() < DEADLINE, "{sql} on {node} says {printed:?}, not {wanted}\n{}", self.journal());
+            assert!(
+                began.elapsed() < DEADLINE,
+                "{sql} on {node} says {printed:?}, not {wanted}\n{}",
+                self.journal()
+            );
         }
     }
 
@@ -353,10 +438,16 @@ impl<R: Runtime> Harness<R> {
         }
         let container = format!("replab-{}-{node}", self.session.lab.shared.lab);
         let cmd = vec!["sh".to_owned(), "-c".to_owned(), format!("kill -9 {pid}")];
-        let options = CreateExecOptions { cmd: Some(cmd), ..CreateExecOptions::default() };
+        let options = CreateExecOptions {
+            cmd: Some(cmd),
+            ..CreateExecOptions::default()
+        };
         let engine = super::env::raw_engine().await.expect("an engine");
         let exec = engine.create_exec(&container, options).await.unwrap();
-        let detached = StartExecOptions { detach: true, ..StartExecOptions::default() };
+        let detached = StartExecOptions {
+            detach: true,
+            ..StartExecOptions::default()
+        };
         engine.start_exec(&exec.id, Some(detached)).await.unwrap();
     }
 
@@ -367,11 +458,21 @@ impl<R: Runtime> Harness<R> {
         if self.env.backend == Backend::Process {
             let version = runtime.server_side_path(&name(node), &NodePath::Data("PG_VERSION".to_owned()));
             let data = Path::new(&version).parent().unwrap().to_str().unwrap();
-            assert!(std::process::Command::new("find").args(args(data)).status().unwrap().success());
+            assert!(
+                std::process::Command::new("find")
+                    .args(args(data))
+                    .status()
+                    .unwrap()
+                    .success()
+            );
             return;
         }
-        let job =
-            NodeJob { program: "find".to_owned(), args: args("{data}").into(), limit: DEADLINE, ..NodeJob::default() };
+        let job = NodeJob {
+            program: "find".to_owned(),
+            args: args("{data}").into(),
+            limit: DEADLINE,
+            ..NodeJob::default()
+        };
         assert_eq!(runtime.run(&name(node), &job).await.unwrap().code, Some(0));
     }
 

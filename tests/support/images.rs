@@ -8,19 +8,26 @@ use super::skip::skip;
 
 /// The engine and the built image of this version, or None after skipping the test.
 pub async fn engine_or_skip(major: u32) -> Option<(Engine, Image)> {
-    engine_and_image(major).await.inspect_err(|why| skip(&format!("needs Docker: {why}"))).ok()
+    engine_and_image(major)
+        .await
+        .inspect_err(|why| skip(&format!("needs Docker: {why}")))
+        .ok()
 }
 
 /// Whether no image can be built here; the test is then skipped.
 pub fn no_builds() -> bool {
     let why = why_image_cannot_be_built(&ImageChoice::default());
-    why.inspect(|why| skip(&format!("needs to build an image: {why}"))).is_some()
+    why.inspect(|why| skip(&format!("needs to build an image: {why}")))
+        .is_some()
 }
 
 async fn engine_and_image(major: u32) -> Result<(Engine, Image), String> {
     let summary = |e: replab::runtime::RuntimeError| e.to_string();
     let engine = Engine::connect().await.map_err(summary)?;
-    let built = ImageChoice { explicit: Some(format!("replab/postgres:{major}")), major };
+    let built = ImageChoice {
+        explicit: Some(format!("replab/postgres:{major}")),
+        major,
+    };
     if let Some(image) = docker::find_image(&engine, &built).await.map_err(summary)? {
         return Ok((engine, image));
     }
@@ -30,6 +37,8 @@ async fn engine_and_image(major: u32) -> Result<(Engine, Image), String> {
             println!("PostgreSQL {major}: {text}");
         }
     });
-    let image = docker::build(&engine, &ImageChoice { explicit: None, major }, &progress).await.map_err(summary)?;
+    let image = docker::build(&engine, &ImageChoice { explicit: None, major }, &progress)
+        .await
+        .map_err(summary)?;
     Ok((engine, image))
 }

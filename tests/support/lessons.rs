@@ -19,5 +19,9 @@ pub fn replays_to(recording: &Path, report: &Report) {
     let (reel, model) = RecordingIndex::load(&std::fs::read(recording).unwrap()).unwrap();
     assert_eq!(reel.damage, None);
     let again = Report::from_lab(&model);
-    assert_eq!(serde_json::to_value(again).unwrap(), serde_json::to_value(report).unwrap(), "the replay differs");
+    assert_eq!(
+        serde_json::to_value(again).unwrap(),
+        serde_json::to_value(report).unwrap(),
+        "the replay differs"
+    );
 }

@@ -74,8 +74,12 @@ pub fn mutated(bases: &[String], rng: &mut fastrand::Rng) -> String {
     ];
     let mut text = rng.choice(bases).cloned().unwrap_or_default();
     for _ in 0..rng.usize(1..4) {
-        let cut =
-            |at: usize, text: &str| (0..=at.min(text.len())).rev().find(|i| text.is_char_boundary(*i)).unwrap_or(0);
+        let cut = |at: usize, text: &str| {
+            (0..=at.min(text.len()))
+                .rev()
+                .find(|i| text.is_char_boundary(*i))
+                .unwrap_or(0)
+        };
         let (a, b) = (rng.usize(0..=text.len()), rng.usize(0..40));
         let (from, to) = (cut(a, &text), cut(a + b, &text));
         match rng.u8(0..4) {

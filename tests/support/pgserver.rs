@@ -29,13 +29,19 @@ static PROGRAMS: LazyLock<Option<Programs>> = LazyLock::new(|| Programs::find(No
 
 /// The directory of the programs.
 pub fn programs() -> Option<PathBuf> {
-    fs::canonicalize(PROGRAMS.as_ref()?.path("initdb")).ok()?.parent().map(Path::to_path_buf)
+    fs::canonicalize(PROGRAMS.as_ref()?.path("initdb"))
+        .ok()?
+        .parent()
+        .map(Path::to_path_buf)
 }
 
 /// The same, or None after skipping the test.
 pub fn programs_or_skip() -> Option<PathBuf> {
     let found = programs();
-    require(found.is_some(), "needs PostgreSQL, which is not installed and was not fetched");
+    require(
+        found.is_some(),
+        "needs PostgreSQL, which is not installed and was not fetched",
+    );
     found
 }
 
@@ -46,7 +52,9 @@ fn user() -> Option<(u32, u32)> {
     }
     let passwd = fs::read_to_string("/etc/passwd").unwrap();
     let account = |name: &str| passwd.lines().find(|line| line.starts_with(name));
-    let line = account("postgres:").or_else(|| account("nobody:")).expect("root needs a user to step down to");
+    let line = account("postgres:")
+        .or_else(|| account("nobody:"))
+        .expect("root needs a user to step down to");
     let fields: Vec<&str> = line.split(':').collect();
     Some((fields[2].parse().unwrap(), fields[3].parse().unwrap()))
 }
@@ -54,7 +62,11 @@ fn user() -> Option<(u32, u32)> {
 /// A program that runs as the unprivileged user, in an empty environment.
 pub fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
-    command.env_clear().env("PATH", "/usr/bin:/bin").env("LC_ALL", "C").current_dir("/");
+    command
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin")
+        .env("LC_ALL", "C")
+        .current_dir("/");
     command.envs(PROGRAMS.iter().flat_map(Programs::environment));
     if let Some((uid, gid)) = user() {
         command.uid(uid).gid(gid);
@@ -64,7 +76,11 @@ pub fn command(program: &Path) -> Command {
 
 fn run(mut command: Command) -> String {
     let output = command.stdin(Stdio::null()).output().unwrap();
-    let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let text = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
     assert!(output.status.success(), "{command:?}: {text}");
     text
 }
@@ -107,7 +123,12 @@ impl Lab {
             cp.arg("-a").arg(template.join("data")).arg(dir.path().join("template"));
             cp
         });
-        Some(Self { dir, bin, key, passwords: Passwords::random().unwrap() })
+        Some(Self {
+            dir,
+            bin,
+            key,
+            passwords: Passwords::random().unwrap(),
+        })
     }
 
     fn node(&self, name: &str) -> PathBuf {
@@ -126,13 +147,21 @@ impl Lab {
         let server = self.start(name, &files);
         server.control.wait_until_ready(START).await.unwrap();
         let statements = self.passwords.set_passwords_sql().unwrap();
-        server.control.initialize_cluster(&statements, &self.passwords, "00000000", &[]).await.unwrap();
+        server
+            .control
+            .initialize_cluster(&statements, &self.passwords, "00000000", &[])
+            .await
+            .unwrap();
         server
     }
 
     /// A standby of what listens at `port` (a server or a relay).
     pub async fn standby(&self, name: &str, port: u16) -> TestServer {
-        let upstream = Upstream { host: "127.0.0.1".to_owned(), port, slot: None };
+        let upstream = Upstream {
+            host: "127.0.0.1".to_owned(),
+            port,
+            slot: None,
+        };
         let passfile = self.node(name).join("private").join(PASSFILE);
         let files = conf::standby_files(
             &name.parse().unwrap(),
@@ -193,7 +222,9 @@ impl Lab {
         fs::remove_dir(self.node(name).join("data")).unwrap();
         run({
             let mut cp = command(Path::new("cp"));
-            cp.arg("-a").arg(self.node("template")).arg(self.node(name).join("data"));
+            cp.arg("-a")
+                .arg(self.node("template"))
+                .arg(self.node(name).join("data"));
             cp
         });
         self.write_files(name, files);
@@ -212,13 +243,27 @@ impl Lab {
 
     /// The same with settings on its command line.
     pub fn launch_with(&self, name: &str, port: u16, settings: &[&str]) -> TestServer {
-        let log = fs::File::options().create(true).append(true).open(self.node(name).join("log")).unwrap();
+        let log = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.node(name).join("log"))
+            .unwrap();
         let mut postgres = command(&self.bin.join("postgres"));
-        postgres.arg("-D").arg(self.node(name).join("data")).arg("-c").arg(format!("port={port}"));
+        postgres
+            .arg("-D")
+            .arg(self.node(name).join("data"))
+            .arg("-c")
+            .arg(format!("port={port}"));
         postgres.args(["-c", "listen_addresses=127.0.0.1", "-c"]);
-        postgres.arg(format!("unix_socket_directories={}", self.node(name).join("private").display()));
+        postgres.arg(format!(
+            "unix_socket_directories={}",
+            self.node(name).join("private").display()
+        ));
         postgres.args(settings.iter().flat_map(|setting| ["-c", *setting]));
-        postgres.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        postgres
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         let child = postgres.spawn().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let keys = vec![self.key.secret.clone(), self.passwords.control.clone()];
@@ -244,7 +289,11 @@ fn make_template(bin: &Path, key: &TemplateKey) -> TempDir {
     let template = conf::template_spec(key, 0);
     let data = dir.path().join("data");
     let mut initdb = command(&bin.join("initdb"));
-    initdb.arg("-D").arg(&data).args(["-U", "postgres", "--auth=trust"]).args(&template.initdb);
+    initdb
+        .arg("-D")
+        .arg(&data)
+        .args(["-U", "postgres", "--auth=trust"])
+        .args(&template.initdb);
     run(initdb);
     let path = data.join("postgresql.conf");
     let begun = fs::read_to_string(&path).unwrap();
@@ -254,13 +303,31 @@ fn make_template(bin: &Path, key: &TemplateKey) -> TempDir {
     own(&sql, 0o600);
     let ctl = |verb: &str| {
         let mut ctl = command(&bin.join("pg_ctl"));
-        let options = format!("-c listen_addresses= -c unix_socket_directories={}", dir.path().display());
-        ctl.arg("-D").arg(&data).args(["-w", "-l"]).arg(dir.path().join("log")).args(["-o", &options, verb]);
-        assert!(ctl.stdin(Stdio::null()).stdout(Stdio::null()).status().unwrap().success(), "pg_ctl {verb}");
+        let options = format!(
+            "-c listen_addresses= -c unix_socket_directories={}",
+            dir.path().display()
+        );
+        ctl.arg("-D")
+            .arg(&data)
+            .args(["-w", "-l"])
+            .arg(dir.path().join("log"))
+            .args(["-o", &options, verb]);
+        assert!(
+            ctl.stdin(Stdio::null())
+                .stdout(Stdio::null())
+                .status()
+                .unwrap()
+                .success(),
+            "pg_ctl {verb}"
+        );
     };
     ctl("start");
     let mut psql = command(&bin.join("psql"));
-    psql.arg("-X").args(["-q", "-U", "postgres", "-d", "postgres", "-h"]).arg(dir.path()).arg("-f").arg(&sql);
+    psql.arg("-X")
+        .args(["-q", "-U", "postgres", "-d", "postgres", "-h"])
+        .arg(dir.path())
+        .arg("-f")
+        .arg(&sql);
     run(psql);
     ctl("stop");
     fs::write(data.join("pg_hba.conf"), &template.hba).unwrap();
@@ -281,8 +348,23 @@ impl TestServer {
     /// What plain psql says, in database `lab`: the independent reader.
     pub fn psql(&self, sql: &str) -> String {
         let mut psql = command(&self.bin.join("psql"));
-        psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-U", "replab", "-d", "lab", "-h", "127.0.0.1"]);
-        psql.arg("-p").arg(self.address.port().to_string()).env("PGPASSWORD", self.password.reveal());
+        psql.args([
+            "-X",
+            "-A",
+            "-t",
+            "-q",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-U",
+            "replab",
+            "-d",
+            "lab",
+            "-h",
+            "127.0.0.1",
+        ]);
+        psql.arg("-p")
+            .arg(self.address.port().to_string())
+            .env("PGPASSWORD", self.password.reveal());
         psql.env("PGOPTIONS", "-c synchronous_commit=local").args(["-c", sql]);
         run(psql).trim().to_owned()
     }
@@ -339,7 +421,11 @@ impl TestServer {
         let lives = |process: fs::DirEntry| fs::read_link(process.path().join("cwd")).is_ok_and(|cwd| cwd == data);
         let end = std::time::Instant::now() + START;
         while fs::read_dir("/proc").unwrap().flatten().any(lives) {
-            assert!(std::time::Instant::now() < end, "children of the server in {} don't end", data.display());
+            assert!(
+                std::time::Instant::now() < end,
+                "children of the server in {} don't end",
+                data.display()
+            );
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -365,13 +451,20 @@ impl Drop for TestServer {
 
 /// The newest heartbeat of the first group that is visible on a server: it shows whether writes arrive.
 pub async fn latest_heartbeat(control: &Control) -> Result<Option<i64>, ControlError> {
-    let beats = control.query_column("SELECT beat FROM replab.heartbeat WHERE id = 1").await?;
+    let beats = control
+        .query_column("SELECT beat FROM replab.heartbeat WHERE id = 1")
+        .await?;
     Ok(beats.first().and_then(|beat| beat.parse().ok()))
 }
 
 /// Whether a write is visible on a server.
 pub async fn is_visible(control: &Control, client: u32, seq: u64) -> bool {
-    control.has_row(&format!("SELECT 1 FROM replab.writes WHERE client = {client} AND seq = {seq}")).await.unwrap()
+    control
+        .has_row(&format!(
+            "SELECT 1 FROM replab.writes WHERE client = {client} AND seq = {seq}"
+        ))
+        .await
+        .unwrap()
 }
 
 /// Waits until `probe` gives something, polling every 5 ms; fails after [`START`].

@@ -23,7 +23,13 @@ pub fn buffer(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
 pub fn text(buffer: &Buffer) -> String {
     let rows = buffer.content.chunks(usize::from(buffer.area.width.max(1)));
     let lines: Vec<String> = rows
-        .map(|row| row.iter().map(ratatui::buffer::Cell::symbol).collect::<String>().trim_end().to_owned())
+        .map(|row| {
+            row.iter()
+                .map(ratatui::buffer::Cell::symbol)
+                .collect::<String>()
+                .trim_end()
+                .to_owned()
+        })
         .collect();
     lines.join("\n")
 }
@@ -36,30 +42,67 @@ pub fn picture(lab: &Lab, view: &View, size: (u16, u16)) -> String {
 pub fn reads(script: &Script, at: usize) -> Lab {
     let mut model = super::models::frozen();
     // A task is read until its goal is reached.
-    let goal = |from: usize| from + script.steps[from..].iter().position(|step| step.kind_name() == "goal").unwrap();
-    let at = if script.steps[at].kind_name() == "task" { goal(at) } else { at };
+    let goal = |from: usize| {
+        from + script.steps[from..]
+            .iter()
+            .position(|step| step.kind_name() == "goal")
+            .unwrap()
+    };
+    let at = if script.steps[at].kind_name() == "task" {
+        goal(at)
+    } else {
+        at
+    };
     let asks = matches!(script.steps[at].kind, StepKind::Ask(_));
-    let progress = if asks { StepProgress::Asking(model.shared.now) } else { StepProgress::Reading(model.shared.now) };
+    let progress = if asks {
+        StepProgress::Asking(model.shared.now)
+    } else {
+        StepProgress::Reading(model.shared.now)
+    };
     let text = "commits that wait: 4, after 1255 ms".to_owned();
-    let result = StepResult { ok: true, ms: 1_255, detail: text.clone(), wording: text, after: 0 };
+    let result = StepResult {
+        ok: true,
+        ms: 1_255,
+        detail: text.clone(),
+        wording: text,
+        after: 0,
+    };
     let results = vec![result; at];
     // The longer verdict.
     let wrong = |of: usize| (of, usize::from(script.question_at_step(of).unwrap().answer == 0));
-    let answers = script.steps[..at].iter().enumerate().filter(|(_, step)| matches!(step.kind, StepKind::Ask(_)));
+    let answers = script.steps[..at]
+        .iter()
+        .enumerate()
+        .filter(|(_, step)| matches!(step.kind, StepKind::Ask(_)));
     let answers = answers.map(|(of, _)| wrong(of)).collect();
-    model.shared.script = Some(Script { at, progress, results, answers, interactive: true, ..script.clone() });
+    model.shared.script = Some(Script {
+        at,
+        progress,
+        results,
+        answers,
+        interactive: true,
+        ..script.clone()
+    });
     model
 }
 
 /// The number in "text 3 of 19", from the title of the lesson's panel.
 pub fn text_number(screen: &str) -> Option<usize> {
-    screen.lines().find_map(|line| line.rsplit_once(" text ")?.1.split_once(" of ")?.0.parse().ok())
+    screen
+        .lines()
+        .find_map(|line| line.rsplit_once(" text ")?.1.split_once(" of ")?.0.parse().ok())
 }
 
 /// The lines of the lesson's panel, below its title.
 pub fn lesson_lines(screen: &str) -> Vec<&str> {
-    let lines = screen.lines().skip_while(|line| text_number(line).is_none()).skip(1).map(str::trim_end);
-    lines.take_while(|line| line.is_empty() || line.starts_with("  ")).collect()
+    let lines = screen
+        .lines()
+        .skip_while(|line| text_number(line).is_none())
+        .skip(1)
+        .map(str::trim_end);
+    lines
+        .take_while(|line| line.is_empty() || line.starts_with("  "))
+        .collect()
 }
 
 /// The shell commands in the lesson's panel, each with the node of its prompt. Their line breaks are kept.

@@ -42,7 +42,10 @@ impl Lab {
     /// The same with any topology.
     pub fn of(topology: Topology, script: Option<&str>, disk_floor: u64) -> Self {
         let script = script.map(|text| replab::scenario::parse("test", text).unwrap().script);
-        let mut lab = Self { model: model::Lab::default(), at: 0 };
+        let mut lab = Self {
+            model: model::Lab::default(),
+            at: 0,
+        };
         let opening = LabConfig {
             lab: "lab".into(),
             runtime: "fake".into(),
@@ -59,8 +62,13 @@ impl Lab {
 
     /// Starts all servers and completes startup; no node has been sampled yet.
     pub fn finish_startup(&mut self) {
-        let names: Vec<String> =
-            self.model.groups.iter().flat_map(Group::node_names).map(ToString::to_string).collect();
+        let names: Vec<String> = self
+            .model
+            .groups
+            .iter()
+            .flat_map(Group::node_names)
+            .map(ToString::to_string)
+            .collect();
         for node in &names {
             self.state(node, NodeState::Running);
         }
@@ -82,7 +90,13 @@ impl Lab {
     }
 
     pub fn done(&mut self, id: u64, result: Result<OpOutput, String>) -> Vec<Effect> {
-        self.msg(Msg::Done(OpId(id), OpOutcome { result, steps: Vec::new() }))
+        self.msg(Msg::Done(
+            OpId(id),
+            OpOutcome {
+                result,
+                steps: Vec::new(),
+            },
+        ))
     }
 
     /// The last command's operation ends.
@@ -99,19 +113,36 @@ impl Lab {
     }
 
     pub fn state(&mut self, node: &str, state: NodeState) {
-        self.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::State(state))));
+        self.msg(Msg::Observed(Observation::Node(
+            name(node),
+            NodeObservation::State(state),
+        )));
     }
 
     pub fn observe(&mut self, node: &str, sample: Sample) -> Vec<Effect> {
-        self.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::Sample(Box::new(sample)))))
+        self.msg(Msg::Observed(Observation::Node(
+            name(node),
+            NodeObservation::Sample(Box::new(sample)),
+        )))
     }
 
     pub fn last_message(&self) -> String {
-        self.model.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default()
+        self.model
+            .shared
+            .journal
+            .entries()
+            .next_back()
+            .map(|e| e.text.clone())
+            .unwrap_or_default()
     }
 
     pub fn log_count(&self, part: &str) -> usize {
-        self.model.shared.journal.entries().filter(|e| e.text.contains(part)).count()
+        self.model
+            .shared
+            .journal
+            .entries()
+            .filter(|e| e.text.contains(part))
+            .count()
     }
 
     pub fn logged(&self, part: &str) -> bool {
@@ -164,7 +195,10 @@ pub fn standby(wal: u64) -> Sample {
         received_tli: Some(1),
         last_msg_age_us: None,
     };
-    Sample { receiver: Some(receiver), ..sample(Role::Standby, wal) }
+    Sample {
+        receiver: Some(receiver),
+        ..sample(Role::Standby, wal)
+    }
 }
 
 /// A standby that has all up to here, of what a primary at 100 has sent.

@@ -25,7 +25,10 @@ pub fn skip(why: &str) {
 
 /// The same for a machine that the test was never meant for.
 pub fn skip_even_on_ci(why: &str) {
-    REASONS.lock().unwrap().insert(why.split_whitespace().collect::<Vec<_>>().join(" "));
+    REASONS
+        .lock()
+        .unwrap()
+        .insert(why.split_whitespace().collect::<Vec<_>>().join(" "));
 }
 
 /// Returns `is_met`, and skips the test if it is false.

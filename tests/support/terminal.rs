@@ -79,7 +79,11 @@ fn colour(of: vt100::Color) -> Color {
 }
 
 fn pty(rows: u16, cols: u16) -> PtySize {
-    PtySize { rows, cols, ..PtySize::default() }
+    PtySize {
+        rows,
+        cols,
+        ..PtySize::default()
+    }
 }
 
 impl Terminal {
@@ -91,7 +95,11 @@ impl Terminal {
     /// The same with more in its environment.
     pub fn start_in(env: &TestEnv, more: &[(&str, &str)], words: &[&str], size: (u16, u16)) -> Self {
         let backend = env.backend.args();
-        let words: Vec<&str> = words.iter().copied().chain(backend.iter().map(String::as_str)).collect();
+        let words: Vec<&str> = words
+            .iter()
+            .copied()
+            .chain(backend.iter().map(String::as_str))
+            .collect();
         Self::start_anywhere(env, more, &words, size)
     }
 
@@ -126,7 +134,12 @@ impl Terminal {
 
     /// Another program, which starts the lab's in this terminal.
     pub fn start_program(env: &TestEnv, more: &[(&str, &str)], words: Vec<String>, size: (u16, u16)) -> Self {
-        Self::run(env, more, CommandBuilder::from_argv(words.into_iter().map(Into::into).collect()), size)
+        Self::run(
+            env,
+            more,
+            CommandBuilder::from_argv(words.into_iter().map(Into::into).collect()),
+            size,
+        )
     }
 
     fn run(env: &TestEnv, more: &[(&str, &str)], mut command: CommandBuilder, (cols, rows): (u16, u16)) -> Self {
@@ -144,7 +157,11 @@ impl Terminal {
         let pid = child.process_id().unwrap();
         drop(pair.slave);
         // What comes to a terminal without a size is read all the same.
-        let (height, width) = if rows == 0 || cols == 0 { (45, 160) } else { (rows, cols) };
+        let (height, width) = if rows == 0 || cols == 0 {
+            (45, 160)
+        } else {
+            (rows, cols)
+        };
         let seen = TerminalState {
             parser: vt100::Parser::new_with_callbacks(height, width, 0, Clipboard::default()),
             ended: false,
@@ -157,7 +174,17 @@ impl Terminal {
         std::thread::spawn(move || text.send(child.wait().unwrap()));
         let keys = pair.master.take_writer().unwrap();
         let (master, keys, next_key_at) = (Some(pair.master), Some(keys), Instant::now());
-        Self { master, keys, seen, pid, resume_file: None, exit, over: false, next_key_at, last_letter: None }
+        Self {
+            master,
+            keys,
+            seen,
+            pid,
+            resume_file: None,
+            exit,
+            over: false,
+            next_key_at,
+            last_letter: None,
+        }
     }
 
     /// Resumes a stopped shell job, as `fg` does.
@@ -208,7 +235,11 @@ impl Terminal {
         let screen = seen.parser.screen();
         let (rows, cols) = screen.size();
         let mut cells = (0..rows).flat_map(|row| (0..cols).filter_map(move |col| screen.cell(row, col)));
-        cells.any(|cell| [cell.fgcolor(), cell.bgcolor()].iter().any(|colour| *colour != vt100::Color::Default))
+        cells.any(|cell| {
+            [cell.fgcolor(), cell.bgcolor()]
+                .iter()
+                .any(|colour| *colour != vt100::Color::Default)
+        })
     }
 
     /// Whether anything on the screen has a colour of 24 bits.
@@ -217,7 +248,11 @@ impl Terminal {
         let screen = seen.parser.screen();
         let (rows, cols) = screen.size();
         let mut cells = (0..rows).flat_map(|row| (0..cols).filter_map(move |col| screen.cell(row, col)));
-        cells.any(|cell| [cell.fgcolor(), cell.bgcolor()].iter().any(|c| matches!(c, vt100::Color::Rgb(..))))
+        cells.any(|cell| {
+            [cell.fgcolor(), cell.bgcolor()]
+                .iter()
+                .any(|c| matches!(c, vt100::Color::Rgb(..)))
+        })
     }
 
     /// Waits until the screen gives something.
@@ -237,10 +272,17 @@ impl Terminal {
     /// Waits until the program has the terminal: its own screen, and keys as they are pressed.
     #[track_caller]
     pub fn until_raw_mode(&self) {
-        let modes = || self.master.as_ref().and_then(|m| m.get_termios()).map(|m| format!("{:?}", m.local_flags));
+        let modes = || {
+            self.master
+                .as_ref()
+                .and_then(|m| m.get_termios())
+                .map(|m| format!("{:?}", m.local_flags))
+        };
         let raw = || modes().is_none_or(|modes| !modes.contains("ICANON"));
         let taken = |screen: &vt100::Screen| screen.alternate_screen() && raw();
-        self.until_parser("its own screen, and raw keys", |parser| taken(parser.screen()).then_some(()));
+        self.until_parser("its own screen, and raw keys", |parser| {
+            taken(parser.screen()).then_some(())
+        });
     }
 
     /// Waits until the program has put something with this in it into the clipboard.
@@ -262,7 +304,12 @@ impl Terminal {
             assert!(!seen.ended, "the program ended before {what}:\n{text}");
             let left = end.saturating_duration_since(Instant::now());
             assert!(!left.is_zero(), "timed out waiting for {what}:\n{text}");
-            seen = self.seen.1.wait_timeout(seen, left).unwrap_or_else(PoisonError::into_inner).0;
+            seen = self
+                .seen
+                .1
+                .wait_timeout(seen, left)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
         }
     }
 
@@ -275,13 +322,18 @@ impl Terminal {
     /// Waits until this is no longer on the screen.
     #[track_caller]
     pub fn until_no(&self, text: &str) {
-        self.until(&format!("no more {text}"), |screen| (!screen.contains(text)).then_some(()));
+        self.until(&format!("no more {text}"), |screen| {
+            (!screen.contains(text)).then_some(())
+        });
     }
 
     /// Types; all of it at once, so that several keys that type something are text.
     pub fn keys(&mut self, text: &str) {
         let letter = text.parse::<char>().ok().filter(|key| key.is_alphabetic());
-        if letter.zip(self.last_letter).is_some_and(|(letter, last)| letter != last) {
+        if letter
+            .zip(self.last_letter)
+            .is_some_and(|(letter, last)| letter != last)
+        {
             // In a lesson, two letters within a second are a word.
             self.next_key_at = Instant::now() + Duration::from_millis(1_100);
         }
@@ -328,12 +380,19 @@ impl Terminal {
 
     /// The terminal reads no more, as in screen's copy mode. Returns when no more bytes can be written to it.
     pub fn stop_reading(&self) {
-        let name = self.master.as_ref().and_then(|master| master.tty_name()).expect("a name");
+        let name = self
+            .master
+            .as_ref()
+            .and_then(|master| master.tty_name())
+            .expect("a name");
         let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
         let mut tty = OpenOptions::new().write(true).custom_flags(flags).open(name).unwrap();
         self.seen().reading = Reading::Ends;
         let end = Instant::now() + DEADLINE;
-        let poll_timeout = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
+        let poll_timeout = Timespec {
+            tv_sec: 0,
+            tv_nsec: 200_000_000,
+        };
         // The first of these the reader still takes.
         while self.seen().reading != Reading::Stopped
             || poll(&mut [PollFd::new(&tty, PollFlags::OUT)], Some(&poll_timeout)).unwrap() > 0
@@ -383,11 +442,17 @@ impl Terminal {
     /// Like [`Self::exit`], but the program may have panicked.
     #[track_caller]
     pub fn exit_after_panic(&mut self) -> u32 {
-        let Ok(status) = self.exit.recv_timeout(DEADLINE) else { panic!("it doesn't end:\n{}", self.text()) };
+        let Ok(status) = self.exit.recv_timeout(DEADLINE) else {
+            panic!("it doesn't end:\n{}", self.text())
+        };
         self.over = true;
         self.resume_reading();
         self.until_ended();
-        if status.signal().is_some() { 255 } else { status.exit_code() }
+        if status.signal().is_some() {
+            255
+        } else {
+            status.exit_code()
+        }
     }
 
     fn until_ended(&self) {
@@ -396,7 +461,12 @@ impl Terminal {
         while !seen.ended {
             let left = end.saturating_duration_since(Instant::now());
             assert!(!left.is_zero(), "a process still holds the terminal");
-            seen = self.seen.1.wait_timeout(seen, left).unwrap_or_else(PoisonError::into_inner).0;
+            seen = self
+                .seen
+                .1
+                .wait_timeout(seen, left)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
         }
     }
 
@@ -422,7 +492,9 @@ impl Drop for Terminal {
             return;
         }
         // A failed test: the program is asked to end, and given the time to take its lab along.
-        let Some(pid) = Pid::from_raw(self.pid.cast_signed()) else { return };
+        let Some(pid) = Pid::from_raw(self.pid.cast_signed()) else {
+            return;
+        };
         let _ = kill_process(pid, Signal::TERM);
         let _ = kill_process(pid, Signal::CONT);
         if self.exit.recv_timeout(Duration::from_secs(30)).is_err() {
@@ -449,7 +521,10 @@ fn child_of(shell: u32) -> Option<u32> {
     let children = std::fs::read_to_string(format!("/proc/{shell}/task/{shell}/children")).ok()?;
     let program =
         |pid: &u32| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.trim() == "replab");
-    children.split_whitespace().filter_map(|pid| pid.parse().ok()).find(program)
+    children
+        .split_whitespace()
+        .filter_map(|pid| pid.parse().ok())
+        .find(program)
 }
 
 /// Reads the program's output until it exits.
@@ -482,8 +557,11 @@ fn read(mut from: Box<dyn std::io::Read + Send>, seen: Arc<(Mutex<TerminalState>
 /// The number that follows a word on the screen: `acked   48,203`.
 pub fn number_after(screen: &str, word: &str) -> Option<u64> {
     let rest = &screen[screen.find(word)? + word.len()..];
-    let text: String =
-        rest.trim_start_matches([' ', ':']).chars().take_while(|c| c.is_ascii_digit() || *c == ',').collect();
+    let text: String = rest
+        .trim_start_matches([' ', ':'])
+        .chars()
+        .take_while(|c| c.is_ascii_digit() || *c == ',')
+        .collect();
     text.replace(',', "").parse().ok()
 }
 

@@ -46,16 +46,28 @@ pub fn chaos_topology(standbys: u32) -> Topology {
 
 /// The writer, paused until the first round starts.
 pub fn paused_writer_plan() -> WriterPlan {
-    WriterPlan { rate: Rate::PerSecond(100), paused: true, ..WriterPlan::default() }
+    WriterPlan {
+        rate: Rate::PerSecond(100),
+        paused: true,
+        ..WriterPlan::default()
+    }
 }
 
 pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Result<u8> {
     if common.read_only {
-        bail!(UsageError("chaos changes its lab, and --read-only refuses every action: omit --read-only".to_owned()));
+        bail!(UsageError(
+            "chaos changes its lab, and --read-only refuses every action: omit --read-only".to_owned()
+        ));
     }
     let seed = args.seed.unwrap_or_else(|| fastrand::u32(..).into());
-    let file = args.write.clone().unwrap_or_else(|| format!("chaos-{seed}.toml").into());
-    let mode = RunMode { reports: args.reports.clone(), ..RunMode::from_args(common, true) };
+    let file = args
+        .write
+        .clone()
+        .unwrap_or_else(|| format!("chaos-{seed}.toml").into());
+    let mode = RunMode {
+        reports: args.reports.clone(),
+        ..RunMode::from_args(common, true)
+    };
     if let Some(masters) = args.masters {
         let text =
             primaries::generate_scenario_draft(seed, (masters.into(), 0), args.length.as_millis() as u64).to_toml();
@@ -76,13 +88,25 @@ pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Resu
     };
     let sandbox = LabSpec::sandbox(chaos_topology(args.standbys));
     let purpose = Purpose::Chaos(ChaosOptions { chaos, args, file });
-    open_lab_then_start_screen(common, LabSpec { purpose, writer: paused_writer_plan(), needs, ..sandbox }, &mode).await
+    open_lab_then_start_screen(
+        common,
+        LabSpec {
+            purpose,
+            writer: paused_writer_plan(),
+            needs,
+            ..sandbox
+        },
+        &mode,
+    )
+    .await
 }
 
 /// Writes the scenario of a failed run. Returns the file's name, or prints why it can't be written.
 fn save_scenario(file: &Path, text: &str) -> Option<String> {
     let name = file.display().to_string();
-    std::fs::write(file, text).map_err(|why| print_message(&format!("can't write {name}: {why}"))).ok()?;
+    std::fs::write(file, text)
+        .map_err(|why| print_message(&format!("can't write {name}: {why}")))
+        .ok()?;
     Some(name)
 }
 
@@ -95,11 +119,22 @@ pub(in crate::app) async fn play<R: Runtime>(
 ) -> Result<u8> {
     let mut run = ChaosRun::new(session, options, mode);
     let played = signals::run_until_shutdown(run.run_rounds(), ended).await;
-    let ChaosRun { session, command_log, mut report, first_entry, .. } = run;
-    report.replay =
-        report.failure.as_ref().and_then(|why| save_scenario(&options.file, &command_log.to_scenario_text(why)));
+    let ChaosRun {
+        session,
+        command_log,
+        mut report,
+        first_entry,
+        ..
+    } = run;
+    report.replay = report
+        .failure
+        .as_ref()
+        .and_then(|why| save_scenario(&options.file, &command_log.to_scenario_text(why)));
     let failed = report.failure.is_some();
-    let report = Report { chaos: Some(report), ..Report::from_lab(&session.lab) };
+    let report = Report {
+        chaos: Some(report),
+        ..Report::from_lab(&session.lab)
+    };
     let printed = print_summary(&session.lab.shared, &report, mode, first_entry);
     close_lab(session, false, &report, mode).await?;
     played.and(printed)?;
@@ -116,10 +151,16 @@ fn print_summary(lab: &Shared, report: &Report, mode: &RunMode, first_entry: usi
         print::print(&report.json())?;
     } else if !mode.quiet {
         if chaos.failure.is_some() {
-            print::print(&format!("\nwhat happened in that round:\n{}", format_journal_since(lab, first_entry)))?;
+            print::print(&format!(
+                "\nwhat happened in that round:\n{}",
+                format_journal_since(lab, first_entry)
+            ))?;
         }
         let (writes, lost) = (report.writes.summary(), report.writes.lost);
-        print::print(&format!("\n{}\n{writes}; {lost} acknowledged writes missing on the primary\n", chaos.summary()))?;
+        print::print(&format!(
+            "\n{}\n{writes}; {lost} acknowledged writes missing on the primary\n",
+            chaos.summary()
+        ))?;
     }
     if let Some(why) = report.error_message() {
         print_message(&why)?;
@@ -128,13 +169,18 @@ fn print_summary(lab: &Shared, report: &Report, mode: &RunMode, first_entry: usi
         print_message(&format!("chaos failed: {why}"))?;
     }
     if let Some(file) = &chaos.replay {
-        print_message(&format!("the commands are in {file}; `replab play {file} --headless` plays them again"))?;
+        print_message(&format!(
+            "the commands are in {file}; `replab play {file} --headless` plays them again"
+        ))?;
     }
     Ok(())
 }
 
 fn format_journal_since(lab: &Shared, first_entry: usize) -> String {
-    lab.journal.entries_since(first_entry).map(print::journal_line).collect()
+    lab.journal
+        .entries_since(first_entry)
+        .map(print::journal_line)
+        .collect()
 }
 
 /// The error says which invariant was violated.
@@ -165,8 +211,11 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             within_ms: args.within.as_millis() as u64,
             ..ChaosReport::default()
         };
-        let command_log =
-            CommandLog::new(chaos.seed, session.lab.shared.topology.settings.clone(), paused_writer_plan());
+        let command_log = CommandLog::new(
+            chaos.seed,
+            session.lab.shared.topology.settings.clone(),
+            paused_writer_plan(),
+        );
         let silent = mode.is_silent();
         Self {
             session,
@@ -190,12 +239,18 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
     }
 
     fn print_line(&self, text: &str) -> Result<()> {
-        if self.silent { Ok(()) } else { print::print_or_exit(&format!("{text}\n")) }
+        if self.silent {
+            Ok(())
+        } else {
+            print::print_or_exit(&format!("{text}\n"))
+        }
     }
 
     /// Runs the lab until `holds` is true, or until the time limit (false).
     async fn wait_until(&mut self, limit: Duration, condition: impl Fn(Model) -> bool) -> bool {
-        self.session.run_until(Some(limit), |lab| condition(lab.first_group())).await
+        self.session
+            .run_until(Some(limit), |lab| condition(lab.first_group()))
+            .await
     }
 
     async fn run_for(&mut self, time: Duration) {
@@ -203,7 +258,9 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
     }
 
     async fn run_rounds(&mut self) -> Result<()> {
-        self.session.run_until(None, |lab| lab.shared.stage != LabStage::Starting).await;
+        self.session
+            .run_until(None, |lab| lab.shared.stage != LabStage::Starting)
+            .await;
         if self.model().abort_reason().is_some() {
             return Ok(());
         }
@@ -255,13 +312,18 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         ] {
             let done = self.run_command(&command).await?;
             if done.outcome != "done" {
-                return Err(format!("`{command}` on a healthy lab: {}", done.why.unwrap_or_default()));
+                return Err(format!(
+                    "`{command}` on a healthy lab: {}",
+                    done.why.unwrap_or_default()
+                ));
             }
         }
         for action in round.actions {
             self.run_for(Duration::from_millis(action.after_ms)).await;
-            self.wait_until(Duration::from_millis(action.retry_ms), |m| check_admission(m, &action.command).is_ok())
-                .await;
+            self.wait_until(Duration::from_millis(action.retry_ms), |m| {
+                check_admission(m, &action.command).is_ok()
+            })
+            .await;
             let done = self.run_command(&action.command).await?;
             self.current_round_report().actions.push(done);
         }
@@ -281,10 +343,20 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         command: &Command,
         is_background: fn(Model, &Op) -> bool,
     ) -> InvariantResult<(ActionReport, Vec<OpId>)> {
-        let mut done =
-            ActionReport { at_ms: now_ms(&self.session), command: command.to_string(), ..ActionReport::default() };
+        let mut done = ActionReport {
+            at_ms: now_ms(&self.session),
+            command: command.to_string(),
+            ..ActionReport::default()
+        };
         if let Err(why) = check_admission(self.model(), command) {
-            return Ok((ActionReport { outcome: "refused".to_owned(), why: Some(why), ..done }, Vec::new()));
+            return Ok((
+                ActionReport {
+                    outcome: "refused".to_owned(),
+                    why: Some(why),
+                    ..done
+                },
+                Vec::new(),
+            ));
         }
         if self.pending_repairs.is_empty() {
             self.command_log.add_pause(self.idle_since.elapsed().as_millis() as u64);
@@ -297,11 +369,15 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
         if !self
             .wait_until(COMMAND_TIMEOUT, |m| {
-                ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op)))
+                ids.iter()
+                    .all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op)))
             })
             .await
         {
-            return Err(format!("`{command}` has not finished after {} s", COMMAND_TIMEOUT.as_secs()));
+            return Err(format!(
+                "`{command}` has not finished after {} s",
+                COMMAND_TIMEOUT.as_secs()
+            ));
         }
         self.idle_since = Instant::now();
         update_report_if_finished(&mut done, &ids, &self.session);
@@ -311,10 +387,14 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
     /// Heals the faults and rejoins nodes that don't recover automatically, within the time limits.
     async fn repair_cluster(&mut self) -> InvariantResult {
         if self.model().detector.auto.is_some() {
-            self.run_repair_command(&HandoverCommand::AutoFailover(None).into()).await?;
+            self.run_repair_command(&HandoverCommand::AutoFailover(None).into())
+                .await?;
         }
         if !self.wait_until(COMMAND_TIMEOUT, |m| m.shared.ops.is_empty()).await {
-            return Err(format!("an operation is still running after {} s", COMMAND_TIMEOUT.as_secs()));
+            return Err(format!(
+                "an operation is still running after {} s",
+                COMMAND_TIMEOUT.as_secs()
+            ));
         }
         let (started, rejoins) = (Instant::now(), self.model().rejoins.len());
         // When the last repair was issued, and when the last one finished: only later samples count.
@@ -339,11 +419,19 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             if health.is_ok() && self.model().ledger.counts().acked <= acked {
                 health = Err("no write is acknowledged".to_owned());
             }
-            let rebuilt =
-                self.model().rejoins.iter().skip(rejoins).any(|(_, _, how)| how.method == RejoinedBy::Rebuilt);
-            let (took, limit) = (started.elapsed(), self.options.args.within * if rebuilt { 2 } else { 1 });
+            let rebuilt = self
+                .model()
+                .rejoins
+                .iter()
+                .skip(rejoins)
+                .any(|(_, _, how)| how.method == RejoinedBy::Rebuilt);
+            let (took, limit) = (
+                started.elapsed(),
+                self.options.args.within * if rebuilt { 2 } else { 1 },
+            );
             if health.is_ok() || took > limit {
-                self.command_log.expect_healthy(self.report.standbys, limit.as_millis() as u64);
+                self.command_log
+                    .expect_healthy(self.report.standbys, limit.as_millis() as u64);
                 return evaluate_repair(self.current_round_report(), health, rebuilt, took, limit);
             }
             self.run_for(TICK).await;
@@ -390,7 +478,11 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             (round.lost, round.verdict) = (v.lost, Some(v.verdict.word().to_owned()));
         }
         let violations = invariants::violations(self.model(), since);
-        if violations.is_empty() { Ok(()) } else { Err(violations.join("; ")) }
+        if violations.is_empty() {
+            Ok(())
+        } else {
+            Err(violations.join("; "))
+        }
     }
 }
 
@@ -402,7 +494,9 @@ fn now_ms<R: Runtime>(session: &LabSession<R>) -> u64 {
 fn update_report_if_finished<R: Runtime>(action: &mut ActionReport, ids: &[OpId], session: &LabSession<R>) -> bool {
     let finished = !ids.iter().any(|id| session.lab.shared.ops.contains_key(id));
     action.ms = now_ms(session) - action.at_ms;
-    action.why = ids.iter().find_map(|id| session.lab.shared.finished_ops.get(id).cloned().flatten());
+    action.why = ids
+        .iter()
+        .find_map(|id| session.lab.shared.finished_ops.get(id).cloned().flatten());
     let outcome = if action.why.is_some() { "failed" } else { "done" };
     (if finished { outcome } else { IN_PROGRESS }).clone_into(&mut action.outcome);
     finished
@@ -424,6 +518,8 @@ fn evaluate_repair(
     if took <= limit {
         Ok(())
     } else {
-        Err(format!("all standbys were streaming only {seconds:.1} s after the heal{slowest}"))
+        Err(format!(
+            "all standbys were streaming only {seconds:.1} s after the heal{slowest}"
+        ))
     }
 }

@@ -15,7 +15,10 @@ use crate::scenario::{self, Consent, Diagnostics, LoadError, Severity};
 pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
-    for (file, checked) in files.iter().flat_map(|name| check_lesson_or_course(name, common.consent())) {
+    for (file, checked) in files
+        .iter()
+        .flat_map(|name| check_lesson_or_course(name, common.consent()))
+    {
         let diagnostics = match checked {
             Ok(found) => found,
             // A file that isn't UTF-8 gets a diagnostic with a position, too.
@@ -62,9 +65,18 @@ fn check_lesson_or_course(name: &str, consent: Consent) -> Vec<(String, Result<D
         Ok(checked) => checked,
         Err(why) => return vec![(name.to_owned(), Err(why))],
     };
-    let file = if is_course_file(path) { path.to_owned() } else { path.join(COURSE_FILE) };
-    let lessons = course.iter().flat_map(|course| &course.lessons).map(|lesson| check_lesson(&lesson.source));
-    std::iter::once((file.display().to_string(), Ok(diagnostics))).chain(lessons).collect()
+    let file = if is_course_file(path) {
+        path.to_owned()
+    } else {
+        path.join(COURSE_FILE)
+    };
+    let lessons = course
+        .iter()
+        .flat_map(|course| &course.lessons)
+        .map(|lesson| check_lesson(&lesson.source));
+    std::iter::once((file.display().to_string(), Ok(diagnostics)))
+        .chain(lessons)
+        .collect()
 }
 
 /// Prints why a file can't be played, in the same format as `check`.

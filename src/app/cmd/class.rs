@@ -22,15 +22,24 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
         bail!(UsageError(why.to_owned()));
     }
     let course = common.open_course()?;
-    let named = lessons.iter().map(|name| course.resolve(name)).collect::<Result<Vec<_>, _>>()?;
+    let named = lessons
+        .iter()
+        .map(|name| course.resolve(name))
+        .collect::<Result<Vec<_>, _>>()?;
     let lessons = if named.is_empty() { course.class } else { named };
     // Reject an unreadable lesson now rather than in the middle of the class.
     let load = |name: &str| scenario::load_with(name, scenario::Edition::default(), common.consent());
-    let files = lessons.iter().map(|name| load(name)).collect::<Result<Vec<_>, LoadError>>()?;
-    let minutes = files.iter().map(|file| u64::from(file.minutes.unwrap_or(DEFAULT_MINUTES)));
+    let files = lessons
+        .iter()
+        .map(|name| load(name))
+        .collect::<Result<Vec<_>, LoadError>>()?;
+    let minutes = files
+        .iter()
+        .map(|file| u64::from(file.minutes.unwrap_or(DEFAULT_MINUTES)));
     let lessons: Vec<(String, u64)> = lessons.into_iter().zip(minutes).collect();
     let mode = RunMode::from_args(common, headless);
-    mode.classroom.set_plan(files.iter().map(|file| file.script.file_stem().to_owned()).collect());
+    mode.classroom
+        .set_plan(files.iter().map(|file| file.script.file_stem().to_owned()).collect());
     let played = play_lessons(common, &mode, &lessons, length).await;
     if !mode.is_silent() {
         // A terminal that was closed must not change the exit code.
@@ -51,7 +60,10 @@ async fn play_lessons(
     let schedules = Schedule::for_lessons(lessons, length.map(|time| time.as_secs() / 60));
     for (schedule, (name, _)) in schedules.into_iter().zip(lessons) {
         let before_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
-        let mode = RunMode { class: Some(Schedule { before_us, ..schedule }), ..mode.clone() };
+        let mode = RunMode {
+            class: Some(Schedule { before_us, ..schedule }),
+            ..mode.clone()
+        };
         let (code, after) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;
         worst = worst.max(code);
         match after {

@@ -31,7 +31,9 @@ pub async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
 /// What `clean` removes without `--all`: resources of this user's labs whose process is gone.
 pub fn filter_orphaned(all: &[Leftover]) -> Vec<&Leftover> {
     let me = rustix::process::geteuid().as_raw();
-    all.iter().filter(|l| !l.alive && l.owner.as_ref().is_some_and(|o| o.uid == me)).collect()
+    all.iter()
+        .filter(|l| !l.alive && l.owner.as_ref().is_some_and(|o| o.uid == me))
+        .collect()
 }
 
 /// A line for the start of a lab, if servers of earlier labs are still running.
@@ -51,11 +53,15 @@ pub async fn describe_abandoned_servers() -> Option<String> {
         1 => "an earlier lab".to_owned(),
         count => format!("{count} earlier labs"),
     };
-    Some(format!("servers of {labs} are still running; `replab clean` removes them"))
+    Some(format!(
+        "servers of {labs} are still running; `replab clean` removes them"
+    ))
 }
 
 async fn has_running_containers(lab: &str) -> bool {
-    let Ok(Some(engine)) = Engine::connect_if_any().await else { return false };
+    let Ok(Some(engine)) = Engine::connect_if_any().await else {
+        return false;
+    };
     docker::has_running_containers(&engine, lab).await.unwrap_or(false)
 }
 
@@ -67,34 +73,59 @@ impl CleanArgs {
         let is_named = |left: &&Leftover| {
             self.labs.is_empty() || left.owner.as_ref().is_some_and(|owner| self.labs.contains(&owner.lab))
         };
-        if self.all { found.iter().collect() } else { filter_orphaned(found).into_iter().filter(is_named).collect() }
+        if self.all {
+            found.iter().collect()
+        } else {
+            filter_orphaned(found).into_iter().filter(is_named).collect()
+        }
     }
 
     /// Refuses a name that no lab has, or that of a running lab.
     fn validate_lab_names(&self, found: &[Leftover]) -> Result<(), UsageError> {
-        let labs =
-            |of: &[&Leftover]| of.iter().filter_map(|l| Some(l.owner.as_ref()?.lab.clone())).collect::<BTreeSet<_>>();
+        let labs = |of: &[&Leftover]| {
+            of.iter()
+                .filter_map(|l| Some(l.owner.as_ref()?.lab.clone()))
+                .collect::<BTreeSet<_>>()
+        };
         let (orphaned, all) = (labs(&filter_orphaned(found)), labs(&found.iter().collect::<Vec<_>>()));
-        let Some(lab) = self.labs.iter().find(|lab| !orphaned.contains(*lab)) else { return Ok(()) };
+        let Some(lab) = self.labs.iter().find(|lab| !orphaned.contains(*lab)) else {
+            return Ok(());
+        };
         let why = if all.contains(lab) {
             format!("lab {lab} is running, here or on another machine, or belongs to another user: quit it first")
         } else if orphaned.is_empty() {
-            format!("no lab {} was left behind, and no other lab either", escape_control_chars(lab))
+            format!(
+                "no lab {} was left behind, and no other lab either",
+                escape_control_chars(lab)
+            )
         } else {
             let orphaned = orphaned.into_iter().collect::<Vec<_>>().join(", ");
-            format!("no lab {} was left behind; leftover labs: {orphaned}", escape_control_chars(lab))
+            format!(
+                "no lab {} was left behind; leftover labs: {orphaned}",
+                escape_control_chars(lab)
+            )
         };
         Err(UsageError(why))
     }
 }
 
 pub async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
-    let args = &CleanArgs { dry_run: args.dry_run || common.read_only, ..args.clone() };
+    let args = &CleanArgs {
+        dry_run: args.dry_run || common.read_only,
+        ..args.clone()
+    };
     let (engine, engine_error) = match Engine::connect_if_any().await {
         Ok(engine) => (engine, None),
         Err(e) => (None, Some(format!("{}{}", e.why, format_hint_suffix(&e)))),
     };
-    let mut cleanup = Cleanup { common, args, engine, engine_error, removed: Vec::new(), failures: Vec::new() };
+    let mut cleanup = Cleanup {
+        common,
+        args,
+        engine,
+        engine_error,
+        removed: Vec::new(),
+        failures: Vec::new(),
+    };
     if !args.labs.is_empty() {
         let found = cleanup.scan_for_leftovers().await?;
         if let (Err(why), Some(engine_error)) = (args.validate_lab_names(&found), &cleanup.engine_error) {
@@ -150,7 +181,11 @@ impl Cleanup<'_> {
             if self.removed.iter().any(|one| one.id == left.id) {
                 continue;
             }
-            match if self.args.dry_run { Ok(()) } else { remove_leftover(self.engine.as_ref(), left).await } {
+            match if self.args.dry_run {
+                Ok(())
+            } else {
+                remove_leftover(self.engine.as_ref(), left).await
+            } {
                 Ok(()) => {
                     if !self.common.quiet && !self.common.json {
                         let verb = if self.args.dry_run { "would remove" } else { "removed" };
@@ -158,7 +193,9 @@ impl Cleanup<'_> {
                     }
                     self.removed.push(left.clone());
                 }
-                Err(why) => self.failures.push(format!("{}: {why}{}", left.name, format_hint_suffix(&why))),
+                Err(why) => self
+                    .failures
+                    .push(format!("{}: {why}{}", left.name, format_hint_suffix(&why))),
             }
         }
         Ok(())
@@ -182,7 +219,10 @@ impl Cleanup<'_> {
             print_json(&self.removed)?;
         } else if self.removed.is_empty() && complete && !self.common.quiet {
             let others = format!(" ({spared_count} resources belong to running labs or other users)");
-            print(&format!("nothing was left behind{}\n", if spared_count > 0 { &others } else { "" }))?;
+            print(&format!(
+                "nothing was left behind{}\n",
+                if spared_count > 0 { &others } else { "" }
+            ))?;
         }
         Ok(match (self.engine_error, complete) {
             (Some(_), _) => exit::ENGINE,
@@ -222,20 +262,36 @@ mod tests {
         let all = [
             left("gone", Some(mine.clone()), false),
             left("runs", Some(mine.clone()), true),
-            left("another's", Some(Owner { uid: mine.uid + 1, ..mine }), false),
+            left(
+                "another's",
+                Some(Owner {
+                    uid: mine.uid + 1,
+                    ..mine
+                }),
+                false,
+            ),
             left("a template", None, false),
         ];
         assert_eq!(filter_orphaned(&all), [&all[0]]);
-        let named = |lab: &str| CleanArgs { labs: vec![lab.to_owned()], ..CleanArgs::default() };
+        let named = |lab: &str| CleanArgs {
+            labs: vec![lab.to_owned()],
+            ..CleanArgs::default()
+        };
         assert_eq!(
-            (named("00000001").select_for_removal(&all), named("00000002").select_for_removal(&all)),
+            (
+                named("00000001").select_for_removal(&all),
+                named("00000002").select_for_removal(&all)
+            ),
             (vec![&all[0]], vec![])
         );
         assert!(
             named("00000001").validate_lab_names(&all).is_ok() && CleanArgs::default().validate_lab_names(&all).is_ok()
         );
         let why = |lab: &str, all: &[Leftover]| named(lab).validate_lab_names(all).expect_err("refused").to_string();
-        assert_eq!(why("00000002", &all), "no lab 00000002 was left behind; leftover labs: 00000001");
+        assert_eq!(
+            why("00000002", &all),
+            "no lab 00000002 was left behind; leftover labs: 00000001"
+        );
         assert!(why("00000001", &all[1..]).contains("quit it first"));
     }
 }

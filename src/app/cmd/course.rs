@@ -22,7 +22,10 @@ mod index;
 /// Writes the pages. A lesson that fails gets none, and the exit code says so.
 pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
     let course = common.open_course()?;
-    let mut names = lessons.iter().map(|name| course.resolve(name)).collect::<Result<Vec<_>, _>>()?;
+    let mut names = lessons
+        .iter()
+        .map(|name| course.resolve(name))
+        .collect::<Result<Vec<_>, _>>()?;
     if names.is_empty() {
         names.extend(course.lessons.iter().map(|lesson| lesson.source.clone()));
     }
@@ -33,7 +36,11 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
     let (mut written, mut worst) = (Vec::<Scenario>::new(), exit::OK);
     for (name, lesson) in names.iter().zip(lessons) {
         let recording = from.unwrap_or(dir).join(recording_file_name(&lesson.script));
-        let code = if from.is_some() { exit::OK } else { record_lesson_if_outdated(common, name, &recording).await? };
+        let code = if from.is_some() {
+            exit::OK
+        } else {
+            record_lesson_if_outdated(common, name, &recording).await?
+        };
         match replay::from_file(&recording, true) {
             _ if code >= exit::HUNG_UP => return Ok(code),
             Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(finished_without_failures) => {
@@ -52,16 +59,32 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
     let is_written = |name: &str| written.iter().any(|lesson| lesson.script.file_stem() == name);
     // Pages of earlier runs stay in the index.
     let has_page = |name: &str| is_written(name) || dir.join(format!("{name}.html")).exists();
-    let paged = course.lessons.iter().zip(&course_files).filter(|(lesson, _)| has_page(&lesson.name));
-    let mut listed: Vec<IndexEntry> = paged.map(|(lesson, file)| IndexEntry { lesson: Some(lesson), file }).collect();
+    let paged = course
+        .lessons
+        .iter()
+        .zip(&course_files)
+        .filter(|(lesson, _)| has_page(&lesson.name));
+    let mut listed: Vec<IndexEntry> = paged
+        .map(|(lesson, file)| IndexEntry {
+            lesson: Some(lesson),
+            file,
+        })
+        .collect();
     for file in &written {
-        match listed.iter_mut().find(|entry| entry.file.script.file_stem() == file.script.file_stem()) {
+        match listed
+            .iter_mut()
+            .find(|entry| entry.file.script.file_stem() == file.script.file_stem())
+        {
             Some(entry) => entry.file = file,
             None => listed.push(IndexEntry { lesson: None, file }),
         }
     }
     // Only now is it known which page follows which.
-    for (at, entry) in listed.iter().enumerate().filter(|(_, entry)| is_written(entry.file.script.file_stem())) {
+    for (at, entry) in listed
+        .iter()
+        .enumerate()
+        .filter(|(_, entry)| is_written(entry.file.script.file_stem()))
+    {
         write_lesson_page(common, dir, &course, entry, listed.get(at + 1))?;
     }
     write_file(common, &dir.join("index.html"), &index::render(&course, &listed))?;
@@ -78,7 +101,11 @@ async fn record_lesson_if_outdated(common: &GlobalOptions, name: &str, file: &Pa
     if replay::from_file(file, true).is_ok_and(|recorded| recorded.end.shared.lesson().is_some_and(is_good)) {
         return Ok(exit::OK);
     }
-    let common = GlobalOptions { record: Some(file.to_owned()), quiet: true, ..common.clone() };
+    let common = GlobalOptions {
+        record: Some(file.to_owned()),
+        quiet: true,
+        ..common.clone()
+    };
     match open_and_run_lab(&common, spec, &RunMode::silent()).await {
         Ok((code, _)) => Ok(code),
         // This lesson may have requirements that the others don't.
@@ -111,14 +138,25 @@ fn write_lesson_page(
 ) -> Result<()> {
     let script = &entry.file.script;
     let recorded = replay::from_file(&dir.join(recording_file_name(script)), true)?;
-    let host = page::Host::Course { next: next.map(|next| (next.url(), next.file.script.title.as_str())) };
+    let host = page::Host::Course {
+        next: next.map(|next| (next.url(), next.file.script.title.as_str())),
+    };
     let (mut body, _) =
         page::render_player_fragment(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES, &host)?;
-    body.open("nav", &[]).open("a", &[("href", &"index.html")]).text("All lessons: ");
-    body.text_element("span", &[("dir", &text_direction(&course.title))], &course.title).close();
+    body.open("nav", &[])
+        .open("a", &[("href", &"index.html")])
+        .text("All lessons: ");
+    body.text_element("span", &[("dir", &text_direction(&course.title))], &course.title)
+        .close();
     body.open("span", &[]);
     entry.write_play_instructions(&mut body, course);
-    body.close().text_element("a", &[("href", &relative_url(&recording_file_name(script)))], "Recording").close();
+    body.close()
+        .text_element(
+            "a",
+            &[("href", &relative_url(&recording_file_name(script)))],
+            "Recording",
+        )
+        .close();
     let page = html::page_in_language(&course.language, &script.title, &script.summary, body);
     write_file(common, &dir.join(format!("{}.html", script.file_stem())), &page)
 }

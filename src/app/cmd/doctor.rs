@@ -30,20 +30,41 @@ struct DoctorCheck {
 
 impl DoctorCheck {
     fn passed(check_name: &'static str, found: impl Into<String>) -> Self {
-        Self { what: check_name, ok: true, found: found.into(), fix: None }
+        Self {
+            what: check_name,
+            ok: true,
+            found: found.into(),
+            fix: None,
+        }
     }
 
     fn failed(check_name: &'static str, found: String, fix: Option<String>) -> Self {
-        Self { what: check_name, ok: false, found, fix }
+        Self {
+            what: check_name,
+            ok: false,
+            found,
+            fix,
+        }
     }
 
     fn from_result(check_name: &'static str, found: Result<String, RuntimeError>) -> Self {
-        found.map_or_else(|e| Self::failed(check_name, e.why, e.hint), |found| Self::passed(check_name, found))
+        found.map_or_else(
+            |e| Self::failed(check_name, e.why, e.hint),
+            |found| Self::passed(check_name, found),
+        )
     }
 
     fn format_row(&self) -> String {
-        let fix = self.fix.as_ref().map_or(String::new(), |fix| format!("\n{:22}-> {fix}", ""));
-        format!("{:4} {:<16} {}{fix}\n", if self.ok { "ok" } else { "no" }, self.what, self.found)
+        let fix = self
+            .fix
+            .as_ref()
+            .map_or(String::new(), |fix| format!("\n{:22}-> {fix}", ""));
+        format!(
+            "{:4} {:<16} {}{fix}\n",
+            if self.ok { "ok" } else { "no" },
+            self.what,
+            self.found
+        )
     }
 }
 
@@ -76,9 +97,15 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
         checks.push(DoctorCheck::failed("lessons", found, Some(gap.hint)));
     }
     checks.push(terminal_check());
-    for (what, path, variable) in [("cache", &dirs.cache, "XDG_CACHE_HOME"), ("state", &dirs.state, "XDG_STATE_HOME")] {
+    for (what, path, variable) in [
+        ("cache", &dirs.cache, "XDG_CACHE_HOME"),
+        ("state", &dirs.state, "XDG_STATE_HOME"),
+    ] {
         let written = capacity::check_dir_writable(path, variable);
-        checks.push(DoctorCheck::from_result(what, written.map(|()| format!("{} (writable)", path.display()))));
+        checks.push(DoctorCheck::from_result(
+            what,
+            written.map(|()| format!("{} (writable)", path.display())),
+        ));
     }
     let free = free_bytes(&dirs.state).map_or_else(|e| e.to_string(), |b| format!("{:.1} GB free", b as f64 / 1e9));
     checks.push(DoctorCheck::from_result(
@@ -91,7 +118,12 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     ));
     let left = filter_orphaned(&find_leftovers(engine.as_ref().ok()).await?).len();
     let fix = (left > 0).then(|| "replab clean".to_owned());
-    checks.push(DoctorCheck { what: "leftovers", ok: left == 0, found: format!("{left} from earlier labs"), fix });
+    checks.push(DoctorCheck {
+        what: "leftovers",
+        ok: left == 0,
+        found: format!("{left} from earlier labs"),
+        fix,
+    });
     if common.json {
         print_json(&checks)?;
     } else {
@@ -100,7 +132,11 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     let usable = |what: &str| checks.iter().any(|c| c.what == what && c.ok);
     let has_runtime = (required.allows_docker() && usable("docker engine") && usable("image") && usable("ports"))
         || (required.allows_process_runtime() && usable("programs"));
-    Ok(if has_runtime && usable("cache") && usable("state") { exit::OK } else { exit::ENGINE })
+    Ok(if has_runtime && usable("cache") && usable("state") {
+        exit::OK
+    } else {
+        exit::ENGINE
+    })
 }
 
 /// Looks for PostgreSQL's binaries, or for a package client that has them.
@@ -108,7 +144,9 @@ fn run_programs_checks(required: &Requirements<'_>, dirs: &Dirs) -> Vec<DoctorCh
     let what = "programs";
     let check = match find_local_programs(required, dirs) {
         Ok(LocalPrograms::Installed(p)) => {
-            let warning = p.untested_version_warning().map_or(String::new(), |warning| format!(" ({warning})"));
+            let warning = p
+                .untested_version_warning()
+                .map_or(String::new(), |warning| format!(" ({warning})"));
             let found = format!("PostgreSQL {} in {}{warning}", p.version(), p.dir().display());
             let zones = missing_time_zones_warning(&p).map(|why| DoctorCheck::failed("time zones", why.into(), None));
             return [DoctorCheck::passed(what, found)].into_iter().chain(zones).collect();
@@ -138,7 +176,11 @@ async fn run_image_checks(required: &Requirements<'_>, engine: &Engine, probes: 
                 docker::build_command_if_possible(&choice).map_or(String::new(), |command| format!(", or {command}"));
             let name = choice.explicit.unwrap_or_else(|| format!("postgres:{}", choice.major));
             let fix = Some(format!("docker pull {name}{build}"));
-            return vec![DoctorCheck::failed("image", format!("none for PostgreSQL {}", choice.major), fix)];
+            return vec![DoctorCheck::failed(
+                "image",
+                format!("none for PostgreSQL {}", choice.major),
+                fix,
+            )];
         }
         Err(e) => return vec![DoctorCheck::failed("image", e.to_string(), e.hint)],
     };
@@ -163,33 +205,57 @@ async fn run_connectivity_checks(
     let examined = probes.spawn(async move {
         let found = runtime.probe_ports_and_host_route().await;
         let enough = matches!(&found, Ok((Ok(()), Ok(()))));
-        let sidecar = if enough { None } else { Some(runtime.start_sidecar_and_wait().await) };
+        let sidecar = if enough {
+            None
+        } else {
+            Some(runtime.start_sidecar_and_wait().await)
+        };
         (found, sidecar, runtime.destroy_all().await)
     });
-    let (tried, sidecar, cleanup) = examined.await.unwrap_or_else(|_| (Err(aborted_check_error()), None, Ok(())));
+    let (tried, sidecar, cleanup) = examined
+        .await
+        .unwrap_or_else(|_| (Err(aborted_check_error()), None, Ok(())));
     let check_route = |what, found: Result<(), RuntimeError>, direct: &str, via_sidecar: String| match (found, &sidecar)
     {
         (Err(_), Some(Ok(()))) => DoctorCheck::passed(what, via_sidecar),
         (found, _) => DoctorCheck::from_result(what, found.map(|()| direct.to_owned())),
     };
     let because = |tried: &'static str| untried.as_deref().unwrap_or(tried);
-    let reached = format!("replab reaches the nodes through a sidecar container ({})", because(docker::NO_PORTS));
-    let carried = format!("links can be cut: a sidecar container carries them ({})", because(docker::NO_ROUTE));
+    let reached = format!(
+        "replab reaches the nodes through a sidecar container ({})",
+        because(docker::NO_PORTS)
+    );
+    let carried = format!(
+        "links can be cut: a sidecar container carries them ({})",
+        because(docker::NO_ROUTE)
+    );
     let mut checks = match tried {
         Ok((ports, links)) => vec![
             check_route("ports", ports, "a container's port was reached at 127.0.0.1", reached),
-            check_route("links", links, "a container reached this host: links can be cut", carried),
+            check_route(
+                "links",
+                links,
+                "a container reached this host: links can be cut",
+                carried,
+            ),
         ],
         Err(why) => vec![DoctorCheck::from_result("ports", Err(why))],
     };
     // Why sidecar relays don't help either.
-    checks.extend(sidecar.and_then(Result::err).map(|why| DoctorCheck::from_result("relays", Err(why))));
+    checks.extend(
+        sidecar
+            .and_then(Result::err)
+            .map(|why| DoctorCheck::from_result("relays", Err(why))),
+    );
     checks.extend(cleanup.err().map(|why| DoctorCheck::from_result("ports", Err(why))));
     checks
 }
 
 async fn check_container_freezing(engine: &Engine, image: &Image, probes: &TaskTracker) -> DoctorCheck {
-    let (what, fix) = (docker::FREEZER_CHECK, "play lessons that freeze nodes with --runtime process");
+    let (what, fix) = (
+        docker::FREEZER_CHECK,
+        "play lessons that freeze nodes with --runtime process",
+    );
     match why_freezing_unsupported(engine, image, probes).await {
         Ok(None) => DoctorCheck::passed(what, "containers can be frozen"),
         Ok(Some(why)) => DoctorCheck::failed(what, docker::cannot_freeze_message(&why), Some(fix.to_owned())),
@@ -241,24 +307,38 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
         Ok(engine) => required.local_image(engine).await,
         Err(why) => Err(why.clone()),
     };
-    let usable = |machine| RuntimePreview { machine, problems: Vec::new(), usable: true };
+    let usable = |machine| RuntimePreview {
+        machine,
+        problems: Vec::new(),
+        usable: true,
+    };
     Ok(match found {
         Ok(Some(image)) => usable(format!("docker, {}", image.name)),
         Ok(None) => {
-            match required.allows_process_runtime().then(|| preview_process_runtime(&required, None)).transpose()? {
+            match required
+                .allows_process_runtime()
+                .then(|| preview_process_runtime(&required, None))
+                .transpose()?
+            {
                 Some(preview) if preview.usable => preview,
                 _ => usable(describe_missing_image(&required)),
             }
         }
         Err(why) if required.allows_process_runtime() => preview_process_runtime(&required, Some(why))?,
-        Err(why) => RuntimePreview { machine: NO_RUNTIME.to_owned(), problems: vec![why], usable: false },
+        Err(why) => RuntimePreview {
+            machine: NO_RUNTIME.to_owned(),
+            problems: vec![why],
+            usable: false,
+        },
     })
 }
 
 /// For an engine without an image, when nothing else works.
 fn describe_missing_image(required: &Requirements<'_>) -> String {
     let choice = required.image_choice();
-    let image = choice.explicit.unwrap_or_else(|| format!("an image of PostgreSQL {}", choice.major));
+    let image = choice
+        .explicit
+        .unwrap_or_else(|| format!("an image of PostgreSQL {}", choice.major));
     format!("docker (fetches {image} first)")
 }
 
@@ -274,16 +354,22 @@ fn preview_process_runtime(required: &Requirements<'_>, docker_error: Option<Run
     let usable = more.is_none();
     // Processes are the normal way on a machine without Docker.
     let docker_error = docker_error.filter(|_| !(usable && Engine::is_absent()));
-    Ok(RuntimePreview { machine, problems: docker_error.into_iter().chain(more).collect(), usable })
+    Ok(RuntimePreview {
+        machine,
+        problems: docker_error.into_iter().chain(more).collect(),
+        usable,
+    })
 }
 
 pub async fn build_image(common: &GlobalOptions) -> Result<u8> {
     let engine = Engine::connect().await?;
     let choice = Requirements::from_options(common, RuntimeNeeds::default())?.image_choice();
-    let image = docker::build(&engine, &choice, &progress_printer(common)).await.map_err(|e| match e.hint {
-        Some(ref hint) => eyre!("{e}\n  {hint}"),
-        None => eyre!("{e}"),
-    })?;
+    let image = docker::build(&engine, &choice, &progress_printer(common))
+        .await
+        .map_err(|e| match e.hint {
+            Some(ref hint) => eyre!("{e}\n  {hint}"),
+            None => eyre!("{e}"),
+        })?;
     print(&format!("{}\n", image.name))?;
     Ok(exit::OK)
 }
@@ -303,7 +389,12 @@ pub async fn list_images(common: &GlobalOptions) -> Result<u8> {
     } else if rows.is_empty() {
         print("no PostgreSQL image is here; replab image build --postgres 18 builds one\n")?;
     } else {
-        print(&rows.iter().map(|(major, name)| format!("{major}  {name}\n")).collect::<String>())?;
+        print(
+            &rows
+                .iter()
+                .map(|(major, name)| format!("{major}  {name}\n"))
+                .collect::<String>(),
+        )?;
     }
     Ok(exit::OK)
 }
@@ -315,13 +406,24 @@ mod tests {
 
     async fn refused(runtime: RuntimeChoice) -> String {
         // That version doesn't exist, so the result is the same on every machine.
-        let common = GlobalOptions { runtime, postgres: Some(98), ..GlobalOptions::default() };
-        let found =
-            preview_runtime(&common, &Engine::connect_to_socket(std::path::Path::new("/nowhere/docker.sock")).await)
-                .await
-                .unwrap();
+        let common = GlobalOptions {
+            runtime,
+            postgres: Some(98),
+            ..GlobalOptions::default()
+        };
+        let found = preview_runtime(
+            &common,
+            &Engine::connect_to_socket(std::path::Path::new("/nowhere/docker.sock")).await,
+        )
+        .await
+        .unwrap();
         assert!(!found.usable && found.machine == NO_RUNTIME, "{runtime:?}: {found:?}");
-        found.problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+        found
+            .problems
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     #[tokio::test]
@@ -332,8 +434,16 @@ mod tests {
             (RuntimeChoice::Process, false, true),
         ] {
             let problems = refused(runtime).await;
-            assert_eq!(problems.contains("Docker engine"), of_the_engine, "{runtime:?}: {problems}");
-            assert_eq!(problems.contains("find PostgreSQL 98"), of_programs, "{runtime:?}: {problems}");
+            assert_eq!(
+                problems.contains("Docker engine"),
+                of_the_engine,
+                "{runtime:?}: {problems}"
+            );
+            assert_eq!(
+                problems.contains("find PostgreSQL 98"),
+                of_programs,
+                "{runtime:?}: {problems}"
+            );
         }
     }
 
@@ -342,9 +452,15 @@ mod tests {
         let describe = |common: GlobalOptions| {
             describe_missing_image(&Requirements::from_options(&common, RuntimeNeeds::default()).unwrap())
         };
-        let open = GlobalOptions { postgres: Some(17), ..GlobalOptions::default() };
+        let open = GlobalOptions {
+            postgres: Some(17),
+            ..GlobalOptions::default()
+        };
         assert_eq!(describe(open), "docker (fetches an image of PostgreSQL 17 first)");
-        let named = GlobalOptions { image: Some("my/pg".into()), ..GlobalOptions::default() };
+        let named = GlobalOptions {
+            image: Some("my/pg".into()),
+            ..GlobalOptions::default()
+        };
         assert_eq!(describe(named), "docker (fetches my/pg first)");
     }
 }

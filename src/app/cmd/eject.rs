@@ -21,15 +21,26 @@ use crate::runtime::versions;
 
 /// Writes the files of a cluster that was never started.
 pub fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &SyncRule) -> Result<u8> {
-    let major = common.postgres.unwrap_or_else(|| POSTGRES.max(topology.min_postgres_major().unwrap_or(POSTGRES)));
+    let major = common
+        .postgres
+        .unwrap_or_else(|| POSTGRES.max(topology.min_postgres_major().unwrap_or(POSTGRES)));
     versions::check_major_with_warning(major).map_err(|why| UsageError(format!("--postgres {major}: {why}")))?;
     if let Some(least) = topology.min_postgres_major().filter(|least| major < *least) {
-        bail!(UsageError(format!("this cluster needs PostgreSQL {least} or newer; ask for --postgres {least}")));
+        bail!(UsageError(format!(
+            "this cluster needs PostgreSQL {least} or newer; ask for --postgres {least}"
+        )));
     }
     topology.settings.extend(common.settings.iter().cloned());
     let first = topology.primary().cloned().filter(|_| *rule != SyncRule::Off);
-    let rules = first.map(|primary| (primary, rule.to_setting_value())).into_iter().collect();
-    let cluster = ClusterSnapshot { topology, rules, ..ClusterSnapshot::default() };
+    let rules = first
+        .map(|primary| (primary, rule.to_setting_value()))
+        .into_iter()
+        .collect();
+    let cluster = ClusterSnapshot {
+        topology,
+        rules,
+        ..ClusterSnapshot::default()
+    };
     let image = common.image.clone().unwrap_or_else(|| format!("postgres:{major}"));
     print(&(write_compose_project(dir, &cluster, major, &image).map_err(UsageError)? + "\n"))?;
     Ok(exit::OK)
@@ -38,14 +49,29 @@ pub fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &Sy
 /// Writes the files of a lab's cluster in its current state. Returns how to start it, or why it can't be written.
 pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
     let major = versions::major_of(&lab.shared.postgres).ok_or("the servers are not up yet")?;
-    let image = lab.shared.container_image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
+    let image = lab
+        .shared
+        .container_image()
+        .map_or_else(|| format!("postgres:{major}"), str::to_owned);
     // No shell has expanded `~`.
-    let home = dir.strip_prefix("~").ok().zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
+    let home = dir
+        .strip_prefix("~")
+        .ok()
+        .zip(std::env::home_dir())
+        .map(|(rest, home)| home.join(rest));
     let mut written = write_compose_project(home.as_deref().unwrap_or(dir), &lab.snapshot(), major, &image)?;
-    let copies: Vec<&str> =
-        lab.groups.iter().flat_map(|group| &group.nodes).filter(|n| n.is_restored).map(|n| n.name.as_str()).collect();
+    let copies: Vec<&str> = lab
+        .groups
+        .iter()
+        .flat_map(|group| &group.nodes)
+        .filter(|n| n.is_restored)
+        .map(|n| n.name.as_str())
+        .collect();
     if !copies.is_empty() {
-        written += &format!(". Restored copies are no members of the cluster, and are left out: {}", copies.join(", "));
+        written += &format!(
+            ". Restored copies are no members of the cluster, and are left out: {}",
+            copies.join(", ")
+        );
     }
     let first = lab.first_group();
     if first.archive.mode.is_off() && first.members().any(|node| node.archiver().is_some()) {
@@ -69,8 +95,13 @@ fn write_compose_project(dir: &Path, cluster: &ClusterSnapshot, major: u32, imag
     let secret = || Secret::random().map_err(|e| format!("can't generate passwords: {e}"));
     let (superuser, replication) = (secret()?, secret()?);
     let project = unique_compose_project_name(dir);
-    let plan =
-        EjectPlan { cluster, project: &project, major, passwords: [superuser.reveal(), replication.reveal()], image };
+    let plan = EjectPlan {
+        cluster,
+        project: &project,
+        major,
+        passwords: [superuser.reveal(), replication.reveal()],
+        image,
+    };
     std::fs::create_dir_all(dir).map_err(|e| format!("can't create {name}: {e}"))?;
     for file in plan.files() {
         write_ejected_file(dir, &file).map_err(|e| format!("can't write {}: {e}", dir.join(&file.path).display()))?;
@@ -85,7 +116,11 @@ fn check_names_need_no_quoting(cluster: &ClusterSnapshot, image: &str) -> Result
     if !image.chars().all(|c| c.is_ascii_alphanumeric() || "._/:@-".contains(c)) {
         return Err(format!("{} is not a valid image name", escape_control_chars(image)));
     }
-    let names = cluster.topology.settings.keys().chain(cluster.node_settings.values().flat_map(BTreeMap::keys));
+    let names = cluster
+        .topology
+        .settings
+        .keys()
+        .chain(cluster.node_settings.values().flat_map(BTreeMap::keys));
     match names.into_iter().find(|name| !is_setting_name(name)) {
         Some(name) => Err(format!("{} is not a valid setting name", escape_control_chars(name))),
         None => Ok(()),
@@ -95,14 +130,21 @@ fn check_names_need_no_quoting(cluster: &ClusterSnapshot, image: &str) -> Result
 /// The Compose project name. A random suffix makes it unique, since another cluster's directory may have the same name.
 fn unique_compose_project_name(dir: &Path) -> String {
     let name = dir.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-    let word: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
+    let word: String = name
+        .chars()
+        .filter(|c| c.is_ascii_alphanumeric() || *c == '-')
+        .collect();
     format!("replab-{word}-{:04x}", fastrand::u16(..))
 }
 
 /// Sets the mode at creation and regardless of the umask: PostgreSQL in its container must read the mounted files.
 fn write_ejected_file(dir: &Path, file: &EjectedFile) -> std::io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
-    let mut to = options.write(true).create_new(true).mode(file.mode).open(dir.join(&file.path))?;
+    let mut to = options
+        .write(true)
+        .create_new(true)
+        .mode(file.mode)
+        .open(dir.join(&file.path))?;
     to.set_permissions(Permissions::from_mode(file.mode))?;
     to.write_all(file.text.as_bytes())
 }

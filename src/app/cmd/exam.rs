@@ -33,7 +33,11 @@ pub struct Exam {
 impl Exam {
     /// Starts the trials. The lab closes when they finish, or on a signal.
     pub fn spawn_trials(self, cluster: LabHandle, signal: ShutdownSignal) -> ShutdownSignal {
-        let Self { options, report, print_results } = self;
+        let Self {
+            options,
+            report,
+            print_results,
+        } = self;
         let trials = AbortOnDropHandle::new(tokio::spawn(async move {
             let on_result = |trial| {
                 report.send_modify(|report| {
@@ -66,36 +70,69 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
         Some(masters) => Topology::with_primaries(masters.into(), 0),
         None => resolve_topology(args.topology.as_deref(), 2)?,
     };
-    let (plan, schema) =
-        (plan_trials_with_pauses(args.seed, &args.only), args.schema.as_deref().map(Schema::read).transpose()?);
+    let (plan, schema) = (
+        plan_trials_with_pauses(args.seed, &args.only),
+        args.schema.as_deref().map(Schema::read).transpose()?,
+    );
     let check = args.check.as_deref().map(examiner::read_check).transpose()?;
     let (planned, recover_ms) = (plan.len(), args.limits.recover.as_millis() as u64);
     let program = args.argv[0].clone();
-    let (report, result) =
-        watch::channel(ExamReport { replab_exam: 1, program, seed: args.seed, recover_ms, ..ExamReport::default() });
+    let (report, result) = watch::channel(ExamReport {
+        replab_exam: 1,
+        program,
+        seed: args.seed,
+        recover_ms,
+        ..ExamReport::default()
+    });
     report.send_modify(|report| {
         report.strict = args.strict;
         report.warm_up_ms = args.limits.warm_up.as_millis() as u64;
     });
-    let (headless, print_results) = (!(args.watch && is_interactive_terminal()), !common.json && !common.quiet);
+    let (headless, print_results) = (
+        !(args.watch && is_interactive_terminal()),
+        !common.json && !common.quiet,
+    );
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
     let dir = paths::exam_outputs_dir()?;
     let output = examiner::create_output_file(&dir).wrap_err_with(|| format!("can't write to {}", dir.display()))?;
-    let options = ExamOptions { args: args.clone(), plan, check, schema, output: output.clone() };
+    let options = ExamOptions {
+        args: args.clone(),
+        plan,
+        check,
+        schema,
+        output: output.clone(),
+    };
     let mut spec = LabSpec::for_program(
         topology,
-        Purpose::Exam(Box::new(Exam { options, report, print_results: print_results && headless })),
+        Purpose::Exam(Box::new(Exam {
+            options,
+            report,
+            print_results: print_results && headless,
+        })),
     );
     spec.needs.links |= cuts;
     let quiet = !(args.watch && print_results);
-    let (code, _) = open_and_run_lab(common, spec, &RunMode { quiet, headless, ..RunMode::default() }).await?;
+    let (code, _) = open_and_run_lab(
+        common,
+        spec,
+        &RunMode {
+            quiet,
+            headless,
+            ..RunMode::default()
+        },
+    )
+    .await?;
 
     let mut report = result.borrow().clone();
-    report.output = output.metadata().is_ok_and(|file| file.len() > 0).then(|| output.display().to_string());
+    report.output = output
+        .metadata()
+        .is_ok_and(|file| file.len() > 0)
+        .then(|| output.display().to_string());
     if report.trials.len() < planned {
-        report
-            .error
-            .get_or_insert(format!("the exam was interrupted after {} of {planned} trials", report.trials.len()));
+        report.error.get_or_insert(format!(
+            "the exam was interrupted after {} of {planned} trials",
+            report.trials.len()
+        ));
     } else if report.count_trials_with_grade(Grade::Skipped) == planned {
         report.error = Some("no trial could be run".to_owned());
     }
@@ -112,26 +149,49 @@ fn print_final_report(common: &GlobalOptions, report: &ExamReport, trials_alread
     if common.json {
         print(&render_exam_report(report, ReportFormat::Json))?;
     } else {
-        let is_due =
-            |trial: &&TrialReport| if common.quiet { report.is_failure(trial.grade) } else { !trials_already_printed };
-        report.trials.iter().filter(is_due).enumerate().try_for_each(|(number, trial)| print_trial(number, trial))?;
+        let is_due = |trial: &&TrialReport| {
+            if common.quiet {
+                report.is_failure(trial.grade)
+            } else {
+                !trials_already_printed
+            }
+        };
+        report
+            .trials
+            .iter()
+            .filter(is_due)
+            .enumerate()
+            .try_for_each(|(number, trial)| print_trial(number, trial))?;
         if !common.quiet && !report.trials.is_empty() {
             print(&format!("\n{}\n", summary(report)))?;
         }
     }
     report.error.as_deref().map_or(Ok(()), print_message)?;
     let is_needed = !common.quiet || report.error.is_some() || report.has_failure();
-    report.output_note().filter(|_| is_needed && !common.json).as_deref().map_or(Ok(()), print_message)
+    report
+        .output_note()
+        .filter(|_| is_needed && !common.json)
+        .as_deref()
+        .map_or(Ok(()), print_message)
 }
 
 /// Prints the table header before the first trial.
 fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
     let row = |[name, grade, outage, after, errors]: [String; 5]| {
-        format!("{name:11} {grade:12} {outage:>7} {after:>18}  {errors}").trim_end().to_owned() + "\n"
+        format!("{name:11} {grade:12} {outage:>7} {after:>18}  {errors}")
+            .trim_end()
+            .to_owned()
+            + "\n"
     };
-    let head = if number == 0 { row(HEAD.map(str::to_owned)) } else { String::new() };
+    let head = if number == 0 {
+        row(HEAD.map(str::to_owned))
+    } else {
+        String::new()
+    };
     let sentences = trial.why.lines().chain(trial.advice.lines());
     let lines = sentences.flat_map(|line| crate::ui::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
-    let lines: String = lines.map(|line| format!("    {}\n", line.to_string().trim_end())).collect();
+    let lines: String = lines
+        .map(|line| format!("    {}\n", line.to_string().trim_end()))
+        .collect();
     print(&(head + &row(trial_row_cells(trial)) + &lines))
 }

@@ -45,15 +45,27 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     let write =
         |out: Option<&Path>, suffix: &str, text: &str| write_file(common, &output_path(&recorded, out, suffix)?, text);
     if let Some(out) = &args.cast {
-        write(out.as_deref(), ".cast", &render_asciicast(&recorded, size, shade, args.cast_version)?)?;
+        write(
+            out.as_deref(),
+            ".cast",
+            &render_asciicast(&recorded, size, shade, args.cast_version)?,
+        )?;
     }
     let theme = export_view(Medium::Animation, size, shade).theme;
     let moments = args.svg.iter().map(|at| frame_at(&recorded, *at, size, shade));
     if let (true, Some(out)) = (args.moving, &args.out) {
-        write_file(common, out, &ui::animated_svg(&moments.collect::<Result<Vec<_>>>()?, &theme, SVG_FRAME_S))?;
+        write_file(
+            common,
+            out,
+            &ui::animated_svg(&moments.collect::<Result<Vec<_>>>()?, &theme, SVG_FRAME_S),
+        )?;
     } else {
         for (at, picture) in args.svg.iter().zip(moments) {
-            write(args.out.as_deref(), &format!("-{}.svg", format_seconds(*at)), &ui::render_svg(&picture?, &theme))?;
+            write(
+                args.out.as_deref(),
+                &format!("-{}.svg", format_seconds(*at)),
+                &ui::render_svg(&picture?, &theme),
+            )?;
         }
     }
     if let Some(out) = &args.page {
@@ -68,7 +80,11 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if let Some(out) = &args.scenario {
         write(out.as_deref(), ".toml", &commands_as_scenario(&recorded)?)?;
     }
-    Ok(if recorded.index.damage.is_some() { exit::FAILED } else { exit::OK })
+    Ok(if recorded.index.damage.is_some() {
+        exit::FAILED
+    } else {
+        exit::OK
+    })
 }
 
 /// The file to write: the named one, else one next to the recording (here, if that has no path). Only a named file is overwritten.
@@ -76,11 +92,20 @@ fn output_path(recorded: &Recording, explicit_path: Option<&Path>, suffix: &str)
     if let Some(path) = explicit_path {
         return Ok(path.to_owned());
     }
-    let dir = recorded.path.as_ref().and_then(|path| path.parent()).unwrap_or_else(|| Path::new(""));
-    let stem = Path::new(&recorded.name).file_stem().map_or("recording".into(), |stem| stem.to_string_lossy());
+    let dir = recorded
+        .path
+        .as_ref()
+        .and_then(|path| path.parent())
+        .unwrap_or_else(|| Path::new(""));
+    let stem = Path::new(&recorded.name)
+        .file_stem()
+        .map_or("recording".into(), |stem| stem.to_string_lossy());
     let path = dir.join(format!("{stem}{suffix}"));
     if path.exists() {
-        bail!(UsageError(format!("{} already exists: name the file explicitly to overwrite it", path.display())));
+        bail!(UsageError(format!(
+            "{} already exists: name the file explicitly to overwrite it",
+            path.display()
+        )));
     }
     Ok(path)
 }
@@ -104,37 +129,63 @@ fn format_seconds(at: Stamp) -> String {
 fn frame_at(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> Result<Buffer> {
     let end = recorded.index.last_message_at();
     if at > end {
-        bail!(UsageError(format!("the recording ends at {}; {} is later", format_seconds(end), format_seconds(at))));
+        bail!(UsageError(format!(
+            "the recording ends at {}; {} is later",
+            format_seconds(end),
+            format_seconds(at)
+        )));
     }
     let mut player = RecordingPlayer::default();
-    player.seek(&recorded.index, &recorded.bytes, at).map_err(|why| eyre!("{why}"))?;
-    Ok(render_frame(&recorded.index, &player.lab, false, export_view(Medium::Animation, size, shade)))
+    player
+        .seek(&recorded.index, &recorded.bytes, at)
+        .map_err(|why| eyre!("{why}"))?;
+    Ok(render_frame(
+        &recorded.index,
+        &player.lab,
+        false,
+        export_view(Medium::Animation, size, shade),
+    ))
 }
 
 /// Renders an asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line before; in version 2 from
 /// the start.
 fn render_asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
     crossterm::style::force_color_output(true);
-    let started = recorded.index.header.started.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
+    let started = recorded
+        .index
+        .header
+        .started
+        .parse::<jiff::Timestamp>()
+        .map_or(0, jiff::Timestamp::as_second);
     let (title, term) = (page::title(&recorded.index), "xterm-256color");
     let head = if version == 2 {
         json!({"version": 2, "width": width, "height": height, "timestamp": started, "title": title, "env": {"TERM": term}})
     } else {
         json!({"version": 3, "term": {"cols": width, "rows": height, "type": term}, "timestamp": started, "title": title})
     };
-    let mut cast = AsciicastWriter { text: format!("{head}\n"), version, last_ms: 0 };
+    let mut cast = AsciicastWriter {
+        text: format!("{head}\n"),
+        version,
+        last_ms: 0,
+    };
     let (mut player, end) = (RecordingPlayer::default(), recorded.index.last_message_at());
     let mut before = Buffer::empty(Rect::new(0, 0, width, height));
     cast.write_event(0, "o", "\x1b[?25l\x1b[0m\x1b[2J\x1b[H");
     let mut marks = recorded.index.marks.iter().peekable();
     for ms in (0..=end.0 / 1_000).step_by(FRAME_MS as usize) {
         let at = Stamp(ms * 1_000);
-        player.seek(&recorded.index, &recorded.bytes, at).map_err(|why| eyre!("{why}"))?;
+        player
+            .seek(&recorded.index, &recorded.bytes, at)
+            .map_err(|why| eyre!("{why}"))?;
         while let Some(mark) = marks.next_if(|mark| mark.at <= at) {
             cast.write_event(ms, "m", &mark.text);
         }
-        let now =
-            render_frame(&recorded.index, &player.lab, true, export_view(Medium::Animation, (width, height), shade));
+        let now = render_frame(
+            &recorded.index,
+            &player.lab,
+            true,
+            export_view(Medium::Animation, (width, height), shade),
+        );
         let changed = before.diff(&now);
         if !changed.is_empty() {
             let mut drawn = Vec::new();
@@ -173,14 +224,20 @@ fn commands_as_scenario(recorded: &Recording) -> Result<String> {
     let header = &recorded.index.header;
     let found = as_scenario::extract_scenario(header, recording::messages(&recorded.bytes[..recorded.index.valid_len]))
         .map_err(refused)?;
-    let pauses = found.draft.entries.iter().map(|entry| if let DraftStep::Pause(ms) = entry { *ms } else { 0 });
+    let pauses = found
+        .draft
+        .entries
+        .iter()
+        .map(|entry| if let DraftStep::Pause(ms) = entry { *ms } else { 0 });
     let paused_seconds = pauses.sum::<u64>() / 1_000;
     let (text, omitted) = found.draft.to_valid_toml_and_omissions().map_err(refused)?;
     for what in omitted {
         print_message(&format!("left out: {what}"))?;
     }
     if let Some(lesson) = found.lesson {
-        print_message(&format!("the lesson {lesson} was playing too; its own commands are not in the scenario"))?;
+        print_message(&format!(
+            "the lesson {lesson} was playing too; its own commands are not in the scenario"
+        ))?;
     }
     if paused_seconds > LONG_PAUSES_S {
         print_message(&format!(

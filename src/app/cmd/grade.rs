@@ -91,13 +91,18 @@ impl Lessons {
             }
             given.push(lesson);
         }
-        Ok(Self { given, shipped: SHIPPED.iter().map(|_| OnceLock::new()).collect() })
+        Ok(Self {
+            given,
+            shipped: SHIPPED.iter().map(|_| OnceLock::new()).collect(),
+        })
     }
 
     fn find(&self, played: &ReplayedHandIn) -> Option<&TeacherLesson> {
         TeacherLesson::find(&self.given, played).or_else(|| {
-            let candidates =
-                SHIPPED.iter().zip(&self.shipped).filter(|((_, text), _)| text.contains(&played.script.title));
+            let candidates = SHIPPED
+                .iter()
+                .zip(&self.shipped)
+                .filter(|((_, text), _)| text.contains(&played.script.title));
             let mut loaded =
                 candidates.filter_map(|((name, _), cell)| cell.get_or_init(|| TeacherLesson::load(name).ok()).as_ref());
             loaded.find_map(|lesson| TeacherLesson::find(std::slice::from_ref(lesson), played))
@@ -118,7 +123,9 @@ fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile,
         }
         results
     };
-    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
+    let threads = std::thread::available_parallelism()
+        .map_or(1, usize::from)
+        .min(MAX_THREADS);
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         workers
@@ -131,12 +138,20 @@ fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile,
 /// Hand-ins are recognised by their content, because course platforms rename files.
 fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
     let path = &file.path;
-    let bytes = file.read_start_or_recording().map_err(|why| skip(path, true, format!("can't be read: {why}")))?;
+    let bytes = file
+        .read_start_or_recording()
+        .map_err(|why| skip(path, true, format!("can't be read: {why}")))?;
     let started = Instant::now();
     let replayed = replay_hand_in(&bytes, || started.elapsed() > REPLAY_TIMEOUT);
-    let mut played = replayed.ok_or_else(|| file.describe_other_file(&bytes))?.map_err(|why| skip(path, true, why))?;
+    let mut played = replayed
+        .ok_or_else(|| file.describe_other_file(&bytes))?
+        .map_err(|why| skip(path, true, why))?;
     if bytes.len() as u64 == MAX_FILE_BYTES {
         played.damage = Some(format!("it is larger than {} MB", MAX_FILE_BYTES >> 20));
     }
-    Ok(GradedFile::new(path.display().to_string(), &played, lessons.find(&played)))
+    Ok(GradedFile::new(
+        path.display().to_string(),
+        &played,
+        lessons.find(&played),
+    ))
 }

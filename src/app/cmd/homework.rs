@@ -33,15 +33,24 @@ pub fn write_student_copy(
         )));
     }
     if fs::symlink_metadata(out).is_ok() && !is_student_copy(out) {
-        bail!(UsageError(format!("{name} exists, and is not a student's copy: choose another name")));
+        bail!(UsageError(format!(
+            "{name} exists, and is not a student's copy: choose another name"
+        )));
     }
     write_atomically(out, &copy.text).wrap_err_with(|| format!("can't write {name}"))?;
     if !common.quiet {
-        let consent = if scenario::parse(&name, &copy.text).is_ok() { "" } else { " --allow-shell" };
+        let consent = if scenario::parse(&name, &copy.text).is_ok() {
+            ""
+        } else {
+            " --allow-shell"
+        };
         let (name, fingerprint) = (escape_control_chars(&name), &copy.fingerprint);
         let left_out = match copy.solution_hints {
             0 => String::new(),
-            count => format!("It also lacks {} that had the solution.\n", count_with_noun(count as u64, "hint")),
+            count => format!(
+                "It also lacks {} that had the solution.\n",
+                count_with_noun(count as u64, "hint")
+            ),
         };
         print(&format!(
             "Wrote {name} (fingerprint {fingerprint}), without solutions, notes and comments.\n\
@@ -54,13 +63,22 @@ pub fn write_student_copy(
 }
 
 fn is_student_copy(path: &Path) -> bool {
-    let lesson = scenario::load_with(&Path::new(".").join(path).to_string_lossy(), Edition::default(), Consent::Given);
+    let lesson = scenario::load_with(
+        &Path::new(".").join(path).to_string_lossy(),
+        Edition::default(),
+        Consent::Given,
+    );
     lesson.is_ok_and(|lesson| lesson.script.is_student_copy)
 }
 
 fn write_atomically(path: &Path, text: &str) -> std::io::Result<()> {
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut file = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(dir)?;
+    let dir = path
+        .parent()
+        .filter(|dir| !dir.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    let mut file = tempfile::Builder::new()
+        .permissions(fs::Permissions::from_mode(0o666))
+        .tempfile_in(dir)?;
     file.write_all(text.as_bytes())?;
     file.persist(path).map(drop).map_err(|error| error.error)
 }
@@ -79,7 +97,10 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
     if common.record.is_some() {
         bail!(UsageError("a hand-in is a recording itself: omit --record".to_owned()));
     }
-    let hand_in = HandIn { name, fingerprint: StudentCopy::load(lesson, None)?.fingerprint };
+    let hand_in = HandIn {
+        name,
+        fingerprint: StudentCopy::load(lesson, None)?.fingerprint,
+    };
     for script in spec.by_version.values_mut().chain(&mut spec.script) {
         script.hand_in = Some(hand_in.clone());
     }
@@ -91,7 +112,10 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
         ))),
         Err(why) => bail!(UsageError(format!("can't write {}: {why}", out.display()))),
     }
-    let recording = GlobalOptions { record: Some(out.to_owned()), ..common.clone() };
+    let recording = GlobalOptions {
+        record: Some(out.to_owned()),
+        ..common.clone()
+    };
     let played = Box::pin(open_lab_then_start_screen(&recording, spec, mode)).await;
     let checked = describe_or_remove_hand_in(out);
     if let Some(text) = checked.as_ref().ok().filter(|_| !common.quiet) {
@@ -115,10 +139,24 @@ fn describe_or_remove_hand_in(out: &Path) -> Result<String> {
         }
     };
     if let Some(why) = &played.damage {
-        bail!("the hand-in {name} counts only up to {}: {why}", played.now.format_elapsed());
+        bail!(
+            "the hand-in {name} counts only up to {}: {why}",
+            played.now.format_elapsed()
+        );
     }
     let learner = LearnerReport::from_script(&played.script, played.now);
     let mut parts = learner.summary_parts("you");
-    parts.push(if learner.finished { "lesson finished" } else { "lesson not finished" }.to_owned());
-    Ok(format!("wrote {name} for {}: {}. Hand in this file as it is.", played.hand_in.name, parts.join(", ")))
+    parts.push(
+        if learner.finished {
+            "lesson finished"
+        } else {
+            "lesson not finished"
+        }
+        .to_owned(),
+    );
+    Ok(format!(
+        "wrote {name} for {}: {}. Hand in this file as it is.",
+        played.hand_in.name,
+        parts.join(", ")
+    ))
 }

@@ -18,11 +18,17 @@ use crate::ui::start_menu::{CORE_MARK, MenuEntry, MenuTarget, StartMenu};
 
 /// The lessons whose recordings ship with replab, by name.
 fn recorded_lessons() -> impl Iterator<Item = (&'static str, Script)> {
-    shipped::SHIPPED.iter().filter_map(|(name, _)| Some((*name, scenario::load(name).ok()?.script)))
+    shipped::SHIPPED
+        .iter()
+        .filter_map(|(name, _)| Some((*name, scenario::load(name).ok()?.script)))
 }
 
 fn title_of(header: &Header) -> String {
-    let untitled = || header.seed.map_or("Sandbox".to_owned(), |seed| format!("Chaos, seed {seed}"));
+    let untitled = || {
+        header
+            .seed
+            .map_or("Sandbox".to_owned(), |seed| format!("Chaos, seed {seed}"))
+    };
     header.title.clone().unwrap_or_else(untitled)
 }
 
@@ -52,9 +58,14 @@ pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
         print_json(&rows.collect::<Vec<_>>())?;
     } else {
         let rows = all.iter().map(|(name, title, started, runtime)| {
-            format!("{name:<9} {:<20} {runtime:<8} {title}\n", started.as_deref().unwrap_or("built in"))
+            format!(
+                "{name:<9} {:<20} {runtime:<8} {title}\n",
+                started.as_deref().unwrap_or("built in")
+            )
         });
-        print(&escape_keeping_newlines(&(rows.collect::<String>() + "`replab replay NAME` shows one of them\n")))?;
+        print(&escape_keeping_newlines(
+            &(rows.collect::<String>() + "`replab replay NAME` shows one of them\n"),
+        ))?;
     }
     Ok(exit::OK)
 }
@@ -68,7 +79,11 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
     if let Some(warning) = warning {
         print_message(&warning)?;
     }
-    let gap = if only_progress && !common.json { None } else { VersionGap::connect_and_find(common, &files).await };
+    let gap = if only_progress && !common.json {
+        None
+    } else {
+        VersionGap::connect_and_find(common, &files).await
+    };
     let missing_major = |file: &Scenario| gap.as_ref()?.missing_major(file);
     if common.json {
         let row = |&(lesson, file): &(&CourseLesson, &Scenario)| {
@@ -83,7 +98,12 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
     let mut text = String::new();
     if only_progress {
         let row = |&(lesson, file): &(&CourseLesson, &Scenario)| {
-            Some(format!("{:02}  {}: {}\n", lesson.number, file.script.title, saved.of(lesson)?.summary()))
+            Some(format!(
+                "{:02}  {}: {}\n",
+                lesson.number,
+                file.script.title,
+                saved.of(lesson)?.summary()
+            ))
         };
         let rows: Vec<String> = lessons.iter().filter_map(row).collect();
         text += &format!("{}{} of {} lessons played\n", rows.concat(), rows.len(), lessons.len());
@@ -92,7 +112,9 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
             let Script { title, summary, .. } = &file.script;
             let minutes = file.minutes.map_or(String::new(), |n| format!(", {n} min"));
             let remarks = [
-                saved.of(lesson).map(|completion| format!("  ✔ {}", completion.summary())),
+                saved
+                    .of(lesson)
+                    .map(|completion| format!("  ✔ {}", completion.summary())),
                 missing_major(file).map(|major| format!("  [needs PostgreSQL {major}]")),
                 recording_number(lesson).map(|number| format!("  [recorded: replab replay {number}]")),
                 lesson.is_core.then(|| format!("  {CORE_MARK} core")),
@@ -104,8 +126,12 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
         for part in lessons.chunk_by(|a, b| a.0.part == b.0.part) {
             text += &format!("{}\n{}\n", part[0].0.part, part.iter().map(row).collect::<String>());
         }
-        let core: Vec<String> =
-            course.lessons.iter().filter(|l| l.is_core).map(|l| format!("{:02}", l.number)).collect();
+        let core: Vec<String> = course
+            .lessons
+            .iter()
+            .filter(|l| l.is_core)
+            .map(|l| format!("{:02}", l.number))
+            .collect();
         if !core.is_empty() {
             text += &format!("{CORE_MARK} The core path, to play first: {}\n", core.join(", "));
         }
@@ -119,7 +145,10 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
 
 /// The number by which `replab replay` finds a built-in lesson's shipped recording.
 fn recording_number(lesson: &CourseLesson) -> Option<&'static str> {
-    shipped::SHIPPED.iter().find(|(name, _)| *name == lesson.source).map(|&(name, _)| &name[..2])
+    shipped::SHIPPED
+        .iter()
+        .find(|(name, _)| *name == lesson.source)
+        .map(|&(name, _)| &name[..2])
 }
 
 fn menu_entry(target: MenuTarget, group: &str, title: String, line: String) -> MenuEntry {
@@ -149,7 +178,13 @@ fn lesson_entry(lesson: &CourseLesson, file: &Scenario, gap: Option<&VersionGap>
         }
     }
     let entry = menu_entry(target, &lesson.part, file.script.title.clone(), line);
-    MenuEntry { number: Some(lesson.number), minutes: file.minutes, is_core: lesson.is_core, missing_major, ..entry }
+    MenuEntry {
+        number: Some(lesson.number),
+        minutes: file.minutes,
+        is_core: lesson.is_core,
+        missing_major,
+        ..entry
+    }
 }
 
 /// A lesson's entry in the group of the core path, which stands before the parts.
@@ -158,31 +193,55 @@ fn core_path_entry(entry: &MenuEntry) -> MenuEntry {
         MenuTarget::Lesson(source) => MenuTarget::CoreLesson(source.clone()),
         other => other.clone(),
     };
-    MenuEntry { target, group: format!("{CORE_MARK} Core path"), ..entry.clone() }
+    MenuEntry {
+        target,
+        group: format!("{CORE_MARK} Core path"),
+        ..entry.clone()
+    }
 }
 
 fn user_recording_entries() -> impl Iterator<Item = MenuEntry> {
-    let files = paths::recordings_dir().map(|dir| recorder::list_recordings_newest_first(&dir)).unwrap_or_default();
+    let files = paths::recordings_dir()
+        .map(|dir| recorder::list_recordings_newest_first(&dir))
+        .unwrap_or_default();
     files.into_iter().filter_map(|path| {
         let header = recorder::read_file_header(&path).ok()?;
-        let line =
-            format!("Recorded {}, {}; nothing runs.", header.started.get(..16)?.replace('T', " "), header.runtime);
-        Some(menu_entry(MenuTarget::Recording(path.display().to_string()), "Recordings", title_of(&header), line))
+        let line = format!(
+            "Recorded {}, {}; nothing runs.",
+            header.started.get(..16)?.replace('T', " "),
+            header.runtime
+        );
+        Some(menu_entry(
+            MenuTarget::Recording(path.display().to_string()),
+            "Recordings",
+            title_of(&header),
+            line,
+        ))
     })
 }
 
 fn shipped_recording_entries() -> impl Iterator<Item = MenuEntry> {
     recorded_lessons().map(|(name, script)| {
         let group = "Shipped recordings: nothing needs to be installed";
-        let (opens, line) = (MenuTarget::Recording(name.to_owned()), format!("{} Nothing runs.", script.summary));
-        MenuEntry { number: name[..2].parse().ok(), ..menu_entry(opens, group, script.title, line) }
+        let (opens, line) = (
+            MenuTarget::Recording(name.to_owned()),
+            format!("{} Nothing runs.", script.summary),
+        );
+        MenuEntry {
+            number: name[..2].parse().ok(),
+            ..menu_entry(opens, group, script.title, line)
+        }
     })
 }
 
 /// A menu of the shipped recordings, for a machine that has no others.
 pub fn recordings_menu() -> StartMenu {
     let machine = "no recordings yet; these are built in".to_owned();
-    StartMenu { entries: shipped_recording_entries().collect(), machine, ..StartMenu::default() }
+    StartMenu {
+        entries: shipped_recording_entries().collect(),
+        machine,
+        ..StartMenu::default()
+    }
 }
 
 /// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `news`: the result of the previous selection.
@@ -190,12 +249,23 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
     let course = common.open_course()?;
     let lessons = course.read_for_listing()?;
     let (forecast, gap, leftovers) = doctor::survey_machine(common, &lessons).await?;
-    let group = if forecast.usable { "" } else { "With Docker or PostgreSQL" };
+    let group = if forecast.usable {
+        ""
+    } else {
+        "With Docker or PostgreSQL"
+    };
     let line = "A primary and two standbys, to watch, change and break as you like.";
-    let mut entries = vec![menu_entry(MenuTarget::Sandbox, group, "Sandbox".to_owned(), line.to_owned())];
+    let mut entries = vec![menu_entry(
+        MenuTarget::Sandbox,
+        group,
+        "Sandbox".to_owned(),
+        line.to_owned(),
+    )];
     let (saved, warning) = progress::saved_progress_and_warning(&course);
-    let entry =
-        |(lesson, file)| MenuEntry { done: saved.of(lesson).is_some(), ..lesson_entry(lesson, file, gap.as_ref()) };
+    let entry = |(lesson, file)| MenuEntry {
+        done: saved.of(lesson).is_some(),
+        ..lesson_entry(lesson, file, gap.as_ref())
+    };
     let by_part: Vec<MenuEntry> = course.lessons.iter().zip(&lessons).map(entry).collect();
     entries.extend(by_part.iter().filter(|entry| entry.is_core).map(core_path_entry));
     entries.extend(by_part);
@@ -212,14 +282,28 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
         entries.push(menu_entry(MenuTarget::Leftovers, "Leftovers", title, names.join(", ")));
     }
     let problems = forecast.problems.iter().map(|why| {
-        let prefix = if forecast.usable { "Docker isn't used" } else { &format!("Can't {}", why.what) };
+        let prefix = if forecast.usable {
+            "Docker isn't used"
+        } else {
+            &format!("Can't {}", why.what)
+        };
         format!("{prefix}: {}; replab doctor says more", why.why)
     });
     let gap = gap.map(|gap| format!("{}: {}", gap.summary(&lessons), gap.hint));
     let warnings = problems.chain(gap).chain(warning).map(|text| (Tone::Warn, text));
-    let notes = if notices.is_empty() { warnings.collect() } else { notices };
+    let notes = if notices.is_empty() {
+        warnings.collect()
+    } else {
+        notices
+    };
     let course = course.dir.is_some().then_some(course.title);
-    Ok(StartMenu { course, entries, notes, machine: forecast.machine, ..StartMenu::default() })
+    Ok(StartMenu {
+        course,
+        entries,
+        notes,
+        machine: forecast.machine,
+        ..StartMenu::default()
+    })
 }
 
 /// The first lesson that was not played yet and can be, as the first entry. Those of the core path come first.
@@ -227,5 +311,10 @@ fn first_unplayed_lesson(entries: &[MenuEntry]) -> Option<MenuEntry> {
     let mut lessons = entries.iter().filter(|entry| entry.target.is_lesson());
     let next = lessons.find(|entry| !entry.done && entry.missing_major.is_none())?;
     let title = format!("Lesson {}: {}", next.number.unwrap_or_default(), next.title);
-    Some(MenuEntry { group: String::new(), number: None, title, ..next.clone() })
+    Some(MenuEntry {
+        group: String::new(),
+        number: None,
+        title,
+        ..next.clone()
+    })
 }

@@ -19,9 +19,14 @@ const COURSE: &str = include_str!("../../../assets/new-course.toml");
 pub fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
     let name = escape_control_chars(&file.display().to_string());
     if file.extension().is_none_or(|extension| extension != "toml") {
-        bail!(UsageError(format!("{name}: name a file that ends in .toml: a lesson, or FOLDER/course.toml")));
+        bail!(UsageError(format!(
+            "{name}: name a file that ends in .toml: a lesson, or FOLDER/course.toml"
+        )));
     }
-    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = file
+        .parent()
+        .filter(|dir| !dir.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     let (text, next) = if is_course_file(file) {
         (course_text(dir)?, format!("replab --course {}", argument(dir)))
     } else {
@@ -45,15 +50,22 @@ fn argument(path: &Path) -> String {
 /// A course with the lessons that its folder has.
 fn course_text(dir: &Path) -> Result<String, UsageError> {
     // TOML reads a JSON string as the same text.
-    let lessons: String = lesson_files_in(dir).iter().map(|name| format!("    {},\n", json!(name))).collect();
+    let lessons: String = lesson_files_in(dir)
+        .iter()
+        .map(|name| format!("    {},\n", json!(name)))
+        .collect();
     if lessons.is_empty() {
         let lesson = dir.join("01-first.toml");
-        return Err(UsageError(format!("a course needs a lesson first: replab new {}", argument(&lesson))));
+        return Err(UsageError(format!(
+            "a course needs a lesson first: replab new {}",
+            argument(&lesson)
+        )));
     }
     Ok(format!("{COURSE}lessons = [\n{lessons}]\n"))
 }
 
 fn write_new_file(path: &Path, text: &str) -> io::Result<()> {
     let mut file = File::create_new(path)?;
-    file.write_all(text.as_bytes()).inspect_err(|_| drop(fs::remove_file(path)))
+    file.write_all(text.as_bytes())
+        .inspect_err(|_| drop(fs::remove_file(path)))
 }

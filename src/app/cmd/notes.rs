@@ -52,7 +52,11 @@ async fn show_notes_until_quit_or_end(
     lab: Option<&str>,
     ended: &mut ShutdownSignal,
 ) -> Result<bool> {
-    let mut connection = if lab.is_some() { Some(LabConnection::open(lab, RequestBody::Notes).await?) } else { None };
+    let mut connection = if lab.is_some() {
+        Some(LabConnection::open(lab, RequestBody::Notes).await?)
+    } else {
+        None
+    };
     let mut screen = Screen::enter(common)?;
     let (mut notes, mut why) = (None::<Notes>, String::new());
     let (mut clock, mut polls) = (interval(Duration::from_secs(1)), interval(POLL_INTERVAL));
@@ -93,7 +97,9 @@ async fn show_notes_until_quit_or_end(
 pub async fn run_notes_command(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
     let mut ended = signals::install_shutdown_handlers();
     let ended_lab = if !common.json && crate::app::is_interactive_terminal() {
-        show_notes_until_quit_or_end(common, lab, &mut ended).await?.then(|| lab.unwrap_or_default().to_owned())
+        show_notes_until_quit_or_end(common, lab, &mut ended)
+            .await?
+            .then(|| lab.unwrap_or_default().to_owned())
     } else {
         let mut connection = LabConnection::open(lab, RequestBody::Notes).await?;
         signals::run_until_shutdown(print_notes_until_lab_ends(common, &mut connection), &mut ended).await?;

@@ -26,10 +26,23 @@ do = "compare rules{group}"
 pub async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
     common.refuse_if_read_only("price changes its lab")?;
     // With several groups, measure the first.
-    let group = topology.groups().into_iter().flatten().next().map_or(String::new(), |group| format!(" in {group}"));
+    let group = topology
+        .groups()
+        .into_iter()
+        .flatten()
+        .next()
+        .map_or(String::new(), |group| format!(" in {group}"));
     let mut spec = LabSpec::from_generated_scenario("price", &rule_comparison_scenario(&group))?;
     spec.needs.min_version = topology.min_postgres_major();
     spec.needs.links = true;
     spec.topology = topology;
-    open_lab_then_start_screen(common, spec, &RunMode { table: true, ..RunMode::from_args(common, true) }).await
+    open_lab_then_start_screen(
+        common,
+        spec,
+        &RunMode {
+            table: true,
+            ..RunMode::from_args(common, true)
+        },
+    )
+    .await
 }

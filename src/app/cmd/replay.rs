@@ -32,15 +32,25 @@ pub struct Recording {
 /// Shows a recording, by default the last one.
 pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &RunMode) -> Result<u8> {
     if common.record.is_some() {
-        bail!(UsageError("--record is for running labs; to keep a recording, copy its file".to_owned()));
+        bail!(UsageError(
+            "--record is for running labs; to keep a recording, copy its file".to_owned()
+        ));
     }
     let mut ended = signals::install_shutdown_handlers();
     if recording.is_none() && !mode.headless && recent_recordings()?.is_empty() {
         let chosen = terminal::choose_from_start_menu(common, list::recordings_menu(), &mut ended).await?;
-        let Some(MenuTarget::Recording(name)) = chosen else { return Ok(exit::OK) };
+        let Some(MenuTarget::Recording(name)) = chosen else {
+            return Ok(exit::OK);
+        };
         recording = Some(name);
     }
-    let Recording { name, bytes, index, end, .. } = find_recording(recording.as_deref())?;
+    let Recording {
+        name,
+        bytes,
+        index,
+        end,
+        ..
+    } = find_recording(recording.as_deref())?;
     if let Some(why) = &index.damage {
         let until = index.last_message_at().format_elapsed();
         print::print_message(&format!("{name}: {why}; showing the part up to {until}"))?;
@@ -55,7 +65,9 @@ pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &R
 
 /// Finds a recording: by path, by lab id, or a shipped one by its lesson's number or name. By default the last one, or the first shipped one.
 pub fn find_recording(path_or_name: Option<&str>) -> Result<Recording> {
-    let Some(name) = path_or_name else { return newest_readable_recording() };
+    let Some(name) = path_or_name else {
+        return newest_readable_recording();
+    };
     let path = Path::new(name);
     if !path.is_file()
         && let Some((lesson, bytes)) = shipped::find_shipped_recording(name)
@@ -87,7 +99,11 @@ fn newest_readable_recording() -> Result<Recording> {
 }
 
 fn shipped_lesson_numbers() -> String {
-    SHIPPED.iter().map(|(lesson, _)| &lesson[..2]).collect::<Vec<_>>().join(", ")
+    SHIPPED
+        .iter()
+        .map(|(lesson, _)| &lesson[..2])
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 pub(in crate::app) fn from_file(path: &Path, named: bool) -> Result<Recording> {
@@ -98,14 +114,28 @@ pub(in crate::app) fn from_file(path: &Path, named: bool) -> Result<Recording> {
     {
         bail!(UsageError(format!("{name}: {why}")));
     }
-    let unreadable = |why| UsageError(format!("can't read {name}: {why}; the built-in recordings are {numbers}"));
-    load_recording(&name, named.then(|| path.to_owned()), files::read_regular_file(path).map_err(unreadable)?)
+    let unreadable = |why| {
+        UsageError(format!(
+            "can't read {name}: {why}; the built-in recordings are {numbers}"
+        ))
+    };
+    load_recording(
+        &name,
+        named.then(|| path.to_owned()),
+        files::read_regular_file(path).map_err(unreadable)?,
+    )
 }
 
 fn load_recording(name: &str, path: Option<PathBuf>, bytes: Vec<u8>) -> Result<Recording> {
     let bytes = format_1::migrate(bytes);
     let (index, end) = RecordingIndex::load(&bytes).map_err(|error| UsageError(format!("{name}: {error}")))?;
-    Ok(Recording { name: name.to_owned(), path, bytes, index, end })
+    Ok(Recording {
+        name: name.to_owned(),
+        path,
+        bytes,
+        index,
+        end,
+    })
 }
 
 fn recent_recordings() -> Result<Vec<PathBuf>> {
@@ -119,9 +149,16 @@ fn replay_as_text(bytes: &Vec<u8>, index: &RecordingIndex, mode: &RunMode) -> Re
     while player.step_to_next_change(index, bytes).map_err(failed)? {
         lines.print_new_progress(&player.lab.shared)?;
     }
-    player.seek(index, bytes, index.last_message_at()).map_err(failed).wrap_err("the end")?;
+    player
+        .seek(index, bytes, index.last_message_at())
+        .map_err(failed)
+        .wrap_err("the end")?;
     lines.print_new_progress(&player.lab.shared)?;
     let report = Report::from_lab(&player.lab);
     lines.print_final_summary(&player.lab, &report)?;
-    Ok(if index.damage.is_some() || !report.is_success() { exit::FAILED } else { exit::OK })
+    Ok(if index.damage.is_some() || !report.is_success() {
+        exit::FAILED
+    } else {
+        exit::OK
+    })
 }

@@ -63,8 +63,14 @@ pub fn libpq_env_variables(
         // One address without options: not every driver knows libpq's.
         ("DATABASE_URL", format!("postgresql://{user}@{primary}/{database}")),
     ];
-    let own = all.iter().map(|(endpoint, at)| [address_variable(endpoint), at.to_string()]);
-    fixed.into_iter().map(|(name, value)| [name.to_owned(), value]).chain(own).collect()
+    let own = all
+        .iter()
+        .map(|(endpoint, at)| [address_variable(endpoint), at.to_string()]);
+    fixed
+        .into_iter()
+        .map(|(name, value)| [name.to_owned(), value])
+        .chain(own)
+        .collect()
 }
 
 /// The name of the variable with this endpoint's address.
@@ -81,7 +87,10 @@ pub(in crate::app) fn node_variable(node: &str) -> String {
 }
 
 pub(in crate::app) fn value_of<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    variables
+        .iter()
+        .find(|(known, _)| known == name)
+        .map(|(_, value)| value.as_str())
 }
 
 /// Sends a request and turns an error reply into an error.
@@ -150,7 +159,12 @@ pub fn run_program_until_exit(
         for grant in sql::OWN_CLUSTER {
             request_or_fail(
                 Some(&lab),
-                Sql { node: primary.clone(), session: None, text: grant.to_owned() }.to_string(),
+                Sql {
+                    node: primary.clone(),
+                    session: None,
+                    text: grant.to_owned(),
+                }
+                .to_string(),
             )
             .await?;
         }
@@ -187,9 +201,12 @@ pub(super) fn run_when_prepared(
 
 /// Some drivers read only a URL: the password goes there, for the program alone. It is never printed.
 pub(in crate::app) fn add_password(variables: &mut [(String, String)]) {
-    let line =
-        value_of(variables, "PGPASSFILE").and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
-    let Some((_, password)) = line.trim().rsplit_once(':') else { return };
+    let line = value_of(variables, "PGPASSFILE")
+        .and_then(|file| std::fs::read_to_string(file).ok())
+        .unwrap_or_default();
+    let Some((_, password)) = line.trim().rsplit_once(':') else {
+        return;
+    };
     for (_, url) in variables.iter_mut().filter(|(name, _)| name.ends_with("DATABASE_URL")) {
         *url = url.replacen('@', &format!(":{password}@"), 1);
     }
@@ -201,7 +218,9 @@ async fn journal_since(lab: Option<&str>, before: &[String], wait_for_late_entri
     let mut all = Vec::new();
     loop {
         // The lab may be gone by now.
-        let Ok((_, now)) = variables_and_journal(lab).await else { break };
+        let Ok((_, now)) = variables_and_journal(lab).await else {
+            break;
+        };
         if now.len() != all.len() || now.last() != all.last() {
             (all, changed) = (now, Instant::now());
         }
@@ -211,8 +230,14 @@ async fn journal_since(lab: Option<&str>, before: &[String], wait_for_late_entri
         sleep(POLL_INTERVAL).await;
     }
     // The journal drops its oldest entries, so look for the last known line instead of counting.
-    let known = all.iter().rposition(|line| Some(line) == before.last()).map_or(0, |last| last + 1);
-    all.iter().skip(known).map(|line| escape_control_chars(line) + "\n").collect()
+    let known = all
+        .iter()
+        .rposition(|line| Some(line) == before.last())
+        .map_or(0, |last| last + 1);
+    all.iter()
+        .skip(known)
+        .map(|line| escape_control_chars(line) + "\n")
+        .collect()
 }
 
 /// `replab psql`: on the primary, or on one node.
@@ -221,10 +246,16 @@ pub async fn run_psql(lab: Option<&str>, node: Option<&str>, arguments: &[String
     if let Some(node) = node {
         let address = value_of(&variables, &node_variable(node)).map(str::to_owned);
         let Some((host, port)) = address.as_deref().and_then(|at| at.rsplit_once(':')) else {
-            bail!(UsageError(format!("the lab has no node {}", escape_control_chars(node))));
+            bail!(UsageError(format!(
+                "the lab has no node {}",
+                escape_control_chars(node)
+            )));
         };
         variables.retain(|(name, _)| name != "PGTARGETSESSIONATTRS");
-        variables.extend([("PGHOST".to_owned(), host.to_owned()), ("PGPORT".to_owned(), port.to_owned())]);
+        variables.extend([
+            ("PGHOST".to_owned(), host.to_owned()),
+            ("PGPORT".to_owned(), port.to_owned()),
+        ]);
     }
     let argv = [&["psql".to_owned()], arguments].concat();
     run_program(environment::command(&argv, &variables, None)).await
@@ -268,11 +299,26 @@ mod tests {
     fn variables_list_primary_first_then_all_nodes() {
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
         let node = |name: &str| Endpoint::Node(name.parse().unwrap());
-        let all = [(Endpoint::Primary, at(1)), (Endpoint::Standby, at(2)), (node("p"), at(3)), (node("s1"), at(4))];
+        let all = [
+            (Endpoint::Primary, at(1)),
+            (Endpoint::Standby, at(2)),
+            (node("p"), at(3)),
+            (node("s1"), at(4)),
+        ];
         let vars = libpq_env_variables(&all, ("me", "lab", "/x/pass"));
-        let value = |name: &str| vars.iter().find(|[known, _]| known == name).map(|[_, value]| value.as_str());
-        assert_eq!((value("PGHOST"), value("PGPORT")), (Some("127.0.0.1,127.0.0.1,127.0.0.1"), Some("1,3,4")));
-        assert_eq!((value("REPLAB_PRIMARY"), value("REPLAB_NODE_S1")), (Some("127.0.0.1:1"), Some("127.0.0.1:4")));
+        let value = |name: &str| {
+            vars.iter()
+                .find(|[known, _]| known == name)
+                .map(|[_, value]| value.as_str())
+        };
+        assert_eq!(
+            (value("PGHOST"), value("PGPORT")),
+            (Some("127.0.0.1,127.0.0.1,127.0.0.1"), Some("1,3,4"))
+        );
+        assert_eq!(
+            (value("REPLAB_PRIMARY"), value("REPLAB_NODE_S1")),
+            (Some("127.0.0.1:1"), Some("127.0.0.1:4"))
+        );
         assert_eq!(value("DATABASE_URL"), Some("postgresql://me@127.0.0.1:1/lab"));
         let same = all.map(|(endpoint, _)| (endpoint, at(5)));
         let vars = libpq_env_variables(&same, ("me", "lab", "/x/pass"));

@@ -22,21 +22,43 @@ use edit::Editor;
 /// Runs the shell, and returns its exit code.
 pub async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: ShellArgs) -> Result<u8> {
     common.refuse_if_read_only("a shell can change everything on its node")?;
-    let node: NodeName = node.parse().map_err(|why| UsageError(escape_control_chars(&format!("{why}"))))?;
+    let node: NodeName = node
+        .parse()
+        .map_err(|why| UsageError(escape_control_chars(&format!("{why}"))))?;
     if let Some(file) = edit {
         return Editor::new(lab, node).edit(&file).await.map(|()| exit::OK);
     }
     let terminal = (io::stdin().is_terminal() && io::stdout().is_terminal()).then(terminal_size);
     let mut editor = Editor::new(lab.clone(), node.clone());
     let term = std::env::var("TERM").ok().map(|term| ("TERM".to_owned(), term));
-    let env = terminal.iter().flat_map(|_| term.clone().into_iter().chain([editor.variable()])).collect();
+    let env = terminal
+        .iter()
+        .flat_map(|_| term.clone().into_iter().chain([editor.variable()]))
+        .collect();
     // Before the size is sent, so that no change is missed.
     let resized = SignalListener::new(Signal::WINCH);
     let mut ended = signals::install_shutdown_handlers();
     let attached = async {
-        let shell = open_shell(lab.as_deref(), ShellRequest { node, argv, env, terminal }).await?;
+        let shell = open_shell(
+            lab.as_deref(),
+            ShellRequest {
+                node,
+                argv,
+                env,
+                terminal,
+            },
+        )
+        .await?;
         editor.lab = Some(shell.connection.lab.clone());
-        write_now(io::stdout(), shell.banner.iter().map(|line| format!("{line}\n")).collect::<String>().as_bytes())?;
+        write_now(
+            io::stdout(),
+            shell
+                .banner
+                .iter()
+                .map(|line| format!("{line}\n"))
+                .collect::<String>()
+                .as_bytes(),
+        )?;
         let _raw = terminal.map(|_| RawMode::enter()).transpose()?;
         attach(shell, terminal.map(|_| resized), &editor).await
     };
@@ -45,7 +67,9 @@ pub async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: Sh
 
 fn terminal_size() -> (u16, u16) {
     let size = rustix::termios::tcgetwinsize(io::stdout()).map(|size| (size.ws_col, size.ws_row));
-    size.ok().filter(|(columns, rows)| *columns > 0 && *rows > 0).unwrap_or((80, 24))
+    size.ok()
+        .filter(|(columns, rows)| *columns > 0 && *rows > 0)
+        .unwrap_or((80, 24))
 }
 
 /// Copies both directions until the shell ends. Only a terminal is `resized`.
@@ -110,7 +134,9 @@ fn forward_stdin(is_ours: &Mutex<bool>, inputs: &mpsc::Sender<ShellInput>) {
 
 /// Writes the bytes unchanged: they are a terminal's, or a program's data.
 fn write_now(mut to: impl Write, bytes: &[u8]) -> Result<()> {
-    to.write_all(bytes).and_then(|()| to.flush()).map_err(|_| EarlyExit(exit::BROKEN_PIPE).into())
+    to.write_all(bytes)
+        .and_then(|()| to.flush())
+        .map_err(|_| EarlyExit(exit::BROKEN_PIPE).into())
 }
 
 /// While it exists, every key goes to the node's terminal, also Ctrl-C and Ctrl-Z.

@@ -33,10 +33,21 @@ pub struct TestRun {
 pub async fn run(common: &GlobalOptions, TestdbArgs { schema, standbys, argv }: TestdbArgs) -> Result<u8> {
     common.refuse_if_read_only("tests change their database")?;
     let schema = schema.as_deref().map(Schema::read).transpose()?;
-    let is_set = |name: &str| common.settings.iter().any(|(given, _)| given.eq_ignore_ascii_case(name));
+    let is_set = |name: &str| {
+        common
+            .settings
+            .iter()
+            .any(|(given, _)| given.eq_ignore_ascii_case(name))
+    };
     let settings = SETTINGS.into_iter().filter(|(name, _)| !is_set(name));
-    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    let topology = Topology { settings, test_database: true, ..Topology::primary_with_standbys(standbys) };
+    let settings = settings
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
+    let topology = Topology {
+        settings,
+        test_database: true,
+        ..Topology::primary_with_standbys(standbys)
+    };
     let mut spec = LabSpec::for_program(topology, Purpose::Test(Box::new(TestRun { argv, schema })));
     spec.needs.prefers_processes = true;
     Ok(open_and_run_lab(common, spec, &RunMode::silent()).await?.0)
@@ -57,16 +68,29 @@ impl TestRun {
             let (mut variables, _) = run::variables_and_journal(Some(&lab.id)).await?;
             if let Some(schema) = self.schema {
                 let version = &lab.runtime.postgres_version();
-                schema.load(Target { lab: &lab.id, version, node: &primary, database: TEST_DATABASE }).await?;
+                schema
+                    .load(Target {
+                        lab: &lab.id,
+                        version,
+                        node: &primary,
+                        database: TEST_DATABASE,
+                    })
+                    .await?;
             }
             let replayed = drive::wait_for_standbys_to_replay(&lab, &primary).await;
-            replayed.map_err(|why| SchemaError { exit_code: exit::ENGINE, message: why.to_string() })?;
+            replayed.map_err(|why| SchemaError {
+                exit_code: exit::ENGINE,
+                message: why.to_string(),
+            })?;
             run::add_password(&mut variables);
             variables.extend(environment::user_options());
             variables.extend([
                 ("PGPASSWORD".to_owned(), lab.passwords.lesson.reveal().to_owned()),
                 // Go's lib/pq requires TLS by default.
-                ("PGSSLMODE".to_owned(), environment::usable_ssl_mode().unwrap_or_else(|| "disable".to_owned())),
+                (
+                    "PGSSLMODE".to_owned(),
+                    environment::usable_ssl_mode().unwrap_or_else(|| "disable".to_owned()),
+                ),
             ]);
             let mut command = environment::command(&self.argv, &variables, server_bin_dir.as_deref());
             // `read-write` would make libpq refuse the standby.
@@ -81,9 +105,13 @@ impl TestRun {
 /// The variables of a test database, without its password. Each names one address, because many drivers take no list.
 pub fn env_variables(all: &[(Endpoint, SocketAddr)], lab: &str, passfile: &str) -> Vec<[String; 2]> {
     let address = |wanted: Endpoint| all.iter().find(|(endpoint, _)| *endpoint == wanted).map(|(_, at)| *at);
-    let Some(primary) = address(Endpoint::Primary) else { return Vec::new() };
+    let Some(primary) = address(Endpoint::Primary) else {
+        return Vec::new();
+    };
     let nodes = all.iter().filter(|(endpoint, _)| matches!(endpoint, Endpoint::Node(_)));
-    let standby = address(Endpoint::Standby).filter(|_| nodes.clone().count() > 1).unwrap_or(primary);
+    let standby = address(Endpoint::Standby)
+        .filter(|_| nodes.clone().count() > 1)
+        .unwrap_or(primary);
     let url = |at: SocketAddr| format!("postgresql://{SUPERUSER}@{at}/{TEST_DATABASE}");
     let fixed = [
         ("PGHOST", primary.ip().to_string()),
@@ -95,9 +123,20 @@ pub fn env_variables(all: &[(Endpoint, SocketAddr)], lab: &str, passfile: &str) 
         ("REPLICA_DATABASE_URL", url(standby)),
         ("REPLAB_PRIMARY", primary.to_string()),
         ("REPLAB_STANDBY", standby.to_string()),
-        ("REPLAB_HOSTS", nodes.clone().map(|(_, at)| at.to_string()).collect::<Vec<_>>().join(",")),
+        (
+            "REPLAB_HOSTS",
+            nodes
+                .clone()
+                .map(|(_, at)| at.to_string())
+                .collect::<Vec<_>>()
+                .join(","),
+        ),
         (LAB_VARIABLE, lab.to_owned()),
     ];
     let nodes = nodes.map(|(endpoint, at)| [run::address_variable(endpoint), at.to_string()]);
-    fixed.into_iter().map(|(name, value)| [name.to_owned(), value]).chain(nodes).collect()
+    fixed
+        .into_iter()
+        .map(|(name, value)| [name.to_owned(), value])
+        .chain(nodes)
+        .collect()
 }

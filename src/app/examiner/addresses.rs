@@ -23,20 +23,24 @@ pub(super) struct ExamAddresses {
 impl ExamAddresses {
     /// Waits for the lab to come up, and opens the taps.
     pub(super) async fn open(cluster: &LabHandle) -> Result<Self, String> {
-        let (mut variables, _) =
-            variables_and_journal(Some(&cluster.lab().shared.lab)).await.map_err(|why| why.to_string())?;
+        let (mut variables, _) = variables_and_journal(Some(&cluster.lab().shared.lab))
+            .await
+            .map_err(|why| why.to_string())?;
         cluster
             .wait_until("its servers", |lab| {
                 lab.shared.stage == LabStage::Live && all_nodes(lab).all(Node::is_responding)
             })
             .await?;
         let (lab, taps) = (cluster.lab(), Arc::new(Taps::default()));
-        let routes: Vec<_> =
-            all_nodes(&lab).map(|node| (node_variable(node.name.as_str()), node.name.clone())).collect();
+        let routes: Vec<_> = all_nodes(&lab)
+            .map(|node| (node_variable(node.name.as_str()), node.name.clone()))
+            .collect();
         let address = |variable: &str| value_of(&variables, variable)?.parse().ok();
         taps.network.send_modify(|network| {
-            network.nodes =
-                routes.iter().filter_map(|(variable, name)| Some((name.clone(), address(variable)?))).collect();
+            network.nodes = routes
+                .iter()
+                .filter_map(|(variable, name)| Some((name.clone(), address(variable)?)))
+                .collect();
             network.routes = routes.iter().cloned().collect();
         });
         variables.retain(|(name, _)| ["PGUSER", "PGDATABASE", "PGPASSFILE"].contains(&name.as_str()));
@@ -44,10 +48,20 @@ impl ExamAddresses {
             cluster.clone(),
             Arc::clone(&taps),
         )))];
-        let mut addresses = Self { taps, variables, listening: Vec::new(), tasks };
+        let mut addresses = Self {
+            taps,
+            variables,
+            listening: Vec::new(),
+            tasks,
+        };
         addresses.route_to_primary(&lab, lab.first_group().primary.as_ref().ok_or("there is no primary")?);
-        for name in [PRIMARY, STANDBY].into_iter().chain(routes.iter().map(|(variable, _)| variable.as_str())) {
-            addresses.open_tap(name).map_err(|why| format!("can't open an address for the program: {why}"))?;
+        for name in [PRIMARY, STANDBY]
+            .into_iter()
+            .chain(routes.iter().map(|(variable, _)| variable.as_str()))
+        {
+            addresses
+                .open_tap(name)
+                .map_err(|why| format!("can't open an address for the program: {why}"))?;
         }
         addresses.update_env_variables();
         Ok(addresses)
@@ -74,18 +88,26 @@ impl ExamAddresses {
         let more = [
             ("PGHOST", primary.ip().to_string()),
             ("PGPORT", primary.port().to_string()),
-            ("DATABASE_URL", format!("postgresql://{LESSON_ROLE}@{primary}/{DATABASE}")),
+            (
+                "DATABASE_URL",
+                format!("postgresql://{LESSON_ROLE}@{primary}/{DATABASE}"),
+            ),
             ("REPLAB_HOSTS", hosts.join(",")),
         ];
-        self.variables.extend(more.map(|(name, value)| (name.to_owned(), value)));
-        self.variables.extend(self.listening.iter().map(|(name, at)| (name.clone(), at.to_string())));
+        self.variables
+            .extend(more.map(|(name, value)| (name.to_owned(), value)));
+        self.variables
+            .extend(self.listening.iter().map(|(name, at)| (name.clone(), at.to_string())));
         add_password(&mut self.variables);
     }
 
     /// Routes new connections: the primary address to this node, the standby address to its first standby, or to the node itself if it has none.
     pub(super) fn route_to_primary(&self, lab: &Lab, primary: &NodeName) {
         let standby = standbys_of(lab, primary).into_iter().find(|node| node.is_responding());
-        let routes = [(PRIMARY, primary), (STANDBY, standby.map_or(primary, |node| &node.name))];
+        let routes = [
+            (PRIMARY, primary),
+            (STANDBY, standby.map_or(primary, |node| &node.name)),
+        ];
         let routes = routes.map(|(tap, node)| (tap.to_owned(), node.clone()));
         self.taps.network.send_modify(|network| network.routes.extend(routes));
     }
@@ -104,6 +126,7 @@ async fn refuse_connects_to_down_nodes(mut cluster: LabHandle, taps: Arc<Taps>) 
         let lab = cluster.lab();
         let down = all_nodes(&lab).filter(|node| node.is_down());
         let down = down.map(|node| node.name.clone()).collect();
-        taps.network.send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);
+        taps.network
+            .send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);
     }
 }

@@ -44,7 +44,9 @@ impl LabHandle {
     /// Like `ask`, but names the command in the error.
     pub(super) async fn execute(&self, command: impl Into<Command>) -> Result<(), String> {
         let command = command.into();
-        self.try_execute(command.clone()).await.map_err(|why| format!("the lab could not run `{command}`: {why}"))
+        self.try_execute(command.clone())
+            .await
+            .map_err(|why| format!("the lab could not run `{command}`: {why}"))
     }
 
     async fn wait_for_next_tick(&self) -> Result<(), String> {
@@ -54,9 +56,14 @@ impl LabHandle {
 
     pub(super) async fn wait_until(&self, description: &str, condition: impl Fn(&Lab) -> bool) -> Result<(), String> {
         let mut states = self.states.clone();
-        let reached =
-            timeout(WAIT_TIMEOUT, states.wait_for(|lab| condition(lab))).await.is_ok_and(|reached| reached.is_ok());
-        if reached { Ok(()) } else { Err(format!("timed out waiting for {description}")) }
+        let reached = timeout(WAIT_TIMEOUT, states.wait_for(|lab| condition(lab)))
+            .await
+            .is_ok_and(|reached| reached.is_ok());
+        if reached {
+            Ok(())
+        } else {
+            Err(format!("timed out waiting for {description}"))
+        }
     }
 
     /// Waits until a standby has all the WAL that its primary has written so far.
@@ -69,7 +76,10 @@ impl LabHandle {
         .await?;
         let position = |lab: &Lab, name| Some(find_node(lab, name)?.sample.as_ref()?.wal);
         let written = position(&self.lab(), primary);
-        self.wait_until(&format!("{standby} to catch up"), |lab| position(lab, standby) >= written).await
+        self.wait_until(&format!("{standby} to catch up"), |lab| {
+            position(lab, standby) >= written
+        })
+        .await
     }
 
     pub(super) async fn report_grade(&self, trial: Trial, grade: Grade, why: &str) {
@@ -87,9 +97,17 @@ pub(super) fn find_node<'a>(lab: &'a Lab, name: &NodeName) -> Option<&'a Node> {
 }
 
 pub(super) fn standbys_of<'a>(lab: &'a Lab, upstream: &'a NodeName) -> Vec<&'a Node> {
-    lab.groups.iter().flat_map(|group| group.standbys_of(upstream)).collect()
+    lab.groups
+        .iter()
+        .flat_map(|group| group.standbys_of(upstream))
+        .collect()
 }
 
 pub(super) fn sql_command(node: &NodeName, text: &str) -> Command {
-    Sql { node: node.clone(), session: None, text: text.to_owned() }.into()
+    Sql {
+        node: node.clone(),
+        session: None,
+        text: text.to_owned(),
+    }
+    .into()
 }

@@ -27,7 +27,9 @@ pub fn read_check(path: &Path) -> Result<String, UsageError> {
     let read = regular_file::open(path).and_then(|file| file.take(MAX_CHECK_BYTES + 1).read_to_end(&mut bytes));
     read.map_err(|why| refuse(&why.to_string()))?;
     if bytes.len() as u64 > MAX_CHECK_BYTES {
-        return Err(refuse("--check takes a few queries, 1 MB at most. A dump belongs after --schema"));
+        return Err(refuse(
+            "--check takes a few queries, 1 MB at most. A dump belongs after --schema",
+        ));
     }
     if regular_file::is_utf16(&bytes) {
         return Err(refuse("it is UTF-16. Save it as UTF-8"));
@@ -39,11 +41,18 @@ pub fn read_check(path: &Path) -> Result<String, UsageError> {
 
 impl LabHandle {
     fn audit<'a>(&self, node: &NodeName, database: &'a str) -> Result<Audit<'a>, String> {
-        Ok(Audit { server: (self.control)(node)?, database })
+        Ok(Audit {
+            server: (self.control)(node)?,
+            database,
+        })
     }
 
     fn primaries(&self) -> Vec<NodeName> {
-        self.lab().groups.iter().filter_map(|group| group.primary.clone()).collect()
+        self.lab()
+            .groups
+            .iter()
+            .filter_map(|group| group.primary.clone())
+            .collect()
     }
 
     /// Starts to record the row changes in these databases, on every primary.
@@ -68,7 +77,9 @@ impl LabHandle {
 
     /// Whether this database exists, and has no audit table.
     pub(super) async fn lacks_audit(&self, node: &NodeName, database: &str) -> bool {
-        let Ok(audit) = self.audit(node, database) else { return false };
+        let Ok(audit) = self.audit(node, database) else {
+            return false;
+        };
         audit.is_installed().await.is_ok_and(|is_installed| !is_installed)
     }
 
@@ -87,9 +98,15 @@ impl LabHandle {
         primary: &NodeName,
         check: &str,
     ) -> Result<Option<(Vec<String>, u64)>, ExamAbort> {
-        let limits = QueryLimits { rows: SHOWN_ROWS, value: 200, ..QueryLimits::default() };
+        let limits = QueryLimits {
+            rows: SHOWN_ROWS,
+            value: 200,
+            ..QueryLimits::default()
+        };
         let (server, text) = ((self.control)(primary)?, sql::read_only(check));
-        let Ok(response) = server.run_sql_text(Privileges::Owner, &text, limits).await else { return Ok(None) };
+        let Ok(response) = server.run_sql_text(Privileges::Owner, &text, limits).await else {
+            return Ok(None);
+        };
         let (mut shown, mut count, mut has_query) = (Vec::new(), 0, false);
         for message in response.messages {
             match message {
@@ -98,7 +115,8 @@ impl LabHandle {
                         format!("{column} = {}", value.as_deref().unwrap_or("NULL"))
                     };
                     shown.extend(
-                        rows.iter().map(|row| columns.iter().zip(row).map(pair).collect::<Vec<_>>().join(", ")),
+                        rows.iter()
+                            .map(|row| columns.iter().zip(row).map(pair).collect::<Vec<_>>().join(", ")),
                     );
                     count += rows.len() as u64 + more;
                     has_query = true;
@@ -129,14 +147,26 @@ impl Examiner<'_> {
         let mut columns = Vec::new();
         for (_, database) in &logins {
             // The program may have named a database that doesn't exist.
-            columns.extend(self.cluster.audit(primary, database)?.columns().await.unwrap_or_default());
+            columns.extend(
+                self.cluster
+                    .audit(primary, database)?
+                    .columns()
+                    .await
+                    .unwrap_or_default(),
+            );
         }
 
-        let is_known = |name: &str| columns.iter().any(|(table, column)| is_column_name(name, table, column));
+        let is_known = |name: &str| {
+            columns
+                .iter()
+                .any(|(table, column)| is_column_name(name, table, column))
+        };
         match self.ignored_columns.iter().find(|name| !is_known(name)) {
             Some(name) => {
-                let why =
-                    format!("--ignore-column {}: the program's tables have no such column", escape_control_chars(name));
+                let why = format!(
+                    "--ignore-column {}: the program's tables have no such column",
+                    escape_control_chars(name)
+                );
                 Err(ExamAbort(exit::USAGE, why))
             }
             None => Ok(()),
@@ -145,7 +175,11 @@ impl Examiner<'_> {
 
     /// For a primary that another group's primary replaces: its subscribers get its rows, but not its audit table.
     pub(super) async fn save_changes_of(&self, primary: &NodeName) -> Result<Vec<RowChanges>, String> {
-        self.cluster.audit(primary, sql::DATABASE)?.wait_for_subscribers().await.map_err(|why| why.to_string())?;
+        self.cluster
+            .audit(primary, sql::DATABASE)?
+            .wait_for_subscribers()
+            .await
+            .map_err(|why| why.to_string())?;
         let history = self.addresses.taps.evidence().history.clone();
         self.cluster.read_changes(primary, &history).await
     }
@@ -188,7 +222,11 @@ impl Examiner<'_> {
             Some((_, 0)) => report.add_to_pass("--check returned no rows."),
             Some((rows, count)) => {
                 report.mark_failed(
-                    &format!("--check returned {} on {new}:\n{}", count_with_noun(count, "row"), rows.join("\n")),
+                    &format!(
+                        "--check returned {} on {new}:\n{}",
+                        count_with_noun(count, "row"),
+                        rows.join("\n")
+                    ),
                     "",
                 );
                 report.metrics.check_rows = rows;

@@ -15,8 +15,16 @@ pub fn create_output_file(dir: &Path) -> io::Result<PathBuf> {
     earlier.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     earlier.sort_by_cached_key(|path| fs::metadata(path).and_then(|file| file.modified()).ok());
     // Another exam may have removed it.
-    earlier.iter().rev().skip(RETAINED_COUNT).for_each(|path| drop(fs::remove_file(path)));
-    let path = dir.join(format!("{}-{}.log", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"), std::process::id()));
+    earlier
+        .iter()
+        .rev()
+        .skip(RETAINED_COUNT)
+        .for_each(|path| drop(fs::remove_file(path)));
+    let path = dir.join(format!(
+        "{}-{}.log",
+        jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"),
+        std::process::id()
+    ));
     File::options().append(true).create(true).mode(0o600).open(&path)?;
     Ok(path)
 }

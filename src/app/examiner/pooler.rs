@@ -19,11 +19,16 @@ const POOLERS: [(&str, &str); 6] = [
 
 /// Replaces the advice of a trial that failed by connections to the wrong server, if a pooler holds connections to the lab.
 pub(super) fn adapt_advice(report: &mut TrialReport, addresses: &ExamAddresses) {
-    let (is_stale, hangs) = (report.metrics.stale_connections > 0, report.metrics.hanging_connections > 0);
+    let (is_stale, hangs) = (
+        report.metrics.stale_connections > 0,
+        report.metrics.hanging_connections > 0,
+    );
     if report.grade != Grade::Failed || !(is_stale || hangs) {
         return;
     }
-    let Some(pooler) = connected_pooler(addresses) else { return };
+    let Some(pooler) = connected_pooler(addresses) else {
+        return;
+    };
     let fix = match (pooler, report.trial) {
         ("PgBouncer", _) if is_stale => "Lower its server_lifetime, or send it RECONNECT after a switchover.",
         ("PgBouncer", Trial::Cut) => "Set its tcp_user_timeout, tcp_keepidle and server_connect_timeout.",
@@ -37,12 +42,19 @@ pub(super) fn adapt_advice(report: &mut TrialReport, addresses: &ExamAddresses) 
 
 /// Only Linux shows which process owns a connection.
 fn connected_pooler(addresses: &ExamAddresses) -> Option<&'static str> {
-    let to_lab = sockets::list_established_connections().into_iter().filter(|socket| addresses.contains(socket.peer));
+    let to_lab = sockets::list_established_connections()
+        .into_iter()
+        .filter(|socket| addresses.contains(socket.peer));
     let to_lab: Vec<String> = to_lab.map(|socket| format!("socket:[{}]", socket.inode)).collect();
     fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
         let name = fs::read_to_string(process.path().join("comm")).ok()?;
         let (_, pooler) = POOLERS.into_iter().find(|(known, _)| name.starts_with(known))?;
-        let mut files = fs::read_dir(process.path().join("fd")).ok()?.flatten().flat_map(|fd| fs::read_link(fd.path()));
-        files.any(|file| to_lab.iter().any(|socket| file.as_os_str() == socket.as_str())).then_some(pooler)
+        let mut files = fs::read_dir(process.path().join("fd"))
+            .ok()?
+            .flatten()
+            .flat_map(|fd| fs::read_link(fd.path()));
+        files
+            .any(|file| to_lab.iter().any(|socket| file.as_os_str() == socket.as_str()))
+            .then_some(pooler)
     })
 }

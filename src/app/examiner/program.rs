@@ -43,15 +43,27 @@ impl ExaminedProgram {
         variables: &[(String, String)],
         output_file: Option<&Path>,
     ) -> io::Result<Self> {
-        let mut file = output_file.map(|path| fs::File::options().append(true).create(true).open(path)).transpose()?;
+        let mut file = output_file
+            .map(|path| fs::File::options().append(true).create(true).open(path))
+            .transpose()?;
         let (reader, writer) = io::pipe()?;
         let mut command = environment::command(argv, variables, None);
         command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
         let child = command.process_group(0).spawn()?;
-        let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
+        let group = child
+            .id()
+            .and_then(|id| Pid::from_raw(id.cast_signed()))
+            .ok_or(io::ErrorKind::NotFound)?;
         let mut guard = Command::new("/bin/sh");
-        guard.args(["-c", GUARD, &group.as_raw_pid().to_string()]).process_group(0).kill_on_drop(true);
-        let guard = guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        guard
+            .args(["-c", GUARD, &group.as_raw_pid().to_string()])
+            .process_group(0)
+            .kill_on_drop(true);
+        let guard = guard
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
         let (last, output) = watch::channel(Vec::new());
         let (each, chunks) = broadcast::channel(64);
         let mut reader = pipe::Receiver::from_owned_fd(reader.into())?;
@@ -59,7 +71,9 @@ impl ExaminedProgram {
             let mut chunk = vec![0; 8 << 10];
             while let Ok(count @ 1..) = reader.read(&mut chunk).await {
                 if let Some(Err(error)) = file.as_mut().map(|file| file.write_all(&chunk[..count])) {
-                    drop(print_message(&format!("the rest of the program's output is not saved: {error}")));
+                    drop(print_message(&format!(
+                        "the rest of the program's output is not saved: {error}"
+                    )));
                     file = None;
                 }
                 drop(each.send(chunk[..count].to_vec()));
@@ -69,7 +83,13 @@ impl ExaminedProgram {
                 });
             }
         });
-        Ok(Self { child, _guard: guard, group, output, chunks })
+        Ok(Self {
+            child,
+            _guard: guard,
+            group,
+            output,
+            chunks,
+        })
     }
 
     /// Describes how the program exited, with its last output; None while it runs.
@@ -78,22 +98,34 @@ impl ExaminedProgram {
         // Until the output's end, unless a child of the program holds the pipe open.
         drop(timeout(Duration::from_millis(200), self.output.wait_for(|_| false)).await);
         let signal = || format!("by signal {}", status.signal().unwrap_or(0));
-        let how = status.code().map_or_else(signal, |code| format!("with exit code {code}"));
+        let how = status
+            .code()
+            .map_or_else(signal, |code| format!("with exit code {code}"));
         Some(format!("ended {how}.{}", self.output_tail()))
     }
 
     pub(super) fn has_succeeded(&mut self) -> bool {
-        self.child.try_wait().is_ok_and(|status| status.is_some_and(|status| status.success()))
+        self.child
+            .try_wait()
+            .is_ok_and(|status| status.is_some_and(|status| status.success()))
     }
 
     /// Its last lines, to append to a message; empty if it has printed nothing.
     pub(super) fn output_tail(&self) -> String {
         let text = String::from_utf8_lossy(&self.output.borrow()).into_owned();
-        let mut lines: Vec<String> =
-            text.lines().map(str::trim).filter(|line| !line.is_empty()).map(escape_control_chars).collect();
+        let mut lines: Vec<String> = text
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .map(escape_control_chars)
+            .collect();
         lines.dedup();
         let last = &lines[lines.len().saturating_sub(OUTPUT_TAIL.1)..];
-        if last.is_empty() { String::new() } else { format!(" It printed:\n{}", last.join("\n")) }
+        if last.is_empty() {
+            String::new()
+        } else {
+            format!(" It printed:\n{}", last.join("\n"))
+        }
     }
 
     /// The addresses that it has TCP connections to. Only Linux reports them.
@@ -103,8 +135,9 @@ impl ExaminedProgram {
         let group = |process: &Path| Some(ProcStat::parse(&fs::read_to_string(process.join("stat")).ok()?)?.group);
         let own = entries("/proc".as_ref()).filter(|process| group(&process.path()) == Some(self.group.as_raw_pid()));
         let files = own.flat_map(|process| entries(&process.path().join("fd")));
-        let files: BTreeSet<String> =
-            files.filter_map(|file| Some(fs::read_link(file.path()).ok()?.to_str()?.to_owned())).collect();
+        let files: BTreeSet<String> = files
+            .filter_map(|file| Some(fs::read_link(file.path()).ok()?.to_str()?.to_owned()))
+            .collect();
         let own = sockets::list_established_connections()
             .into_iter()
             .filter(|socket| files.contains(&format!("socket:[{}]", socket.inode)));

@@ -36,7 +36,13 @@ const LIMITS: ExamLimits = ExamLimits {
 /// Runs the trial and reports the result without the advice, since finding the fix is the exercise. A `reset` cancels it.
 pub async fn run_trial_and_report_grade(cluster: LabHandle, trial: Trial, conninfo: Vec<(String, String)>) {
     let mut states = cluster.states.clone();
-    let is_reset = async { drop(states.wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting()).await) };
+    let is_reset = async {
+        drop(
+            states
+                .wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting())
+                .await,
+        )
+    };
     let (grade, why) = tokio::select! {
         () = is_reset => return,
         tried = run_audited_trial(&cluster, trial, &conninfo) => match tried {
@@ -63,10 +69,22 @@ async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, Strin
     let first = cluster.lab().first_group().primary.clone();
     let mut addresses = ExamAddresses::open(cluster).await?;
     if let Some(programs) = setup::client_programs().filter(|programs| programs.path("psql").is_file()) {
-        let psql = programs.environment().into_iter().chain([("PSQL", programs.path("psql").into())]);
-        addresses.variables.extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
+        let psql = programs
+            .environment()
+            .into_iter()
+            .chain([("PSQL", programs.path("psql").into())]);
+        addresses
+            .variables
+            .extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
     }
-    let words = ["sh", "-c", SCRIPT, "shop", &conninfo_with_exam_addresses(conninfo, &addresses)].map(str::to_owned);
+    let words = [
+        "sh",
+        "-c",
+        SCRIPT,
+        "shop",
+        &conninfo_with_exam_addresses(conninfo, &addresses),
+    ]
+    .map(str::to_owned);
     let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS, None)?;
     let output = examiner.program.chunks.resubscribe();
     let report = tokio::select! {
@@ -101,14 +119,28 @@ async fn report_activity(cluster: &LabHandle, mut output: broadcast::Receiver<Ve
 }
 
 fn conninfo_with_exam_addresses(conninfo: &[(String, String)], addresses: &ExamAddresses) -> String {
-    let address =
-        |host: &str| addresses.address_of(&if host == PRIMARY_HOST { PRIMARY.to_owned() } else { node_variable(host) });
+    let address = |host: &str| {
+        addresses.address_of(&if host == PRIMARY_HOST {
+            PRIMARY.to_owned()
+        } else {
+            node_variable(host)
+        })
+    };
     let one = |(keyword, value): &(String, String)| {
         let each = |part: fn(SocketAddr) -> String| {
-            value.split(',').filter_map(address).map(part).collect::<Vec<_>>().join(",")
+            value
+                .split(',')
+                .filter_map(address)
+                .map(part)
+                .collect::<Vec<_>>()
+                .join(",")
         };
         match keyword.as_str() {
-            "host" => format!("host={} port={} ", each(|at| at.ip().to_string()), each(|at| at.port().to_string())),
+            "host" => format!(
+                "host={} port={} ",
+                each(|at| at.ip().to_string()),
+                each(|at| at.port().to_string())
+            ),
             _ => format!("{keyword}={value} "),
         }
     };

@@ -41,10 +41,18 @@ impl TrialRoles {
         standby_being_read: Option<&NodeName>,
     ) -> Result<Self, String> {
         let standbys: Vec<&NodeName> = standbys_of(lab, &old).into_iter().map(|node| &node.name).collect();
-        let other = lab.groups.iter().filter_map(|group| group.primary.as_ref()).find(|primary| **primary != old);
+        let other = lab
+            .groups
+            .iter()
+            .filter_map(|group| group.primary.as_ref())
+            .find(|primary| **primary != old);
         // The last one: a program that takes the first host which answers must not pass by luck.
         let last = standbys.last().copied();
-        let new = match (trial, &lab.shared.platform.no_freezer, &lab.shared.platform.direct_links) {
+        let new = match (
+            trial,
+            &lab.shared.platform.no_freezer,
+            &lab.shared.platform.direct_links,
+        ) {
             (Trial::Frozen, Some(why), _) => return Err(format!("Nodes can't be frozen here: {why}")),
             (Trial::Cut, _, Some(why)) => return Err(format!("Links can't be cut here: {why}")),
             (Trial::Cut, ..) if !cfg!(target_os = "linux") => Err("Only Linux lets replab drop packets."),
@@ -62,7 +70,11 @@ impl TrialRoles {
         } else {
             Takeover::OtherGroup
         };
-        Ok(Self { takeover, new: new.clone(), old: old.clone() })
+        Ok(Self {
+            takeover,
+            new: new.clone(),
+            old: old.clone(),
+        })
     }
 }
 
@@ -91,10 +103,18 @@ impl Examiner<'_> {
         };
         candidates.dedup();
         for trap in candidates {
-            taps.network.send_modify(|network| network.trap = Some((primary.clone(), trap)));
-            drop(timeout(self.limits.start, taps.network.subscribe().wait_for(|network| network.trap.is_none())).await);
+            taps.network
+                .send_modify(|network| network.trap = Some((primary.clone(), trap)));
+            drop(
+                timeout(
+                    self.limits.start,
+                    taps.network.subscribe().wait_for(|network| network.trap.is_none()),
+                )
+                .await,
+            );
             let mut is_triggered = false;
-            taps.network.send_modify(|network| is_triggered = network.trap.take().is_none());
+            taps.network
+                .send_modify(|network| is_triggered = network.trap.take().is_none());
             if is_triggered {
                 taps.evidence().record_trap_triggered(taps.now_ms());
                 return true;
@@ -106,7 +126,10 @@ impl Examiner<'_> {
     /// Injects the trial's fault. Returns when the cluster accepts writes again, also at the primary address.
     pub(super) async fn inject_trial_fault(&self, trial: Trial, roles: &TrialRoles) -> Result<Injected, String> {
         let (cluster, TrialRoles { old, new, .. }) = (self.cluster, roles);
-        let mut injected = Injected { missed: None, saved_changes: Vec::new() };
+        let mut injected = Injected {
+            missed: None,
+            saved_changes: Vec::new(),
+        };
         match trial {
             Trial::Crash => {
                 if roles.takeover == Takeover::Standby {
@@ -114,21 +137,25 @@ impl Examiner<'_> {
                 } else {
                     injected.saved_changes = self.save_changes_of(old).await?;
                 }
-                self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles).await?;
+                self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles)
+                    .await?;
             }
             Trial::Disconnect => self.release_held_message(),
             Trial::Frozen => {
-                self.fail_over(PowerAction::Freeze.command_for(old.clone()), DETECTION_DELAY, roles).await?;
+                self.fail_over(PowerAction::Freeze.command_for(old.clone()), DETECTION_DELAY, roles)
+                    .await?;
             }
             Trial::Cut => {
                 let isolate = LinkCommand::Inject(LinkFaultKind::Cut, LinkSelector::Of(LinkEnd::Node(old.clone())));
                 self.fail_over(isolate.into(), DETECTION_DELAY, roles).await?;
             }
             Trial::Outage => {
-                self.fail_over(PowerAction::Kill.command_for(old.clone()), self.limits.outage, roles).await?;
+                self.fail_over(PowerAction::Kill.command_for(old.clone()), self.limits.outage, roles)
+                    .await?;
             }
             Trial::Promotion => {
-                self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles).await?;
+                self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles)
+                    .await?;
             }
             Trial::Switchover => {
                 cluster.execute(HandoverCommand::Switchover(new.clone())).await?;
@@ -151,11 +178,16 @@ impl Examiner<'_> {
                 }
             }
             Trial::Restart => {
-                self.interrupt_service(PowerAction::Stop.command_for(old.clone()), DETECTION_DELAY).await?;
+                self.interrupt_service(PowerAction::Stop.command_for(old.clone()), DETECTION_DELAY)
+                    .await?;
                 cluster.execute(PowerAction::Start.command_for(old.clone())).await?;
             }
         }
-        cluster.wait_until("the primary to answer", |lab| find_node(lab, new).is_some_and(Node::is_responding)).await?;
+        cluster
+            .wait_until("the primary to answer", |lab| {
+                find_node(lab, new).is_some_and(Node::is_responding)
+            })
+            .await?;
         self.addresses.route_to_primary(&cluster.lab(), new);
         Ok(injected)
     }
@@ -170,7 +202,9 @@ impl Examiner<'_> {
         let allow = self.connection_limit_statements(primary, None).await?;
         let refuse = self.connection_limit_statements(primary, Some(0)).await?;
         self.cluster.execute(sql_command(primary, &refuse)).await?;
-        self.cluster.execute(sql_command(primary, &sql::terminate_program_sessions())).await?;
+        self.cluster
+            .execute(sql_command(primary, &sql::terminate_program_sessions()))
+            .await?;
         self.release_held_message();
         sleep(FULL_DURATION).await;
 
@@ -184,7 +218,9 @@ impl Examiner<'_> {
     async fn connection_limit_statements(&self, node: &NodeName, limit: Option<u32>) -> Result<String, String> {
         let query = sql::select_connection_limit_statements(limit);
         let statements = (self.cluster.control)(node)?.query_column(&query).await;
-        statements.map(|all| all.join("; ")).map_err(|why| format!("can't read the roles of {node}: {why}"))
+        statements
+            .map(|all| all.join("; "))
+            .map_err(|why| format!("can't read the roles of {node}: {why}"))
     }
 
     fn release_held_message(&self) {
@@ -202,10 +238,15 @@ impl Examiner<'_> {
     async fn fail_over(&self, fault: Command, after: Duration, roles: &TrialRoles) -> Result<(), String> {
         self.interrupt_service(fault, after).await?;
         if roles.takeover == Takeover::Standby {
-            self.cluster.execute(HandoverCommand::Promote(roles.new.clone())).await?;
+            self.cluster
+                .execute(HandoverCommand::Promote(roles.new.clone()))
+                .await?;
             for other in standbys_of(&self.cluster.lab(), &roles.old) {
                 // One that was ahead can't follow. It still answers reads, and `repair` rejoins it.
-                let follow = MemberCommand::Follow { standby: other.name.clone(), upstream: roles.new.clone() };
+                let follow = MemberCommand::Follow {
+                    standby: other.name.clone(),
+                    upstream: roles.new.clone(),
+                };
                 drop(self.cluster.try_execute(follow).await);
             }
         }
@@ -233,7 +274,12 @@ impl Examiner<'_> {
             };
             cluster.wait_until("all standbys to stream", is_due).await?;
             for name in standbys_matching(&cluster.lab(), needs_rejoin) {
-                cluster.execute(MemberCommand::Rejoin { node: name, method: None }).await?;
+                cluster
+                    .execute(MemberCommand::Rejoin {
+                        node: name,
+                        method: None,
+                    })
+                    .await?;
             }
         }
         let primary = network.borrow().routes[PRIMARY].clone();
@@ -244,7 +290,9 @@ impl Examiner<'_> {
 
 /// The nodes that aren't their group's primary and match the predicate.
 fn standbys_matching(lab: &Lab, predicate: impl Fn(Model, &Node) -> bool) -> Vec<NodeName> {
-    let all = lab.iter().flat_map(|group| group.group.nodes.iter().map(move |node| (group, node)));
+    let all = lab
+        .iter()
+        .flat_map(|group| group.group.nodes.iter().map(move |node| (group, node)));
     let found = all.filter(|(group, node)| group.primary.as_ref() != Some(&node.name) && predicate(*group, node));
     found.map(|(_, node)| node.name.clone()).collect()
 }

@@ -88,7 +88,10 @@ impl<'a> FrameCapture<'a> {
             adjust(&mut view);
             ui::render_page_frame(lab, &view)
         };
-        self.frames.push(self.encoder.add_frame_and_diff(&picture(self.shades[0]), || picture(self.shades[1])));
+        self.frames.push(
+            self.encoder
+                .add_frame_and_diff(&picture(self.shades[0]), || picture(self.shades[1])),
+        );
     }
 
     /// Captures the next frame, unless playback is paused.
@@ -96,14 +99,20 @@ impl<'a> FrameCapture<'a> {
         match &mut self.reading {
             Some((_, since, seen)) if lab.shared.now.ms_since(*since) <= CAPTURE_DELAY_MS => *seen = lab.clone(),
             Some(_) => {}
-            None if lab.shared.script.as_ref().is_some_and(|script| is_idle(script) || is_tracing(lab)) => {}
+            None if lab
+                .shared
+                .script
+                .as_ref()
+                .is_some_and(|script| is_idle(script) || is_tracing(lab)) => {}
             None => self.capture_frame(lab),
         }
     }
 
     /// Handles the changes that a message made. `at_next_text` gives the lab before the actions that follow a text which was passed.
     pub fn handle_lab_change(&mut self, lab: &Lab, at_next_text: impl Fn() -> Lab) {
-        let Some(script) = &lab.shared.script else { return self.assign_marks_to_next_frame(lab.shared.now) };
+        let Some(script) = &lab.shared.script else {
+            return self.assign_marks_to_next_frame(lab.shared.now);
+        };
         let reads = matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_));
         if let Some((step, _, seen)) = self.reading.take_if(|(step, ..)| !reads || *step != script.at) {
             self.add_pause_point(step, &seen);
@@ -113,8 +122,9 @@ impl<'a> FrameCapture<'a> {
             self.steps_seen = script.at;
         }
         let started = script.results.len().min(script.at);
-        let texts: Vec<usize> =
-            (self.steps_seen..started).filter(|step| script.steps.get(*step).is_some_and(Step::is_text)).collect();
+        let texts: Vec<usize> = (self.steps_seen..started)
+            .filter(|step| script.steps.get(*step).is_some_and(Step::is_text))
+            .collect();
         self.steps_seen = self.steps_seen.max(started);
         let starts_reading = reads && self.steps_seen == script.at && !script.is_fast_forwarding();
         let entries = lab.shared.journal.total_entries_written();
@@ -131,7 +141,9 @@ impl<'a> FrameCapture<'a> {
         }
         self.assign_marks_to_next_frame(lab.shared.now);
         for step in texts {
-            let early = early.as_ref().filter(|(first, _)| script.steps[*first..step].iter().all(Step::is_text));
+            let early = early
+                .as_ref()
+                .filter(|(first, _)| script.steps[*first..step].iter().all(Step::is_text));
             self.add_pause_point(step, early.map_or(lab, |(_, lab)| lab));
         }
         if starts_reading {
@@ -146,7 +158,9 @@ impl<'a> FrameCapture<'a> {
 
     /// A traced commit takes milliseconds. Once it is known, its arrows appear one by one.
     fn step_through_new_trace(&mut self, lab: &Lab) {
-        let Some(trace) = lab.shared.traces.last().filter(|_| !is_tracing(lab)) else { return };
+        let Some(trace) = lab.shared.traces.last().filter(|_| !is_tracing(lab)) else {
+            return;
+        };
         if self.last_trace.replace(trace.op) == Some(trace.op) {
             return;
         }
@@ -178,7 +192,11 @@ impl<'a> FrameCapture<'a> {
     fn add_pause_point(&mut self, step: usize, lab: &Lab) {
         let lab = lab.snapshot_at_lesson_step(step);
         if let Some(words) = current_lesson_text(&lab) {
-            self.stops.push(PausePoint { step, frame: self.frames.len(), words });
+            self.stops.push(PausePoint {
+                step,
+                frame: self.frames.len(),
+                words,
+            });
             self.slowed_events = 0;
             self.capture_frame(&lab);
         }
@@ -186,7 +204,12 @@ impl<'a> FrameCapture<'a> {
 
     /// Points all marks up to `now` at the next frame.
     fn assign_marks_to_next_frame(&mut self, now: Stamp) {
-        let new = self.index.marks.iter().skip(self.marks.len()).take_while(|mark| mark.at <= now);
+        let new = self
+            .index
+            .marks
+            .iter()
+            .skip(self.marks.len())
+            .take_while(|mark| mark.at <= now);
         self.marks.extend(new.map(|_| self.frames.len()));
     }
 
@@ -218,5 +241,8 @@ fn is_idle(script: &Script) -> bool {
 }
 
 fn is_tracing(lab: &Lab) -> bool {
-    lab.shared.traces.last().is_some_and(|trace| lab.shared.ops.contains_key(&trace.op))
+    lab.shared
+        .traces
+        .last()
+        .is_some_and(|trace| lab.shared.ops.contains_key(&trace.op))
 }

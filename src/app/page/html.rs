@@ -25,12 +25,33 @@ pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
 /// Like [`page`], laid out in the direction of the language.
 pub(in crate::app) fn page_in_language(language: &Language, title: &str, summary: &str, body: Markup) -> String {
     let mut page = Markup::with_prologue("<!DOCTYPE html>\n");
-    page.open("html", &[("lang", language), ("dir", &if language.is_right_to_left() { "rtl" } else { "ltr" })]);
+    page.open(
+        "html",
+        &[
+            ("lang", language),
+            ("dir", &if language.is_right_to_left() { "rtl" } else { "ltr" }),
+        ],
+    );
     page.open("head", &[]).empty_element("meta", &[("charset", &"utf-8")]);
-    page.empty_element("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
-    page.text_element("title", &[], title).open("style", &[]).raw(STYLE).close().close();
-    page.open("body", &[]).open("header", &[]).text_element("h1", &[("dir", &text_direction(title))], title);
-    page.open("p", &[("dir", &text_direction(summary))]).inline_markdown(summary).close().close();
+    page.empty_element(
+        "meta",
+        &[
+            ("name", &"viewport"),
+            ("content", &"width=device-width, initial-scale=1"),
+        ],
+    );
+    page.text_element("title", &[], title)
+        .open("style", &[])
+        .raw(STYLE)
+        .close()
+        .close();
+    page.open("body", &[])
+        .open("header", &[])
+        .text_element("h1", &[("dir", &text_direction(title))], title);
+    page.open("p", &[("dir", &text_direction(summary))])
+        .inline_markdown(summary)
+        .close()
+        .close();
     page.append(body);
     page.finish()
 }
@@ -54,13 +75,27 @@ pub(super) fn recording_player_markup(
         }
         texts.append(article);
     }
-    texts.open("div", &[("id", &"end"), ("hidden", &"")]).text_element("p", &[("id", &"score")], "");
-    match (host, script.and_then(|script| describe_next_shipped_lesson(&script.name))) {
-        (Host::Course { next: Some((file, title)) }, _) => {
+    texts
+        .open("div", &[("id", &"end"), ("hidden", &"")])
+        .text_element("p", &[("id", &"score")], "");
+    match (
+        host,
+        script.and_then(|script| describe_next_shipped_lesson(&script.name)),
+    ) {
+        (
+            Host::Course {
+                next: Some((file, title)),
+            },
+            _,
+        ) => {
             texts
                 .open("p", &[])
                 .text("Next lesson: ")
-                .text_element("a", &[("id", &"onward"), ("href", file), ("dir", &text_direction(title))], title)
+                .text_element(
+                    "a",
+                    &[("id", &"onward"), ("href", file), ("dir", &text_direction(title))],
+                    title,
+                )
                 .close();
         }
         (Host::File, Some(sentence)) => {
@@ -78,9 +113,11 @@ pub(super) fn recording_player_markup(
 /// The viewer's page, which receives frames and texts from the running lab.
 pub(in crate::app) fn live() -> String {
     let mut body = Markup::default();
-    body.open("nav", &[]).text_element("span", &[("id", &"state"), ("role", &"status")], "Connecting");
+    body.open("nav", &[])
+        .text_element("span", &[("id", &"state"), ("role", &"status")], "Connecting");
     body.text_element("button", &[("id", &"now"), ("hidden", &"")], "Back to now (t)");
-    body.text_element("button", &[("id", &"stuck"), ("aria-pressed", &false)], "I'm stuck").close();
+    body.text_element("button", &[("id", &"stuck"), ("aria-pressed", &false)], "I'm stuck")
+        .close();
     write_player(&mut body, Markup::default());
     write_script_element(&mut body, LIVE);
     page("replab", "", body)
@@ -88,22 +125,41 @@ pub(in crate::app) fn live() -> String {
 
 /// Wraps the script in CDATA, so that a report with a player is still valid XML.
 fn write_script_element(page: &mut Markup, start: &'static str) {
-    page.open("script", &[]).raw("//<![CDATA[\n").raw(SCREEN).raw(PLAYER).raw(start).raw("//]]>").close();
+    page.open("script", &[])
+        .raw("//<![CDATA[\n")
+        .raw(SCREEN)
+        .raw(PLAYER)
+        .raw(start)
+        .raw("//]]>")
+        .close();
 }
 
 /// The picture, the texts, the time bar, and the buttons that stay at the bottom of the window.
 fn write_player(page: &mut Markup, texts: Markup) {
     page.open("main", &[]).open("section", &[("id", &"picture")]);
-    page.text_element("div", &[("id", &"screen"), ("role", &"group"), ("aria-label", &"Lab screen")], "");
+    page.text_element(
+        "div",
+        &[("id", &"screen"), ("role", &"group"), ("aria-label", &"Lab screen")],
+        "",
+    );
     page.text_element("p", &[("id", &"act")], "").close();
-    page.open("section", &[("id", &"texts"), ("aria-label", &"Lesson"), ("aria-live", &"polite")])
-        .append(texts)
-        .close();
+    page.open(
+        "section",
+        &[("id", &"texts"), ("aria-label", &"Lesson"), ("aria-live", &"polite")],
+    )
+    .append(texts)
+    .close();
     write_time_controls(page);
     page.open("section", &[("id", &"steps"), ("aria-label", &"Texts")]);
-    page.text_element("button", &[("id", &"back"), ("title", &"Previous text: key Backspace")], "◀ Back");
+    page.text_element(
+        "button",
+        &[("id", &"back"), ("title", &"Previous text: key Backspace")],
+        "◀ Back",
+    );
     page.text_element("button", &[("id", &"on"), ("title", &"Key Space")], "Continue");
-    page.text_element("button", &[("id", &"next"), ("title", &"Next text: key n")], "Next ▶").close().close();
+    page.text_element("button", &[("id", &"next"), ("title", &"Next text: key n")], "Next ▶")
+        .close()
+        .close();
 }
 
 fn write_time_controls(page: &mut Markup) {
@@ -111,16 +167,28 @@ fn write_time_controls(page: &mut Markup) {
     page.open("div", &[("id", &"line")]);
     page.empty_element(
         "input",
-        &[("type", &"range"), ("id", &"bar"), ("min", &0), ("value", &0), ("aria-label", &"Time")],
+        &[
+            ("type", &"range"),
+            ("id", &"bar"),
+            ("min", &0),
+            ("value", &0),
+            ("aria-label", &"Time"),
+        ],
     );
     page.text_element("div", &[("id", &"marks")], "").close();
     page.open("div", &[("id", &"controls")]);
-    for (id, key, label, text) in
-        [("play", "Space", "Play", "▶ Play"), ("slower", "<", "Slower", "Slower"), ("faster", ">", "Faster", "Faster")]
-    {
+    for (id, key, label, text) in [
+        ("play", "Space", "Play", "▶ Play"),
+        ("slower", "<", "Slower", "Slower"),
+        ("faster", ">", "Faster", "Faster"),
+    ] {
         page.text_element(
             "button",
-            &[("id", &id), ("aria-label", &label), ("title", &format!("{label}: key {key}"))],
+            &[
+                ("id", &id),
+                ("aria-label", &label),
+                ("title", &format!("{label}: key {key}")),
+            ],
             text,
         );
     }
@@ -131,9 +199,20 @@ fn write_time_controls(page: &mut Markup) {
 /// The text of a step. Only the reveal marks the correct choice, because viewers receive the question earlier.
 pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
     let mut page = Markup::default();
-    page.open("article", &[("data-step", &step), ("data-kind", &words.kind), ("dir", &text_direction(&words.text))]);
+    page.open(
+        "article",
+        &[
+            ("data-step", &step),
+            ("data-kind", &words.kind),
+            ("dir", &text_direction(&words.text)),
+        ],
+    );
     if let Some((question, right)) = words.answers {
-        page.text_element("p", &[("class", &"verdict"), ("data-of", &question), ("data-right", &right)], "");
+        page.text_element(
+            "p",
+            &[("class", &"verdict"), ("data-of", &question), ("data-right", &right)],
+            "",
+        );
     }
     page.block_markdown(&words.text);
     if let Some(question) = &words.question {
@@ -141,7 +220,11 @@ pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
     }
     page.open("ul", &[("class", &"figures"), ("aria-live", &"off")]);
     for (at, metric) in words.metrics.iter().enumerate() {
-        page.text_element("li", &[("class", &if words.losses.contains(&at) { "loss" } else { "" })], metric);
+        page.text_element(
+            "li",
+            &[("class", &if words.losses.contains(&at) { "loss" } else { "" })],
+            metric,
+        );
     }
     page.close();
     for one in &words.sql {
@@ -154,11 +237,23 @@ pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
 pub(in crate::app) fn write_poll(page: &mut Markup, poll: &Poll) {
     let total = poll.total();
     page.open("table", &[("class", &"votes")]).open("tr", &[]);
-    page.text_element("th", &[("colspan", &3), ("dir", &"ltr")], &count_with_noun(total as u64, "vote")).close();
+    page.text_element(
+        "th",
+        &[("colspan", &3), ("dir", &"ltr")],
+        &count_with_noun(total as u64, "vote"),
+    )
+    .close();
     for (text, votes, is_right) in poll.choices() {
-        page.open("tr", &[]).open("td", &[]).inline_markdown(text).text(if is_right { " ✔" } else { "" }).close();
-        page.open("td", &[]).text_element("meter", &[("value", &votes), ("max", &total)], "").close();
-        page.text_element("td", &[("class", &"end")], &votes.to_string()).close();
+        page.open("tr", &[])
+            .open("td", &[])
+            .inline_markdown(text)
+            .text(if is_right { " ✔" } else { "" })
+            .close();
+        page.open("td", &[])
+            .text_element("meter", &[("value", &votes), ("max", &total)], "")
+            .close();
+        page.text_element("td", &[("class", &"end")], &votes.to_string())
+            .close();
     }
     page.close();
 }
@@ -167,10 +262,17 @@ pub(in crate::app) fn write_poll(page: &mut Markup, poll: &Poll) {
 fn write_transcript(page: &mut Markup, script: &Script, text_step: usize) {
     let mut entries = script.transcript_of_text(text_step).peekable();
     let Some(first) = entries.peek() else { return };
-    let caption = if first.step < text_step { "Before this, in the shell" } else { "In the shell" };
-    page.open("figure", &[("class", &"transcript")]).text_element("figcaption", &[], caption);
+    let caption = if first.step < text_step {
+        "Before this, in the shell"
+    } else {
+        "In the shell"
+    };
+    page.open("figure", &[("class", &"transcript")])
+        .text_element("figcaption", &[], caption);
     for entry in entries {
-        page.open("pre", &[]).text_element("kbd", &[], &format!("{}$ {}", entry.node, entry.script)).close();
+        page.open("pre", &[])
+            .text_element("kbd", &[], &format!("{}$ {}", entry.node, entry.script))
+            .close();
         if !entry.output.is_empty() {
             page.open("pre", &[]).text_element("samp", &[], &entry.output).close();
         }
@@ -179,7 +281,11 @@ fn write_transcript(page: &mut Markup, script: &Script, text_step: usize) {
 }
 
 fn write_related_recipes(page: &mut Markup, script: &Script, text_step: usize) {
-    let names = script.steps.get(text_step).into_iter().flat_map(|step| &step.related_recipes);
+    let names = script
+        .steps
+        .get(text_step)
+        .into_iter()
+        .flat_map(|step| &step.related_recipes);
     for recipe in names.filter_map(|name| Recipe::shipped(name)) {
         page.open("details", &[])
             .text_element("summary", &[], &recipe.title)
@@ -190,16 +296,28 @@ fn write_related_recipes(page: &mut Markup, script: &Script, text_step: usize) {
 
 /// Each stays folded until the reader asks for it.
 fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize) {
-    if script.steps.get(task_step).is_none_or(|step| step.kind_name() != "task") {
+    if script
+        .steps
+        .get(task_step)
+        .is_none_or(|step| step.kind_name() != "task")
+    {
         return;
     }
     let (hints, solution) = script.hints_and_solution(task_step);
     for (number, hint) in (1..).zip(hints) {
-        page.open("details", &[]).text_element("summary", &[], &format!("Hint {number}")).block_markdown(hint).close();
+        page.open("details", &[])
+            .text_element("summary", &[], &format!("Hint {number}"))
+            .block_markdown(hint)
+            .close();
     }
-    let commands: Vec<String> = solution.iter().flat_map(Step::commands).map(Command::as_typed).collect();
+    let commands: Vec<String> = solution
+        .iter()
+        .flat_map(Step::commands)
+        .map(Command::as_typed)
+        .collect();
     if !commands.is_empty() {
-        page.open("details", &[("class", &"solution")]).text_element("summary", &[], "A solution");
+        page.open("details", &[("class", &"solution")])
+            .text_element("summary", &[], "A solution");
         page.text_element("pre", &[], &commands.join("\n")).close();
     }
 }
@@ -207,13 +325,19 @@ fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize
 fn write_quiz_choices(page: &mut Markup, question: &QuizQuestion) {
     page.open("ol", &[("class", &"choices")]);
     for choice in &question.choices {
-        page.open("li", &[]).open("button", &[]).inline_markdown(choice).close().close();
+        page.open("li", &[])
+            .open("button", &[])
+            .inline_markdown(choice)
+            .close()
+            .close();
     }
     page.close();
 }
 
 fn write_executed_sql(page: &mut Markup, ran: &ExecutedSql) {
-    page.open("div", &[("class", &"sql")]).text_element("pre", &[], &ran.statement).open("dl", &[]);
+    page.open("div", &[("class", &"sql")])
+        .text_element("pre", &[], &ran.statement)
+        .open("dl", &[]);
     for (node, answer, is_error) in &ran.answers {
         page.text_element("dt", &[], node);
         page.text_element("dd", &[("class", &if *is_error { "error" } else { "rows" })], answer);

@@ -48,7 +48,11 @@ pub(super) fn open(path: &Path) -> io::Result<Content> {
         [0xfe, 0xff, ..] | [0, 1..0x80, ..] => Encoding::Utf16(u16::from_be_bytes),
         _ => Encoding::Bytes,
     };
-    Ok(Content::Sql(Lines { stream, encoding, is_at_start: true }))
+    Ok(Content::Sql(Lines {
+        stream,
+        encoding,
+        is_at_start: true,
+    }))
 }
 
 /// Reads a tar archive to its end, because pg_restore never returns from one that is cut inside a member.

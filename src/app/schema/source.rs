@@ -40,7 +40,12 @@ impl Script {
             |(of, since): &(&str, u32)| *of == major && minor.parse().is_ok_and(|minor: u32| minor < *since);
         let knows_restrict = !RESTRICT_SINCE.iter().any(is_too_old);
 
-        let mut writer = Writer { script: Self::default(), written_lines: 0, knows_restrict, output };
+        let mut writer = Writer {
+            script: Self::default(),
+            written_lines: 0,
+            knows_restrict,
+            output,
+        };
         writer.append_file(path, lines, 0)?;
         Ok(writer.script)
     }
@@ -49,13 +54,24 @@ impl Script {
     pub fn of_archive(name: String, sql: &[u8]) -> Self {
         let mut roles = Roles::default();
         Scanner::default().scan(sql, true, &mut roles);
-        Self { origins: vec![Origin { script_line: 1, file: name, file_line: 1 }], roles }
+        Self {
+            origins: vec![Origin {
+                script_line: 1,
+                file: name,
+                file_line: 1,
+            }],
+            roles,
+        }
     }
 
     /// `FILE:LINE` for a line of the script.
     pub fn locate(&self, script_line: usize) -> Option<String> {
         let origin = self.origins.iter().rfind(|origin| origin.script_line <= script_line)?;
-        Some(format!("{}:{}", origin.file, origin.file_line + script_line - origin.script_line))
+        Some(format!(
+            "{}:{}",
+            origin.file,
+            origin.file_line + script_line - origin.script_line
+        ))
     }
 }
 
@@ -93,10 +109,17 @@ impl Writer<'_> {
             // An unfinished statement is scanned again, so the part must at least double.
             let wanted = PART_BYTES.max(2 * text.len());
             while has_more && text.len() < wanted {
-                has_more = lines.append_next(&mut text).map_err(|error| input::describe_read_error(path, &error))?;
+                has_more = lines
+                    .append_next(&mut text)
+                    .map_err(|error| input::describe_read_error(path, &error))?;
             }
             let complete = scanner.scan(&text, !has_more, &mut self.script.roles);
-            let part = Part { path, lines_before, depth, text: &text[..complete.length] };
+            let part = Part {
+                path,
+                lines_before,
+                depth,
+                text: &text[..complete.length],
+            };
             self.append_part(part, &complete)?;
             lines_before += count_lines(part.text);
             text.drain(..complete.length);
@@ -119,7 +142,9 @@ impl Writer<'_> {
         let mut copied = 0;
         for (range, directive) in &scanned.directives {
             // A meta-command may stand inside a statement that has a directive too.
-            let Some(before) = part.text.get(copied..range.start) else { continue };
+            let Some(before) = part.text.get(copied..range.start) else {
+                continue;
+            };
             self.append(before)?;
             copied = range.end;
 
@@ -129,7 +154,10 @@ impl Writer<'_> {
                 Directive::Restrict | Directive::NoTransactionTimeout => {
                     self.append(&b"\n".repeat(count_lines(text)))?;
                 }
-                Directive::Include { path: name, is_relative } => {
+                Directive::Include {
+                    path: name,
+                    is_relative,
+                } => {
                     let folder = if *is_relative { part.path.parent() } else { None };
                     let line = part.lines_before + count_lines(&part.text[..range.start]) + 1;
                     self.include(&folder.unwrap_or(Path::new("")).join(name), part, line)?;
@@ -166,7 +194,11 @@ impl Writer<'_> {
 
     fn continue_with(&mut self, path: &Path, file_line: usize) {
         let file = path.display().to_string();
-        self.script.origins.push(Origin { script_line: self.written_lines + 1, file, file_line });
+        self.script.origins.push(Origin {
+            script_line: self.written_lines + 1,
+            file,
+            file_line,
+        });
     }
 }
 

@@ -17,12 +17,19 @@ const OPEN_FILES: u64 = 1024;
 
 /// Bytes that must be free for a lab whose writer stops below this floor.
 pub fn required_free_bytes(min_free_bytes: u64) -> u64 {
-    MIN_FREE_BYTES.max(if min_free_bytes == 0 { 0 } else { min_free_bytes + LAB_BYTES })
+    MIN_FREE_BYTES.max(if min_free_bytes == 0 {
+        0
+    } else {
+        min_free_bytes + LAB_BYTES
+    })
 }
 
 /// Refuses a disk with too little free space, including one where the writer would stop immediately.
 pub fn check_disk_space(path: &Path, min_free_bytes: u64) -> Result<()> {
-    let Some(free) = free_bytes(path).ok().filter(|free| *free < required_free_bytes(min_free_bytes)) else {
+    let Some(free) = free_bytes(path)
+        .ok()
+        .filter(|free| *free < required_free_bytes(min_free_bytes))
+    else {
         return Ok(());
     };
     let mb = |bytes: u64| bytes / 1_000_000;
@@ -32,7 +39,10 @@ pub fn check_disk_space(path: &Path, min_free_bytes: u64) -> Result<()> {
         mb(required_free_bytes(min_free_bytes))
     );
     if free >= MIN_FREE_BYTES {
-        why += &format!(", and the writer is paused while less than {} MB are free (--disk-floor)", mb(min_free_bytes));
+        why += &format!(
+            ", and the writer is paused while less than {} MB are free (--disk-floor)",
+            mb(min_free_bytes)
+        );
         hint += &format!("; or --disk-floor {}MB", (free - LAB_BYTES) / 2 / MIB);
     }
     Err(RuntimeError::new("create a lab", why).with_hint(hint))
@@ -52,8 +62,13 @@ pub fn check_dir_writable(dir: &Path, env_variable: &str) -> Result<()> {
     written.map_err(|err| RuntimeError {
         what: format!("write to {}", dir.display()),
         // Without the temporary file's name, which means nothing to the user.
-        why: err.get_ref().and_then(|inner| inner.source()).map_or(err.to_string(), ToString::to_string),
-        hint: Some(format!("make it writable, or choose another directory: {env_variable}=DIR")),
+        why: err
+            .get_ref()
+            .and_then(|inner| inner.source())
+            .map_or(err.to_string(), ToString::to_string),
+        hint: Some(format!(
+            "make it writable, or choose another directory: {env_variable}=DIR"
+        )),
     })
 }
 
@@ -66,21 +81,39 @@ struct ResourceLimit {
 
 /// Servers inherit all of these. replab itself needs the most open files: connections, relays, logs.
 const LIMITS: [ResourceLimit; 4] = [
-    ResourceLimit { resource: Resource::Nofile, what: "open files", min: 256, raise: "ulimit -n 1024" },
-    ResourceLimit { resource: Resource::Nproc, what: "user processes", min: 256, raise: "ulimit -u 4096" },
+    ResourceLimit {
+        resource: Resource::Nofile,
+        what: "open files",
+        min: 256,
+        raise: "ulimit -n 1024",
+    },
+    ResourceLimit {
+        resource: Resource::Nproc,
+        what: "user processes",
+        min: 256,
+        raise: "ulimit -u 4096",
+    },
     ResourceLimit {
         resource: Resource::Fsize,
         what: "file size in bytes",
         min: 256 * MIB,
         raise: "ulimit -f unlimited",
     },
-    ResourceLimit { resource: Resource::As, what: "memory in bytes", min: 2048 * MIB, raise: "ulimit -v unlimited" },
+    ResourceLimit {
+        resource: Resource::As,
+        what: "memory in bytes",
+        min: 2048 * MIB,
+        raise: "ulimit -v unlimited",
+    },
 ];
 
 /// The limit with its soft value raised to `OPEN_FILES`, as far as the hard value allows. None means unlimited.
 fn raised_open_files_limit(limit: Rlimit) -> Rlimit {
     let target = limit.maximum.map_or(OPEN_FILES, |hard| hard.min(OPEN_FILES));
-    Rlimit { current: limit.current.map(|soft| soft.max(target)), ..limit }
+    Rlimit {
+        current: limit.current.map(|soft| soft.max(target)),
+        ..limit
+    }
 }
 
 /// Raises the soft limit on open files, then refuses limits too low for a lab.
@@ -89,9 +122,15 @@ pub fn raise_and_check_rlimits(servers_are_processes: bool) -> Result<()> {
     if let Err(error) = setrlimit(Resource::Nofile, raised_open_files_limit(getrlimit(Resource::Nofile))) {
         tracing::warn!(%error, "the limit on open files could not be raised");
     }
-    let ours = if servers_are_processes { &LIMITS[..] } else { &LIMITS[..1] };
+    let ours = if servers_are_processes {
+        &LIMITS[..]
+    } else {
+        &LIMITS[..1]
+    };
     let low = |limit: &&ResourceLimit| getrlimit(limit.resource).current.is_some_and(|now| now < limit.min);
-    let Some(limit) = ours.iter().find(low) else { return Ok(()) };
+    let Some(limit) = ours.iter().find(low) else {
+        return Ok(());
+    };
     let now = getrlimit(limit.resource).current.unwrap_or_default();
     let why = format!("the limit on {} is {now}, and a lab needs {}", limit.what, limit.min);
     Err(RuntimeError::new("create a lab", why).with_hint(format!("raise it before starting replab: {}", limit.raise)))
@@ -104,7 +143,11 @@ mod tests {
     #[test]
     fn required_space_is_lab_size_plus_disk_floor() {
         assert_eq!(
-            (required_free_bytes(0), required_free_bytes(100 * MIB), required_free_bytes(1024 * MIB)),
+            (
+                required_free_bytes(0),
+                required_free_bytes(100 * MIB),
+                required_free_bytes(1024 * MIB)
+            ),
             (MIN_FREE_BYTES, MIN_FREE_BYTES, 1280 * MIB)
         );
         let dir = tempfile::tempdir().expect("a directory");
@@ -115,14 +158,21 @@ mod tests {
         );
         let why = check_disk_space(dir.path(), free).expect_err("the writer would be paused");
         assert!(why.why.contains("the writer is paused while less than"), "{why}");
-        assert!(why.hint.is_some_and(|hint| hint.contains("or --disk-floor ")), "the hint has a fix");
+        assert!(
+            why.hint.is_some_and(|hint| hint.contains("or --disk-floor ")),
+            "the hint has a fix"
+        );
     }
 
     #[test]
     fn writability_is_checked_by_writing() {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(check_dir_writable(&dir.path().join("not/there/yet"), "X").is_ok());
-        assert_eq!(std::fs::read_dir(dir.path()).expect("read").count(), 0, "nothing is left");
+        assert_eq!(
+            std::fs::read_dir(dir.path()).expect("read").count(),
+            0,
+            "nothing is left"
+        );
         let file = dir.path().join("file");
         std::fs::write(&file, "").expect("written");
         let why = check_dir_writable(&file.join("below"), "XDG_STATE_HOME").expect_err("not a directory");
@@ -137,7 +187,13 @@ mod tests {
             (Some(4096), Some(8192), Some(4096)),
             (None, None, None),
         ] {
-            assert_eq!(raised_open_files_limit(Rlimit { current, maximum }), Rlimit { current: expected, maximum });
+            assert_eq!(
+                raised_open_files_limit(Rlimit { current, maximum }),
+                Rlimit {
+                    current: expected,
+                    maximum
+                }
+            );
         }
     }
 }

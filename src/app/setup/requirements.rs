@@ -81,18 +81,30 @@ impl<'a> Requirements<'a> {
     }
 
     pub fn version_requirement(&self) -> VersionRequirement {
-        VersionRequirement { exact: self.common.postgres, minimum: self.needs.min_version }
+        VersionRequirement {
+            exact: self.common.postgres,
+            minimum: self.needs.min_version,
+        }
     }
 
     /// The image to look for.
     pub fn image_choice(&self) -> ImageChoice {
-        let major = self.common.postgres.unwrap_or_else(|| POSTGRES.max(self.needs.min_version.unwrap_or(POSTGRES)));
-        ImageChoice { explicit: self.common.image.clone(), major }
+        let major = self
+            .common
+            .postgres
+            .unwrap_or_else(|| POSTGRES.max(self.needs.min_version.unwrap_or(POSTGRES)));
+        ImageChoice {
+            explicit: self.common.image.clone(),
+            major,
+        }
     }
 
     /// The local image, if any. Rejects one with an unsuitable version.
     pub async fn local_image(&self, engine: &Engine) -> runtime::Result<Option<Image>> {
-        docker::find_image(engine, &self.image_choice()).await?.map(|image| self.validate_image(image)).transpose()
+        docker::find_image(engine, &self.image_choice())
+            .await?
+            .map(|image| self.validate_image(image))
+            .transpose()
     }
 
     /// Rejects an image with an unsuitable version.
@@ -104,9 +116,14 @@ impl<'a> Requirements<'a> {
                 format!("it has PostgreSQL {major}, and --postgres {exact} asks for {exact}"),
                 format!("omit --image, or name an image of PostgreSQL {exact}"),
             ),
-            VersionRequirement { minimum: min_version, .. } => (
+            VersionRequirement {
+                minimum: min_version, ..
+            } => (
                 format!("it has PostgreSQL {major}, which is too old for the lesson"),
-                format!("name an image of PostgreSQL {} or newer", min_version.unwrap_or_default()),
+                format!(
+                    "name an image of PostgreSQL {} or newer",
+                    min_version.unwrap_or_default()
+                ),
             ),
         };
         Err(RuntimeError::new(format!("use image {name}"), why).with_hint(hint))
@@ -151,7 +168,13 @@ mod tests {
         postgres: Option<u32>,
     ) -> GlobalOptions {
         let (image, pg_bin) = (image.map(str::to_owned), pg_bin.map(Into::into));
-        GlobalOptions { runtime, image, pg_bin, postgres, ..GlobalOptions::default() }
+        GlobalOptions {
+            runtime,
+            image,
+            pg_bin,
+            postgres,
+            ..GlobalOptions::default()
+        }
     }
 
     #[test]
@@ -166,23 +189,40 @@ mod tests {
         ] {
             let common = common(runtime, image, pg_bin, Some(18));
             let required = Requirements::from_options(&common, RuntimeNeeds::default()).expect("no contradiction");
-            assert_eq!((required.allows_docker(), required.allows_process_runtime()), (docker, process), "{common:?}");
+            assert_eq!(
+                (required.allows_docker(), required.allows_process_runtime()),
+                (docker, process),
+                "{common:?}"
+            );
         }
-        for (runtime, image, pg_bin) in
-            [(Auto, Some("x"), Some("/x")), (Process, Some("x"), None), (Docker, None, Some("/x"))]
-        {
+        for (runtime, image, pg_bin) in [
+            (Auto, Some("x"), Some("/x")),
+            (Process, Some("x"), None),
+            (Docker, None, Some("/x")),
+        ] {
             let common = common(runtime, image, pg_bin, None);
             let why = Requirements::from_options(&common, RuntimeNeeds::default()).expect_err("contradictory options");
-            assert!(why.is::<UsageError>() && why.to_string().contains("use only one of them"), "{why}");
+            assert!(
+                why.is::<UsageError>() && why.to_string().contains("use only one of them"),
+                "{why}"
+            );
         }
     }
 
     #[test]
     fn explicit_version_is_used_or_rejected() {
-        let min_version = |min_version| RuntimeNeeds { min_version: Some(min_version), ..RuntimeNeeds::default() };
+        let min_version = |min_version| RuntimeNeeds {
+            min_version: Some(min_version),
+            ..RuntimeNeeds::default()
+        };
         let named = common(RuntimeChoice::Auto, None, None, Some(17));
-        let why = Requirements::from_options(&named, min_version(18)).expect_err("too old").to_string();
-        assert!(why.contains("needs PostgreSQL 18") && why.contains("--postgres 18"), "{why}");
+        let why = Requirements::from_options(&named, min_version(18))
+            .expect_err("too old")
+            .to_string();
+        assert!(
+            why.contains("needs PostgreSQL 18") && why.contains("--postgres 18"),
+            "{why}"
+        );
         let old = common(RuntimeChoice::Auto, None, None, Some(14));
         assert!(
             Requirements::from_options(&old, RuntimeNeeds::default())
@@ -192,14 +232,26 @@ mod tests {
         );
         let open = common(RuntimeChoice::Auto, None, None, None);
         let major = |min_version| {
-            Requirements::from_options(&open, RuntimeNeeds { min_version, ..RuntimeNeeds::default() })
+            Requirements::from_options(
+                &open,
+                RuntimeNeeds {
+                    min_version,
+                    ..RuntimeNeeds::default()
+                },
+            )
+            .expect("no contradiction")
+            .image_choice()
+            .major
+        };
+        assert_eq!(
+            (major(None), major(Some(15)), major(Some(POSTGRES + 1))),
+            (POSTGRES, POSTGRES, POSTGRES + 1)
+        );
+        assert_eq!(
+            Requirements::from_options(&named, min_version(16))
                 .expect("no contradiction")
                 .image_choice()
-                .major
-        };
-        assert_eq!((major(None), major(Some(15)), major(Some(POSTGRES + 1))), (POSTGRES, POSTGRES, POSTGRES + 1));
-        assert_eq!(
-            Requirements::from_options(&named, min_version(16)).expect("no contradiction").image_choice().major,
+                .major,
             17
         );
     }

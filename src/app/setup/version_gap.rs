@@ -23,7 +23,10 @@ impl VersionGap {
         let required = Requirements::from_options(common, RuntimeNeeds::default()).ok()?;
         let minimums: BTreeSet<u32> = lessons.iter().filter_map(min_major).collect();
         let newer_than = |major: u32, hint: &str| {
-            minimums.iter().find(|minimum| **minimum > major).map(|&from| Self { from, hint: hint.to_owned() })
+            minimums.iter().find(|minimum| **minimum > major).map(|&from| Self {
+                from,
+                hint: hint.to_owned(),
+            })
         };
         if let Some(named) = common.postgres {
             return newer_than(named, "omit --postgres, or name a newer version");
@@ -31,15 +34,26 @@ impl VersionGap {
         if let Some(engine) = engine.filter(|_| required.allows_docker()) {
             // Unless an image is named, the lab pulls or builds the one that it needs.
             common.image.as_ref()?;
-            return newer_than(required.local_image(engine).await.ok()??.major, "omit --image, or name a newer image");
+            return newer_than(
+                required.local_image(engine).await.ok()??.major,
+                "omit --image, or name a newer image",
+            );
         }
         let dirs = xdg_base_dirs().ok().filter(|_| required.allows_process_runtime())?;
         let find = |min_version| {
-            let needs = RuntimeNeeds { min_version, ..RuntimeNeeds::default() };
+            let needs = RuntimeNeeds {
+                min_version,
+                ..RuntimeNeeds::default()
+            };
             find_local_programs(&Requirements { common, needs }, &dirs)
         };
         find(None).ok()?;
-        minimums.iter().find_map(|&from| Some(Self { from, hint: find(Some(from)).err()?.hint? }))
+        minimums.iter().find_map(|&from| {
+            Some(Self {
+                from,
+                hint: find(Some(from)).err()?.hint?,
+            })
+        })
     }
 
     /// Like [`Self::find`], but connects to the engine itself.
@@ -64,8 +78,12 @@ impl VersionGap {
     pub fn numbers_by_version(&self, lessons: &[Scenario]) -> String {
         let majors: BTreeSet<u32> = lessons.iter().filter_map(|lesson| self.missing_major(lesson)).collect();
         let part = |major: u32| {
-            let needing = lessons.iter().filter(|lesson| self.missing_major(lesson) == Some(major));
-            let numbers: Vec<&str> = needing.filter_map(|lesson| lesson.script.file_stem().split('-').next()).collect();
+            let needing = lessons
+                .iter()
+                .filter(|lesson| self.missing_major(lesson) == Some(major));
+            let numbers: Vec<&str> = needing
+                .filter_map(|lesson| lesson.script.file_stem().split('-').next())
+                .collect();
             format!("version {major} for {}", numbers.join(", "))
         };
         majors.into_iter().map(part).collect::<Vec<_>>().join("; ")

@@ -77,11 +77,19 @@ impl Audience {
         if self.lab != lab.shared.lab {
             let earlier_polls = self.polls();
             let (plan, pairs) = (std::mem::take(&mut self.plan), std::mem::take(&mut self.pairs));
-            *self = Self { plan, lab: lab.shared.lab.clone(), earlier_polls, pairs, ..Self::default() };
+            *self = Self {
+                plan,
+                lab: lab.shared.lab.clone(),
+                earlier_polls,
+                pairs,
+                ..Self::default()
+            };
             if let Some(script) = lab.shared.lesson() {
                 let question = |at: usize| Some((at, script.question_at_step(at)?.clone()));
                 script.file_stem().clone_into(&mut self.lesson);
-                self.texts = (0..script.steps.len()).map(|at| script.page_number_of_step(at)).collect();
+                self.texts = (0..script.steps.len())
+                    .map(|at| script.page_number_of_step(at))
+                    .collect();
                 self.questions = (0..script.steps.len()).filter_map(question).collect();
             }
         }
@@ -92,20 +100,33 @@ impl Audience {
 
     /// Returns the response body, which is empty except for a pair. None if the message is rejected.
     pub(super) fn handle_message(&mut self, message: AudienceMessage) -> Option<String> {
-        let AudienceMessage { sender, feedback, wants_plan } = message;
+        let AudienceMessage {
+            sender,
+            feedback,
+            wants_plan,
+        } = message;
         let keep =
             |all: &mut BTreeMap<u32, usize>, value| (all.len() < MAX_PARTICIPANTS).then(|| all.insert(sender, value));
         match feedback {
             Feedback::Vote { step, choice } => {
-                self.open_question.filter(|(asked, choices)| *asked == step && choice < *choices)?;
+                self.open_question
+                    .filter(|(asked, choices)| *asked == step && choice < *choices)?;
                 keep(self.votes.entry(step).or_default(), choice)?
             }
             Feedback::Stuck(Some(step)) => keep(&mut self.stuck, self.texts.get(step).copied().unwrap_or(0))?,
             Feedback::Stuck(None) => self.stuck.remove(&sender),
             Feedback::Pair(pair) => {
                 let number = self.update_pair(sender, pair)?;
-                let reply = PairReply { number, plan: self.plan.clone(), current: self.lesson.clone() };
-                return if wants_plan { serde_json::to_string(&reply).ok() } else { Some(number.to_string()) };
+                let reply = PairReply {
+                    number,
+                    plan: self.plan.clone(),
+                    current: self.lesson.clone(),
+                };
+                return if wants_plan {
+                    serde_json::to_string(&reply).ok()
+                } else {
+                    Some(number.to_string())
+                };
             }
         };
         Some(String::new())
@@ -113,14 +134,22 @@ impl Audience {
 
     /// Returns the pair's number; None if the list is full.
     fn update_pair(&mut self, sender: u32, report: PairProgress) -> Option<usize> {
-        let at = self.pairs.iter().position(|(other, ..)| *other == sender).unwrap_or(self.pairs.len());
+        let at = self
+            .pairs
+            .iter()
+            .position(|(other, ..)| *other == sender)
+            .unwrap_or(self.pairs.len());
         if at == self.pairs.len() && at < MAX_PARTICIPANTS {
             self.pairs.push((sender, Instant::now(), PairProgress::default()));
         }
         let (_, seen, pair) = self.pairs.get_mut(at)?;
         let mut results = std::mem::take(&mut pair.results);
         if report.reached > 0 {
-            let result = PairProgress { is_stuck: false, is_away: false, ..report.clone() };
+            let result = PairProgress {
+                is_stuck: false,
+                is_away: false,
+                ..report.clone()
+            };
             match results.iter().position(|kept| kept.lesson == result.lesson) {
                 Some(kept) if !results[kept].is_better_than(&result) => results[kept] = result,
                 None if results.len() < MAX_RESULTS => results.push(result),
@@ -134,7 +163,13 @@ impl Audience {
     /// Every question that got votes, in order, each with its lesson.
     fn polls(&self) -> Vec<(String, Poll)> {
         let current = self.votes.iter().filter_map(|(step, votes)| {
-            Some((self.lesson.clone(), Poll { question: self.questions.get(step)?.clone(), votes: counted(votes) }))
+            Some((
+                self.lesson.clone(),
+                Poll {
+                    question: self.questions.get(step)?.clone(),
+                    votes: counted(votes),
+                },
+            ))
         });
         self.earlier_polls.iter().cloned().chain(current).collect()
     }
@@ -144,7 +179,12 @@ impl Audience {
         let mut lines = Vec::new();
         for polls in self.polls().chunk_by(|a, b| a.0 == b.0) {
             lines.push(format!("Votes in {}", polls[0].0));
-            lines.extend(polls.iter().flat_map(|(_, poll)| poll.summary_lines()).map(|line| format!("  {line}")));
+            lines.extend(
+                polls
+                    .iter()
+                    .flat_map(|(_, poll)| poll.summary_lines())
+                    .map(|line| format!("  {line}")),
+            );
         }
         lines.extend((!self.pairs.is_empty()).then(|| "Pairs".to_owned()));
         lines.extend(self.class_status().pair_lines().map(|line| format!("  {line}")));
@@ -159,7 +199,10 @@ impl Audience {
             pairs: self
                 .pairs
                 .iter()
-                .map(|(_, at, pair)| PairProgress { is_away: at.elapsed() > AWAY_TIMEOUT, ..pair.clone() })
+                .map(|(_, at, pair)| PairProgress {
+                    is_away: at.elapsed() > AWAY_TIMEOUT,
+                    ..pair.clone()
+                })
                 .collect(),
             ..ClassStatus::default()
         }

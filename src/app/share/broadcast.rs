@@ -71,7 +71,12 @@ impl Broadcast {
     pub(super) fn new() -> Self {
         let views = SHADES.map(|shade| export_view(Medium::Page, SIZE, shade));
         let encoder = Animation::new(SHADES.map(|shade| export_view(Medium::Page, SIZE, shade).theme));
-        Self { views, encoder, labs: 0, sent: SentState::default() }
+        Self {
+            views,
+            encoder,
+            labs: 0,
+            sent: SentState::default(),
+        }
     }
 
     pub(super) fn mirror_presenter_focus(&mut self, presenter: &View) {
@@ -89,7 +94,11 @@ impl Broadcast {
         let (is_keyframe, mut event) = (is_new || events.is_full(), BroadcastEvent::default());
         if is_keyframe {
             self.labs += usize::from(is_new);
-            self.sent = SentState { lab: lab.shared.lab.clone(), marks: marks.len(), ..SentState::default() };
+            self.sent = SentState {
+                lab: lab.shared.lab.clone(),
+                marks: marks.len(),
+                ..SentState::default()
+            };
             self.encoder.forget_last_frame();
             let title = lab.shared.lesson().map_or("replab", |script| &script.title);
             event.lab = Some(
@@ -111,8 +120,9 @@ impl Broadcast {
     fn add_frame(&mut self, lab: &Lab, event: &mut BroadcastEvent<'_>) {
         self.views.iter_mut().for_each(|view| view.sync_with_lesson(lab));
         let [dark, light] = &self.views;
-        event.frame =
-            self.encoder.add_frame_and_diff(&ui::render_page_frame(lab, dark), || ui::render_page_frame(lab, light));
+        event.frame = self
+            .encoder
+            .add_frame_and_diff(&ui::render_page_frame(lab, dark), || ui::render_page_frame(lab, light));
         let styles = self.encoder.style_table_json();
         if std::mem::replace(&mut self.sent.styles, styles.len()) != styles.len() {
             event.styles = styles;
@@ -121,11 +131,15 @@ impl Broadcast {
 
     fn add_lesson_text(&mut self, lab: &Lab, class: &ClassStatus, event: &mut BroadcastEvent<'_>) {
         let script = lab.shared.script.as_ref().filter(|script| !script.is_fast_forwarding());
-        let Some((step, mut words)) = script.and_then(Script::displayed_text_index).zip(current_lesson_text(lab))
+        let Some((step, mut words)) = script
+            .and_then(Script::displayed_text_index)
+            .zip(current_lesson_text(lab))
         else {
             return;
         };
-        event.asks = script.filter(|script| script.is_awaiting_answer()).map(|script| script.at);
+        event.asks = script
+            .filter(|script| script.is_awaiting_answer())
+            .map(|script| script.at);
         (event.metrics, event.losses) = (std::mem::take(&mut words.metrics), std::mem::take(&mut words.losses));
         let mut article = html::text(step, &words);
         if let Some((poll, true)) = script.and_then(|script| class.current_poll(script)) {

@@ -29,10 +29,15 @@ impl EventFeed {
         self.0.send_modify(|log| {
             let number = log.first + log.events.len();
             if is_keyframe {
-                *log = EventLog { first: number, ..EventLog::default() };
+                *log = EventLog {
+                    first: number,
+                    ..EventLog::default()
+                };
             }
             log.bytes += data.len();
-            log.events.push(Bytes::copy_from_slice(format!("id: {number}\ndata: {data}\n\n").as_bytes()));
+            log.events.push(Bytes::copy_from_slice(
+                format!("id: {number}\ndata: {data}\n\n").as_bytes(),
+            ));
         });
     }
 
@@ -46,7 +51,10 @@ impl EventFeed {
 
     /// A viewer who starts at this event, or at the first one that is kept.
     pub(super) fn subscribe_from(&self, first_event: usize) -> Viewer {
-        Viewer { log: self.0.subscribe(), next: first_event }
+        Viewer {
+            log: self.0.subscribe(),
+            next: first_event,
+        }
     }
 }
 
@@ -58,7 +66,11 @@ pub(super) struct Viewer {
 impl Viewer {
     pub(super) async fn next_event_or_keepalive(&mut self) -> Option<Bytes> {
         let next = self.next;
-        let Ok(log) = timeout(KEEPALIVE_INTERVAL, self.log.wait_for(|log| log.first + log.events.len() > next)).await
+        let Ok(log) = timeout(
+            KEEPALIVE_INTERVAL,
+            self.log.wait_for(|log| log.first + log.events.len() > next),
+        )
+        .await
         else {
             return Some(Bytes::from_static(b"data: {}\n\n"));
         };
@@ -79,8 +91,15 @@ mod tests {
         for (data, is_keyframe) in [("a", true), ("b", false), ("c", true), ("d", false)] {
             events.push_event(data, is_keyframe);
         }
-        for (next, gets) in [(1, "id: 2\ndata: c\n\n"), (3, "id: 3\ndata: d\n\n"), (4, "data: {}\n\n")] {
-            assert_eq!(events.subscribe_from(next).next_event_or_keepalive().await.unwrap(), gets);
+        for (next, gets) in [
+            (1, "id: 2\ndata: c\n\n"),
+            (3, "id: 3\ndata: d\n\n"),
+            (4, "data: {}\n\n"),
+        ] {
+            assert_eq!(
+                events.subscribe_from(next).next_event_or_keepalive().await.unwrap(),
+                gets
+            );
         }
     }
 }

@@ -27,9 +27,15 @@ impl PairIdentity {
         match dir.and_then(|dir| take_slot(&dir, machine).ok()) {
             Some((file, seed)) => {
                 let hash = fnv(fnv(FNV_BASIS, &seed), address.to_ascii_lowercase().as_bytes());
-                Self { id: (hash >> 32) as u32, _slot: Some(file) }
+                Self {
+                    id: (hash >> 32) as u32,
+                    _slot: Some(file),
+                }
             }
-            None => Self { id: fastrand::u32(..), _slot: None },
+            None => Self {
+                id: fastrand::u32(..),
+                _slot: None,
+            },
         }
     }
 }

@@ -61,7 +61,14 @@ impl PairReporter {
             }
         });
         let sending = AbortOnDropHandle::new(sending);
-        Ok(Self { pair, reply, lab: String::new(), has_task: false, _identity: identity, _sending: sending })
+        Ok(Self {
+            pair,
+            reply,
+            lab: String::new(),
+            has_task: false,
+            _identity: identity,
+            _sending: sending,
+        })
     }
 
     /// The lesson after this one in the teacher's plan; the one on the projector if this one isn't in the plan. None without a plan.
@@ -80,9 +87,17 @@ impl PairReporter {
         let mut now = self.pair.borrow().clone();
         if self.lab != lab.shared.lab || script.jump.is_some() {
             self.lab.clone_from(&lab.shared.lab);
-            now = PairProgress { lesson: script.file_stem().to_owned(), ..PairProgress::default() };
+            now = PairProgress {
+                lesson: script.file_stem().to_owned(),
+                ..PairProgress::default()
+            };
         }
-        let goals = |steps: &[Step]| steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).count();
+        let goals = |steps: &[Step]| {
+            steps
+                .iter()
+                .filter(|step| matches!(step.kind, StepKind::Goal { .. }))
+                .count()
+        };
         let reached = goals(&script.steps[..script.current_index().min(script.steps.len())]);
         self.has_task = script.has_open_task();
         now.is_stuck &= reached == now.reached;
@@ -106,7 +121,8 @@ impl PairReporter {
             _ => usize::MAX,
         };
         self.pair.send_modify(|pair| {
-            pair.commands.push(text.split(' ').take(words).collect::<Vec<_>>().join(" "));
+            pair.commands
+                .push(text.split(' ').take(words).collect::<Vec<_>>().join(" "));
             pair.commands.drain(..pair.commands.len().saturating_sub(MAX_COMMANDS));
         });
     }
@@ -132,27 +148,51 @@ fn find_planned_lesson(name: &str, present: &Script, course: &Course) -> NextLes
     let in_course = |course: &Course| Some(course.lessons.iter().find(|lesson| lesson.name == name)?.source.clone());
     let file = Path::new(&present.name).with_file_name(format!("{name}.toml"));
     let next_to_present = || (!name.contains('/') && file.is_file()).then(|| file.display().to_string());
-    let found = in_course(course).or_else(next_to_present).or_else(|| in_course(&BUILT_IN));
+    let found = in_course(course)
+        .or_else(next_to_present)
+        .or_else(|| in_course(&BUILT_IN));
     let missing = || format!("the class continues with {name:.80}.toml: copy it next to this lesson's file");
-    found.map_or_else(|| NextLesson::Missing(escape_control_chars(&missing())), NextLesson::Named)
+    found.map_or_else(
+        || NextLesson::Missing(escape_control_chars(&missing())),
+        NextLesson::Named,
+    )
 }
 
 async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) -> Result<PairReply> {
-    let (host, code) =
-        address.split_once('/').ok_or_else(|| eyre!("write it as the projector shows it, HOST:PORT/WORD"))?;
-    let message = AudienceMessage { sender: id, feedback: Feedback::Pair(pair), wants_plan: true };
+    let (host, code) = address
+        .split_once('/')
+        .ok_or_else(|| eyre!("write it as the projector shows it, HOST:PORT/WORD"))?;
+    let message = AudienceMessage {
+        sender: id,
+        feedback: Feedback::Pair(pair),
+        wants_plan: true,
+    };
     let body = Full::<Bytes>::from(serde_json::to_vec(&message)?);
-    let request = Request::post(format!("/{code}/say")).header(header::HOST, host).body(body)?;
+    let request = Request::post(format!("/{code}/say"))
+        .header(header::HOST, host)
+        .body(body)?;
     let exchange = async {
         let stream = TokioIo::new(TcpStream::connect(host).await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
         let _driving = AbortOnDropHandle::new(tokio::spawn(connection));
-        let answer = Limited::new(sender.send_request(request).await?.into_body(), MAX_REPLY_LEN).collect().await;
-        let answer = answer.map_err(|_| eyre!("the server at that address is not replab"))?.to_bytes();
+        let answer = Limited::new(sender.send_request(request).await?.into_body(), MAX_REPLY_LEN)
+            .collect()
+            .await;
+        let answer = answer
+            .map_err(|_| eyre!("the server at that address is not replab"))?
+            .to_bytes();
         let answer = String::from_utf8_lossy(&answer);
         // An older teacher sends only the number.
-        let only_number = || answer.parse().ok().map(|number| PairReply { number, ..PairReply::default() });
-        serde_json::from_str(&answer).ok().or_else(only_number).ok_or_else(|| eyre!("{answer:.200}"))
+        let only_number = || {
+            answer.parse().ok().map(|number| PairReply {
+                number,
+                ..PairReply::default()
+            })
+        };
+        serde_json::from_str(&answer)
+            .ok()
+            .or_else(only_number)
+            .ok_or_else(|| eyre!("{answer:.200}"))
     };
     timeout(REPORT_INTERVAL, exchange)
         .await

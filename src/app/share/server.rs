@@ -69,11 +69,20 @@ pub(super) struct Site {
 impl ShareServer {
     /// Listens at `HOST` or `HOST:DEFAULT_PORT`. The error says why not, and what would work.
     pub(super) fn start(address: &str, audience: Arc<Mutex<Audience>>) -> Result<Self, String> {
-        let refused =
-            |why: &str| format!("can't share at {address}: {why}. This machine's address is {}", default_route_ip());
+        let refused = |why: &str| {
+            format!(
+                "can't share at {address}: {why}. This machine's address is {}",
+                default_route_ip()
+            )
+        };
         let (host, port) = host_and_port(address).ok_or_else(|| refused("expected HOST or HOST:PORT"))?;
-        let found = format!("{host}:{}", port.unwrap_or(DEFAULT_PORT)).to_socket_addrs().into_iter().flatten();
-        let at = found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| refused("the name doesn't resolve"))?;
+        let found = format!("{host}:{}", port.unwrap_or(DEFAULT_PORT))
+            .to_socket_addrs()
+            .into_iter()
+            .flatten();
+        let at = found
+            .min_by_key(SocketAddr::is_ipv6)
+            .ok_or_else(|| refused("the name doesn't resolve"))?;
         if at.ip().is_unspecified() {
             return Err(refused("that means every network, so choose one"));
         }
@@ -87,11 +96,25 @@ impl ShareServer {
             _ => refused(&why.to_string()),
         };
         let listener = listener.map_err(failed)?;
-        let (at, access_code) = (listener.local_addr().map_err(failed)?, random_access_code().map_err(failed)?);
+        let (at, access_code) = (
+            listener.local_addr().map_err(failed)?,
+            random_access_code().map_err(failed)?,
+        );
         let (events, guesses) = Default::default();
-        let site = Arc::new(Site { events, audience, host, access_code, page: html::live().into(), guesses });
+        let site = Arc::new(Site {
+            events,
+            audience,
+            host,
+            access_code,
+            page: html::live().into(),
+            guesses,
+        });
         let accepting = AbortOnDropHandle::new(tokio::spawn(accept_connections(listener, Arc::clone(&site))));
-        Ok(Self { site, at, _accepting: accepting })
+        Ok(Self {
+            site,
+            at,
+            _accepting: accepting,
+        })
     }
 
     pub(super) fn url(&self) -> String {
@@ -99,7 +122,11 @@ impl ShareServer {
     }
 
     pub(super) fn describe(&self) -> String {
-        let who = if self.at.ip().is_loopback() { "only browsers on this machine" } else { "browsers" };
+        let who = if self.at.ip().is_loopback() {
+            "only browsers on this machine"
+        } else {
+            "browsers"
+        };
         format!("listening on {}: {who} see the lab at {}", self.at, self.url())
     }
 
@@ -122,12 +149,25 @@ fn host_and_port(address: &str) -> Option<(String, Option<u16>)> {
 
 /// A pronounceable access code, one of 16 million.
 fn random_access_code() -> io::Result<String> {
-    let syllable = |byte: u8| [b"bdfghjklmnprstvz"[usize::from(byte % 16)], b"aeio"[usize::from(byte / 64)]];
-    Ok(random_bytes::<SYLLABLES>()?.into_iter().flat_map(syllable).map(char::from).collect())
+    let syllable = |byte: u8| {
+        [
+            b"bdfghjklmnprstvz"[usize::from(byte % 16)],
+            b"aeio"[usize::from(byte / 64)],
+        ]
+    };
+    Ok(random_bytes::<SYLLABLES>()?
+        .into_iter()
+        .flat_map(syllable)
+        .map(char::from)
+        .collect())
 }
 
 fn listen(at: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if at.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    let socket = if at.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
     socket.set_reuseaddr(true)?;
     socket.set_send_buffer_size(BUFFER_BYTES as u32)?;
     socket.bind(at)?;
@@ -136,7 +176,9 @@ fn listen(at: SocketAddr) -> io::Result<TcpListener> {
 
 async fn accept_connections(listener: TcpListener, site: Arc<Site>) {
     // Under a low hard limit, the lab keeps half of the file descriptors.
-    let half = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |files| (files / 2) as usize);
+    let half = getrlimit(Resource::Nofile)
+        .current
+        .map_or(usize::MAX, |files| (files / 2) as usize);
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -164,9 +206,15 @@ async fn serve_connection(stream: TcpStream, from: IpAddr, site: Arc<Site>) {
 impl Site {
     async fn respond(&self, request: Request<Incoming>, from: IpAddr, progress: &Arc<Notify>) -> Response<Body> {
         let (head, body) = request.into_parts();
-        let host = head.headers.get(header::HOST).and_then(|host| host_and_port(host.to_str().ok()?));
+        let host = head
+            .headers
+            .get(header::HOST)
+            .and_then(|host| host_and_port(host.to_str().ok()?));
         if host.is_none_or(|(host, _)| host != self.host) {
-            return text_response(StatusCode::MISDIRECTED_REQUEST, "Use the address that the presenter shows.");
+            return text_response(
+                StatusCode::MISDIRECTED_REQUEST,
+                "Use the address that the presenter shows.",
+            );
         }
         let path: Vec<&str> = head.uri.path().trim_matches('/').split('/').collect();
         if let Some(refusal) = self.refuse_if_bad_access_code(path[0], from) {
@@ -177,10 +225,16 @@ impl Site {
                 response_with_headers("text/html; charset=utf-8", Full::new(self.page.clone()).boxed_unsync())
             }
             (Method::GET, ["events", next]) => {
-                let viewer = (self.events.subscribe_from(next.parse().unwrap_or(0)), Arc::clone(progress));
+                let viewer = (
+                    self.events.subscribe_from(next.parse().unwrap_or(0)),
+                    Arc::clone(progress),
+                );
                 let events = futures_util::stream::unfold(viewer, |(mut viewer, progress)| async {
                     progress.notify_one();
-                    Some((Ok(Frame::data(viewer.next_event_or_keepalive().await?)), (viewer, progress)))
+                    Some((
+                        Ok(Frame::data(viewer.next_event_or_keepalive().await?)),
+                        (viewer, progress),
+                    ))
                 });
                 response_with_headers("text/event-stream", StreamBody::new(events).boxed_unsync())
             }
@@ -199,7 +253,10 @@ impl Site {
     fn refuse_if_bad_access_code(&self, given_code: &str, from: IpAddr) -> Option<Response<Body>> {
         let mut guesses = lock_ignoring_poison(&self.guesses);
         guesses.retain(|_, (_, since)| since.elapsed() < GUESS_LIMIT.1);
-        if guesses.get(&from).is_some_and(|(wrong, _)| wrong.len() >= GUESS_LIMIT.0) {
+        if guesses
+            .get(&from)
+            .is_some_and(|(wrong, _)| wrong.len() >= GUESS_LIMIT.0)
+        {
             return Some(text_response(
                 StatusCode::TOO_MANY_REQUESTS,
                 "Too many wrong access codes. Try again in a minute.",
@@ -210,7 +267,11 @@ impl Site {
         }
         // Browsers request icons automatically.
         if given_code.len() == self.access_code.len() {
-            guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now())).0.insert(given_code.to_owned());
+            guesses
+                .entry(from)
+                .or_insert_with(|| (HashSet::new(), Instant::now()))
+                .0
+                .insert(given_code.to_owned());
         }
         Some(text_response(
             StatusCode::NOT_FOUND,
@@ -232,7 +293,9 @@ fn response_with_headers(content_type: &'static str, body: Body) -> Response<Bod
         (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
     ];
     let mut response = Response::new(body);
-    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+        .headers_mut()
+        .extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
 }
 
@@ -247,7 +310,10 @@ mod tests {
         let server = ShareServer::start("127.0.0.1:0", Arc::default()).unwrap();
         (0..200).for_each(|_| server.site.events.push_event(&"x".repeat(50_000), false));
         let mut viewer = TcpStream::connect(server.at).await.unwrap();
-        let request = format!("GET /{}/events/0 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", server.site.access_code);
+        let request = format!(
+            "GET /{}/events/0 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n",
+            server.site.access_code
+        );
         viewer.write_all(request.as_bytes()).await.unwrap();
         viewer.peek(&mut [0]).await.unwrap();
         assert_eq!(server.class_status().viewers, 1);
@@ -260,12 +326,18 @@ mod tests {
     async fn access_code_guesses_are_rate_limited() {
         let server = ShareServer::start("127.0.0.1:0", Arc::default()).unwrap();
         let status = |code: &str, from: u8| {
-            server.site.refuse_if_bad_access_code(code, [127, 0, 0, from].into()).map(|r| r.status().as_u16())
+            server
+                .site
+                .refuse_if_bad_access_code(code, [127, 0, 0, from].into())
+                .map(|r| r.status().as_u16())
         };
         (0..GUESS_LIMIT.0).for_each(|_| assert_eq!(status("aaaaaaaa", 1), Some(404)));
         assert_eq!(status(&server.site.access_code, 1), None);
         (1..GUESS_LIMIT.0).for_each(|n| assert_eq!(status(&format!("{n:08}"), 1), Some(404)));
-        assert_eq!((status(&server.site.access_code, 1), status(&server.site.access_code, 2)), (Some(429), None));
+        assert_eq!(
+            (status(&server.site.access_code, 1), status(&server.site.access_code, 2)),
+            (Some(429), None)
+        );
     }
 
     #[tokio::test]

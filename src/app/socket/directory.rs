@@ -14,11 +14,18 @@ pub const KIND: &str = "socket";
 
 /// The id and socket of each lab that responds.
 pub fn list_reachable_labs(dir: &Path) -> Vec<(String, PathBuf)> {
-    list_lab_sockets(dir).into_iter().filter(|(_, path)| accepts_connections(path)).collect()
+    list_lab_sockets(dir)
+        .into_iter()
+        .filter(|(_, path)| accepts_connections(path))
+        .collect()
 }
 
 fn list_lab_sockets(dir: &Path) -> Vec<(String, PathBuf)> {
-    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let paths = fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     let named = paths.filter(|path| path.extension().is_some_and(|e| e == EXTENSION));
     let mut found: Vec<(String, PathBuf)> = named
         .filter_map(|path| Some((path.file_stem()?.to_str()?.to_owned(), path)))
@@ -40,9 +47,23 @@ pub fn list_socket_leftovers(dir: &Path) -> Vec<Leftover> {
         let recorded = recorded.and_then(|text| serde_json::from_str::<Owner>(&text).ok());
         let alive = accepts_connections(&path) || recorded.as_ref().is_none_or(owner::is_alive);
         let uid = fs::symlink_metadata(&path).ok()?.uid();
-        let owner = Owner { lab: lab.clone(), uid, ..recorded.unwrap_or_else(|| Owner::of_user(uid)) };
-        let (kind, id, name) = (KIND.to_owned(), path.to_string_lossy().into_owned(), format!("of lab {lab}"));
-        Some(Leftover { kind, id, name, owner: Some(owner), alive })
+        let owner = Owner {
+            lab: lab.clone(),
+            uid,
+            ..recorded.unwrap_or_else(|| Owner::of_user(uid))
+        };
+        let (kind, id, name) = (
+            KIND.to_owned(),
+            path.to_string_lossy().into_owned(),
+            format!("of lab {lab}"),
+        );
+        Some(Leftover {
+            kind,
+            id,
+            name,
+            owner: Some(owner),
+            alive,
+        })
     });
     left.collect()
 }
@@ -72,11 +93,21 @@ mod tests {
     fn socket_is_leftover_only_if_owner_is_known_dead() {
         let dir = tempfile::tempdir().expect("a directory");
         let here = owner::this_process_as_owner("0000000a");
-        let gone = Owner { pid: -1, ..here.clone() };
-        let elsewhere = Owner { boot_id: "another".to_owned(), machine: "another".to_owned(), ..gone.clone() };
-        for (lab, owner) in
-            [("0000000a", Some(here)), ("0000000b", Some(gone)), ("0000000c", Some(elsewhere)), ("0000000d", None)]
-        {
+        let gone = Owner {
+            pid: -1,
+            ..here.clone()
+        };
+        let elsewhere = Owner {
+            boot_id: "another".to_owned(),
+            machine: "another".to_owned(),
+            ..gone.clone()
+        };
+        for (lab, owner) in [
+            ("0000000a", Some(here)),
+            ("0000000b", Some(gone)),
+            ("0000000c", Some(elsewhere)),
+            ("0000000d", None),
+        ] {
             let path = dir.path().join(lab).with_extension(EXTENSION);
             drop(std::os::unix::net::UnixListener::bind(&path).expect("a socket"));
             if let Some(owner) = owner {

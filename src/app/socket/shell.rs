@@ -35,24 +35,48 @@ pub struct ShellRequest {
 pub fn open_requested_shell<R: Runtime>(
     lab: &Lab,
     context: &Arc<Context<R>>,
-    ShellRequest { node, argv, env, terminal }: ShellRequest,
+    ShellRequest {
+        node,
+        argv,
+        env,
+        terminal,
+    }: ShellRequest,
     opened: mpsc::Sender<Shell>,
     request: PendingRequest,
 ) -> bool {
-    let group = lab.iter().find(|group| group.node(&node).is_some()).unwrap_or_else(|| lab.first_group());
-    let command = ShellCommand::Run { node: node.clone(), script: "sh".to_owned() }.into();
+    let group = lab
+        .iter()
+        .find(|group| group.node(&node).is_some())
+        .unwrap_or_else(|| lab.first_group());
+    let command = ShellCommand::Run {
+        node: node.clone(),
+        script: "sh".to_owned(),
+    }
+    .into();
     if let Err(why) = admit::admit_by_latest_samples(group, &command) {
         request.answer(Reply::failed(why));
         return false;
     }
     let context = Arc::clone(context);
-    let banner = if argv.is_empty() && terminal.is_some() { drive::shell_banner(&context, &node) } else { Vec::new() };
+    let banner = if argv.is_empty() && terminal.is_some() {
+        drive::shell_banner(&context, &node)
+    } else {
+        Vec::new()
+    };
     tokio::spawn(async move {
-        let spec = ShellSpec { argv, env, terminal, ..ShellSpec::default() };
+        let spec = ShellSpec {
+            argv,
+            env,
+            terminal,
+            ..ShellSpec::default()
+        };
         match drive::open_shell(&context, &node, spec).await {
             Ok(shell) => {
                 drop(opened.send(shell).await);
-                request.answer(Reply { journal: banner, ..Reply::empty_success() });
+                request.answer(Reply {
+                    journal: banner,
+                    ..Reply::empty_success()
+                });
             }
             Err(why) => request.answer(Reply::failed(why.to_string())),
         }
@@ -77,7 +101,9 @@ pub(super) async fn relay_shell(
     let forward = async {
         while let Some(next) = output.recv().await {
             let is_last = matches!(next, ShellOutput::Exit(_) | ShellOutput::Lost(_));
-            to_client.write_all(json_line(&SocketResponse::Shell(next)).as_bytes()).await?;
+            to_client
+                .write_all(json_line(&SocketResponse::Shell(next)).as_bytes())
+                .await?;
             if is_last {
                 break;
             }

@@ -39,7 +39,10 @@ pub enum InputEvent {
 }
 
 /// Unconsumed input. One queue per process, as there is one terminal: input between two screens goes to the next one.
-static UNREAD: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), notify: Notify::const_new() };
+static UNREAD: InputQueue = InputQueue {
+    typed: Mutex::new(VecDeque::new()),
+    notify: Notify::const_new(),
+};
 
 /// Terminal events, read eagerly so that the time between two keys is known even if the screen polls late.
 pub struct InputReader {
@@ -60,7 +63,9 @@ impl InputReader {
             runtime.block_on(read_events_into_queue(events, &UNREAD, &cancel));
         });
         let _ = is_ready.recv_timeout(READY_TIMEOUT);
-        Self { _reads: stop.drop_guard() }
+        Self {
+            _reads: stop.drop_guard(),
+        }
     }
 
     /// The next event; None when the terminal can't be read. Cancel safe: nothing is lost.
@@ -209,7 +214,10 @@ mod tests {
     /// The screen polls long after the keys arrived.
     #[tokio::test(start_paused = true)]
     async fn slow_screen_does_not_affect_key_timing() {
-        static QUEUE: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), notify: Notify::const_new() };
+        static QUEUE: InputQueue = InputQueue {
+            typed: Mutex::new(VecDeque::new()),
+            notify: Notify::const_new(),
+        };
         let (type_in, typed) = tokio::sync::mpsc::unbounded_channel::<io::Result<Event>>();
         let events = futures_util::stream::unfold(typed, |mut typed| async move { Some((typed.recv().await?, typed)) });
         let reading =
@@ -226,7 +234,14 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         let alt = InputEvent::AfterEscape("k".to_owned());
-        assert_eq!(received, [InputEvent::Event(key(KeyCode::Esc)), alt, InputEvent::Event(key(KeyCode::Char('f')))]);
+        assert_eq!(
+            received,
+            [
+                InputEvent::Event(key(KeyCode::Esc)),
+                alt,
+                InputEvent::Event(key(KeyCode::Char('f')))
+            ]
+        );
         drop(type_in);
         for _ in 0..2 {
             let end = timeout(Duration::from_secs(1), QUEUE.next_event()).await;
@@ -239,7 +254,10 @@ mod tests {
     fn paste_is_detected_by_key_timing() {
         assert_eq!(classify(&[(0, "k"), (90, "f")]), ["k", "f"]);
         assert_eq!(classify(&[(0, "kf")]), ["burst \"kf\""]);
-        assert_eq!(classify(&[(0, "kill p\n"), (20, "k"), (300, "f")]), ["burst \"kill p\\n\"", "burst \"k\"", "f"]);
+        assert_eq!(
+            classify(&[(0, "kill p\n"), (20, "k"), (300, "f")]),
+            ["burst \"kill p\\n\"", "burst \"k\"", "f"]
+        );
         assert_eq!(classify(&[(0, "kf<"), (300, "k")]), ["burst \"kf\"", "Left", "k"]);
         // A key that is held down.
         assert_eq!(classify(&[(0, "++"), (30, "+")]), ["+", "+", "+"]);

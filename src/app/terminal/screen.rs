@@ -126,7 +126,10 @@ impl Screen {
         self.suspended = true;
         restore_terminal(
             &self.tty,
-            &format!("replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n", std::process::id()),
+            &format!(
+                "replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n",
+                std::process::id()
+            ),
         );
         suspend::suspend_process()
     }
@@ -206,7 +209,12 @@ impl Drop for Screen {
 
 fn set_up_terminal(tty: &Tty) -> io::Result<()> {
     enable_raw_mode()?;
-    execute!(tty.clone(), EnterAlternateScreen, EnableMouseCapture, EnableBracketedPaste)
+    execute!(
+        tty.clone(),
+        EnterAlternateScreen,
+        EnableMouseCapture,
+        EnableBracketedPaste
+    )
 }
 
 /// Restores the terminal, continuing past errors. `message` goes into the same write: a stalled terminal may have no buffer space for another.
@@ -214,7 +222,15 @@ fn restore_terminal(tty: &Tty, message: &str) {
     let mut last = Vec::new();
     // The last frame may have been cut off before its colours were reset.
     let plain = SetAttribute(Attribute::Reset);
-    drop(queue!(last, plain, DisableBracketedPaste, DisableMouseCapture, LeaveAlternateScreen, Show, Print(message)));
+    drop(queue!(
+        last,
+        plain,
+        DisableBracketedPaste,
+        DisableMouseCapture,
+        LeaveAlternateScreen,
+        Show,
+        Print(message)
+    ));
     tty.write_final_bytes(&last);
     drop(disable_raw_mode());
 }
@@ -226,8 +242,15 @@ fn view_from_options(common: &GlobalOptions) -> View {
     } else {
         ColourMode::of_terminal(&set("TERM"), &set("COLORTERM"))
     };
-    let locale = ["LC_ALL", "LC_CTYPE", "LANG"].map(set).into_iter().find(|v| !v.is_empty()).unwrap_or_default();
+    let locale = ["LC_ALL", "LC_CTYPE", "LANG"]
+        .map(set)
+        .into_iter()
+        .find(|v| !v.is_empty())
+        .unwrap_or_default();
     let utf8 = locale.to_ascii_lowercase().replace('-', "").contains("utf8");
     let shade = common.theme.shade_or(Shade::of_terminal(&set("COLORFGBG")));
-    View { glyphs: Glyphs::of_terminal(&set("TERM"), utf8 && !common.ascii), ..View::new(colours, shade) }
+    View {
+        glyphs: Glyphs::of_terminal(&set("TERM"), utf8 && !common.ascii),
+        ..View::new(colours, shade)
+    }
 }

@@ -91,7 +91,13 @@ fn encode_key(key: &KeyEvent, application_cursor: bool) -> String {
         1 => format!("\x1b[{letter}"),
         _ => format!("\x1b[1;{modifiers}{letter}"),
     };
-    let numbered = |n: u8| if modifiers == 1 { format!("\x1b[{n}~") } else { format!("\x1b[{n};{modifiers}~") };
+    let numbered = |n: u8| {
+        if modifiers == 1 {
+            format!("\x1b[{n}~")
+        } else {
+            format!("\x1b[{n};{modifiers}~")
+        }
+    };
     match key.code {
         KeyCode::Char(c @ '4'..='7') if ctrl => plain(char::from(c as u8 - b'4' + 0x1c)),
         KeyCode::Char(c) if ctrl && c.is_ascii() => plain(char::from(c as u8 & 0x1f)),

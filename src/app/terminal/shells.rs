@@ -54,7 +54,12 @@ pub struct Shells {
 impl Default for Shells {
     fn default() -> Self {
         let (events_tx, events) = mpsc::channel(OUTPUT_QUEUE);
-        Self { running: BTreeMap::new(), events_tx, events, lesson_scroll: 0 }
+        Self {
+            running: BTreeMap::new(),
+            events_tx,
+            events,
+            lesson_scroll: 0,
+        }
     }
 }
 
@@ -72,7 +77,9 @@ impl Shells {
         view.shell.screens.push(ShellScreen::new(node.clone()));
         view.enter_shell(node.clone());
         self.sync_with_layout(lab, view);
-        let Some(screen) = view.shell.screen_mut(&node) else { return };
+        let Some(screen) = view.shell.screen_mut(&node) else {
+            return;
+        };
         match self.spawn(lab_id, screen) {
             Ok(shell) => drop(self.running.insert(node, shell)),
             Err(why) => {
@@ -94,10 +101,19 @@ impl Shells {
         let (reader, writer) = pty.into_split();
         let ((input, typed), (size, sizes)) = (mpsc::channel(INPUT_QUEUE), watch::channel(size_of_screen(screen)));
         let tasks = [
-            tokio::spawn(forward_output(reader, child, screen.node.clone(), self.events_tx.clone())),
+            tokio::spawn(forward_output(
+                reader,
+                child,
+                screen.node.clone(),
+                self.events_tx.clone(),
+            )),
             tokio::spawn(forward_input(writer, typed, sizes)),
         ];
-        Ok(RunningShell { input, size, _tasks: tasks.map(AbortOnDropHandle::new) })
+        Ok(RunningShell {
+            input,
+            size,
+            _tasks: tasks.map(AbortOnDropHandle::new),
+        })
     }
 
     /// Before a frame: fits the focused shell to its pane, and scrolls the lesson as asked.
@@ -105,9 +121,13 @@ impl Shells {
         if self.lesson_scroll != 0 {
             view.scroll_lesson(lab, std::mem::take(&mut self.lesson_scroll));
         }
-        let Some(size) = view.focused_shell_size(lab) else { return };
+        let Some(size) = view.focused_shell_size(lab) else {
+            return;
+        };
         let Some(node) = view.shell.shown.clone() else { return };
-        let Some(screen) = view.shell.screen_mut(&node) else { return };
+        let Some(screen) = view.shell.screen_mut(&node) else {
+            return;
+        };
         if self.emulate(screen, |screen| screen.resize(size)) == Some(true)
             && let Some(shell) = self.running.get(&node)
         {
@@ -160,8 +180,12 @@ impl Shells {
 
     /// Waits for output or for the end of a shell, and puts it into the view. Cancel safe.
     pub async fn update_view(&mut self, view: &mut View) {
-        let Some((node, event)) = self.events.recv().await else { return };
-        let Some(screen) = view.shell.screen_mut(&node) else { return };
+        let Some((node, event)) = self.events.recv().await else {
+            return;
+        };
+        let Some(screen) = view.shell.screen_mut(&node) else {
+            return;
+        };
         match event {
             _ if screen.ended.is_some() => {}
             ShellEvent::Output(bytes) => {
@@ -201,7 +225,11 @@ async fn forward_output(
     let copy = async {
         // Linux reports an error, not the end of the file, when the last program has closed the terminal.
         while let Ok(count @ 1..) = reader.read(&mut buffer).await {
-            drop(events.send((node.clone(), ShellEvent::Output(buffer[..count].to_vec()))).await);
+            drop(
+                events
+                    .send((node.clone(), ShellEvent::Output(buffer[..count].to_vec())))
+                    .await,
+            );
         }
     };
     let exited = async {

@@ -35,7 +35,10 @@ impl JobControl {
     pub fn start() -> Self {
         SCREEN_ACTIVE.store(true, Ordering::SeqCst);
         WATCHER.call_once(|| drop(tokio::spawn(handle_sigtstp_without_screen())));
-        Self { stop: SignalListener::new(Signal::TSTP), cont: SignalListener::new(Signal::CONT) }
+        Self {
+            stop: SignalListener::new(Signal::TSTP),
+            cont: SignalListener::new(Signal::CONT),
+        }
     }
 
     /// The next signal. Cancel safe.
@@ -67,7 +70,9 @@ async fn handle_sigtstp_without_screen() {
 /// Stops the whole job as Ctrl-Z does, including a program that started this one in it (`cargo run`). Returns why it can't, if so.
 pub fn suspend_process_group() -> io::Result<Option<&'static str>> {
     if !shell_can_resume_job() {
-        return Ok(Some("replab can't be suspended here: there is no parent shell to resume it"));
+        return Ok(Some(
+            "replab can't be suspended here: there is no parent shell to resume it",
+        ));
     }
     kill_current_process_group(Signal::TSTP)?;
     Ok(None)
@@ -75,7 +80,11 @@ pub fn suspend_process_group() -> io::Result<Option<&'static str>> {
 
 /// Stops this process until SIGCONT. If no shell could resume it, returns immediately, like a program that doesn't handle SIGTSTP.
 pub fn suspend_process() -> io::Result<()> {
-    if shell_can_resume_job() { Ok(kill_process(getpid(), Signal::STOP)?) } else { Ok(()) }
+    if shell_can_resume_job() {
+        Ok(kill_process(getpid(), Signal::STOP)?)
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a process group without one
@@ -88,7 +97,9 @@ pub fn shell_can_resume_job() -> bool {
 fn has_job_control_ancestor(me: Parentage, parentage_of: impl Fn(i32) -> Option<Parentage>) -> bool {
     let mut parent = me.parent;
     while parent != Some(0) {
-        let Some(one) = parent.and_then(&parentage_of) else { return true };
+        let Some(one) = parent.and_then(&parentage_of) else {
+            return true;
+        };
         if one.session != me.session {
             return false;
         }
@@ -118,13 +129,20 @@ impl Parentage {
     #[cfg(target_os = "linux")]
     fn of_pid(pid: i32) -> Option<Self> {
         let stat = ProcStat::parse(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
-        Some(Self { parent: Some(stat.parent), group: stat.group, session: stat.session })
+        Some(Self {
+            parent: Some(stat.parent),
+            group: stat.group,
+            session: stat.session,
+        })
     }
 
     #[cfg(not(target_os = "linux"))]
     fn of_current_process() -> Option<Self> {
         let parent = rustix::process::getppid().map_or(0, rustix::process::Pid::as_raw_pid);
-        Some(Self { parent: Some(parent), ..Self::of_pid(getpid().as_raw_pid())? })
+        Some(Self {
+            parent: Some(parent),
+            ..Self::of_pid(getpid().as_raw_pid())?
+        })
     }
 
     /// The parent of another process can't be read here.
@@ -132,7 +150,11 @@ impl Parentage {
     fn of_pid(pid: i32) -> Option<Self> {
         let pid = rustix::process::Pid::from_raw(pid);
         let (group, session) = (rustix::process::getpgid(pid).ok()?, rustix::process::getsid(pid).ok()?);
-        Some(Self { parent: None, group: group.as_raw_pid(), session: session.as_raw_pid() })
+        Some(Self {
+            parent: None,
+            group: group.as_raw_pid(),
+            session: session.as_raw_pid(),
+        })
     }
 }
 
@@ -156,10 +178,22 @@ mod tests {
             ((8, 9, 0), (7, 8, 0), (0, 0, 0), true),
             ((5, 9, 9), (7, 8, 8), (1, 7, 7), true),
         ] {
-            let parentage = |(parent, group, session)| Parentage { parent: Some(parent), group, session };
-            let of =
-                |pid| [(8, eight), (7, seven)].into_iter().find(|(id, _)| *id == pid).map(|(_, one)| parentage(one));
-            assert_eq!(has_job_control_ancestor(parentage(me), of), continued, "{me:?} {eight:?} {seven:?}");
+            let parentage = |(parent, group, session)| Parentage {
+                parent: Some(parent),
+                group,
+                session,
+            };
+            let of = |pid| {
+                [(8, eight), (7, seven)]
+                    .into_iter()
+                    .find(|(id, _)| *id == pid)
+                    .map(|(_, one)| parentage(one))
+            };
+            assert_eq!(
+                has_job_control_ancestor(parentage(me), of),
+                continued,
+                "{me:?} {eight:?} {seven:?}"
+            );
         }
     }
 }

@@ -20,7 +20,10 @@ use crate::model::lock_ignoring_poison;
 /// Time for a terminal to accept the last output.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A full terminal is tried again after this time at the latest.
-const RETRY_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+const RETRY_INTERVAL: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 100_000_000,
+};
 
 /// The terminal's output. Clones write to the same terminal, in order.
 #[derive(Clone, Debug)]
@@ -47,9 +50,16 @@ impl Tty {
     /// Opens the terminal of standard output.
     pub fn open() -> io::Result<Self> {
         let (queue, changed, written) = (Mutex::default(), Condvar::new(), Notify::new());
-        let shared = Arc::new(TtyShared { file: reopen_terminal_nonblocking()?, queue, changed, written });
+        let shared = Arc::new(TtyShared {
+            file: reopen_terminal_nonblocking()?,
+            queue,
+            changed,
+            written,
+        });
         let writer = Arc::clone(&shared);
-        thread::Builder::new().name("terminal".to_owned()).spawn(move || writer.write_until_closed())?;
+        thread::Builder::new()
+            .name("terminal".to_owned())
+            .spawn(move || writer.write_until_closed())?;
         Ok(Self(shared))
     }
 
@@ -108,7 +118,9 @@ impl TtyShared {
 
     fn drain_with_timeout(&self) -> bool {
         let waits = |queue: &mut OutputQueue| !queue.bytes.is_empty();
-        let waited = self.changed.wait_timeout_while(lock_ignoring_poison(&self.queue), DRAIN_TIMEOUT, waits);
+        let waited = self
+            .changed
+            .wait_timeout_while(lock_ignoring_poison(&self.queue), DRAIN_TIMEOUT, waits);
         waited.unwrap_or_else(PoisonError::into_inner).0.bytes.is_empty()
     }
 
@@ -159,7 +171,9 @@ pub fn terminal_has_nonzero_size() -> bool {
 /// Reopens the terminal: non-blocking mode on the inherited descriptor would affect the shell too. If that fails, writes block.
 fn reopen_terminal_nonblocking() -> io::Result<File> {
     let stdout = io::stdout();
-    let named = ttyname(&stdout, Vec::new()).ok().map(|name| OsString::from_vec(name.into_bytes()));
+    let named = ttyname(&stdout, Vec::new())
+        .ok()
+        .map(|name| OsString::from_vec(name.into_bytes()));
     // After `su` the name may belong to another user.
     let controlling = tcgetpgrp(&stdout).ok().map(|_| OsString::from("/dev/tty"));
     let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();

@@ -82,24 +82,36 @@ pub async fn refresh(lab: &Context<impl Nodes>) -> Result<(NodeName, StoreListin
     let (store, mut names) = (lab.runtime.store_path(), lab.node_names());
     names.sort_by_key(|name| Some(name) != known.via.as_ref());
     for name in names {
-        let Ok(control) = lab.control_connection(&name) else { continue };
-        let Ok(Ok(listing)) = timeout(LIST_TIMEOUT, known.list(&control, &store)).await else { continue };
+        let Ok(control) = lab.control_connection(&name) else {
+            continue;
+        };
+        let Ok(Ok(listing)) = timeout(LIST_TIMEOUT, known.list(&control, &store)).await else {
+            continue;
+        };
         known.via = Some(name.clone());
         known.publish(lab, listing.clone()).await;
         let is_full = lab.cluster.store.is_full.load(Ordering::Relaxed);
         if known.is_marked_full != is_full {
-            control.execute(&sql::archive::run_program(&archive::mark_full_script(&store, is_full))).await?;
+            control
+                .execute(&sql::archive::run_program(&archive::mark_full_script(&store, is_full)))
+                .await?;
             known.is_marked_full = is_full;
             wake_archivers(lab);
         }
         return Ok((name, listing));
     }
-    Err(Failure("the archive is read through a server, and none answers; start one".to_owned()))
+    Err(Failure(
+        "the archive is read through a server, and none answers; start one".to_owned(),
+    ))
 }
 
 /// An archiver that has failed three times sleeps for a minute, or until a reload.
 fn wake_archivers(lab: &Context<impl Nodes>) {
-    for control in lab.node_names().iter().filter_map(|name| lab.control_connection(name).ok()) {
+    for control in lab
+        .node_names()
+        .iter()
+        .filter_map(|name| lab.control_connection(name).ok())
+    {
         tokio::spawn(async move { drop(control.execute(sql::RELOAD).await) });
     }
 }
@@ -138,7 +150,8 @@ impl Known {
     async fn publish(&mut self, lab: &Context<impl Nodes>, listing: StoreListing) {
         if self.listing != listing {
             self.listing.clone_from(&listing);
-            lab.send_to_model(Msg::Observed(Observation::Store(Box::new(listing)))).await;
+            lab.send_to_model(Msg::Observed(Observation::Store(Box::new(listing))))
+                .await;
         }
     }
 }

@@ -9,7 +9,9 @@ use crate::runtime::Power;
 
 /// Undoes, on a primary that has started, what a comparison left there when the server died.
 pub async fn undo_comparison_after_restart(lab: &Context<impl Power>, node: &NodeName) {
-    let is_its = lock_ignoring_poison(&lab.comparison).as_ref().is_some_and(|(_, bench)| bench.primary == *node);
+    let is_its = lock_ignoring_poison(&lab.comparison)
+        .as_ref()
+        .is_some_and(|(_, bench)| bench.primary == *node);
     if is_its && let Err(why) = undo_pending_comparison(lab).await {
         tracing::warn!(%why, "could not revert the comparison's changes");
     }
@@ -17,7 +19,9 @@ pub async fn undo_comparison_after_restart(lab: &Context<impl Power>, node: &Nod
 
 /// Undoes what a comparison has changed: links, CPU limits, the rule, the table. While the primary is down this waits until it starts.
 pub async fn undo_pending_comparison(lab: &Context<impl Power>) -> Result<()> {
-    let Some((subject, bench)) = lock_ignoring_poison(&lab.comparison).take() else { return Ok(()) };
+    let Some((subject, bench)) = lock_ignoring_poison(&lab.comparison).take() else {
+        return Ok(());
+    };
     let done = revert_comparison_changes(lab, subject, &bench).await;
     if done.is_err() && !lab.runtime.is_up(&bench.primary).await.unwrap_or(true) {
         *lock_ignoring_poison(&lab.comparison) = Some((subject, bench));
@@ -40,8 +44,12 @@ async fn revert_comparison_changes(
         }
     }
     if subject == ComparisonSubject::Rules {
-        lab.control_connection(&bench.primary)?.set_sync_standby_names(&bench.rule).await?;
+        lab.control_connection(&bench.primary)?
+            .set_sync_standby_names(&bench.rule)
+            .await?;
         lab.sample_node(&bench.primary).await;
     }
-    query_with_local_commit(lab, &bench.primary, &[compare::DROP]).await.map(drop)
+    query_with_local_commit(lab, &bench.primary, &[compare::DROP])
+        .await
+        .map(drop)
 }

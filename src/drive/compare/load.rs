@@ -21,9 +21,15 @@ pub struct BenchStatement {
 }
 
 /// Writes a row with the client's number and the run's.
-pub const WRITE: BenchStatement = BenchStatement { text: compare::INSERT, params: |client, run| [client, run] };
+pub const WRITE: BenchStatement = BenchStatement {
+    text: compare::INSERT,
+    params: |client, run| [client, run],
+};
 /// Reads that row.
-pub const READ_BACK: BenchStatement = BenchStatement { text: compare::READ_BACK, params: |client, run| [client, run] };
+pub const READ_BACK: BenchStatement = BenchStatement {
+    text: compare::READ_BACK,
+    params: |client, run| [client, run],
+};
 
 /// A client and the latency of each completed statement.
 pub struct BenchClient {
@@ -53,7 +59,13 @@ impl BenchClient {
     ) -> Result<Self> {
         let driver = Driver::connect(address, password, commit_level).await?;
         let statement = driver.prepare(job.text).await?;
-        Ok(Self { number, driver, statement, job, latencies: Mutex::default() })
+        Ok(Self {
+            number,
+            driver,
+            statement,
+            job,
+            latencies: Mutex::default(),
+        })
     }
 
     /// Runs the statement once; the number of rows that it returned or changed.
@@ -92,9 +104,18 @@ pub async fn run_load_then(
         Err(why) = try_join_all(clients.iter().map(BenchClient::run_until_error)) => return Err(why),
         () = sleep(length) => on_time_up(),
     }
-    let mut took: Vec<Duration> =
-        clients.iter().flat_map(|client| lock_ignoring_poison(&client.latencies).clone()).collect();
+    let mut took: Vec<Duration> = clients
+        .iter()
+        .flat_map(|client| lock_ignoring_poison(&client.latencies).clone())
+        .collect();
     took.sort_unstable();
-    let ms = |percent: usize| took.get(took.len() * percent / 100).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3);
-    Ok(LoadMetrics { per_second: took.len() as f64 / length.as_secs_f64(), median: ms(50), p99: ms(99) })
+    let ms = |percent: usize| {
+        took.get(took.len() * percent / 100)
+            .map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
+    };
+    Ok(LoadMetrics {
+        per_second: took.len() as f64 / length.as_secs_f64(),
+        median: ms(50),
+        p99: ms(99),
+    })
 }

@@ -15,17 +15,26 @@ const CPU_LIMIT_MILLICORES: u32 = 100;
 const READERS: i32 = 6;
 const WRITERS: i32 = 2;
 const DURATION: Duration = Duration::from_millis(1_200);
-const CASES: [(&str, &str); 3] =
-    [("one_server", "1 server"), ("two_servers", "2 servers"), ("three_servers", "3 servers")];
+const CASES: [(&str, &str); 3] = [
+    ("one_server", "1 server"),
+    ("two_servers", "2 servers"),
+    ("three_servers", "3 servers"),
+];
 
-const READ: BenchStatement = BenchStatement { text: compare::READ, params: |_, run| [run % 7, 0] };
+const READ: BenchStatement = BenchStatement {
+    text: compare::READ,
+    params: |_, run| [run % 7, 0],
+};
 
 pub async fn measure_read_scaling(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
     let (lab, bench) = (comparing.lab, comparing.bench);
     comparing.run_and_show_sql(&bench.primary, compare::FILL).await?;
     comparing.wait_for_catch_up().await?;
-    let servers: Vec<NodeName> =
-        std::iter::once(&bench.primary).chain(&bench.standbys).take(CASES.len()).cloned().collect();
+    let servers: Vec<NodeName> = std::iter::once(&bench.primary)
+        .chain(&bench.standbys)
+        .take(CASES.len())
+        .cloned()
+        .collect();
     let mut shared = true;
     for server in &servers {
         shared &= lab.runtime.try_limit_cpu(server, Some(CPU_LIMIT_MILLICORES)).await?;
@@ -56,7 +65,10 @@ pub async fn measure_read_scaling(comparing: &mut ComparisonRun<'_, impl Power>)
 
 fn cpu_limit_note(has_cpu_limits: bool) -> String {
     let limit = if has_cpu_limits {
-        format!("Limit: {} % of one processor for each server.", CPU_LIMIT_MILLICORES / 10)
+        format!(
+            "Limit: {} % of one processor for each server.",
+            CPU_LIMIT_MILLICORES / 10
+        )
     } else {
         "The servers have no limit of their own and share all processors, so more servers help little here.".to_owned()
     };

@@ -32,8 +32,10 @@ pub async fn run_region_comparison(comparing: &mut ComparisonRun<'_, impl Power>
     let regions = comparing.lab.network_conditions().regions.clone();
     let servers = list_region_servers(comparing.lab, &regions).await;
     // The primaries of other groups have no table yet.
-    let others: Vec<&RegionServer> =
-        servers.iter().filter(|one| one.is_primary && one.name != comparing.bench.primary).collect();
+    let others: Vec<&RegionServer> = servers
+        .iter()
+        .filter(|one| one.is_primary && one.name != comparing.bench.primary)
+        .collect();
     for server in &others {
         comparing.run_and_show_sql(&server.name, compare::CREATE).await?;
     }
@@ -41,7 +43,11 @@ pub async fn run_region_comparison(comparing: &mut ComparisonRun<'_, impl Power>
     comparing.add_note("Behind: how late the region sees a write of another region. At risk: writes younger than this have not reached any other region.");
     let mut done = measure_regions(comparing, &regions, &servers).await;
     for server in &others {
-        done = done.and(query_with_local_commit(comparing.lab, &server.name, &[compare::DROP]).await.map(drop));
+        done = done.and(
+            query_with_local_commit(comparing.lab, &server.name, &[compare::DROP])
+                .await
+                .map(drop),
+        );
     }
     done
 }
@@ -50,9 +56,18 @@ async fn list_region_servers(lab: &Context<impl Power>, regions: &Regions) -> Ve
     let mut found = Vec::new();
     for region in regions.region_names() {
         for name in regions.nodes_in(region) {
-            let Ok(control) = lab.control_connection(name) else { continue };
-            let Ok(recovers) = control.is_in_recovery().await else { continue };
-            found.push(RegionServer { name: name.clone(), region: region.clone(), control, is_primary: !recovers });
+            let Ok(control) = lab.control_connection(name) else {
+                continue;
+            };
+            let Ok(recovers) = control.is_in_recovery().await else {
+                continue;
+            };
+            found.push(RegionServer {
+                name: name.clone(),
+                region: region.clone(),
+                control,
+                is_primary: !recovers,
+            });
         }
     }
     found
@@ -73,7 +88,11 @@ async fn measure_regions(
         for (column, server, job) in [
             (ComparisonColumn::Write, nearest(&|server| server.is_primary), WRITE),
             (ComparisonColumn::Read, nearest(&|_| true), READ_BACK),
-            (ComparisonColumn::Abroad, nearest(&|server| server.region != *region), READ_BACK),
+            (
+                ComparisonColumn::Abroad,
+                nearest(&|server| server.region != *region),
+                READ_BACK,
+            ),
         ] {
             let Some(server) = server else { continue };
             let link = comparing.start_relay_to(&server.name).await?;
@@ -85,14 +104,20 @@ async fn measure_regions(
         let (here, abroad): (Vec<&RegionServer>, Vec<&RegionServer>) =
             servers.iter().partition(|server| server.region == *region);
         if let Some(source) = abroad.iter().find(|server| server.is_primary) {
-            metrics.extend(measure_write_arrival_ms(source, &here).await?.map(|ms| (ComparisonColumn::Behind, ms)));
+            metrics.extend(
+                measure_write_arrival_ms(source, &here)
+                    .await?
+                    .map(|ms| (ComparisonColumn::Behind, ms)),
+            );
         }
         let risk = match here.iter().find(|server| server.is_primary) {
             Some(own) => measure_write_arrival_ms(own, &abroad).await?,
             None => Some(0.0),
         };
         metrics.extend(risk.map(|ms| (ComparisonColumn::AtRisk, ms)));
-        comparing.add_case_result(region.as_str(), region.as_str(), metrics).await?;
+        comparing
+            .add_case_result(region.as_str(), region.as_str(), metrics)
+            .await?;
     }
     Ok(())
 }
@@ -102,7 +127,11 @@ async fn measure_write_arrival_ms(source: &RegionServer, to: &[&RegionServer]) -
     let mark = source.control.write_catch_up_token(&source.name).await?;
     let started = Instant::now();
     while started.elapsed() < ARRIVAL_TIMEOUT {
-        let checks = join_all(to.iter().map(|server| server.control.has_catch_up_token(&source.name, &mark))).await;
+        let checks = join_all(
+            to.iter()
+                .map(|server| server.control.has_catch_up_token(&source.name, &mark)),
+        )
+        .await;
         if checks.into_iter().any(|has| has.is_ok_and(|has| has)) {
             return Ok(Some(started.elapsed().as_secs_f64() * 1e3));
         }

@@ -21,7 +21,13 @@ struct RuleCandidate {
 }
 
 const CANDIDATES: [RuleCandidate; 7] = [
-    RuleCandidate { name: "async", label: "no rule", rule: None, min_standbys: 1, level: "on" },
+    RuleCandidate {
+        name: "async",
+        label: "no rule",
+        rule: None,
+        min_standbys: 1,
+        level: "on",
+    },
     RuleCandidate {
         name: "remote_write",
         label: "FIRST 1, remote_write",
@@ -29,7 +35,13 @@ const CANDIDATES: [RuleCandidate; 7] = [
         min_standbys: 1,
         level: "remote_write",
     },
-    RuleCandidate { name: "first_1", label: "FIRST 1, on", rule: FIRST_1, min_standbys: 1, level: "on" },
+    RuleCandidate {
+        name: "first_1",
+        label: "FIRST 1, on",
+        rule: FIRST_1,
+        min_standbys: 1,
+        level: "on",
+    },
     RuleCandidate {
         name: "remote_apply",
         label: "FIRST 1, remote_apply",
@@ -37,9 +49,27 @@ const CANDIDATES: [RuleCandidate; 7] = [
         min_standbys: 1,
         level: "remote_apply",
     },
-    RuleCandidate { name: "any_1", label: "ANY 1, on", rule: Some("ANY 1"), min_standbys: 2, level: "on" },
-    RuleCandidate { name: "first_2", label: "FIRST 2, on", rule: Some("FIRST 2"), min_standbys: 2, level: "on" },
-    RuleCandidate { name: "any_2", label: "ANY 2, on", rule: Some("ANY 2"), min_standbys: 3, level: "on" },
+    RuleCandidate {
+        name: "any_1",
+        label: "ANY 1, on",
+        rule: Some("ANY 1"),
+        min_standbys: 2,
+        level: "on",
+    },
+    RuleCandidate {
+        name: "first_2",
+        label: "FIRST 2, on",
+        rule: Some("FIRST 2"),
+        min_standbys: 2,
+        level: "on",
+    },
+    RuleCandidate {
+        name: "any_2",
+        label: "ANY 2, on",
+        rule: Some("ANY 2"),
+        min_standbys: 3,
+        level: "on",
+    },
 ];
 const FIRST_1: Option<&str> = Some("FIRST 1");
 
@@ -54,22 +84,44 @@ pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_, impl Pow
         comparing.add_note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 down: commits a second while {first} is gone, and the primary knows it."));
     }
     if let Some(peer) = peers.first() {
-        comparing.add_note(format!("Other primaries: no rule, and {} in place of a standby.", peer.node));
+        comparing.add_note(format!(
+            "Other primaries: no rule, and {} in place of a standby.",
+            peer.node
+        ));
     }
     measure_rules(comparing).await?;
-    if peers.is_empty() { Ok(()) } else { measure_with_subscribers(comparing, &peers).await }
+    if peers.is_empty() {
+        Ok(())
+    } else {
+        measure_with_subscribers(comparing, &peers).await
+    }
 }
 
 async fn measure_rules(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
     let BenchTarget { primary, standbys, .. } = comparing.bench;
     let mut replicas = Vec::new();
     for node in standbys {
-        let source = comparing.lab.control_connection(node)?.sample().await?.setup.and_then(|setup| setup.source);
-        replicas.push(Replica { node: node.clone(), sender: source.map_or(node.to_string(), |s| s.application_name) });
+        let source = comparing
+            .lab
+            .control_connection(node)?
+            .sample()
+            .await?
+            .setup
+            .and_then(|setup| setup.source);
+        replicas.push(Replica {
+            node: node.clone(),
+            sender: source.map_or(node.to_string(), |s| s.application_name),
+        });
     }
     let names: Vec<String> = replicas.iter().map(|replica| ident(&replica.sender)).collect();
-    for (n, choice) in CANDIDATES.iter().enumerate().filter(|(_, choice)| choice.min_standbys <= names.len()) {
-        let rule = choice.rule.map_or(String::new(), |rule| format!("{rule} ({})", names.join(", ")));
+    for (n, choice) in CANDIDATES
+        .iter()
+        .enumerate()
+        .filter(|(_, choice)| choice.min_standbys <= names.len())
+    {
+        let rule = choice
+            .rule
+            .map_or(String::new(), |rule| format!("{rule} ({})", names.join(", ")));
         let rule = SyncRule::from_setting(&rule).ok_or_else(|| Failure(format!("no rule: {rule}")))?;
         rule::apply_sync_rule(comparing.op, primary, &rule, true).await?;
         let metrics = trial::measure_sync_rule(comparing, &replicas, n, choice.level).await?;
@@ -85,7 +137,10 @@ async fn find_subscribing_primaries(lab: &Context<impl Power>, primary: &NodeNam
         if let Ok(control) = lab.control_connection(&subscriber)
             && control.is_in_recovery().await.is_ok()
         {
-            found.push(Replica { node: subscriber, sender: plan.name() });
+            found.push(Replica {
+                node: subscriber,
+                sender: plan.name(),
+            });
         }
     }
     found
@@ -111,10 +166,17 @@ async fn measure_with_subscribers(comparing: &mut ComparisonRun<'_, impl Power>,
     for peer in peers {
         link::set_link_severed(lab, &peer.node, primary, false);
         undone = undone.and(
-            query_with_local_commit(lab, &peer.node, &[&ddl::refresh_publication(&peer.sender), compare::DROP]).await,
+            query_with_local_commit(
+                lab,
+                &peer.node,
+                &[&ddl::refresh_publication(&peer.sender), compare::DROP],
+            )
+            .await,
         );
     }
     let metrics = done?;
     undone?;
-    comparing.add_case_result("other_primaries", "other primaries", metrics).await
+    comparing
+        .add_case_result("other_primaries", "other primaries", metrics)
+        .await
 }

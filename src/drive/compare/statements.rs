@@ -12,8 +12,11 @@ use crate::relay::RelayStats;
 use crate::runtime::Power;
 
 /// Round trips in milliseconds, and their columns.
-const LINKS: [(u64, ComparisonColumn); 3] =
-    [(0, ComparisonColumn::Near), (10, ComparisonColumn::Mid), (80, ComparisonColumn::Far)];
+const LINKS: [(u64, ComparisonColumn); 3] = [
+    (0, ComparisonColumn::Near),
+    (10, ComparisonColumn::Mid),
+    (80, ComparisonColumn::Far),
+];
 
 #[derive(Clone, Copy)]
 struct MethodMeasurement {
@@ -54,7 +57,9 @@ async fn show_technique_results(
 ) -> Result<()> {
     comparing.results.cases.clear();
     for (n, (_, name, label)) in TECHNIQUES.into_iter().enumerate() {
-        comparing.add_case_result(name, label, method_metrics(measurements_by_link, n)).await?;
+        comparing
+            .add_case_result(name, label, method_metrics(measurements_by_link, n))
+            .await?;
     }
     Ok(())
 }
@@ -66,12 +71,18 @@ fn method_metrics(
 ) -> Vec<(ComparisonColumn, f64)> {
     let ms = |taken: &MethodMeasurement| taken.time.as_secs_f64() * 1e3;
     let first = &measurements_by_link[0][technique_index];
-    let mut times =
-        measurements_by_link.iter().zip(LINKS).map(|(taken, (_, column))| (column, ms(&taken[technique_index]))).rev();
+    let mut times = measurements_by_link
+        .iter()
+        .zip(LINKS)
+        .map(|(taken, (_, column))| (column, ms(&taken[technique_index])))
+        .rev();
     let mut metrics: Vec<(ComparisonColumn, f64)> = times.next().into_iter().collect();
     metrics.push((ComparisonColumn::Trips, first.trips as f64));
     if measurements_by_link.len() == LINKS.len() {
-        metrics.push((ComparisonColumn::Expected, first.trips as f64 * LINKS[2].0 as f64 + ms(first)));
+        metrics.push((
+            ComparisonColumn::Expected,
+            first.trips as f64 * LINKS[2].0 as f64 + ms(first),
+        ));
     }
     metrics.extend(times);
     metrics.push((ComparisonColumn::Bytes, first.bytes as f64));
@@ -94,7 +105,9 @@ async fn measure_method(
     Ok(MethodMeasurement {
         time,
         trips: after.round_trips - before.round_trips,
-        messages: messages(&after).zip(messages(&before)).map(|(after, before)| after - before),
+        messages: messages(&after)
+            .zip(messages(&before))
+            .map(|(after, before)| after - before),
         bytes: (after.up.bytes + after.down.bytes) - (before.up.bytes + before.down.bytes),
     })
 }

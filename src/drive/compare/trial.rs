@@ -53,7 +53,13 @@ pub async fn measure_sync_rule(
     commit_level: &str,
 ) -> Result<Vec<(ComparisonColumn, f64)>> {
     let first_client = number as i32 * CLIENT_IDS_PER_TRIAL + 1;
-    let trial = RuleTrial { comparing, primary: &comparing.bench.primary, replicas, first_client, level: commit_level };
+    let trial = RuleTrial {
+        comparing,
+        primary: &comparing.bench.primary,
+        replicas,
+        first_client,
+        level: commit_level,
+    };
     let writers = trial.connect_writers(first_client).await?;
     let (mut reads, mut missing) = (0, 0);
     let commits = tokio::select! {
@@ -61,12 +67,22 @@ pub async fn measure_sync_rule(
         Err(why) = trial.count_stale_reads(&mut reads, &mut missing) => return Err(why),
     };
     // No response was read since the cut, so every counted write was acknowledged before it.
-    let answered = writers.into_iter().map(|writer| (writer.number, writer.last_completed_run())).collect();
-    let unseen = if reads > 0 { f64::from(missing) * 100.0 / f64::from(reads) } else { f64::NAN };
+    let answered = writers
+        .into_iter()
+        .map(|writer| (writer.number, writer.last_completed_run()))
+        .collect();
+    let unseen = if reads > 0 {
+        f64::from(missing) * 100.0 / f64::from(reads)
+    } else {
+        f64::NAN
+    };
     Ok(vec![
         (ComparisonColumn::Median, commits.median),
         (ComparisonColumn::Lost, trial.count_lost_writes(&answered).await?),
-        (ComparisonColumn::WithoutOne, trial.commit_rate_without_first_replica().await?),
+        (
+            ComparisonColumn::WithoutOne,
+            trial.commit_rate_without_first_replica().await?,
+        ),
         (ComparisonColumn::Unseen, unseen),
         (ComparisonColumn::Rate, commits.per_second),
         (ComparisonColumn::Slowest, commits.p99),
@@ -83,7 +99,11 @@ impl<R: Power> RuleTrial<'_, R> {
     async fn connect_writers(&self, first_client_number: i32) -> Result<Vec<BenchClient>> {
         let mut writers = Vec::new();
         for number in first_client_number..first_client_number + WRITERS {
-            writers.push(self.comparing.connect_bench_client(self.primary, self.level, WRITE, number).await?);
+            writers.push(
+                self.comparing
+                    .connect_bench_client(self.primary, self.level, WRITE, number)
+                    .await?,
+            );
         }
         Ok(writers)
     }
@@ -91,8 +111,14 @@ impl<R: Power> RuleTrial<'_, R> {
     /// Reads each write back on the first replica as soon as it is acknowledged; counts the reads and the misses.
     async fn count_stale_reads(&self, reads: &mut i32, missing: &mut i32) -> Result<()> {
         let number = self.first_client + WRITERS;
-        let writer = self.comparing.connect_bench_client(self.primary, self.level, WRITE, number).await?;
-        let reader = self.comparing.connect_bench_client(&self.replicas[0].node, self.level, READ_BACK, number).await?;
+        let writer = self
+            .comparing
+            .connect_bench_client(self.primary, self.level, WRITE, number)
+            .await?;
+        let reader = self
+            .comparing
+            .connect_bench_client(&self.replicas[0].node, self.level, READ_BACK, number)
+            .await?;
         loop {
             writer.run_once().await?;
             *missing += i32::from(reader.run_once().await? == 0);
@@ -105,7 +131,9 @@ impl<R: Power> RuleTrial<'_, R> {
         let mut least = f64::INFINITY;
         for replica in self.replicas {
             let there = last_writes_once_applied(self.comparing.lab, &replica.node).await?;
-            let missing = acknowledged.iter().map(|(client, last)| (last - there.get(client).unwrap_or(&0)).max(0));
+            let missing = acknowledged
+                .iter()
+                .map(|(client, last)| (last - there.get(client).unwrap_or(&0)).max(0));
             least = least.min(f64::from(missing.sum::<i32>()));
         }
         Ok(least)
@@ -128,7 +156,10 @@ impl<R: Power> RuleTrial<'_, R> {
     async fn wait_for_streaming(&self, replicas: &[Replica]) -> Result<()> {
         let control = self.comparing.lab.control_connection(self.primary)?;
         let senders: Vec<String> = replicas.iter().map(|replica| replica.sender.clone()).collect();
-        poll_until_true(RECONNECT_TIMEOUT, POLL_INTERVAL, || control.is_streaming_to_all(&senders)).await?;
+        poll_until_true(RECONNECT_TIMEOUT, POLL_INTERVAL, || {
+            control.is_streaming_to_all(&senders)
+        })
+        .await?;
         Ok(())
     }
 }
@@ -141,7 +172,10 @@ async fn last_writes_once_applied(lab: &Context<impl Power>, node: &NodeName) ->
     loop {
         let sample = lab.control_connection(node)?.sample().await?;
         let rows = query_with_local_commit(lab, node, &[compare::LAST]).await?;
-        let now: LastWrites = rows.iter().filter_map(|row| number(row.first()).zip(number(row.get(1)))).collect();
+        let now: LastWrites = rows
+            .iter()
+            .filter_map(|row| number(row.first()).zip(number(row.get(1))))
+            .collect();
         let (is_complete, pause) = match sample.role {
             Role::Standby => (sample.replayed >= Some(sample.wal), POLL_INTERVAL),
             Role::Primary => (before.as_ref() == Some(&now), QUIET_PERIOD),

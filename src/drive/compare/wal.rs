@@ -18,7 +18,12 @@ pub async fn measure_wal_volume(comparing: &mut ComparisonRun<'_, impl Power>) -
     comparing.run_and_show_sql(&bench.primary, compare::SPREAD).await?;
     control.checkpoint().await?;
     comparing.wait_for_catch_up().await?;
-    let sent = || bench.standbys.first().and_then(|standby| bytes_transferred(lab, standby, &bench.primary));
+    let sent = || {
+        bench
+            .standbys
+            .first()
+            .and_then(|standby| bytes_transferred(lab, standby, &bench.primary))
+    };
     for (name, label) in CASES {
         let (before, from) = (sent(), control.wal_insert_lsn().await?);
         comparing.run_and_show_sql(&bench.primary, compare::CHANGE).await?;
@@ -40,8 +45,15 @@ pub async fn measure_wal_volume(comparing: &mut ComparisonRun<'_, impl Power>) -
     }
     let rows = query_with_local_commit(lab, &bench.primary, &texts).await?;
     let bytes = rows.first().and_then(|row| row.first()?.as_ref()?.parse::<f64>().ok());
-    let metrics = bytes.map(|bytes| vec![(ComparisonColumn::PerRow, bytes / ROWS), (ComparisonColumn::Sent, bytes)]);
-    comparing.add_case_result("logical", "to a subscriber", metrics.unwrap_or_default()).await?;
+    let metrics = bytes.map(|bytes| {
+        vec![
+            (ComparisonColumn::PerRow, bytes / ROWS),
+            (ComparisonColumn::Sent, bytes),
+        ]
+    });
+    comparing
+        .add_case_result("logical", "to a subscriber", metrics.unwrap_or_default())
+        .await?;
     comparing.add_note("1,000 rows are changed, each on a page of its own. The first change of a page after a checkpoint sends the whole page (full_page_writes).");
     comparing.add_note("A standby receives all WAL. A subscriber receives only the changed rows.");
     Ok(())

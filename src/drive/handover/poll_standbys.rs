@@ -27,18 +27,23 @@ pub async fn fence_and_poll_positions(
 ) -> ActionResult {
     let lab = &op.lab;
     if let Some(old) = fence {
-        op.steps.record_container_command(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
+        op.steps
+            .record_container_command(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
         let killed = lab.runtime.kill(old).await;
         killed.map_err(|why| Failure(format!("{old} could not be fenced, so no node is promoted: {why}")))?;
     }
     // A position is final only when no more WAL can come, so after the fence.
-    let to_ask =
-        if only_count_responders { standbys.to_vec() } else { responders_after_streams_end(lab, standbys).await };
+    let to_ask = if only_count_responders {
+        standbys.to_vec()
+    } else {
+        responders_after_streams_end(lab, standbys).await
+    };
     let answers = join_all(to_ask.iter().map(|node| query_position(lab, node))).await;
     let answers: Vec<PollAnswer> = answers.into_iter().flatten().collect();
     for PollAnswer { node, timeline, wal } in &answers {
-        op.steps
-            .record_note(format!("{node}: received or replayed up to {wal} on timeline {timeline} (self-reported)"));
+        op.steps.record_note(format!(
+            "{node}: received or replayed up to {wal} on timeline {timeline} (self-reported)"
+        ));
     }
     Ok(OpOutput::StandbysPolled(answers))
 }
@@ -46,19 +51,31 @@ pub async fn fence_and_poll_positions(
 /// Waits until the standbys have all that the old primary sent; returns those that answer.
 async fn responders_after_streams_end(lab: &Context<impl Nodes>, standbys: &[NodeName]) -> Vec<NodeName> {
     let ended = join_all(standbys.iter().map(|node| wait_for_stream_end(lab, node))).await;
-    standbys.iter().zip(ended).filter(|(_, answers)| *answers).map(|(node, _)| node.clone()).collect()
+    standbys
+        .iter()
+        .zip(ended)
+        .filter(|(_, answers)| *answers)
+        .map(|(node, _)| node.clone())
+        .collect()
 }
 
 /// Waits until a standby's stream ends or stalls; false if it doesn't respond. A cascading standby keeps streaming, so it isn't waited for.
 async fn wait_for_stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
-    if lab.upstream_of(node).is_some_and(|upstream| lab.upstream_of(&upstream).is_some()) {
+    if lab
+        .upstream_of(node)
+        .is_some_and(|upstream| lab.upstream_of(&upstream).is_some())
+    {
         return true;
     }
-    let Ok(control) = lab.control_connection(node) else { return false };
+    let Ok(control) = lab.control_connection(node) else {
+        return false;
+    };
     let started = Instant::now();
     let (mut last, mut moved) = (None, started);
     loop {
-        let Ok(Ok(stream)) = timeout(RESPONSE_TIMEOUT, control.streamed_lsn()).await else { return false };
+        let Ok(Ok(stream)) = timeout(RESPONSE_TIMEOUT, control.streamed_lsn()).await else {
+            return false;
+        };
         let Some(at) = stream else { return true };
         if last != Some(at) {
             (last, moved) = (Some(at), Instant::now());
@@ -73,5 +90,9 @@ async fn wait_for_stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool
 async fn query_position(lab: &Context<impl Nodes>, node: &NodeName) -> Option<PollAnswer> {
     let control = lab.control_connection(node).ok()?;
     let sample = timeout(RESPONSE_TIMEOUT, control.sample()).await.ok()?.ok()?;
-    Some(PollAnswer { node: node.clone(), timeline: sample.timeline, wal: sample.wal })
+    Some(PollAnswer {
+        node: node.clone(),
+        timeline: sample.timeline,
+        wal: sample.wal,
+    })
 }

@@ -52,8 +52,11 @@ pub async fn promote(
 ) -> Result<Control> {
     let control = op.lab.control_connection(node)?;
     if let Some(rule) = rule {
-        op.steps.record_setting_change(node, rule::SETTING, Some(&rule.to_setting_value()));
-        control.alter_system(rule::SETTING, Some(&rule.to_setting_value())).await?;
+        op.steps
+            .record_setting_change(node, rule::SETTING, Some(&rule.to_setting_value()));
+        control
+            .alter_system(rule::SETTING, Some(&rule.to_setting_value()))
+            .await?;
         if *rule != SyncRule::Off && !rule::wait_until_effective(&control, RULE_TIMEOUT).await? {
             let limit = RULE_TIMEOUT.as_secs();
             op.steps.record_note(format!(
@@ -84,9 +87,14 @@ pub async fn report_writable(op: &Operation<impl Nodes>, node: &NodeName) {
 
 /// Reports the unlogged tables of a node that was just promoted: they are all empty (manual, CREATE TABLE, UNLOGGED).
 pub async fn report_unlogged_tables(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) {
-    let tables = control.with_long_timeout().unlogged_tables().await.map_err(|why| why.to_string());
+    let tables = control
+        .with_long_timeout()
+        .unlogged_tables()
+        .await
+        .map_err(|why| why.to_string());
     if !tables.as_ref().is_ok_and(Vec::is_empty) {
-        op.report_progress(Milestone::UnloggedTables(node.clone(), tables)).await;
+        op.report_progress(Milestone::UnloggedTables(node.clone(), tables))
+            .await;
     }
 }
 

@@ -58,7 +58,12 @@ pub async fn run_console_sql(
     let result = match session {
         None => {
             let limits = QueryLimits::default();
-            require_outcome(lab.control_connection(node)?.run_sql_text(privileges, text, limits).await?, limits.time)?
+            require_outcome(
+                lab.control_connection(node)?
+                    .run_sql_text(privileges, text, limits)
+                    .await?,
+                limits.time,
+            )?
         }
         Some(session) => run_sql_in_session(lab, sql, session, opens_session.then_some(privileges)).await?,
     };
@@ -68,12 +73,19 @@ pub async fn run_console_sql(
 
 /// The result, or an error if the server has neither finished nor refused the statement. A lesson doesn't repeat a statement after such an error.
 fn require_outcome(answer: QueryResponse, limit: Duration) -> Result<SqlResult> {
-    let is_refused = answer.messages.iter().any(|message| matches!(message, ServerMessage::Error(_)));
+    let is_refused = answer
+        .messages
+        .iter()
+        .any(|message| matches!(message, ServerMessage::Error(_)));
     if !answer.unfinished || is_refused {
         return Ok(to_sql_result(answer));
     }
-    let why = answer.lost.unwrap_or_else(|| format!("timed out after {} s without an answer", limit.as_secs()));
-    Err(Failure(format!("{why}. The statement may still run or have committed: check before you run it again")))
+    let why = answer
+        .lost
+        .unwrap_or_else(|| format!("timed out after {} s without an answer", limit.as_secs()));
+    Err(Failure(format!(
+        "{why}. The statement may still run or have committed: check before you run it again"
+    )))
 }
 
 /// Lets this statement open a new session, if the server has ended its old one.
@@ -85,11 +97,21 @@ pub fn forget_session_end(lab: &Context<impl Nodes>, sql: &Sql) {
 
 /// What a statement gets if its session has ended on its node since the last one; each end is reported once.
 fn take_session_end(lab: &Context<impl Nodes>, sql: &Sql, session: &NodeName) -> Option<Result<SqlResult>> {
-    let (_, why) = lock_ignoring_poison(&lab.consoles).ended.remove(session).filter(|(node, _)| *node == sql.node)?;
+    let (_, why) = lock_ignoring_poison(&lab.consoles)
+        .ended
+        .remove(session)
+        .filter(|(node, _)| *node == sql.node)?;
     let not_run = format!("session {session} had ended, so this statement was not run");
-    let ControlError::Server(error) = why else { return Some(Err(Failure(format!("{not_run}: {why}")))) };
+    let ControlError::Server(error) = why else {
+        return Some(Err(Failure(format!("{not_run}: {why}"))));
+    };
     let error = Some((error.code, error.message));
-    Some(Ok(SqlResult { error, notices: vec![not_run], session_state: SessionState::Closed, ..SqlResult::default() }))
+    Some(Ok(SqlResult {
+        error,
+        notices: vec![not_run],
+        session_state: SessionState::Closed,
+        ..SqlResult::default()
+    }))
 }
 
 /// `opening`: the rights of a session that is opened now.
@@ -129,7 +151,11 @@ async fn run_sql_in_session<R: Nodes>(
     // The session was gone, or ended before it took the statement.
     let answer = answer.map(|answer| require_outcome(answer, SESSION_STATEMENT_TIMEOUT));
     let answer = answer.or_else(|| take_session_end(lab, sql, session));
-    answer.unwrap_or_else(|| Err(Failure(format!("session {session} had just ended, so this was not run"))))
+    answer.unwrap_or_else(|| {
+        Err(Failure(format!(
+            "session {session} had just ended, so this was not run"
+        )))
+    })
 }
 
 /// Opens a session. Its own task also receives server messages while it is idle.
@@ -141,7 +167,8 @@ async fn open_session<R: Nodes>(
 ) -> Result<mpsc::Sender<StatementRequest>> {
     let opened = timeout(
         QueryLimits::default().time,
-        lab.control_connection(node)?.open_console(rights, SESSION_STATEMENT_TIMEOUT),
+        lab.control_connection(node)?
+            .open_console(rights, SESSION_STATEMENT_TIMEOUT),
     )
     .await;
     let console = opened.map_err(|_| Failure(format!("{node} accepts no connections")))??;
@@ -153,11 +180,17 @@ async fn open_session<R: Nodes>(
         let Some(Some((why, state))) = end.run_until_cancelled(run_statements(console, &mut requests)).await else {
             return;
         };
-        let message = if let ControlError::Lost(_) = why { String::new() } else { why.to_string() };
+        let message = if let ControlError::Lost(_) = why {
+            String::new()
+        } else {
+            why.to_string()
+        };
         // After a crash, a session outside a transaction has no error to report and no work to lose.
         if !message.is_empty() || state != SessionState::Idle {
             let mut consoles = lock_ignoring_poison(&lab.consoles);
-            consoles.ended.extend((!end.is_cancelled()).then(|| (session.clone(), (node, why))));
+            consoles
+                .ended
+                .extend((!end.is_cancelled()).then(|| (session.clone(), (node, why))));
         }
         drop(requests);
         lab.send_to_model(Msg::SessionEnded(session, message)).await;
@@ -170,7 +203,10 @@ async fn run_statements(
     mut console: Console,
     requests: &mut mpsc::Receiver<StatementRequest>,
 ) -> Option<(ControlError, SessionState)> {
-    let limits = QueryLimits { time: SESSION_STATEMENT_TIMEOUT, ..QueryLimits::default() };
+    let limits = QueryLimits {
+        time: SESSION_STATEMENT_TIMEOUT,
+        ..QueryLimits::default()
+    };
     let mut state = SessionState::Idle;
     loop {
         let (text, reply) = tokio::select! {

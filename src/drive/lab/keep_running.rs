@@ -22,12 +22,16 @@ pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &
         if let Some(upstream) = &handle.upstream
             && let Err(why) = repoint_standby_without_relay(lab, name, upstream).await
         {
-            lines.push(format!("{name} could not be repointed to {upstream} and will not stream: {why}"));
+            lines.push(format!(
+                "{name} could not be repointed to {upstream} and will not stream: {why}"
+            ));
         }
     }
     for subscription in lab.subscriptions.all() {
         if let Err(why) = repoint_subscription(lab, &subscription).await {
-            let ResolvedSubscription { publisher, subscriber, .. } = subscription;
+            let ResolvedSubscription {
+                publisher, subscriber, ..
+            } = subscription;
             lines.push(format!(
                 "{subscriber} could not be repointed to {publisher} and will receive no more changes: {why}"
             ));
@@ -40,7 +44,10 @@ pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &
     let passfile = write_passfile(lab, dir)?;
     lines.push(format!("lab {} keeps running without replab; connect with:", lab.id));
     for (name, handle) in &nodes {
-        let role = handle.upstream.as_ref().map_or("no upstream".to_owned(), |up| format!("follows {up}"));
+        let role = handle
+            .upstream
+            .as_ref()
+            .map_or("no upstream".to_owned(), |up| format!("follows {up}"));
         if let Some(command) = lab.runtime.psql_command(name) {
             lines.push(format!("  {command} {DATABASE}   # {name}, {role}"));
         } else if let Ok(address) = lab.runtime.control_address(name).await {
@@ -57,14 +64,23 @@ pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &
 
 async fn repoint_standby_without_relay(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let (host, port) = lab.runtime.direct_address(upstream).await?;
-    standby::set_primary_conninfo(lab, name, &Upstream { host, port, slot: None }).await.map(drop)
+    standby::set_primary_conninfo(lab, name, &Upstream { host, port, slot: None })
+        .await
+        .map(drop)
 }
 
 async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
-    let ResolvedSubscription { plan, publisher, subscriber } = subscription;
+    let ResolvedSubscription {
+        plan,
+        publisher,
+        subscriber,
+    } = subscription;
     let (host, port) = lab.runtime.direct_address(publisher).await?;
     let conninfo = conf::subscription_conninfo(&Upstream { host, port, slot: None }, &lab.passfile_path(subscriber));
-    Ok(lab.control_connection(subscriber)?.execute(&sql::set_subscription_conninfo(&plan.name(), &conninfo)).await?)
+    Ok(lab
+        .control_connection(subscriber)?
+        .execute(&sql::set_subscription_conninfo(&plan.name(), &conninfo))
+        .await?)
 }
 
 /// Writes the control role's password to a file that only its owner can read (manual, "The Password File").
@@ -73,7 +89,11 @@ fn write_passfile(lab: &Context<impl Nodes>, dir: &Path) -> io::Result<PathBuf> 
     use std::os::unix::fs::OpenOptionsExt;
     fs::create_dir_all(dir)?;
     let path = dir.join(format!("{}.pgpass", lab.id));
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+    let mut file = fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&path)?;
     writeln!(file, "127.0.0.1:*:*:{CONTROL_ROLE}:{}", lab.passwords.control.reveal())?;
     Ok(path)
 }

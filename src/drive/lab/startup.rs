@@ -55,11 +55,25 @@ impl<'a, R: Runtime> Startup<'a, R> {
             (left, below) = (later, now);
         }
         let (begun, started, open, streaming) = Default::default();
-        Ok(Self { lab, topology, standbys, primary_starting: begun, started, open, streaming })
+        Ok(Self {
+            lab,
+            topology,
+            standbys,
+            primary_starting: begun,
+            started,
+            open,
+            streaming,
+        })
     }
 
     fn template_origin(&self, plan: &NodePlan) -> DataOrigin {
-        DataOrigin::Template(self.topology.groups().iter().position(|group| *group == plan.group).unwrap_or(0))
+        DataOrigin::Template(
+            self.topology
+                .groups()
+                .iter()
+                .position(|group| *group == plan.group)
+                .unwrap_or(0),
+        )
     }
 
     /// Starts a primary, and waits until all its standbys stream; returns the system identifier.
@@ -72,15 +86,31 @@ impl<'a, R: Runtime> Startup<'a, R> {
         self.primary_starting.send_replace(true);
         let control = self.launch_node(plan, lab.template_passwords()).await?;
         node::wait_until_ready(lab, primary, &control).await?;
-        let marker = lab_identity_text(&lab.id, plan.group.as_ref().filter(|_| self.topology.groups().len() > 1));
+        let marker = lab_identity_text(
+            &lab.id,
+            plan.group.as_ref().filter(|_| self.topology.groups().len() > 1),
+        );
         let mut statements = lab.passwords.set_passwords_sql()?;
-        statements.extend(self.topology.test_database.then_some(sql::application::SET_SUPERUSER_PASSWORD));
+        statements.extend(
+            self.topology
+                .test_database
+                .then_some(sql::application::SET_SUPERUSER_PASSWORD),
+        );
         // `lc_messages` for user sessions, where it is set.
-        statements
-            .extend(self.topology.settings.get(conf::LANGUAGE).map(|language| sql::set_message_language(language)));
-        control.initialize_cluster(&statements, &lab.passwords, &marker, &self.slots_to_create(primary)).await?;
+        statements.extend(
+            self.topology
+                .settings
+                .get(conf::LANGUAGE)
+                .map(|language| sql::set_message_language(language)),
+        );
+        control
+            .initialize_cluster(&statements, &lab.passwords, &marker, &self.slots_to_create(primary))
+            .await?;
         self.open_links_to(primary).await?;
-        let identifier = control.query_value::<i64>(sql::SYSTEM_IDENTIFIER).await?.cast_unsigned();
+        let identifier = control
+            .query_value::<i64>(sql::SYSTEM_IDENTIFIER)
+            .await?
+            .cast_unsigned();
         lab.show_node_activity(primary, "").await;
         self.wait_for_standbys(primary, &control).await?;
         Ok(identifier)
@@ -94,7 +124,9 @@ impl<'a, R: Runtime> Startup<'a, R> {
         // Meanwhile the engine creates the lab's network: the link needs it, the container doesn't yet.
         let created = async { Ok(lab.runtime.create(name, self.template_origin(plan), &[]).await?) };
         let (from, ()) = try_join(link::prepare_link_to_upstream(lab, name, upstream), created).await?;
-        lab.runtime.write_files(name, &standby::build_config_files(lab, name, &from, &[])?).await?;
+        lab.runtime
+            .write_files(name, &standby::build_config_files(lab, name, &from, &[])?)
+            .await?;
         if lab.no_relay_reason().is_some() {
             lab.show_node_activity(name, &format!("waiting for {upstream}")).await;
             self.open.wait_for_all(&[upstream]).await;
@@ -127,7 +159,11 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 
     fn standbys_of(&self, node: &NodeName) -> Vec<&NodeName> {
-        self.standbys.iter().filter(|plan| plan.upstream.as_ref() == Some(node)).map(|plan| &plan.name).collect()
+        self.standbys
+            .iter()
+            .filter(|plan| plan.upstream.as_ref() == Some(node))
+            .map(|plan| &plan.name)
+            .collect()
     }
 
     /// Each standby has a slot of its name.
@@ -193,7 +229,10 @@ impl<'a, R: Runtime> Startup<'a, R> {
 
     /// A separate connection to a standby: it may have nothing but the template's passwords yet.
     fn open_probe_connection(&self, name: &NodeName) -> Result<Control> {
-        Ok(Control::new(self.lab.control_connection(name)?.address(), self.lab.template_passwords()))
+        Ok(Control::new(
+            self.lab.control_connection(name)?.address(),
+            self.lab.template_passwords(),
+        ))
     }
 }
 
@@ -208,6 +247,11 @@ impl StageBarrier {
 
     async fn wait_for_all(&self, all: &[&NodeName]) {
         // This can't fail: the sender lives as long as this call.
-        drop(self.0.subscribe().wait_for(|nodes| all.iter().all(|node| nodes.contains(*node))).await);
+        drop(
+            self.0
+                .subscribe()
+                .wait_for(|nodes| all.iter().all(|node| nodes.contains(*node)))
+                .await,
+        );
     }
 }

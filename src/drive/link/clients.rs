@@ -18,15 +18,19 @@ pub async fn update_client_relays(op: &Operation<impl Nodes>) -> Result<()> {
     let mut all = lab.clients.configs.lock().await;
     for node in lab.node_names() {
         let pair = client_link_ends(&node);
-        let writers = all.values_mut().find(|config| config.target.as_ref().is_some_and(|(at, _)| *at == node));
+        let writers = all
+            .values_mut()
+            .find(|config| config.target.as_ref().is_some_and(|(at, _)| *at == node));
         let has_relay = lab.links().contains_key(&pair);
         let needs_relay = lab.network_conditions().has_fault_or_distance(&pair);
         if needs_relay && !has_relay {
             add_relay(op, writers, &node).await?;
         } else if has_relay && !needs_relay {
             if let Some(writers) = writers {
-                lab.move_writers(writers, &node, lab.runtime.control_address(&node).await?).await;
-                op.steps.record_note(format!("the clients connect to {node} directly again"));
+                lab.move_writers(writers, &node, lab.runtime.control_address(&node).await?)
+                    .await;
+                op.steps
+                    .record_note(format!("the clients connect to {node} directly again"));
             }
             lab.links().remove(&pair);
         }
@@ -47,7 +51,8 @@ async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut ClientConfig
     }
     if let Some(writers) = writers {
         lab.move_writers(writers, node, link.relay.address()).await;
-        op.steps.record_note(format!("the clients connect to {node} through a relay"));
+        op.steps
+            .record_note(format!("the clients connect to {node} through a relay"));
     }
     let conditions = lab.network_conditions().clone();
     link.apply_network_conditions(&pair, &conditions);
@@ -56,6 +61,9 @@ async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut ClientConfig
     if link::point_relays_at_node(lab, node).await.is_err() {
         link::refresh_relay_targets(lab, node).await;
     }
-    op.steps.record_note(format!("relay client to {node}: {}", describe_faults(&pair, &conditions.faults)));
+    op.steps.record_note(format!(
+        "relay client to {node}: {}",
+        describe_faults(&pair, &conditions.faults)
+    ));
     Ok(())
 }

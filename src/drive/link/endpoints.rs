@@ -53,8 +53,10 @@ impl EndpointRoute {
     fn apply_network_conditions(&self, endpoint: &Endpoint, conditions: &NetworkConditions) {
         let Some(node) = &self.to else { return };
         if let Endpoint::From(region, _) = endpoint {
-            self.link
-                .apply_network_conditions(&client_link_ends(node), &conditions.with_clients_in_region(region, node));
+            self.link.apply_network_conditions(
+                &client_link_ends(node),
+                &conditions.with_clients_in_region(region, node),
+            );
         } else {
             self.link.apply_network_conditions(&client_link_ends(node), conditions);
         }
@@ -67,14 +69,17 @@ pub(super) type Endpoints = BTreeMap<Endpoint, EndpointRoute>;
 fn start_relay(at: Option<SocketAddr>) -> Result<Link> {
     // Refuse connections while the server is down: a multi-host client then tries the next one.
     let relay = |at: SocketAddr| Link::start(ListenAddress::on_loopback(at).close_when_down());
-    at.and_then(|at| relay(at).ok()).map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
+    at.and_then(|at| relay(at).ok())
+        .map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
 }
 
 /// A free loopback address with the port of the primary's endpoint: some drivers take a list of hosts, but not of ports.
 fn free_loopback_address(endpoints: &Endpoints) -> Option<SocketAddr> {
     let port = endpoints.get(&Endpoint::Primary)?.link.relay.address().port();
     let is_free = |at: &SocketAddr| endpoints.values().all(|route| route.link.relay.address() != *at);
-    (2..=254).map(|last| SocketAddr::from((Ipv4Addr::new(127, 0, 0, last), port))).find(is_free)
+    (2..=254)
+        .map(|last| SocketAddr::from((Ipv4Addr::new(127, 0, 0, last), port)))
+        .find(is_free)
 }
 
 impl<R: Nodes> Context<R> {
@@ -94,17 +99,24 @@ impl<R: Nodes> Context<R> {
             Endpoint::Primary | Endpoint::Standby => true,
             Endpoint::Node(name) | Endpoint::From(_, name) => nodes.contains(name),
         });
-        let wanted = [Endpoint::Primary, Endpoint::Standby].into_iter().chain(nodes.into_iter().map(Endpoint::Node));
+        let wanted = [Endpoint::Primary, Endpoint::Standby]
+            .into_iter()
+            .chain(nodes.into_iter().map(Endpoint::Node));
         for endpoint in wanted {
             let free = free_loopback_address(&self.endpoints());
             if let Entry::Vacant(entry) = self.endpoints().entry(endpoint) {
-                entry.insert(EndpointRoute { link: start_relay(free)?, to: None });
+                entry.insert(EndpointRoute {
+                    link: start_relay(free)?,
+                    to: None,
+                });
             }
         }
         self.route_endpoints(roles).await;
         let all = self.endpoints();
         let external = all.iter().filter(|(endpoint, _)| endpoint.is_external());
-        Ok(external.map(|(endpoint, route)| (endpoint.clone(), route.link.relay.address())).collect())
+        Ok(external
+            .map(|(endpoint, route)| (endpoint.clone(), route.link.relay.address()))
+            .collect())
     }
 
     /// The address of a node for readers in a region.
@@ -113,7 +125,10 @@ impl<R: Nodes> Context<R> {
         if let Some(route) = self.endpoints().get(&endpoint) {
             return Ok(route.link.relay.address());
         }
-        let route = EndpointRoute { link: Link::start_on_localhost()?, to: Some(node.clone()) };
+        let route = EndpointRoute {
+            link: Link::start_on_localhost()?,
+            to: Some(node.clone()),
+        };
         route.link.set_target(self.runtime.relay_dial_target(node).await?);
         route.apply_network_conditions(&endpoint, &self.network_conditions());
         let address = route.link.relay.address();
@@ -126,9 +141,16 @@ impl<R: Nodes> Context<R> {
             endpoint.is_external() && route.link.relay.stats().opened > 0
         };
         let traffic = |route: &EndpointRoute| {
-            Some(Traffic { external: true, ..route.link.traffic(client_link_ends(route.to.as_ref()?)) })
+            Some(Traffic {
+                external: true,
+                ..route.link.traffic(client_link_ends(route.to.as_ref()?))
+            })
         };
-        self.endpoints().iter().filter(is_used).filter_map(|(_, route)| traffic(route)).collect()
+        self.endpoints()
+            .iter()
+            .filter(is_used)
+            .filter_map(|(_, route)| traffic(route))
+            .collect()
     }
 
     /// Points each address to the node that has its role now, with the faults of the link to that node.
@@ -151,7 +173,11 @@ impl<R: Nodes> Context<R> {
                 // Connections to the old node would get the new one's faults.
                 route.link.relay.close_all_connections();
             }
-            if let Some(address) = route.to.as_ref().map_or(Some(&DialTarget::Down), |node| addresses.get(node)) {
+            if let Some(address) = route
+                .to
+                .as_ref()
+                .map_or(Some(&DialTarget::Down), |node| addresses.get(node))
+            {
                 route.link.set_target(address.clone());
             }
             route.apply_network_conditions(endpoint, &conditions);
@@ -162,11 +188,15 @@ impl<R: Nodes> Context<R> {
     pub(super) fn apply_faults_to_endpoints(&self) {
         let all = self.endpoints();
         let conditions = self.network_conditions().clone();
-        all.iter().for_each(|(endpoint, route)| route.apply_network_conditions(endpoint, &conditions));
+        all.iter()
+            .for_each(|(endpoint, route)| route.apply_network_conditions(endpoint, &conditions));
     }
 
     pub(super) fn for_each_endpoint_to(&self, node: &NodeName, apply: impl Fn(&Link)) {
-        self.endpoints().values().filter(|route| route.to.as_ref() == Some(node)).for_each(|route| apply(&route.link));
+        self.endpoints()
+            .values()
+            .filter(|route| route.to.as_ref() == Some(node))
+            .for_each(|route| apply(&route.link));
     }
 
     pub(super) fn has_endpoints_to(&self, node: &NodeName) -> bool {

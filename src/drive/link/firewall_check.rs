@@ -60,13 +60,24 @@ async fn check_links(lab: &Context<impl Nodes>, all: &mut BTreeMap<LinkEnds, Lin
     all.retain(|pair, _| links.contains_key(pair));
     let (faults, now) = (lab.network_conditions().faults.clone(), Instant::now());
     for (pair, (port, reading)) in links {
-        let (Some(standby), Some(upstream)) = (pair.0.node(), pair.1.node()) else { continue };
-        let seen = all.entry(pair.clone()).or_insert(LinkActivity { reading, since: now, is_reported: false });
+        let (Some(standby), Some(upstream)) = (pair.0.node(), pair.1.node()) else {
+            continue;
+        };
+        let seen = all.entry(pair.clone()).or_insert(LinkActivity {
+            reading,
+            since: now,
+            is_reported: false,
+        });
         if reading != seen.reading || faults.has_fault(&pair.0, &pair.1) {
             let connected = seen.is_reported && reading.opened != seen.reading.opened;
-            *seen = LinkActivity { reading, since: now, is_reported: seen.is_reported && !connected };
+            *seen = LinkActivity {
+                reading,
+                since: now,
+                is_reported: seen.is_reported && !connected,
+            };
             if connected {
-                lab.report_observation(standby, NodeObservation::HostUnreachable(None)).await;
+                lab.report_observation(standby, NodeObservation::HostUnreachable(None))
+                    .await;
             }
         } else if reading.open == 0 && !seen.is_reported && now.duration_since(seen.since) >= SUSPECT_AFTER {
             seen.since = now;
@@ -87,11 +98,18 @@ async fn check_links(lab: &Context<impl Nodes>, all: &mut BTreeMap<LinkEnds, Lin
 
 /// Whether a standby has been trying for a while to connect to its relay. One that doesn't try says nothing about firewalls.
 pub async fn is_connecting_to_relay(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> bool {
-    let Some(port) = find_link_between(lab, standby, upstream).map(|link| link.relay.port()) else { return false };
+    let Some(port) = find_link_between(lab, standby, upstream).map(|link| link.relay.port()) else {
+        return false;
+    };
     is_connecting_to_port(lab, standby, port).await
 }
 
 async fn is_connecting_to_port(lab: &Context<impl Nodes>, standby: &NodeName, port: u16) -> bool {
-    let Ok(control) = lab.control_connection(standby) else { return false };
-    matches!(timeout(RESPONSE_TIMEOUT, control.has_row(&sql::is_stuck_connecting_to(port))).await, Ok(Ok(true)))
+    let Ok(control) = lab.control_connection(standby) else {
+        return false;
+    };
+    matches!(
+        timeout(RESPONSE_TIMEOUT, control.has_row(&sql::is_stuck_connecting_to(port))).await,
+        Ok(Ok(true))
+    )
 }

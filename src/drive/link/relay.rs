@@ -26,7 +26,11 @@ pub struct Link {
 impl Link {
     pub fn start(site: impl Into<RelaySite>) -> Result<Self> {
         let (upstream, address) = watch::channel(None);
-        Ok(Self { relay: Relay::listen_at(site, address)?, upstream, needs_tcp: AtomicBool::new(false) })
+        Ok(Self {
+            relay: Relay::listen_at(site, address)?,
+            upstream,
+            needs_tcp: AtomicBool::new(false),
+        })
     }
 
     /// A relay for clients, at any port of this machine.
@@ -44,8 +48,13 @@ impl Link {
     }
 
     pub fn set_target(&self, address: DialTarget) {
-        let address = if self.needs_tcp.load(Ordering::Relaxed) { address.into_tcp() } else { address };
-        self.upstream.send_if_modified(|before| before.replace(address.clone()) != Some(address));
+        let address = if self.needs_tcp.load(Ordering::Relaxed) {
+            address.into_tcp()
+        } else {
+            address
+        };
+        self.upstream
+            .send_if_modified(|before| before.replace(address.clone()) != Some(address));
     }
 
     /// Like [`Self::set_target`], but only if the link already had an address: until then it forwards nothing.
@@ -61,24 +70,48 @@ impl Link {
 
     /// Sets this round trip between the two ends, in microseconds, and no fault.
     pub fn set_round_trip(&self, round_trip_us: u64) {
-        let lane = DirectionFaults { slow: LinkDelay::new(round_trip_us / 2, 0), ..DirectionFaults::default() };
+        let lane = DirectionFaults {
+            slow: LinkDelay::new(round_trip_us / 2, 0),
+            ..DirectionFaults::default()
+        };
         self.relay.set_faults(RelayFaults { up: lane, down: lane });
     }
 
     /// Applies the faults of its pair and the distance between its ends; true where that changes anything.
     pub fn apply_network_conditions(&self, (from, to): &LinkEnds, conditions: &NetworkConditions) -> bool {
         let lane = |from: &LinkEnd, to: &LinkEnd| {
-            conditions.regions.add_distance(conditions.faults.direction_faults(from, to), (from, to))
+            conditions
+                .regions
+                .add_distance(conditions.faults.direction_faults(from, to), (from, to))
         };
-        let faults = RelayFaults { up: lane(from, to), down: lane(to, from) };
+        let faults = RelayFaults {
+            up: lane(from, to),
+            down: lane(to, from),
+        };
         let differs = self.relay.faults() != faults;
         self.relay.set_faults(faults);
         differs
     }
 
     pub fn traffic(&self, (from, to): LinkEnds) -> Traffic {
-        let RelayStats { up, down, round_trips, open, waiting, .. } = self.relay.stats();
-        Traffic { from, to, up, down, round_trips, open, waiting, external: false }
+        let RelayStats {
+            up,
+            down,
+            round_trips,
+            open,
+            waiting,
+            ..
+        } = self.relay.stats();
+        Traffic {
+            from,
+            to,
+            up,
+            down,
+            round_trips,
+            open,
+            waiting,
+            external: false,
+        }
     }
 }
 
@@ -94,14 +127,24 @@ impl NetworkConditions {
     pub fn with_clients_in_region(&self, region: &RegionName, node: &NodeName) -> Self {
         let mut moved = self.clone();
         moved.regions.move_clients(node, region);
-        let lanes = [(LinkEnd::Client, LinkEnd::Node(node.clone())), (LinkEnd::Node(node.clone()), LinkEnd::Client)];
-        let borders: Vec<_> =
-            self.regions.isolated_regions(&self.faults).into_iter().flat_map(|(regions, _)| regions).collect();
+        let lanes = [
+            (LinkEnd::Client, LinkEnd::Node(node.clone())),
+            (LinkEnd::Node(node.clone()), LinkEnd::Client),
+        ];
+        let borders: Vec<_> = self
+            .regions
+            .isolated_regions(&self.faults)
+            .into_iter()
+            .flat_map(|(regions, _)| regions)
+            .collect();
         if !borders.is_empty() {
             // A region that is cut off is cut at its border: these clients may cross it where the writers don't, and the other way round.
             moved.faults.heal(&lanes);
             let there = self.regions.region(node);
-            if borders.iter().any(|border| (*border == region) != (Some(*border) == there)) {
+            if borders
+                .iter()
+                .any(|border| (*border == region) != (Some(*border) == there))
+            {
                 moved.faults.inject(lanes.into(), LinkFaultKind::Cut);
             }
         }

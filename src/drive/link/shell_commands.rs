@@ -5,7 +5,12 @@ use crate::model::network::links::{DirectionFaults, LinkEnd, Links};
 pub(crate) fn commands_for_fault_change(pair: &(LinkEnd, LinkEnd), before: &Links, now: &Links) -> Vec<String> {
     let (a, b) = pair;
     let lane = |from: &LinkEnd, to: &LinkEnd| {
-        commands_for_direction(from, to, before.direction_faults(from, to), now.direction_faults(from, to))
+        commands_for_direction(
+            from,
+            to,
+            before.direction_faults(from, to),
+            now.direction_faults(from, to),
+        )
     };
     lane(a, b).into_iter().chain(lane(b, a)).collect()
 }
@@ -18,14 +23,20 @@ fn commands_for_direction(from: &LinkEnd, to: &LinkEnd, before: DirectionFaults,
     };
     let refuse = "-p tcp --dport 5432 -j REJECT --reject-with tcp-reset";
     let slowed = ((before.slow, before.rate) != (now.slow, now.rate)).then(|| netem_command(from, now));
-    [rule(before.cut, now.cut, "-j DROP"), rule(before.refuse, now.refuse, refuse), slowed]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        rule(before.cut, now.cut, "-j DROP"),
+        rule(before.refuse, now.refuse, refuse),
+        slowed,
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn netem_command(from: &LinkEnd, faults: DirectionFaults) -> String {
-    let delay = faults.slow.map_or(String::new(), |slow| format!(" delay {}us {}us", slow.delay_us, slow.jitter_us));
+    let delay = faults.slow.map_or(String::new(), |slow| {
+        format!(" delay {}us {}us", slow.delay_us, slow.jitter_us)
+    });
     let rate = faults.rate.map_or(String::new(), |bytes| format!(" rate {bytes}bps"));
     if delay.is_empty() && rate.is_empty() {
         return format!("on {from}: tc qdisc del dev eth0 root");
@@ -50,8 +61,16 @@ mod tests {
         };
         let (healthy, slow) = (link(&[]), LinkFaultKind::Slow("80ms".parse().unwrap()));
         for (before, now, command) in [
-            (&healthy, &link(&[LinkFaultKind::Cut]), "on s1: iptables -I INPUT -s p -j DROP"),
-            (&link(&[LinkFaultKind::Cut]), &healthy, "on s1: iptables -D INPUT -s p -j DROP"),
+            (
+                &healthy,
+                &link(&[LinkFaultKind::Cut]),
+                "on s1: iptables -I INPUT -s p -j DROP",
+            ),
+            (
+                &link(&[LinkFaultKind::Cut]),
+                &healthy,
+                "on s1: iptables -D INPUT -s p -j DROP",
+            ),
             (
                 &healthy,
                 &link(&[LinkFaultKind::Refuse]),

@@ -113,7 +113,13 @@ pub async fn follow_without_rewind(op: &Operation<impl Runtime>, node: &NodeName
 }
 
 async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result<Rejoined> {
-    let Rejoin { node, source, method, histories, clients } = request;
+    let Rejoin {
+        node,
+        source,
+        method,
+        histories,
+        clients,
+    } = request;
     op.lab.show_node_activity(node, "stopping").await;
     stop_node(op, node).await?;
     let source_control = op.lab.control_connection(source)?;
@@ -126,8 +132,12 @@ async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result
     };
     let is_down = |why: Failure| Failure(format!("{why}; {node} is down now, and `rejoin {node}` tries again"));
     // Reading a file from a container takes about 125 ms, so prepare the source concurrently.
-    let (settings, ()) = try_join(read_settings(&op.lab, node), prepare_source).await.map_err(is_down)?;
-    let back = RejoinRun::new(op, node, source, histories, settings).await.map_err(is_down)?;
+    let (settings, ()) = try_join(read_settings(&op.lab, node), prepare_source)
+        .await
+        .map_err(is_down)?;
+    let back = RejoinRun::new(op, node, source, histories, settings)
+        .await
+        .map_err(is_down)?;
     let found = match back.count_diverged_rows(clients).await {
         Ok(found) => found,
         Err(Failure(why)) if method == Some(RejoinMethod::Rebuild) => Err(why),
@@ -145,12 +155,16 @@ async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result
     if let Ok(found) = &found {
         op.report_progress(Milestone::Counted(found.only.clone())).await;
     }
-    let (source_end, divergence) = find_divergence(&source_control, histories, &found).await.map_err(is_down)?;
+    let (source_end, divergence) = find_divergence(&source_control, histories, &found)
+        .await
+        .map_err(is_down)?;
     let fork = match divergence {
         Ok(Divergence::SourceSwitched(at) | Divergence::Diverged(at)) => at,
         _ => None,
     };
-    let (route, detour) = back.rejoin_by_best_method(&found, divergence, source_end, method).await?;
+    let (route, detour) = back
+        .rejoin_by_best_method(&found, divergence, source_end, method)
+        .await?;
     let end = found.as_ref().ok().map(|found| found.end);
     Ok(Rejoined {
         method: route,
@@ -175,7 +189,10 @@ async fn find_divergence(
             Ok(Divergence::SourceSwitched(_)) => {
                 let forks = source.ancestor_fork_points(sample.timeline).await?;
                 Ok(Divergence::SourceSwitched(
-                    forks.into_iter().find(|(left, _)| *left == found.timeline).map(|(_, at)| at),
+                    forks
+                        .into_iter()
+                        .find(|(left, _)| *left == found.timeline)
+                        .map(|(_, at)| at),
                 ))
             }
             known => known,
@@ -187,7 +204,10 @@ async fn find_divergence(
 
 /// The file in the node's private directory that names the program modifying its data directory; empty: none.
 fn running_program_file(program: &str) -> NodeFile {
-    NodeFile { path: NodePath::Private("half-way".to_owned()), text: program.to_owned() }
+    NodeFile {
+        path: NodePath::Private("half-way".to_owned()),
+        text: program.to_owned(),
+    }
 }
 
 async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> {
@@ -197,7 +217,8 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> 
     }
     op.steps.record_container_command(node, "stop", "pg_ctl stop -m fast");
     if runtime.stop(node, STOP_TIMEOUT).await.is_err() {
-        op.steps.record_container_command(node, "kill", "kill -9: it did not stop in time");
+        op.steps
+            .record_container_command(node, "kill", "kill -9: it did not stop in time");
         runtime.kill(node).await?;
     }
     Ok(())
@@ -205,7 +226,10 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> 
 
 /// The node's own settings, from its files, and why its rows can't be read, if so.
 async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(Vec<Setting>, Option<String>)> {
-    let (settings, marker) = (NodePath::Data(conf::AUTO_CONF.to_owned()), running_program_file("").path);
+    let (settings, marker) = (
+        NodePath::Data(conf::AUTO_CONF.to_owned()),
+        running_program_file("").path,
+    );
     let (text, program) = try_join(lab.runtime.read(node, &settings), lab.runtime.read(node, &marker)).await?;
     let own = |text: &str| failover::settings_without_sync_pause(lab, node, conf::parse_own_settings(text));
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
@@ -216,7 +240,11 @@ async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(
         (Some(text), None) => return Ok((own(text), None)),
     };
     // By now the data directory may have its source's settings, or none.
-    let kept = lab.runtime.read(node, &conf::saved_settings_file(&[]).path).await?.or(text);
+    let kept = lab
+        .runtime
+        .read(node, &conf::saved_settings_file(&[]).path)
+        .await?
+        .or(text);
     Ok((kept.map(|text| own(&text)).unwrap_or_default(), Some(damage)))
 }
 
@@ -245,7 +273,16 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
     ) -> Result<Self> {
         let own = conf::raise_limits_to(own, &op.lab.control_connection(source)?.altered_limit_settings().await?);
         let from = link::open_link_to_upstream(&op.lab, node, source).await?;
-        Ok(Self { op, node, source, histories, from, own, damage, other_slots: OnceLock::new() })
+        Ok(Self {
+            op,
+            node,
+            source,
+            histories,
+            from,
+            own,
+            damage,
+            other_slots: OnceLock::new(),
+        })
     }
 
     /// Starts the node as a standby without an upstream, reads its rows, and stops it. The outer error says nothing about the rows.
@@ -278,12 +315,24 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         };
         match (own, lab.control_connection(self.source)?.read_visible_writes().await?) {
             (
-                NodeReading::Rows { present: own, system_identifier, .. },
-                NodeReading::Rows { present: source, system_identifier: wanted, .. },
+                NodeReading::Rows {
+                    present: own,
+                    system_identifier,
+                    ..
+                },
+                NodeReading::Rows {
+                    present: source,
+                    system_identifier: wanted,
+                    ..
+                },
             ) if system_identifier == wanted => {
                 let mut only = ledger::ids_difference(&own, &source);
                 only.retain(|client, _| clients.contains(client));
-                Ok(Ok(LocalData { only, timeline: sample.timeline, end: sample.wal }))
+                Ok(Ok(LocalData {
+                    only,
+                    timeline: sample.timeline,
+                    end: sample.wal,
+                }))
             }
             _ => Ok(Err("it is another cluster: its system identifier differs".to_owned())),
         }
@@ -293,7 +342,8 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         let lab = &self.op.lab;
         node::wait_until_ready(lab, self.node, control).await?;
         let sample = sample_when_stable(control).await?;
-        self.other_slots.get_or_init(|| slots::lab_and_foreign_slot_names(lab, &sample).1);
+        self.other_slots
+            .get_or_init(|| slots::lab_and_foreign_slot_names(lab, &sample).1);
         failover::drop_subscriber_slots(lab, control).await?;
         Ok((sample, control.read_visible_writes().await?))
     }
@@ -306,7 +356,11 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         source_end: Lsn,
         method: Option<RejoinMethod>,
     ) -> Result<(RejoinedBy, Option<String>)> {
-        let had = if self.damage.is_none() { RemainingData::Intact } else { RemainingData::Nothing };
+        let had = if self.damage.is_none() {
+            RemainingData::Intact
+        } else {
+            RemainingData::Nothing
+        };
         let (detour, has) = match (found, divergence, method) {
             (_, _, Some(RejoinMethod::Rebuild)) => (None, had),
             (Err(why), _, Some(RejoinMethod::Rewind)) => return Err(self.stays_down_error(why)),
@@ -320,16 +374,25 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
                     Divergence::SourceSwitched(at) => at.is_none_or(|at| found.end > at),
                     Divergence::Diverged(_) => true,
                 };
-                let route = if diverged { RejoinedBy::Rewound } else { RejoinedBy::Straight };
+                let route = if diverged {
+                    RejoinedBy::Rewound
+                } else {
+                    RejoinedBy::Straight
+                };
                 match self.rewind_and_follow(route).await {
                     Ok(()) => return Ok((route, None)),
                     Err(why) if method == Some(RejoinMethod::Rewind) => {
                         let rows = ledger::count(&found.only);
                         return Err(self.stays_down_error(&format!("{rows} rows were only there; {why}")));
                     }
-                    Err(Failure(why)) => {
-                        (Some(why), if diverged { RemainingData::Changed } else { RemainingData::Intact })
-                    }
+                    Err(Failure(why)) => (
+                        Some(why),
+                        if diverged {
+                            RemainingData::Changed
+                        } else {
+                            RemainingData::Intact
+                        },
+                    ),
                 }
             }
         };
@@ -338,7 +401,10 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
     }
 
     fn stays_down_error(&self, why: &str) -> Failure {
-        Failure(format!("{why}; {0} stays down, `rejoin {0} rebuild` rebuilds it", self.node))
+        Failure(format!(
+            "{why}; {0} stays down, `rejoin {0} rebuild` rebuilds it",
+            self.node
+        ))
     }
 
     /// Rewinds the node if necessary, and makes it follow its source. Whatever fails, the node is no primary afterwards.
@@ -347,7 +413,11 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
             self.op.lab.show_node_activity(self.node, "pg_rewind").await;
             // The data directory is overwritten: the node's own settings may exist nowhere else then.
             let before = vec![running_program_file("pg_rewind"), conf::saved_settings_file(&self.own)];
-            let job = NodeJob { before, after: self.config_files_after_program()?, ..conf::rewind_job(&self.from) };
+            let job = NodeJob {
+                before,
+                after: self.config_files_after_program()?,
+                ..conf::rewind_job(&self.from)
+            };
             if let Err(failure) = standby::run_postgres_program(self.op, self.node, &job).await {
                 // pg_rewind may have removed standby.signal and copied the source's settings, even if it failed half-way.
                 self.write_standby_config_files().await?;
@@ -375,28 +445,51 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
     }
 
     async fn write_standby_config_files(&self) -> Result<()> {
-        Ok(self.op.lab.runtime.write_files(self.node, &self.standby_config_files()?).await?)
+        Ok(self
+            .op
+            .lab
+            .runtime
+            .write_files(self.node, &self.standby_config_files()?)
+            .await?)
     }
 
     async fn rebuild_from_base_backup(&self, remaining_data: RemainingData) -> Result<()> {
         let (lab, node) = (&self.op.lab, self.node);
         lab.show_node_activity(node, "pg_basebackup").await;
         // The slot may have been lost while another method was tried.
-        lab.control_connection(self.source)?.execute(&sql::create_slots(&[node.as_str()])).await?;
-        let (before, after) = (vec![conf::saved_settings_file(&self.own)], self.config_files_after_program()?);
-        let job = NodeJob { before, after, replaces_data: true, ..conf::base_backup_job(&self.from) };
+        lab.control_connection(self.source)?
+            .execute(&sql::create_slots(&[node.as_str()]))
+            .await?;
+        let (before, after) = (
+            vec![conf::saved_settings_file(&self.own)],
+            self.config_files_after_program()?,
+        );
+        let job = NodeJob {
+            before,
+            after,
+            replaces_data: true,
+            ..conf::base_backup_job(&self.from)
+        };
         if let Err(why) = standby::run_postgres_program(self.op, node, &job).await {
             // The job may have failed while the copy replaced the old data directory.
-            let gone = lab.runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?.is_none();
+            let gone = lab
+                .runtime
+                .read(node, &NodePath::Data(conf::AUTO_CONF.to_owned()))
+                .await?
+                .is_none();
             let has = if gone { RemainingData::Nothing } else { remaining_data };
             if has != RemainingData::Nothing {
                 // Its files let only the lab in: if the user starts it, it must be a normal standby.
                 self.write_standby_config_files().await?;
             }
             let left = has.describe(node);
-            return Err(Failure(format!("{why}; {left}. {node} stays down, `rejoin {node}` tries again")));
+            return Err(Failure(format!(
+                "{why}; {left}. {node} stays down, `rejoin {node}` tries again"
+            )));
         }
-        self.op.steps.record_note(format!("{node}: the copy replaces its data directory"));
+        self.op
+            .steps
+            .record_note(format!("{node}: the copy replaces its data directory"));
         self.start_and_wait_for_streaming().await
     }
 
@@ -421,15 +514,27 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
 
     /// Waits for the source's timeline: right after a promotion a rewind that did nothing streams, too, for a moment (facts, "Speed").
     async fn wait_for_timeline(&self, control: &Control) -> Result<()> {
-        let Self { op, node, source, histories, .. } = *self;
+        let Self {
+            op,
+            node,
+            source,
+            histories,
+            ..
+        } = *self;
         let wanted = op.lab.control_connection(source)?.sample().await?.timeline;
-        let streams = |now: &Sample| now.receiver.as_ref().is_some_and(|receiver| receiver.status == Stream::Streaming);
+        let streams = |now: &Sample| {
+            now.receiver
+                .as_ref()
+                .is_some_and(|receiver| receiver.status == Stream::Streaming)
+        };
         let follows = |now: &Sample| now.timeline == wanted && streams(now);
         let sample = poll_until_accepted(STREAM_TIMEOUT, QUIET_PERIOD / 5, || control.sample(), follows).await?;
         let own = histories.describe_timeline(sample.timeline);
         if sample.timeline != wanted {
             let wanted = histories.describe_timeline(wanted);
-            return Err(Failure(format!("{node} stays on {own} and doesn't follow {source} to {wanted}")));
+            return Err(Failure(format!(
+                "{node} stays on {own} and doesn't follow {source} to {wanted}"
+            )));
         }
         if !streams(&sample) {
             return Err(Failure(format!("{node} is on {own} and doesn't stream from {source}")));

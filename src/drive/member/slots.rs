@@ -12,7 +12,11 @@ use crate::runtime::Nodes;
 /// The names of a node's slots: the lab's own, and those of other programs. Copies don't count: PostgreSQL created them.
 pub fn lab_and_foreign_slot_names(lab: &Context<impl Nodes>, sample: &Sample) -> (Vec<String>, Vec<String>) {
     let own = lock_ignoring_poison(&lab.cluster.own_slots);
-    let names = sample.slots.iter().filter(|slot| slot.copy.is_none()).map(|slot| slot.name.clone());
+    let names = sample
+        .slots
+        .iter()
+        .filter(|slot| slot.copy.is_none())
+        .map(|slot| slot.name.clone());
     names.partition(|name| own.contains(name))
 }
 
@@ -27,17 +31,33 @@ pub async fn drop_stale_standby_slots(
     let (control, source_control) = (lab.control_connection(node)?, lab.control_connection(source)?);
     let (own, others) = lab_and_foreign_slot_names(lab, &control.sample().await?);
     for slot in own {
-        let follows = lab.nodes().get(slot.as_str()).is_some_and(|handle| handle.upstream.as_ref() == Some(node));
+        let follows = lab
+            .nodes()
+            .get(slot.as_str())
+            .is_some_and(|handle| handle.upstream.as_ref() == Some(node));
         if !follows {
             standby::drop_slot(&control, &slot).await?;
         }
     }
-    let gone = earlier_foreign_slots.iter().filter(|slot| !others.contains(slot)).cloned().collect();
-    let mut report = OtherSlots { source: source.clone(), kept: Vec::new(), moved: Vec::new(), gone };
+    let gone = earlier_foreign_slots
+        .iter()
+        .filter(|slot| !others.contains(slot))
+        .cloned()
+        .collect();
+    let mut report = OtherSlots {
+        source: source.clone(),
+        kept: Vec::new(),
+        moved: Vec::new(),
+        gone,
+    };
     for slot in others {
         let has_moved = source_control.has_row(&sql::is_synced_slot(&slot)).await?
             && drop_slot_if_inactive(&control, &slot).await?;
-        if has_moved { report.moved.push(slot) } else { report.kept.push(slot) }
+        if has_moved {
+            report.moved.push(slot)
+        } else {
+            report.kept.push(slot)
+        }
     }
     if !report.is_empty() {
         lab.send_to_model(Msg::OtherSlots(node.clone(), report)).await;

@@ -40,7 +40,14 @@ pub fn build_config_files(
 ) -> Result<Vec<NodeFile>> {
     let mut own = failover::settings_with_slot_sync_paused(lab, node, own.to_vec());
     own.push(Setting::new(RETRY_INTERVAL, STARTUP_RETRY_INTERVAL)?);
-    Ok(conf::standby_files(node, from, &lab.passfile_path(node), &lab.passwords, &lab.settings(), &own))
+    Ok(conf::standby_files(
+        node,
+        from,
+        &lab.passfile_path(node),
+        &lab.passwords,
+        &lab.settings(),
+        &own,
+    ))
 }
 
 /// Runs a PostgreSQL program for a node, and shows it among the steps.
@@ -51,7 +58,11 @@ pub async fn run_postgres_program(op: &Operation<impl Provision>, node: &NodeNam
         return Ok(());
     }
     let lines: Vec<&str> = done.output.lines().collect();
-    Err(Failure(format!("{}: {}", job.program, lines[lines.len().saturating_sub(3)..].join(" "))))
+    Err(Failure(format!(
+        "{}: {}",
+        job.program,
+        lines[lines.len().saturating_sub(3)..].join(" ")
+    )))
 }
 
 /// Points a standby to an upstream; returns the settings that this changed. It keeps its `application_name`, which a rule may list. The lab's
@@ -60,11 +71,17 @@ pub async fn set_primary_conninfo(lab: &Context<impl Nodes>, standby: &NodeName,
     let control = lab.control_connection(standby)?;
     let source = control.sample().await?.setup.and_then(|setup| setup.source);
     let mut changes = Changes::new();
-    if let Some(slot) = from.slot.clone().filter(|_| source.as_ref().is_some_and(|now| now.slot != from.slot)) {
+    if let Some(slot) = from
+        .slot
+        .clone()
+        .filter(|_| source.as_ref().is_some_and(|now| now.slot != from.slot))
+    {
         control.execute(&sql::alter_system(SLOT_NAME, Some(&slot))).await?;
         changes.push((SLOT_NAME, slot));
     }
-    let name = source.as_ref().map_or(standby.as_str(), |source| &source.application_name);
+    let name = source
+        .as_ref()
+        .map_or(standby.as_str(), |source| &source.application_name);
     let conninfo = conf::primary_conninfo_named(name, from, &lab.passfile_path(standby));
     control.alter_system(CONNINFO, Some(&conninfo)).await?;
     changes.push((CONNINFO, conninfo));
@@ -74,9 +91,13 @@ pub async fn set_primary_conninfo(lab: &Context<impl Nodes>, standby: &NodeName,
 /// Records a standby's new upstream, and drops its link and its slot on the old one, which would
 /// keep WAL for it. If that server is down, the slot is dropped when it rejoins as a standby.
 pub async fn change_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) {
-    let Some(old) = op.lab.set_upstream(standby, Some(upstream)) else { return };
+    let Some(old) = op.lab.set_upstream(standby, Some(upstream)) else {
+        return;
+    };
     link::remove_link(&op.lab, standby, &old);
-    let Ok(control) = op.lab.control_connection(&old) else { return };
+    let Ok(control) = op.lab.control_connection(&old) else {
+        return;
+    };
     op.steps.record_sql(&old, sql::drop_slot(standby.as_str()));
     if let Err(why) = drop_slot(&control, standby.as_str()).await {
         op.steps.record_note(format!("{old} keeps the slot {standby}: {why}"));
@@ -105,7 +126,10 @@ pub async fn wait_for_streaming(
     upstream: &NodeName,
     limit: Duration,
 ) -> Result<()> {
-    let (control, streams) = (lab.control_connection(upstream)?, sql::streams_through_slot(standby.as_str()));
+    let (control, streams) = (
+        lab.control_connection(upstream)?,
+        sql::streams_through_slot(standby.as_str()),
+    );
     let (arrivals, end) = (link::connection_count(lab, standby, upstream), Instant::now() + limit);
     loop {
         if poll_until_true(HOLD_CHECK_INTERVAL, POLL_INTERVAL, || control.has_row(&streams)).await? {
@@ -127,17 +151,27 @@ pub async fn wait_for_streaming(
 
 /// What keeps a standby from starting a WAL receiver within `limit`: its startup process does that, once it needs more WAL.
 async fn hold_before_streaming(lab: &Context<impl Nodes>, standby: &NodeName, limit: Duration) -> Option<String> {
-    if !lab.control_connection(standby).ok()?.has_row(sql::HELD_WITHOUT_RECEIVER).await.ok()? {
+    if !lab
+        .control_connection(standby)
+        .ok()?
+        .has_row(sql::HELD_WITHOUT_RECEIVER)
+        .await
+        .ok()?
+    {
         return None;
     }
     let sample = lab.read_sample(standby).await?;
     let hold = sample.describe_replay_hold(standby, limit.as_millis() as u64)?;
-    lab.report_observation(standby, NodeObservation::Sample(Box::new(sample))).await;
+    lab.report_observation(standby, NodeObservation::Sample(Box::new(sample)))
+        .await;
     Some(hold)
 }
 
 pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {
-    Failure(format!("{standby} does not stream from {upstream} after {} s; its log says why", limit.as_secs()))
+    Failure(format!(
+        "{standby} does not stream from {upstream} after {} s; its log says why",
+        limit.as_secs()
+    ))
 }
 
 /// Returns when a new standby has accepted no connections for long, because of an open transaction on its upstream: with many subtransactions
@@ -146,8 +180,12 @@ pub async fn detect_blocked_startup(lab: &Context<impl Nodes>, name: &NodeName, 
     let started = Instant::now();
     loop {
         sleep(BLOCKED_CHECK_INTERVAL).await;
-        let Ok(control) = lab.control_connection(upstream) else { continue };
-        let Ok(writer) = control.query_value::<String>(sql::OPEN_WRITER).await else { continue };
+        let Ok(control) = lab.control_connection(upstream) else {
+            continue;
+        };
+        let Ok(writer) = control.query_value::<String>(sql::OPEN_WRITER).await else {
+            continue;
+        };
         let why = format!("{name} accepts no connections until a transaction on {upstream} has ended: {writer}");
         if started.elapsed() >= BLOCKED_TIMEOUT {
             return Failure(why);

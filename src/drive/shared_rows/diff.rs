@@ -57,13 +57,21 @@ pub struct Comparison<'a, R: Nodes> {
 /// Compares tables once all writes in flight have arrived. `selection`: see [`Catalogs::select`].
 pub async fn diff_tables(op: &Operation<impl Nodes>, nodes: &[NodeName; 2], selection: &str) -> Result<DiffResult> {
     let tables = Catalogs::read(&op.lab, nodes).await?.select(selection)?;
-    let mut comparison = Comparison { op, nodes, is_held: false, result: DiffResult::default() };
+    let mut comparison = Comparison {
+        op,
+        nodes,
+        is_held: false,
+        result: DiffResult::default(),
+    };
     let differing = comparison.compare(&tables).await?;
     let mut result = comparison.result;
     if tables.len() > 1 {
         result.differing_tables = differing.iter().map(|diff| diff.table.name.clone()).collect();
     }
-    let filtered = differing.iter().map(|diff| diff.table).filter(|table| !table.filters.is_empty());
+    let filtered = differing
+        .iter()
+        .map(|diff| diff.table)
+        .filter(|table| !table.filters.is_empty());
     result.notes.extend(filtered.map(|Table { name, .. }| {
         format!("The publication has a row filter or column list for {name}, so its rows may differ on purpose")
     }));
@@ -100,10 +108,17 @@ impl<R: Nodes> Comparison<'_, R> {
         let bounds: Vec<String> = bounds.into_iter().flatten().flatten().collect();
         if !self.is_held {
             for node in self.nodes {
-                self.op.steps.record_sql(node, fingerprint.part_checksums_query(&bounds, &(0..bounds.len() + 1)));
+                self.op
+                    .steps
+                    .record_sql(node, fingerprint.part_checksums_query(&bounds, &(0..bounds.len() + 1)));
             }
         }
-        let mut diff = TableDiff { table, fingerprint, bounds, differing_keys: Vec::new() };
+        let mut diff = TableDiff {
+            table,
+            fingerprint,
+            bounds,
+            differing_keys: Vec::new(),
+        };
         let suspects = self.compare_part_checksums(sides, &diff).await?;
         self.compare_rows(sides, &mut diff, suspects).await?;
         self.add_first_differences(sides, &diff).await?;
@@ -117,7 +132,11 @@ impl<R: Nodes> Comparison<'_, R> {
         diff: &TableDiff<'_>,
     ) -> Result<Vec<(usize, Slice)>> {
         let (mut here, mut there) = (PartChecksums::new(), PartChecksums::new());
-        let at_once = if self.op.lab.has_write_load() && !self.is_held { PARTS_PER_BATCH } else { usize::MAX };
+        let at_once = if self.op.lab.has_write_load() && !self.is_held {
+            PARTS_PER_BATCH
+        } else {
+            usize::MAX
+        };
         let mut took = Duration::ZERO;
         for parts in diff.fingerprint.part_batches(&diff.bounds, at_once) {
             sleep(took * THROTTLE_FACTOR).await;
@@ -160,8 +179,10 @@ impl<R: Nodes> Comparison<'_, R> {
                     session::query_all(sides, &diff.fingerprint.row_hashes_query(&diff.bounds, part, slice)).await?;
                 let (mut here, mut there) = (parse_row_hashes(&both[0]), parse_row_hashes(&both[1]));
                 let keys: BTreeSet<i64> = here.keys().chain(there.keys()).copied().collect();
-                let mut rows: Vec<_> =
-                    keys.into_iter().map(|key| (key, here.remove(&key), there.remove(&key))).collect();
+                let mut rows: Vec<_> = keys
+                    .into_iter()
+                    .map(|key| (key, here.remove(&key), there.remove(&key)))
+                    .collect();
                 let identical = rows.extract_if(.., |(_, mine, theirs)| mine == theirs).count() as u64;
                 let mut readings = readings.unwrap_or_else(|| DiffRounds::with_time_limit(REREAD_TIMEOUT));
                 let changing = readings.drop_and_count_changing_rows(&mut rows, Clone::clone);
@@ -174,7 +195,8 @@ impl<R: Nodes> Comparison<'_, R> {
                 self.result.differing += rows.len() as u64;
                 self.result.changing += changing;
                 if !rows.is_empty() {
-                    diff.differing_keys.push((part, rows.into_iter().map(|(key, ..)| key).collect()));
+                    diff.differing_keys
+                        .push((part, rows.into_iter().map(|(key, ..)| key).collect()));
                 }
             }
             if !pending.is_empty() {
@@ -196,9 +218,18 @@ impl<R: Nodes> Comparison<'_, R> {
             let both = session::query_all(sides, &diff.fingerprint.row_texts_query(&diff.bounds, *part, keys)).await?;
             for key in keys {
                 let sides = [0, 1].map(|side| find_key_and_row_by_hash(&both[side], *key));
-                let key = sides.iter().flatten().map(|(key, _)| key.clone()).next().unwrap_or_default();
+                let key = sides
+                    .iter()
+                    .flatten()
+                    .map(|(key, _)| key.clone())
+                    .next()
+                    .unwrap_or_default();
                 let sides = sides.map(|side| side.map(|(_, row)| row));
-                shown.push(OtherRowDifference { table: diff.table.name.clone(), key, sides });
+                shown.push(OtherRowDifference {
+                    table: diff.table.name.clone(),
+                    key,
+                    sides,
+                });
             }
         }
         Ok(())
@@ -214,7 +245,9 @@ async fn wait_which_writes_arrive(lab: &Context<impl Nodes>, [a, b]: &[NodeName;
 
 fn parse_part_checksums(rows: &TextRows) -> PartChecksums {
     let part = |row: &Vec<Option<String>>| {
-        let [Some(part), Some(count), Some(sum)] = row.as_slice() else { return None };
+        let [Some(part), Some(count), Some(sum)] = row.as_slice() else {
+            return None;
+        };
         Some((part.parse().ok()?, (count.parse().ok()?, sum.clone())))
     };
     rows.iter().filter_map(part).collect()

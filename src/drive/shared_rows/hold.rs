@@ -24,7 +24,9 @@ pub struct Hold {
 impl Hold {
     /// Prepares the servers. No writer is stopped yet.
     pub async fn prepare(lab: &Context<impl Nodes>, nodes: &[NodeName]) -> Result<Self> {
-        let mut hold = Self { guards: session::open_all(lab, nodes, false, waits::SHORT_LOCK_TIMEOUT).await? };
+        let mut hold = Self {
+            guards: session::open_all(lab, nodes, false, waits::SHORT_LOCK_TIMEOUT).await?,
+        };
         if let Err(failure) = session::query_all(&mut hold.guards, &hold::create_functions()).await {
             hold.remove().await;
             return Err(failure);
@@ -48,7 +50,9 @@ impl Hold {
     pub async fn stop_writers(&mut self, tables: &[&str]) -> Result<()> {
         let stopped = async {
             session::all_or_first_error(self.guards.iter_mut().map(|guard| create_triggers(guard, tables))).await?;
-            session::query_all(&mut self.guards, &hold::stop_writers()).await.map(drop)
+            session::query_all(&mut self.guards, &hold::stop_writers())
+                .await
+                .map(drop)
         };
         let stopped = stopped.await;
         if stopped.is_err() {
@@ -83,8 +87,15 @@ async fn create_triggers(guard: &mut Session, tables: &[&str]) -> Result<()> {
 }
 
 async fn drop_triggers(guard: &mut Session) -> Result<()> {
-    let (statements, deadline) = (guard.column(hold::BEGIN_REMOVAL).await?, Instant::now() + REMOVAL_PATIENCE);
-    for statement in statements.iter().map(String::as_str).chain([hold::DROP_TRIGGER_FUNCTION]) {
+    let (statements, deadline) = (
+        guard.column(hold::BEGIN_REMOVAL).await?,
+        Instant::now() + REMOVAL_PATIENCE,
+    );
+    for statement in statements
+        .iter()
+        .map(String::as_str)
+        .chain([hold::DROP_TRIGGER_FUNCTION])
+    {
         while let Err(failure) = guard.query(statement).await {
             session::pause_if_locked(failure, deadline).await?;
         }

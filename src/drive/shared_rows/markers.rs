@@ -23,14 +23,21 @@ pub async fn wait_until_writes_arrive(
     to: &NodeName,
     limit: Duration,
 ) -> Result<()> {
-    let (source, target, started) = (lab.control_connection(from)?, lab.control_connection(to)?, Instant::now());
+    let (source, target, started) = (
+        lab.control_connection(from)?,
+        lab.control_connection(to)?,
+        Instant::now(),
+    );
     let mark = source.write_catch_up_token(from).await?;
     if !poll_until_true(limit.saturating_sub(started.elapsed()), POLL_INTERVAL, || {
         target.has_catch_up_token(from, &mark)
     })
     .await?
     {
-        return Err(Failure(format!("writes of {from} did not arrive at {to} within {} s", limit.as_secs())));
+        return Err(Failure(format!(
+            "writes of {from} did not arrive at {to} within {} s",
+            limit.as_secs()
+        )));
     }
     Ok(())
 }
@@ -44,7 +51,10 @@ pub struct DiffRounds<V> {
 
 impl<V: Ord> DiffRounds<V> {
     pub fn with_time_limit(limit: Duration) -> Self {
-        Self { end: Instant::now() + limit, before: BTreeSet::new() }
+        Self {
+            end: Instant::now() + limit,
+            before: BTreeSet::new(),
+        }
     }
 
     /// Of the rows that are unequal in this reading, keeps those that differ. Returns the number of the others: they are still changing.

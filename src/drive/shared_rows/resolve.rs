@@ -60,8 +60,10 @@ impl<R: Nodes> Repair<'_, R> {
         let unchanged = |why: Failure| Failure(format!("nothing was changed: {why}"));
         let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
         let constraints = self.read_constraints(&names).await.map_err(unchanged)?;
-        let (held_tables, deadline) =
-            (with_related_tables(catalogs, names, &constraints), Instant::now() + LOCK_PATIENCE);
+        let (held_tables, deadline) = (
+            with_related_tables(catalogs, names, &constraints),
+            Instant::now() + LOCK_PATIENCE,
+        );
         while let Err(failure) = hold.stop_writers(&held_tables).await {
             session::pause_if_locked(failure, deadline).await.map_err(unchanged)?;
         }
@@ -72,7 +74,11 @@ impl<R: Nodes> Repair<'_, R> {
             self.unblock_replication(table).await?;
         }
         let replaced = self.replace_differing_rows(catalogs, tables).await;
-        replaced.map_err(|why| Failure(format!("replication continues, but each server keeps its own rows: {why}")))
+        replaced.map_err(|why| {
+            Failure(format!(
+                "replication continues, but each server keeps its own rows: {why}"
+            ))
+        })
     }
 
     async fn read_constraints(&self, tables: &[&str]) -> Result<Vec<Constraint>> {
@@ -80,7 +86,11 @@ impl<R: Nodes> Repair<'_, R> {
         let rows = session::run_apart(&self.op.lab, &self.pair.nodes[1 - self.keep], &query).await?;
         let parse = |row: Vec<Option<String>>| {
             let [name, table, referenced, violations] = row.try_into().ok()?;
-            Some(Constraint { name: name?, tables: [table?, referenced?], violations: violations? })
+            Some(Constraint {
+                name: name?,
+                tables: [table?, referenced?],
+                violations: violations?,
+            })
         };
         let all: Option<Vec<Constraint>> = rows.into_iter().map(parse).collect();
         all.ok_or_else(|| Failure("the constraints can't be read".to_owned()))
@@ -88,7 +98,12 @@ impl<R: Nodes> Repair<'_, R> {
 
     async fn replace_differing_rows(&self, catalogs: &Catalogs<'_>, tables: &[Table]) -> Result<()> {
         let (lab, nodes) = (&self.op.lab, &self.pair.nodes);
-        let mut comparison = Comparison { op: self.op, nodes, is_held: true, result: DiffResult::default() };
+        let mut comparison = Comparison {
+            op: self.op,
+            nodes,
+            is_held: true,
+            result: DiffResult::default(),
+        };
         let differing = comparison.compare(tables).await?;
         if comparison.result.drained != [true; 2] {
             let [a, b] = nodes;
@@ -102,13 +117,20 @@ impl<R: Nodes> Repair<'_, R> {
         let names: Vec<&str> = differing.iter().map(|diff| diff.table.name.as_str()).collect();
         let constraints = self.read_constraints(&names).await?;
         // A lesson's table may call its functions: they get no more privileges than the lesson has.
-        let as_lesson =
-            with_related_tables(catalogs, names, &constraints).iter().any(|name| catalogs.is_lesson_owned(name));
+        let as_lesson = with_related_tables(catalogs, names, &constraints)
+            .iter()
+            .any(|name| catalogs.is_lesson_owned(name));
         // Two rows may have swapped the values of a unique column: so all are deleted before any is inserted.
         let (mut deletes, mut inserts) = (Vec::new(), Vec::new());
         let mut source = Session::open(lab, &nodes[self.keep], as_lesson).await?;
         source.query(fingerprints::SESSION).await?;
-        for TableDiff { table, fingerprint, bounds, differing_keys } in &differing {
+        for TableDiff {
+            table,
+            fingerprint,
+            bounds,
+            differing_keys,
+        } in &differing
+        {
             require_repairable(table)?;
             for (part, keys) in differing_keys {
                 let rows = select_rows(table, fingerprint.key_hash_condition(bounds, *part, keys));
@@ -134,10 +156,15 @@ impl<R: Nodes> Repair<'_, R> {
         let together = if tables[0] == tables[1] {
             String::new()
         } else {
-            format!("Name both tables, as `{}`, to repair them together. Or ", tables.join(","))
+            format!(
+                "Name both tables, as `{}`, to repair them together. Or ",
+                tables.join(",")
+            )
         };
         let advice = if together.is_empty() { "Correct" } else { "correct" };
-        Failure(format!("on {other}, the key {key} would violate {name}. {together}{advice} the rows on {kept} first"))
+        Failure(format!(
+            "on {other}, the key {key} would violate {name}. {together}{advice} the rows on {kept} first"
+        ))
     }
 
     /// Lets changes arrive that clash with rows of `replab.items`: the rows are taken out on both sides until then, and put back. Those that differ
@@ -152,8 +179,10 @@ impl<R: Nodes> Repair<'_, R> {
             if rows.is_empty() && (round == 0 || arrived.is_err()) {
                 continue;
             }
-            let rows =
-                select_rows(items, shared_rows::ids_condition(&rows.iter().map(|row| row.id).collect::<Vec<_>>()));
+            let rows = select_rows(
+                items,
+                shared_rows::ids_condition(&rows.iter().map(|row| row.id).collect::<Vec<_>>()),
+            );
             arrived = async {
                 for ((session, side), restore) in sessions.iter_mut().zip(&sides).zip(&mut restores) {
                     let own = fetch_rows(session, &rows).await?;
@@ -171,7 +200,10 @@ impl<R: Nodes> Repair<'_, R> {
             }
         }
         let texts = restores.map(|restore| restore.join("; "));
-        let restoring = sessions.iter_mut().zip(&texts).map(|(session, text)| self.run_and_show(session, text));
+        let restoring = sessions
+            .iter_mut()
+            .zip(&texts)
+            .map(|(session, text)| self.run_and_show(session, text));
         session::all_or_first_error(restoring).await.map_err(|why| {
             Failure(format!(
                 "rows of {} were taken out, and could not be put back: {why}. The steps show them",
@@ -183,11 +215,14 @@ impl<R: Nodes> Repair<'_, R> {
 
     async fn run_and_show(&self, session: &mut Session, text: &str) -> Result<()> {
         if text.len() <= MAX_SHOWN_SQL_BYTES {
-            self.op.steps.record_sql(&session.node, shared_rows::without_replication(text));
-        } else {
             self.op
                 .steps
-                .record_note(format!("{}: rows are deleted and inserted, under a replication origin", session.node));
+                .record_sql(&session.node, shared_rows::without_replication(text));
+        } else {
+            self.op.steps.record_note(format!(
+                "{}: rows are deleted and inserted, under a replication origin",
+                session.node
+            ));
         }
         session.query(text).await.map(drop)
     }
@@ -214,7 +249,10 @@ fn require_repairable(table: &Table) -> Result<()> {
     } else {
         return Ok(());
     };
-    Err(Failure(format!("{} can't be repaired row by row: {why}. Change its rows with `sql`", table.name)))
+    Err(Failure(format!(
+        "{} can't be repaired row by row: {why}. Change its rows with `sql`",
+        table.name
+    )))
 }
 
 async fn fetch_rows(session: &mut Session, rows: &RowSelection) -> Result<TextRows> {
@@ -226,7 +264,13 @@ async fn fetch_rows(session: &mut Session, rows: &RowSelection) -> Result<TextRo
 async fn read_violations(session: &mut Session, constraints: &[Constraint]) -> Result<BTreeSet<(usize, String)>> {
     let mut all = BTreeSet::new();
     for (number, constraint) in constraints.iter().enumerate() {
-        all.extend(session.column(&constraint.violations).await?.into_iter().map(|key| (number, key)));
+        all.extend(
+            session
+                .column(&constraint.violations)
+                .await?
+                .into_iter()
+                .map(|key| (number, key)),
+        );
     }
     Ok(all)
 }

@@ -24,9 +24,13 @@ pub struct Catalogs<'a> {
 
 impl<'a> Catalogs<'a> {
     pub async fn read(lab: &Context<impl Nodes>, nodes: &'a [NodeName; 2]) -> Result<Self> {
-        let each =
-            nodes.iter().map(|node| async move { read_tables(&mut Session::open(lab, node, false).await?).await });
-        Ok(Self { nodes, tables: session::all_or_first_error(each).await? })
+        let each = nodes
+            .iter()
+            .map(|node| async move { read_tables(&mut Session::open(lab, node, false).await?).await });
+        Ok(Self {
+            nodes,
+            tables: session::all_or_first_error(each).await?,
+        })
     }
 
     /// The tables that hold the rows of those in `selection`: names with commas between them, or [`ALL_TABLES`]. Each has what is true of it on
@@ -34,8 +38,16 @@ impl<'a> Catalogs<'a> {
     pub fn select(&self, selection: &str) -> Result<Vec<Table>> {
         let mut names = BTreeSet::new();
         if selection == ALL_TABLES {
-            let published = self.tables.iter().flat_map(Tables::values).filter(|table| table.is_published);
-            names.extend(published.filter(|table| table.holds_rows).map(|table| table.name.as_str()));
+            let published = self
+                .tables
+                .iter()
+                .flat_map(Tables::values)
+                .filter(|table| table.is_published);
+            names.extend(
+                published
+                    .filter(|table| table.holds_rows)
+                    .map(|table| table.name.as_str()),
+            );
         } else if let Some(name) = self.full_name(selection) {
             names = self.tables_holding_rows_of(name);
         } else {
@@ -48,38 +60,58 @@ impl<'a> Catalogs<'a> {
 
     /// The table with this full name, its partitions and its inheritance children, on either server.
     pub fn tables_holding_rows_of(&self, name: &str) -> BTreeSet<&str> {
-        self.tables.iter().filter_map(|all| Some(tables_holding_rows_of(all, all.get(name)?))).flatten().collect()
+        self.tables
+            .iter()
+            .filter_map(|all| Some(tables_holding_rows_of(all, all.get(name)?)))
+            .flatten()
+            .collect()
     }
 
     pub fn is_lesson_owned(&self, name: &str) -> bool {
-        self.tables.iter().any(|all| all.get(name).is_some_and(|table| table.is_lesson_owned))
+        self.tables
+            .iter()
+            .any(|all| all.get(name).is_some_and(|table| table.is_lesson_owned))
     }
 
     fn full_name(&self, name: &str) -> Option<&str> {
         let candidates = [name.to_owned(), format!("public.{name}"), format!("replab.{name}")];
-        let found = candidates.iter().find_map(|name| self.tables.iter().find_map(|all| all.get(name)));
+        let found = candidates
+            .iter()
+            .find_map(|name| self.tables.iter().find_map(|all| all.get(name)));
         found.map(|table| table.name.as_str())
     }
 
     fn missing(&self, side: usize, name: &str) -> Failure {
         let known = joined(self.tables[side].keys(), ", ");
-        Failure(format!("{} has no ordinary table {name}; it has {known}", self.nodes[side]))
+        Failure(format!(
+            "{} has no ordinary table {name}; it has {known}",
+            self.nodes[side]
+        ))
     }
 
     fn common_table(&self, name: &str) -> Result<Table> {
         let on = |side: usize| {
-            self.tables[side].get(name).filter(|table| table.holds_rows).ok_or_else(|| self.missing(side, name))
+            self.tables[side]
+                .get(name)
+                .filter(|table| table.holds_rows)
+                .ok_or_else(|| self.missing(side, name))
         };
         let (mine, theirs) = (on(0)?, on(1)?);
         let [here, there] = [mine, theirs].map(|table| BTreeSet::from_iter(table.column_names()));
         if let Some(column) = here.symmetric_difference(&there).next() {
             let [a, b] = self.nodes;
             let (has, lacks) = if here.contains(column) { (a, b) } else { (b, a) };
-            return Err(Failure(format!("{name} has the column {column} on {has}, not on {lacks}")));
+            return Err(Failure(format!(
+                "{name} has the column {column} on {has}, not on {lacks}"
+            )));
         }
         Ok(Table {
             // A server without the key may have NULLs in its columns.
-            key: if mine.key == theirs.key { mine.key.clone() } else { Vec::new() },
+            key: if mine.key == theirs.key {
+                mine.key.clone()
+            } else {
+                Vec::new()
+            },
             filters: &mine.filters | &theirs.filters,
             is_lesson_owned: self.is_lesson_owned(name),
             ..mine.clone()
@@ -90,5 +122,9 @@ impl<'a> Catalogs<'a> {
 /// The whole rows of a table that meet a condition.
 pub fn select_rows(table: &Table, condition: String) -> RowSelection {
     let columns = table.columns.iter().map(|column| column.name.clone()).collect();
-    RowSelection { table: table.name.clone(), columns, condition }
+    RowSelection {
+        table: table.name.clone(),
+        columns,
+        condition,
+    }
 }

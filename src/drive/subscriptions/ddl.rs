@@ -100,10 +100,15 @@ impl<R: Nodes> Ddl<'_, R> {
         sessions: &mut [Session],
         held_tables: &mut BTreeSet<String>,
     ) -> Result<Option<Prepared>> {
-        hold.stop_writers(&held_tables.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        hold.stop_writers(&held_tables.iter().map(String::as_str).collect::<Vec<_>>())
+            .await?;
         self.drain_subscriptions().await?;
-        let servers = sessions.iter_mut().map(|session| run_change(session, self.text, held_tables));
-        let mut attempt = Attempt { servers: session::all_or_first_error(servers).await? };
+        let servers = sessions
+            .iter_mut()
+            .map(|session| run_change(session, self.text, held_tables));
+        let mut attempt = Attempt {
+            servers: session::all_or_first_error(servers).await?,
+        };
         attempt.refuse_row_changes_and_lost_filters().map_err(Failure)?;
         let needed = attempt.tables_to_hold();
         if !needed.is_subset(held_tables) {
@@ -117,11 +122,19 @@ impl<R: Nodes> Ddl<'_, R> {
         )
         .await?;
         let report = attempt.compare(&touched).map_err(Failure)?;
-        let outdated = self.placed.iter().filter(|one| attempt.is_outdated(one, &touched)).cloned().collect();
+        let outdated = self
+            .placed
+            .iter()
+            .filter(|one| attempt.is_outdated(one, &touched))
+            .cloned()
+            .collect();
         let ids = session::query_all(sessions, ddl::TRANSACTION_ID).await?;
         self.record_steps(held_tables, &added);
         Ok(Some(Prepared {
-            report: SchemaChange { published: added.into_iter().collect(), ..report },
+            report: SchemaChange {
+                published: added.into_iter().collect(),
+                ..report
+            },
             outdated,
             transaction_ids: ids.into_iter().flatten().flatten().flatten().collect(),
         }))
@@ -130,17 +143,22 @@ impl<R: Nodes> Ddl<'_, R> {
     fn record_steps(&self, held_tables: &BTreeSet<String>, added: &BTreeSet<String>) {
         if !held_tables.is_empty() {
             let tables = joined(held_tables, ", ");
-            self.op
-                .steps
-                .record_note(format!("(a trigger rejects writes to {tables}, and the subscriptions catch up)"));
+            self.op.steps.record_note(format!(
+                "(a trigger rejects writes to {tables}, and the subscriptions catch up)"
+            ));
         }
         let [create_origin, use_origin, _] = shared_rows::SET_UP_ORIGIN;
         let start = [create_origin, use_origin, "BEGIN", self.text.trim_end_matches(';')].map(str::to_owned);
-        let text = joined(start.into_iter().chain(added.iter().map(|table| ddl::publish(table))), "; ");
+        let text = joined(
+            start.into_iter().chain(added.iter().map(|table| ddl::publish(table))),
+            "; ",
+        );
         for node in self.nodes {
             self.op.steps.record_sql(node, &text);
         }
-        self.op.steps.record_note("(definitions, publications and rows are compared; then all commit)");
+        self.op
+            .steps
+            .record_note("(definitions, publications and rows are compared; then all commit)");
     }
 
     /// Where a commit fails, the server is asked what became of its transaction.
@@ -154,10 +172,19 @@ impl<R: Nodes> Ddl<'_, R> {
             };
             errors.push(failure);
             let status = ddl::transaction_status(id);
-            match self.op.lab.control_connection(node)?.query_value::<String>(&status).await.as_deref() {
+            match self
+                .op
+                .lab
+                .control_connection(node)?
+                .query_value::<String>(&status)
+                .await
+                .as_deref()
+            {
                 Ok("committed") => committed.push(node),
                 Ok("aborted") => aborted.push(node),
-                _ => unknown.push(format!("whether {node} has it is unknown until `sql {node} {status}` answers")),
+                _ => unknown.push(format!(
+                    "whether {node} has it is unknown until `sql {node} {status}` answers"
+                )),
             }
         }
         if committed.len() == self.nodes.len() {
@@ -168,20 +195,43 @@ impl<R: Nodes> Ddl<'_, R> {
             return Err(nothing_changed(why));
         }
         let states = committed.iter().map(|node| format!("{node} has the change"));
-        let states = states.chain(aborted.iter().map(|node| format!("{node} doesn't have it"))).chain(unknown);
-        let publish = prepared.report.published.iter().map(|table| format!("; {}", ddl::publish(table)));
-        let repair = format!("`sql NODE {}{}`", self.text.trim_end_matches(';'), publish.collect::<String>());
-        let then = if prepared.outdated.is_empty() { String::new() } else { refresh_advice(&prepared.outdated) };
-        Err(Failure(format!("{why}. {}. Where it is missing, run {repair}{then}", joined(states, "; "))))
+        let states = states
+            .chain(aborted.iter().map(|node| format!("{node} doesn't have it")))
+            .chain(unknown);
+        let publish = prepared
+            .report
+            .published
+            .iter()
+            .map(|table| format!("; {}", ddl::publish(table)));
+        let repair = format!(
+            "`sql NODE {}{}`",
+            self.text.trim_end_matches(';'),
+            publish.collect::<String>()
+        );
+        let then = if prepared.outdated.is_empty() {
+            String::new()
+        } else {
+            refresh_advice(&prepared.outdated)
+        };
+        Err(Failure(format!(
+            "{why}. {}. Where it is missing, run {repair}{then}",
+            joined(states, "; ")
+        )))
     }
 
     /// The subscriptions catch up first: one with `origin = any` would otherwise get the rows that the change put into a new table.
     async fn refresh_subscriptions(&self, outdated: &[ResolvedSubscription]) -> Result<()> {
         let unfinished = |why: Failure, left: &[ResolvedSubscription]| {
-            let then = if left.is_empty() { String::new() } else { refresh_advice(left) };
+            let then = if left.is_empty() {
+                String::new()
+            } else {
+                refresh_advice(left)
+            };
             Failure(format!("every server has the change, but {why}{then}"))
         };
-        self.drain_subscriptions().await.map_err(|why| unfinished(why, outdated))?;
+        self.drain_subscriptions()
+            .await
+            .map_err(|why| unfinished(why, outdated))?;
         for (done, one) in outdated.iter().enumerate() {
             let refresh = ddl::refresh_publication(&one.plan.name());
             let refreshed = self.op.run_apart_and_show_sql(&one.subscriber, &refresh).await;
@@ -192,7 +242,11 @@ impl<R: Nodes> Ddl<'_, R> {
 
     /// Waits until every subscriber has all that its publisher has written by now, and what others forward to it.
     async fn drain_subscriptions(&self) -> Result<()> {
-        let hops = if self.placed.iter().any(|one| one.plan.forwards) { self.nodes.len() - 1 } else { 1 };
+        let hops = if self.placed.iter().any(|one| one.plan.forwards) {
+            self.nodes.len() - 1
+        } else {
+            1
+        };
         for _ in 0..hops {
             let all = self.placed.iter().map(|one| {
                 markers::wait_until_writes_arrive(&self.op.lab, &one.publisher, &one.subscriber, ARRIVAL_TIMEOUT)
@@ -219,7 +273,12 @@ async fn run_change(session: &mut Session, text: &str, held_tables: &BTreeSet<St
     })?;
     let lock = |row: &Vec<Option<String>>| Some((row[0].as_ref()?.parse().ok()?, row[1].as_deref() == Some("t")));
     let locked = locks.iter().filter_map(lock).collect();
-    Ok(ServerChange { node: session.node.clone(), before, after: read_snapshot(session).await?, locked })
+    Ok(ServerChange {
+        node: session.node.clone(),
+        before,
+        after: read_snapshot(session).await?,
+        locked,
+    })
 }
 
 /// Within the change's transaction: holds and publishes its new tables, checks that PostgreSQL can replicate what it altered, and reads the result.
@@ -239,7 +298,11 @@ async fn publish_and_check(
         server.after = read_snapshot(session).await?;
     }
     let altered = server.altered_tables();
-    for table in server.after.published_tables().filter(|table| altered.contains(&table.oid)) {
+    for table in server
+        .after
+        .published_tables()
+        .filter(|table| altered.contains(&table.oid))
+    {
         check_replicable(session, table).await?;
     }
     read_checksums(session, &mut server.after, touched).await
@@ -248,8 +311,15 @@ async fn publish_and_check(
 async fn check_replicable(session: &mut Session, table: &Table) -> Result<()> {
     let why = if table.restricts_owner {
         "row security is forced on its owner, so PostgreSQL would apply no changes to it. Give it an owner with BYPASSRLS".to_owned()
-    } else if let Some(column) = table.columns.iter().find(|column| column.is_required && !column.is_sent) {
-        format!("the publication's column list lacks {}, which needs a value. Give that column a default", column.name)
+    } else if let Some(column) = table
+        .columns
+        .iter()
+        .find(|column| column.is_required && !column.is_sent)
+    {
+        format!(
+            "the publication's column list lacks {}, which needs a value. Give that column a default",
+            column.name
+        )
     } else {
         match session.query(&ddl::check_replica_identity(table)).await {
             Err(failure) if !session::is_lock_error(&failure) => {
@@ -264,13 +334,20 @@ async fn check_replicable(session: &mut Session, table: &Table) -> Result<()> {
 async fn read_snapshot(session: &mut Session) -> Result<Snapshot> {
     let tables = read_tables(session).await?;
     let definitions = ddl::parse_definitions(session.query(ddl::DEFINITIONS).await?);
-    Ok(Snapshot { tables, definitions, checksums: BTreeMap::new() })
+    Ok(Snapshot {
+        tables,
+        definitions,
+        checksums: BTreeMap::new(),
+    })
 }
 
 /// Adds the checksums of those of these tables that PostgreSQL replicates.
 async fn read_checksums(session: &mut Session, snapshot: &mut Snapshot, names: &BTreeSet<String>) -> Result<()> {
     let mut checksums = BTreeMap::new();
-    for table in snapshot.published_tables().filter(|table| names.contains(&table.name) && !table.restricts_owner) {
+    for table in snapshot
+        .published_tables()
+        .filter(|table| names.contains(&table.name) && !table.restricts_owner)
+    {
         let found = ddl::parse_checksums(table, &session.query(&ddl::checksums(table)).await?);
         let missing = || Failure(format!("{} returned no checksum of {}", session.node, table.name));
         checksums.insert(table.oid, found.ok_or_else(missing)?);
@@ -280,8 +357,13 @@ async fn read_checksums(session: &mut Session, snapshot: &mut Snapshot, names: &
 }
 
 fn refresh_advice(outdated: &[ResolvedSubscription]) -> String {
-    let command =
-        |one: &ResolvedSubscription| format!("`sql {} {}`", one.subscriber, ddl::refresh_publication(&one.plan.name()));
+    let command = |one: &ResolvedSubscription| {
+        format!(
+            "`sql {} {}`",
+            one.subscriber,
+            ddl::refresh_publication(&one.plan.name())
+        )
+    };
     let commands = joined(outdated.iter().map(command), " and ");
     format!(". New tables aren't replicated until you run {commands}; `diff` then shows what was written meanwhile")
 }

@@ -28,8 +28,14 @@ const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(250);
 fn subscription_names_to_group(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
     let most = lab.nodes().len() + 1;
     let upstreams = std::iter::successors(Some(node.clone()), |node| lab.upstream_of(node)).take(most);
-    let found = upstreams.map(|node| lab.subscriptions.published_by(&node)).find(|placed| !placed.is_empty());
-    found.iter().flatten().map(|subscription| subscription.plan.name()).collect()
+    let found = upstreams
+        .map(|node| lab.subscriptions.published_by(&node))
+        .find(|placed| !placed.is_empty());
+    found
+        .iter()
+        .flatten()
+        .map(|subscription| subscription.plan.name())
+        .collect()
 }
 
 /// Creates the slots of other groups' subscriptions on a promoted standby before clients write there, so that subscribers miss nothing.
@@ -111,7 +117,10 @@ async fn poll_slot_sync_complete(
 ) -> Result<bool> {
     let mut standbys = lab.nodes().clone();
     standbys.retain(|_, handle| handle.upstream.as_ref() == Some(primary));
-    let (control, wanted) = (lab.control_connection(primary)?, subscription_names_to_group(lab, primary));
+    let (control, wanted) = (
+        lab.control_connection(primary)?,
+        subscription_names_to_group(lab, primary),
+    );
     let now = control.sample().await?;
     if now.role != Role::Primary {
         // Standbys copy slots only from a primary.
@@ -121,7 +130,9 @@ async fn poll_slot_sync_complete(
     for (name, standby) in standbys {
         let goal = goals.entry(name.clone()).or_insert(Some(now.wal));
         // A standby that doesn't answer doesn't hold up the others.
-        let slots = synced_slot_names(lab, &name, &standby.control, goal).await.unwrap_or_default();
+        let slots = synced_slot_names(lab, &name, &standby.control, goal)
+            .await
+            .unwrap_or_default();
         all &= slots.is_some_and(|slots| wanted.iter().all(|slot| slots.contains(slot)));
     }
     if !all && !wanted.is_empty() {
@@ -141,9 +152,13 @@ async fn synced_slot_names(
         if standby.sample().await?.replayed < *goal {
             return Ok(None);
         }
-        let before = lock_ignoring_poison(&lab.subscriptions.held_slot_sync).get(name).cloned();
+        let before = lock_ignoring_poison(&lab.subscriptions.held_slot_sync)
+            .get(name)
+            .cloned();
         if let Some(before) = before {
-            standby.alter_system(SYNC_SLOTS, before.as_ref().map(Setting::value)).await?;
+            standby
+                .alter_system(SYNC_SLOTS, before.as_ref().map(Setting::value))
+                .await?;
             lock_ignoring_poison(&lab.subscriptions.held_slot_sync).remove(name);
         }
         *goal = None;
@@ -169,14 +184,21 @@ pub async fn reconnect_subscriptions(
         }
     }
     spawn_slot_sync(&op.lab, node);
-    Ok(OpOutput::Reconnected { moved: repointed, new_slots: recreated, missed })
+    Ok(OpOutput::Reconnected {
+        moved: repointed,
+        new_slots: recreated,
+        missed,
+    })
 }
 
 /// Moves subscribers from a former primary to its successor before the former one starts as a standby: that would send them the
 /// successor's writes, and they would get them twice. A subscriber that doesn't answer now is moved with the others ([`reconnect_subscriptions`]).
 pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: &NodeName) {
     for subscription in op.lab.subscriptions.published_by(old) {
-        let moved = ResolvedSubscription { publisher: node.clone(), ..subscription };
+        let moved = ResolvedSubscription {
+            publisher: node.clone(),
+            ..subscription
+        };
         match repoint_creating_missing_slot(op, node, &moved).await {
             Ok(true) => lock_ignoring_poison(&op.lab.subscriptions.moved_without_slot).push(moved.plan.to),
             Ok(false) => {}
@@ -193,9 +215,20 @@ async fn repoint_creating_missing_slot(
     node: &NodeName,
     moved: &ResolvedSubscription,
 ) -> Result<bool> {
-    let (lab, ResolvedSubscription { plan, publisher, subscriber }) = (&op.lab, moved);
+    let (
+        lab,
+        ResolvedSubscription {
+            plan,
+            publisher,
+            subscriber,
+        },
+    ) = (&op.lab, moved);
     let name = plan.name();
-    let is_moved = lab.subscriptions.published_by(publisher).iter().any(|kept| kept.plan == *plan);
+    let is_moved = lab
+        .subscriptions
+        .published_by(publisher)
+        .iter()
+        .any(|kept| kept.plan == *plan);
     let mut recreated = false;
     // The other group may have a new primary, too: then the subscription is moved in that one's turn.
     if publisher == node || !is_moved {
@@ -214,7 +247,9 @@ async fn repoint_creating_missing_slot(
     )
     .await?;
     session::run_apart(lab, subscriber, &sql::enable_subscription(&name, true)).await?;
-    if let Some(kept) = lock_ignoring_poison(&lab.subscriptions.placed).iter_mut().find(|kept| kept.plan == *plan)
+    if let Some(kept) = lock_ignoring_poison(&lab.subscriptions.placed)
+        .iter_mut()
+        .find(|kept| kept.plan == *plan)
         && kept != moved
     {
         link::remove_link(lab, &kept.subscriber, &kept.publisher);

@@ -118,7 +118,10 @@ impl Node {
     /// The state of its archiver; None if it doesn't answer.
     pub fn archiver_state(&self) -> Option<ArchiverState> {
         let seen = self.seen.filter(|_| self.is_responding())?;
-        let is_stalled = self.archive.waits_since.is_some_and(|since| seen.ms_since(since) >= STALLED_MS);
+        let is_stalled = self
+            .archive
+            .waits_since
+            .is_some_and(|since| seen.ms_since(since) >= STALLED_MS);
         Some(match self.archiver() {
             None => ArchiverState::Off,
             Some(archiver) if archiver.mode == ArchiveMode::On && self.is_standby() => ArchiverState::Idle,
@@ -151,8 +154,12 @@ impl Model<'_> {
 
     /// Both ends must say so: a request for WAL that is gone also streams for a moment.
     pub(super) fn is_receiving_stream(self, node: &Node) -> bool {
-        node.receiver().is_some_and(|receiver| receiver.status == Stream::Streaming)
-            && matches!(self.standby_status(node).link, LinkStatus::Connected(_) | LinkStatus::Unseen)
+        node.receiver()
+            .is_some_and(|receiver| receiver.status == Stream::Streaming)
+            && matches!(
+                self.standby_status(node).link,
+                LinkStatus::Connected(_) | LinkStatus::Unseen
+            )
     }
 
     /// Whether a standby has restored a segment since it last streamed, and can continue to.
@@ -167,7 +174,12 @@ impl Model<'_> {
     /// Whether the archive has later segments, but not the one that a standby needs next.
     fn archive_has_passed(self, node: &Node) -> bool {
         let Some(sample) = &node.sample else { return false };
-        let ranges = || self.archive.store.ranges().filter(|(first, _)| first.timeline >= sample.timeline);
+        let ranges = || {
+            self.archive
+                .store
+                .ranges()
+                .filter(|(first, _)| first.timeline >= sample.timeline)
+        };
         let has = |number: u64| ranges().any(|(first, last)| (first.number..=last.number).contains(&number));
         let needed = Segment::number_at(sample.wal);
         // Replay stops before a record that continues in a missing segment.

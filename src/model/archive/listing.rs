@@ -53,11 +53,17 @@ pub struct Hole {
 
 impl StoreListing {
     pub fn add_segment(&mut self, Segment { timeline, number }: Segment) {
-        self.timelines.entry(timeline).or_default().segments.insert(number, number);
+        self.timelines
+            .entry(timeline)
+            .or_default()
+            .segments
+            .insert(number, number);
     }
 
     pub fn contains(&self, segment: Segment) -> bool {
-        self.timelines.get(&segment.timeline).is_some_and(|found| found.segments.contains(segment.number))
+        self.timelines
+            .get(&segment.timeline)
+            .is_some_and(|found| found.segments.contains(segment.number))
     }
 
     pub fn segment_count(&self) -> u64 {
@@ -66,7 +72,9 @@ impl StoreListing {
 
     /// The size of the archive and all backups, in bytes.
     pub fn total_bytes(&self) -> u64 {
-        self.backups.values().fold(self.wal_bytes, |sum, backup| sum.saturating_add(backup.bytes))
+        self.backups
+            .values()
+            .fold(self.wal_bytes, |sum, backup| sum.saturating_add(backup.bytes))
     }
 
     /// The timeline that `recovery_target_timeline = latest` leads to.
@@ -78,7 +86,11 @@ impl StoreListing {
     pub fn ranges(&self) -> impl Iterator<Item = (Segment, Segment)> {
         self.timelines.iter().flat_map(|(&timeline, found)| {
             let segment = move |number| Segment { timeline, number };
-            found.segments.as_slice().iter().map(move |&(first, last)| (segment(first), segment(last)))
+            found
+                .segments
+                .as_slice()
+                .iter()
+                .map(move |&(first, last)| (segment(first), segment(last)))
         })
     }
 
@@ -87,11 +99,17 @@ impl StoreListing {
         let mut needed: BTreeMap<u32, Ranges> = BTreeMap::new();
         for (&id, timeline) in &self.timelines {
             let own_end = timeline.segments.as_slice().last().map(|(_, last)| last + 1);
-            let ancestors = timeline.history.iter().map(|&(ancestor, fork)| (ancestor, Segment::number_at(fork)));
+            let ancestors = timeline
+                .history
+                .iter()
+                .map(|&(ancestor, fork)| (ancestor, Segment::number_at(fork)));
             // Where the previous timeline of this history ends, once the archive has anything of the history.
             let mut from = None;
             for (id, end) in ancestors.chain(own_end.map(|end| (id, end))) {
-                let first = self.timelines.get(&id).and_then(|found| found.segments.as_slice().first());
+                let first = self
+                    .timelines
+                    .get(&id)
+                    .and_then(|found| found.segments.as_slice().first());
                 let Some(start) = from.or(first.map(|(first, _)| *first).filter(|first| *first < end)) else {
                     continue;
                 };
@@ -103,9 +121,15 @@ impl StoreListing {
         }
         let mut holes = Vec::new();
         for (timeline, numbers) in needed {
-            let missing = self.timelines.get(&timeline).map(|found| numbers.difference(&found.segments));
+            let missing = self
+                .timelines
+                .get(&timeline)
+                .map(|found| numbers.difference(&found.segments));
             for &(number, last) in missing.unwrap_or(numbers).as_slice() {
-                holes.push(Hole { first: Segment { timeline, number }, count: last - number + 1 });
+                holes.push(Hole {
+                    first: Segment { timeline, number },
+                    count: last - number + 1,
+                });
             }
         }
         holes

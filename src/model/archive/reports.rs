@@ -37,7 +37,13 @@ pub(in crate::model) fn follow_sample(model: &mut ModelMut, name: &NodeName, bef
         return;
     }
     let streams = node.archive.is_fetching && model.view().is_receiving_stream(node);
-    let counters = |sample: &Sample| (sample.start_epoch_us, sample.role, sample.archiver.as_ref().map(|a| a.archived));
+    let counters = |sample: &Sample| {
+        (
+            sample.start_epoch_us,
+            sample.role,
+            sample.archiver.as_ref().map(|a| a.archived),
+        )
+    };
     let is_stuck = node.archiver().is_some_and(|archiver| archiver.waiting > 0)
         && before.map(counters) == node.sample.as_ref().map(counters);
     let now = model.shared.now;
@@ -64,11 +70,15 @@ fn describe_archiver_change(node: &mut Node) -> Option<(Tone, String)> {
         return None;
     }
     node.archive.reported = Some((state, archiver.waiting));
-    let kept = format!("its pg_wal grows, and keeps {} that the archive lacks", format_bytes(archiver.waiting_bytes));
+    let kept = format!(
+        "its pg_wal grows, and keeps {} that the archive lacks",
+        format_bytes(archiver.waiting_bytes)
+    );
     Some(match (state, archiver.failing_file) {
-        (ArchiverState::Failing, Some(file)) => {
-            (Tone::Bad, format!("{name} can't archive {file}: {kept}. Commits continue; the log of {name} says why"))
-        }
+        (ArchiverState::Failing, Some(file)) => (
+            Tone::Bad,
+            format!("{name} can't archive {file}: {kept}. Commits continue; the log of {name} says why"),
+        ),
         (ArchiverState::Stalled, _) => (
             Tone::Warn,
             format!(
@@ -82,10 +92,16 @@ fn describe_archiver_change(node: &mut Node) -> Option<(Tone, String)> {
 /// Only a server's log says that it reads from an archive.
 pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let restored = |line: &LogLine| {
-        line.text.strip_prefix("restored log file \"")?.strip_suffix("\" from archive")?.parse::<Segment>().ok()
+        line.text
+            .strip_prefix("restored log file \"")?
+            .strip_suffix("\" from archive")?
+            .parse::<Segment>()
+            .ok()
     };
     let segments: Vec<Segment> = lines.iter().filter_map(restored).collect();
-    let Some(node) = model.node_mut(name).filter(|_| !segments.is_empty()) else { return };
+    let Some(node) = model.node_mut(name).filter(|_| !segments.is_empty()) else {
+        return;
+    };
     for segment in segments {
         if node.archive.newest_fetched < Some(segment) {
             node.archive.newest_fetched = Some(segment);
@@ -94,7 +110,11 @@ pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines:
     }
     let is_news = !std::mem::replace(&mut node.archive.is_fetching, true);
     if is_news && node.upstream.is_some() {
-        model.log(Actor::Lab, Tone::Plain, format!("{name} gets WAL from the archive, by its restore_command"));
+        model.log(
+            Actor::Lab,
+            Tone::Plain,
+            format!("{name} gets WAL from the archive, by its restore_command"),
+        );
     }
 }
 
@@ -121,7 +141,10 @@ pub(in crate::model) fn check_store(model: &mut ModelMut) -> Vec<Effect> {
 
 fn report_holes(model: &mut ModelMut) {
     let holes = model.unplanned_holes();
-    let known = std::mem::replace(&mut model.archive.reported.holes, holes.iter().map(|hole| hole.first).collect());
+    let known = std::mem::replace(
+        &mut model.archive.reported.holes,
+        holes.iter().map(|hole| hole.first).collect(),
+    );
     for Hole { first, count } in holes.iter().filter(|hole| !known.contains(&hole.first)) {
         let text = format!(
             "the archive has a hole: {} {} missing, from {first} on. A restore stops there without an error: take a new \
@@ -146,14 +169,26 @@ fn enforce_limit(model: &mut ModelMut) -> Vec<Effect> {
         model.log(Actor::Lab, Tone::Good, "the archive has space again");
         return effects;
     };
-    model.log(Actor::Lab, Tone::Bad, format!("the archive is full, so archiving fails: {why}"));
-    if model.heartbeat && model.primary_node().and_then(Node::archiver).is_some_and(|archiver| archiver.has_timeout) {
+    model.log(
+        Actor::Lab,
+        Tone::Bad,
+        format!("the archive is full, so archiving fails: {why}"),
+    );
+    if model.heartbeat
+        && model
+            .primary_node()
+            .and_then(Node::archiver)
+            .is_some_and(|archiver| archiver.has_timeout)
+    {
         model.log(
             Actor::Lab,
             Tone::Warn,
             "with archive_timeout the heartbeat alone would fill the disk: it is turned off",
         );
-        effects.extend(requests::run_lab_issued_command(model, LabCommand::Heartbeat(false).into()));
+        effects.extend(requests::run_lab_issued_command(
+            model,
+            LabCommand::Heartbeat(false).into(),
+        ));
     }
     effects
 }
@@ -167,7 +202,11 @@ impl Group {
             (first.number..first.number + count).all(|number| store.lost.contains(&Segment { number, ..*first }))
         };
         let is_older = |hole: &Hole| Some(hole.first.number + hole.count) <= self.archive.reported.began_with;
-        store.holes().into_iter().filter(|hole| !is_lost(hole) && !is_older(hole)).collect()
+        store
+            .holes()
+            .into_iter()
+            .filter(|hole| !is_lost(hole) && !is_older(hole))
+            .collect()
     }
 }
 
@@ -186,7 +225,10 @@ impl Model<'_> {
     /// What is wrong with archiving now, besides injected faults: short texts for the header.
     pub fn archive_warnings(self) -> Vec<String> {
         let of_node = |node: &Node| {
-            let (state, archiver) = (node.archiver_state().filter(|state| state.is_warning())?, node.archiver()?);
+            let (state, archiver) = (
+                node.archiver_state().filter(|state| state.is_warning())?,
+                node.archiver()?,
+            );
             let (name, kept) = (&node.name, format_bytes(archiver.waiting_bytes));
             Some(match (archiver.command, state) {
                 (CommandKind::Broken, _) => format!("pg_wal of {name} +{kept}"),
@@ -199,8 +241,16 @@ impl Model<'_> {
         let stops_restore = || self.restorable().is_none_or(|restorable| restorable.ends_at_hole);
         let hole =
             (!self.archive.reported.holes.is_empty() && stops_restore()).then(|| "hole in the archive".to_owned());
-        let foreign = self.archive.reported.foreign_timeline.map(|id| format!("foreign timeline {id} in the archive"));
-        full.into_iter().chain(self.nodes.iter().filter_map(of_node)).chain(hole).chain(foreign).collect()
+        let foreign = self
+            .archive
+            .reported
+            .foreign_timeline
+            .map(|id| format!("foreign timeline {id} in the archive"));
+        full.into_iter()
+            .chain(self.nodes.iter().filter_map(of_node))
+            .chain(hole)
+            .chain(foreign)
+            .collect()
     }
 
     /// What to know of the archive when the servers keep running without the lab. `store` is its path, as they see it.
@@ -220,7 +270,9 @@ impl Model<'_> {
         };
         lines.extend(self.nodes.iter().filter(is_broken).map(still_fails));
         if self.archive.is_full {
-            lines.push(format!("the archive is full, so pg_wal grows: remove {store}/wal/.full to continue archiving"));
+            lines.push(format!(
+                "the archive is full, so pg_wal grows: remove {store}/wal/.full to continue archiving"
+            ));
         }
         lines
     }

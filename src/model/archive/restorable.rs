@@ -62,8 +62,12 @@ impl SegmentStarts {
     /// Each segment's number, and from when on the lab saw it being written; the oldest first.
     pub fn times(&self) -> impl DoubleEndedIterator<Item = (u64, Stamp)> {
         let next = self.by_number.keys().next();
-        let first = self.first.filter(|(number, _)| next.is_none_or(|next| *next == number + 1));
-        first.into_iter().chain(self.by_number.iter().map(|(number, start)| (*number, start.at)))
+        let first = self
+            .first
+            .filter(|(number, _)| next.is_none_or(|next| *next == number + 1));
+        first
+            .into_iter()
+            .chain(self.by_number.iter().map(|(number, start)| (*number, start.at)))
     }
 
     /// `fork` is where the primary's timeline began.
@@ -72,7 +76,8 @@ impl SegmentStarts {
         let Some(mut last) = self.last.replace(now) else { return };
         if last.history != now.history {
             last.wal = last.wal.min(fork.unwrap_or_default());
-            self.by_number.retain(|number, _| Segment::start_of(*number) <= last.wal);
+            self.by_number
+                .retain(|number, _| Segment::start_of(*number) <= last.wal);
             // It has been a primary for a while, without being the lab's.
             if Segment::number_at(now.wal) > Segment::number_at(last.wal) + 2 {
                 return;
@@ -93,7 +98,14 @@ impl SegmentStarts {
         for number in first.max(newest.saturating_sub(MAX_STARTS))..=newest {
             let later = (now.wal.bytes_ahead_of(Segment::start_of(number)) / bytes_per_write).min(writes);
             let acked = now.acked.saturating_sub(self.elsewhere + later);
-            self.by_number.insert(number, SegmentStart { at: last.at, acked, is_exact: writes == 0 });
+            self.by_number.insert(
+                number,
+                SegmentStart {
+                    at: last.at,
+                    acked,
+                    is_exact: writes == 0,
+                },
+            );
         }
         self.by_number.retain(|number, _| number + MAX_STARTS >= newest);
     }
@@ -102,9 +114,19 @@ impl SegmentStarts {
 /// Follows the primary's last sample.
 pub(super) fn record_primary_sample(model: &mut ModelMut) {
     let Some(node) = model.primary_node() else { return };
-    let Some(sample) = node.sample.as_ref().filter(|sample| sample.role == Role::Primary) else { return };
-    let now = Position { at: model.shared.now, history: node.history, wal: sample.wal, acked: model.acked_count() };
-    let fork = node.setup().and_then(|setup| setup.fork).or_else(|| model.timelines.get(node.history?)?.fork);
+    let Some(sample) = node.sample.as_ref().filter(|sample| sample.role == Role::Primary) else {
+        return;
+    };
+    let now = Position {
+        at: model.shared.now,
+        history: node.history,
+        wal: sample.wal,
+        acked: model.acked_count(),
+    };
+    let fork = node
+        .setup()
+        .and_then(|setup| setup.fork)
+        .or_else(|| model.timelines.get(node.history?)?.fork);
     let writes_here = model.writer.plan.target == model.primary;
     model.archive.starts.record(now, fork, writes_here);
 }
@@ -129,15 +151,28 @@ pub struct Restorable {
 impl Restorable {
     /// "restorable up to 00:41; 37 acknowledged writes are newer".
     pub fn describe(&self) -> String {
-        let until = self.until.map_or_else(|| Segment::start_of(self.end.number).to_string(), Stamp::format_elapsed);
-        let reach = if self.backup.is_some() { "restorable" } else { "no base backup yet, but archived" };
-        let hole = if self.ends_at_hole { ", where the archive has a hole" } else { "" };
+        let until = self
+            .until
+            .map_or_else(|| Segment::start_of(self.end.number).to_string(), Stamp::format_elapsed);
+        let reach = if self.backup.is_some() {
+            "restorable"
+        } else {
+            "no base backup yet, but archived"
+        };
+        let hole = if self.ends_at_hole {
+            ", where the archive has a hole"
+        } else {
+            ""
+        };
         let newer = match self.newer_writes {
             None => "how many acknowledged writes are newer is unknown".to_owned(),
             Some(0) => "no acknowledged write is newer".to_owned(),
             Some(count) => {
                 let about = if self.is_exact { "" } else { "about " };
-                format!("{about}{count} acknowledged {} newer", singular_or_plural(count, "write is", "writes are"))
+                format!(
+                    "{about}{count} acknowledged {} newer",
+                    singular_or_plural(count, "write is", "writes are")
+                )
             }
         };
         format!("{reach} up to {until}{hole}; {newer}")
@@ -158,16 +193,31 @@ impl Group {
             return None;
         }
         let fork_number = |entry: &HistoryEntry| Segment::number_at(entry.fork.unwrap_or_default());
-        let entry_at =
-            |number: u64| history.iter().rev().find(|entry| fork_number(entry) <= number).unwrap_or(&history[0]);
-        let segment_at = |number: u64| Segment { timeline: entry_at(number).id, number };
+        let entry_at = |number: u64| {
+            history
+                .iter()
+                .rev()
+                .find(|entry| fork_number(entry) <= number)
+                .unwrap_or(&history[0])
+        };
+        let segment_at = |number: u64| Segment {
+            timeline: entry_at(number).id,
+            number,
+        };
         // A backup may begin in the segment in which its timeline was left.
         let is_ours = |start: &Segment| {
-            [start.number, start.number.saturating_sub(1)].map(|number| entry_at(number).id).contains(&start.timeline)
+            [start.number, start.number.saturating_sub(1)]
+                .map(|number| entry_at(number).id)
+                .contains(&start.timeline)
         };
-        let starts = store.backups.iter().filter_map(|(name, backup)| Some((backup.start.filter(is_ours)?, name)));
+        let starts = store
+            .backups
+            .iter()
+            .filter_map(|(name, backup)| Some((backup.start.filter(is_ours)?, name)));
         let backup = starts.max_by_key(|(start, _)| start.number);
-        let first = backup.map(|(start, _)| start).or_else(|| store.ranges().map(|(first, _)| first).find(is_ours))?;
+        let first = backup
+            .map(|(start, _)| start)
+            .or_else(|| store.ranges().map(|(first, _)| first).find(is_ours))?;
         // Recovery follows a later timeline only if it finds its history file.
         let can_follow = |entry: &HistoryEntry| {
             entry.id == first.timeline

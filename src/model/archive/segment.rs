@@ -48,6 +48,11 @@ impl FromStr for Segment {
         }
         let part = |at: usize| u32::from_str_radix(&name[at..at + 8], 16).map_err(drop);
         let (timeline, high, low) = (part(0)?, u64::from(part(8)?), u64::from(part(16)?));
-        (low < SEGMENTS_PER_4_GB).then_some(Self { timeline, number: high * SEGMENTS_PER_4_GB + low }).ok_or(())
+        (low < SEGMENTS_PER_4_GB)
+            .then_some(Self {
+                timeline,
+                number: high * SEGMENTS_PER_4_GB + low,
+            })
+            .ok_or(())
     }
 }

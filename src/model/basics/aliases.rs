@@ -12,7 +12,10 @@ const ALIASES: [(&str, &str); 6] = [
 
 /// The standard name for a released one; any other name unchanged.
 pub fn resolve_alias(name: &str) -> &str {
-    ALIASES.iter().find(|(released, _)| *released == name).map_or(name, |(_, standard)| standard)
+    ALIASES
+        .iter()
+        .find(|(released, _)| *released == name)
+        .map_or(name, |(_, standard)| standard)
 }
 
 /// A command or condition with its standard name.
@@ -24,10 +27,16 @@ pub fn with_alias_resolved(text: &str) -> String {
 /// A command or condition as recordings spell it, so that every release that reads their format can parse it.
 pub fn spelling_for_recordings(text: &str) -> String {
     let (name, rest) = split_leading_name(text);
-    let released = ALIASES.iter().find(|(_, standard)| *standard == name).map_or(name, |(released, _)| released);
+    let released = ALIASES
+        .iter()
+        .find(|(_, standard)| *standard == name)
+        .map_or(name, |(released, _)| released);
     format!("{released}{rest}")
 }
 
 fn split_leading_name(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && !"_-".contains(c)).unwrap_or(text.len()))
+    text.split_at(
+        text.find(|c: char| !c.is_ascii_alphanumeric() && !"_-".contains(c))
+            .unwrap_or(text.len()),
+    )
 }

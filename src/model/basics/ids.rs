@@ -71,8 +71,9 @@ fn name_rule(text: &str) -> &'static str {
 }
 
 /// Words of the command language that a node's name would be confused with.
-const RESERVED: [&str; 12] =
-    ["all", "any", "client", "first", "fresh", "lab", "max", "none", "off", "on", "primary", "you"];
+const RESERVED: [&str; 12] = [
+    "all", "any", "client", "first", "fresh", "lab", "max", "none", "off", "on", "primary", "you",
+];
 
 impl FromStr for NodeName {
     type Err = BadNodeName;
@@ -80,7 +81,9 @@ impl FromStr for NodeName {
     fn from_str(text: &str) -> Result<Self, BadNodeName> {
         let shape = (1..=32).contains(&text.len())
             && text.starts_with(|c: char| c.is_ascii_lowercase())
-            && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
+            && text
+                .bytes()
+                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
         if shape && !RESERVED.contains(&text) {
             Ok(Self(text.to_owned()))
         } else {

@@ -187,7 +187,10 @@ mod tests {
             assert_eq!(serde_json::to_string(&Stream::from(*word)).unwrap(), text);
             assert_eq!(serde_json::from_str::<Stream>(&text).unwrap(), Stream::from(*word));
         }
-        assert_eq!(serde_json::from_str::<WalStatus>("\"melted\"").unwrap(), WalStatus::Unknown);
+        assert_eq!(
+            serde_json::from_str::<WalStatus>("\"melted\"").unwrap(),
+            WalStatus::Unknown
+        );
         assert_eq!(SyncState::from("Sync"), SyncState::Unknown);
         for level in CommitLevel::ALL {
             assert_eq!(level.word().parse(), Ok(level));

@@ -27,13 +27,19 @@ pub fn capitalize(text: &str) -> String {
         return text.to_owned();
     }
     let mut letters = text.chars();
-    letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
+    letters
+        .next()
+        .map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
 
 /// A path as an argument of a command that the user may copy into a shell. It is quoted only if necessary.
 pub fn quote_shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-._/".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    if is_plain {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
 }
 
 /// [`escape_control_chars`] of each line.
@@ -43,7 +49,11 @@ pub fn escape_each_line(text: &str) -> Vec<String> {
 
 /// Like [`escape_control_chars`], but keeps line breaks: for text of several lines that is printed as it is.
 pub fn escape_keeping_newlines(text: &str) -> String {
-    joined(text.split('\n').map(|line| escape_control_chars(line.strip_suffix('\r').unwrap_or(line))), "\n")
+    joined(
+        text.split('\n')
+            .map(|line| escape_control_chars(line.strip_suffix('\r').unwrap_or(line))),
+        "\n",
+    )
 }
 
 /// A file's name without its directory and without `.toml`, in any case.
@@ -62,7 +72,9 @@ pub fn quote_input(text: &str) -> String {
 
 /// The first `most` characters, and an ellipsis if there are more.
 pub fn clip_chars(text: &str, most: usize) -> String {
-    text.char_indices().nth(most).map_or_else(|| text.to_owned(), |(at, _)| format!("{}…", &text[..at]))
+    text.char_indices()
+        .nth(most)
+        .map_or_else(|| text.to_owned(), |(at, _)| format!("{}…", &text[..at]))
 }
 
 /// Bytes with a unit of PostgreSQL's (1 kB = 1024 B).
@@ -71,7 +83,11 @@ pub fn format_bytes(n: u64) -> String {
     let fits = |(_, one): &&(&str, u64)| (n as f64 / *one as f64) < if *one == 1 { 1024.0 } else { 999.5 };
     let (unit, one) = SIZES.iter().find(fits).unwrap_or(&SIZES[SIZES.len() - 1]);
     let value = n as f64 / *one as f64;
-    if value < 9.95 && *one > 1 { format!("{value:.1} {unit}") } else { format!("{value:.0} {unit}") }
+    if value < 9.95 && *one > 1 {
+        format!("{value:.1} {unit}")
+    } else {
+        format!("{value:.0} {unit}")
+    }
 }
 
 /// Microseconds with a readable unit.
@@ -106,7 +122,11 @@ pub fn count_with_noun(n: u64, thing: &str) -> String {
 
 /// The items as text, with a separator between them.
 pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+    items
+        .into_iter()
+        .map(|item| item.to_string())
+        .collect::<Vec<_>>()
+        .join(separator)
 }
 
 /// A value for PostgreSQL's configuration files, in single quotes; backslashes are escapes there, too (see "Setting Parameters"; guc-file.l).
@@ -122,7 +142,10 @@ pub fn singular_or_plural<'a>(n: u64, one: &'a str, many: &'a str) -> &'a str {
 /// Whether a character could move the cursor, colour the screen or turn the reading direction.
 pub(crate) fn is_terminal_control_char(c: char) -> bool {
     c.is_control()
-        || matches!(c, '\u{61C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}' | '\u{2029}' | '\u{FEFF}')
+        || matches!(
+            c,
+            '\u{61C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}' | '\u{2029}' | '\u{FEFF}'
+        )
         || matches!(c, '\u{202A}'..='\u{202E}' | '\u{2060}'..='\u{2069}')
 }
 
@@ -171,13 +194,22 @@ mod tests {
 
     #[test]
     fn plural_depends_on_count() {
-        assert_eq!([0, 1, 2].map(|n| count_with_noun(n, "session")), ["0 sessions", "1 session", "2 sessions"]);
-        assert_eq!([0, 1, 2].map(|n| singular_or_plural(n, "is", "are")), ["are", "is", "are"]);
+        assert_eq!(
+            [0, 1, 2].map(|n| count_with_noun(n, "session")),
+            ["0 sessions", "1 session", "2 sessions"]
+        );
+        assert_eq!(
+            [0, 1, 2].map(|n| singular_or_plural(n, "is", "are")),
+            ["are", "is", "are"]
+        );
     }
 
     #[test]
     fn control_and_bidi_characters_are_escaped() {
-        let named = (0..0x20).chain(0x7f..=0x9f).chain(0x202A..=0x202E).chain(0x2066..=0x2069);
+        let named = (0..0x20)
+            .chain(0x7f..=0x9f)
+            .chain(0x202A..=0x202E)
+            .chain(0x2066..=0x2069);
         for code in named.chain([0x200E, 0x200F, 0x061C]) {
             let text: String = char::from_u32(code).into_iter().collect();
             assert_eq!(survives(&text), None, "{code:x}");

@@ -28,9 +28,19 @@ impl TimeAxis {
         let columns_for = |tick_us: u64| (u128::from(tick_us) * (columns as u128 - 1) / span_us) as u64;
         let doubled = std::iter::successors(Some(14_400_000_000_u64), |us| us.checked_mul(2));
         let mut intervals = TICK_SECONDS.iter().map(|seconds| seconds * 1_000_000).chain(doubled);
-        let tick_us = intervals.find(|us| columns_for(*us) >= min_tick_columns.max(1) as u64).unwrap_or(u64::MAX);
-        let axis = Self { tick_us, tick_columns: columns_for(tick_us).max(1), first: 0, columns };
-        Self { first: (axis.position(to, 1) as u64).saturating_sub(columns as u64 - 1), ..axis }
+        let tick_us = intervals
+            .find(|us| columns_for(*us) >= min_tick_columns.max(1) as u64)
+            .unwrap_or(u64::MAX);
+        let axis = Self {
+            tick_us,
+            tick_columns: columns_for(tick_us).max(1),
+            first: 0,
+            columns,
+        };
+        Self {
+            first: (axis.position(to, 1) as u64).saturating_sub(columns as u64 - 1),
+            ..axis
+        }
     }
 
     pub fn columns(&self) -> usize {
@@ -45,7 +55,9 @@ impl TimeAxis {
 
     /// The column of a moment; None outside the axis.
     pub fn column(&self, at: Stamp) -> Option<usize> {
-        usize::try_from(self.position(at, 1)).ok().filter(|column| *column < self.columns)
+        usize::try_from(self.position(at, 1))
+            .ok()
+            .filter(|column| *column < self.columns)
     }
 
     /// The same, but 0 before the axis, and the number of columns after it.
@@ -64,7 +76,14 @@ impl TimeAxis {
 
     /// The column and the time of each tick.
     pub fn ticks(self) -> impl Iterator<Item = (usize, Stamp)> {
-        let tick = move |n: u64| ((n * self.tick_columns - self.first) as usize, Stamp(n.saturating_mul(self.tick_us)));
-        (self.first.div_ceil(self.tick_columns)..).map(tick).take_while(move |(column, _)| *column < self.columns)
+        let tick = move |n: u64| {
+            (
+                (n * self.tick_columns - self.first) as usize,
+                Stamp(n.saturating_mul(self.tick_us)),
+            )
+        };
+        (self.first.div_ceil(self.tick_columns)..)
+            .map(tick)
+            .take_while(move |(column, _)| *column < self.columns)
     }
 }

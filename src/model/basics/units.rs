@@ -6,11 +6,23 @@ use serde::{Deserialize, Serialize};
 pub type Units = [(&'static str, u64)];
 
 /// Sizes; the smallest unit is the byte.
-pub const SIZES: &Units = &[("B", 1), ("kB", 1 << 10), ("MB", 1 << 20), ("GB", 1 << 30), ("TB", 1 << 40)];
+pub const SIZES: &Units = &[
+    ("B", 1),
+    ("kB", 1 << 10),
+    ("MB", 1 << 20),
+    ("GB", 1 << 30),
+    ("TB", 1 << 40),
+];
 
 /// Times; the smallest unit is the microsecond.
-pub const TIMES: &Units =
-    &[("us", 1), ("ms", 1_000), ("s", 1_000_000), ("min", 60_000_000), ("h", 3_600_000_000), ("d", 86_400_000_000)];
+pub const TIMES: &Units = &[
+    ("us", 1),
+    ("ms", 1_000),
+    ("s", 1_000_000),
+    ("min", 60_000_000),
+    ("h", 3_600_000_000),
+    ("d", 86_400_000_000),
+];
 
 /// What a value measures, for its units and error messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +64,9 @@ pub fn normalize_unit(unit: &str) -> &str {
 
 /// Splits a text into its number and the rest.
 pub fn split_number_and_unit(text: &str) -> (&str, &str) {
-    let at = text.find(|c: char| !(c.is_ascii_digit() || "+-.".contains(c))).unwrap_or(text.len());
+    let at = text
+        .find(|c: char| !(c.is_ascii_digit() || "+-.".contains(c)))
+        .unwrap_or(text.len());
     (&text[..at], text[at..].trim())
 }
 
@@ -65,7 +79,10 @@ pub fn parse_quantity(text: &str, units: &Units) -> Option<u64> {
 
 /// The number in the largest unit that divides it, so that it reads back as the same.
 pub fn format_exact(n: u64, units: &Units) -> String {
-    let (unit, factor) = units.iter().rfind(|(_, factor)| n.is_multiple_of(*factor)).unwrap_or(&("", 1));
+    let (unit, factor) = units
+        .iter()
+        .rfind(|(_, factor)| n.is_multiple_of(*factor))
+        .unwrap_or(&("", 1));
     format!("{}{unit}", n / factor)
 }
 

@@ -12,15 +12,28 @@ const SAMPLE_TIMEOUT_MS: u64 = 2_000;
 /// Whether a command may run now. A refusal by an outdated sample doesn't count; any other error says why not and what would help.
 pub fn check_admission(model: Model, command: &Command) -> ValidationResult {
     check_task_allows(model.shared, command)?;
-    admit_by_latest_samples(model, command)
-        .or_else(|why| if needs_fresh_sample(model, command) { Ok(()) } else { Err(why) })
+    admit_by_latest_samples(model, command).or_else(|why| {
+        if needs_fresh_sample(model, command) {
+            Ok(())
+        } else {
+            Err(why)
+        }
+    })
 }
 
 /// Whether the lesson's task lets the learner run the command.
 pub fn check_task_allows(shared: &Shared, command: &Command) -> ValidationResult {
     // In homework, leaving the lesson doesn't lift a task's restriction.
-    let homework = shared.suspended_script.as_ref().filter(|script| script.hand_in.is_some());
-    shared.script.as_ref().or(homework).and_then(|script| script.why_task_refuses(command)).map_or(Ok(()), Err)
+    let homework = shared
+        .suspended_script
+        .as_ref()
+        .filter(|script| script.hand_in.is_some());
+    shared
+        .script
+        .as_ref()
+        .or(homework)
+        .and_then(|script| script.why_task_refuses(command))
+        .map_or(Ok(()), Err)
 }
 
 /// What the user should know before confirming the command.
@@ -73,17 +86,25 @@ fn has_unsampled_subscription(model: Model) -> bool {
 
 /// Whether no sample shows yet what the last action on this node did.
 fn has_stale_sample(model: Model, node: &Node) -> bool {
-    let unseen = node.last_action_at.is_some_and(|acted| node.sample_started_at().is_none_or(|began| began < acted));
+    let unseen = node
+        .last_action_at
+        .is_some_and(|acted| node.sample_started_at().is_none_or(|began| began < acted));
     unseen && node.is_running() && recently_acted_on(model, node)
 }
 
 fn recently_acted_on(model: Model, node: &Node) -> bool {
-    node.last_action_at.is_some_and(|acted| model.shared.now.ms_since(acted) < SAMPLE_TIMEOUT_MS)
+    node.last_action_at
+        .is_some_and(|acted| model.shared.now.ms_since(acted) < SAMPLE_TIMEOUT_MS)
 }
 
 /// Whether the next primary was just repointed to the present one, and doesn't stream yet.
 fn is_next_primary_connecting(model: Model, command: &Command) -> bool {
-    let Command::Handover(HandoverCommand::Switchover(name)) = command else { return false };
+    let Command::Handover(HandoverCommand::Switchover(name)) = command else {
+        return false;
+    };
     let follows = |n: &&Node| n.is_running() && n.upstream == model.primary && recently_acted_on(model, n);
-    model.node(name).filter(follows).is_some_and(|n| !is_streaming(model, n))
+    model
+        .node(name)
+        .filter(follows)
+        .is_some_and(|n| !is_streaming(model, n))
 }

@@ -86,17 +86,28 @@ fn parse_limit(args: &str) -> Result<C, ArgumentError> {
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
         let facts = match self {
-            Self::Status => CommandFacts { read_only: true, ..CommandFacts::default() },
-            Self::Mode(_) | Self::Fail(None) => CommandFacts { needs_engine: true, ..CommandFacts::default() },
-            Self::Fail(Some(node)) | Self::HealNode(node) => {
-                CommandFacts { needs_engine: true, ..CommandFacts::naming_nodes(&[node]) }
-            }
-            Self::Fetch(node, _) => {
-                CommandFacts { validated_against: NodeScope::Named, ..CommandFacts::naming_nodes(&[node]) }
-            }
+            Self::Status => CommandFacts {
+                read_only: true,
+                ..CommandFacts::default()
+            },
+            Self::Mode(_) | Self::Fail(None) => CommandFacts {
+                needs_engine: true,
+                ..CommandFacts::default()
+            },
+            Self::Fail(Some(node)) | Self::HealNode(node) => CommandFacts {
+                needs_engine: true,
+                ..CommandFacts::naming_nodes(&[node])
+            },
+            Self::Fetch(node, _) => CommandFacts {
+                validated_against: NodeScope::Named,
+                ..CommandFacts::naming_nodes(&[node])
+            },
             Self::Switch | Self::Lose(_) | Self::HealSegment(_) | Self::Limit(_) => CommandFacts::default(),
         };
-        CommandFacts { scope: CommandScope::Lab, ..facts }
+        CommandFacts {
+            scope: CommandScope::Lab,
+            ..facts
+        }
     }
 
     /// What a DBA would type; see `Command::example`.
@@ -117,7 +128,10 @@ impl C {
                 )
             ),
             Self::Fetch(node, false) => {
-                format!("on {node}: `{} SELECT pg_reload_conf();`", set_command("restore_command", ""))
+                format!(
+                    "on {node}: `{} SELECT pg_reload_conf();`",
+                    set_command("restore_command", "")
+                )
             }
             Self::Fail(node) => format!(
                 "on {}: `{} SELECT pg_reload_conf();`",
@@ -125,7 +139,10 @@ impl C {
                 set_command("archive_command", "false")
             ),
             Self::Lose(segment) => {
-                format!("in the archive: `rm {}`", segment.map_or_else(|| "SEGMENT".to_owned(), |s| s.to_string()))
+                format!(
+                    "in the archive: `rm {}`",
+                    segment.map_or_else(|| "SEGMENT".to_owned(), |s| s.to_string())
+                )
             }
             Self::HealNode(node) => format!("on {node}: fix `archive_command`, then `SELECT pg_reload_conf();`"),
             Self::Switch | Self::Fetch(_, true) | Self::HealSegment(_) | Self::Limit(_) => return None,
@@ -138,8 +155,10 @@ impl CommandHandler for C {
         if model.shared.group_names.len() > 1 {
             return Err(ONE_GROUP_ONLY.to_owned());
         }
-        let is_setup =
-            matches!(self, Self::Mode(ArchiveMode::On | ArchiveMode::Always) | Self::Limit(_) | Self::Fetch(_, false));
+        let is_setup = matches!(
+            self,
+            Self::Mode(ArchiveMode::On | ArchiveMode::Always) | Self::Limit(_) | Self::Fetch(_, false)
+        );
         if !is_setup && !model.has_archive() {
             return Err("archiving is off; `archive on` turns it on".to_owned());
         }
@@ -148,9 +167,9 @@ impl CommandHandler for C {
             Self::Status | Self::Limit(_) | Self::Lose(_) => Ok(()),
             Self::Mode(_) => require_stable_topology(model),
             Self::Switch => require_primary(model.primary_node()),
-            Self::Fetch(name, true) if require_node(model, name)?.is_primary() => {
-                Err(format!("{name} is a primary: only a server in recovery reads from the archive"))
-            }
+            Self::Fetch(name, true) if require_node(model, name)?.is_primary() => Err(format!(
+                "{name} is a primary: only a server in recovery reads from the archive"
+            )),
             Self::Fetch(name, _) => require_running(model, name),
             Self::Fail(name) => validate_fail(model, name.as_ref()),
             // A dry run has no samples that would show these faults.
@@ -159,14 +178,18 @@ impl CommandHandler for C {
                 Fault::ArchiveFails(name.clone()),
                 format!("the lab has not broken the archive_command of {name}"),
             ),
-            Self::HealSegment(segment) => {
-                require_fault(Fault::SegmentLost(*segment), format!("`archive lose` has not taken {segment}"))
-            }
+            Self::HealSegment(segment) => require_fault(
+                Fault::SegmentLost(*segment),
+                format!("`archive lose` has not taken {segment}"),
+            ),
         }
     }
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
-        let primary = model.primary.clone().ok_or("there is no primary; promote a standby first");
+        let primary = model
+            .primary
+            .clone()
+            .ok_or("there is no primary; promote a standby first");
         let action = match self.clone() {
             Self::Status => return Ok(Started::Immediate(model.view().describe_archive(), Vec::new())),
             Self::Limit(bytes) => {
@@ -183,7 +206,11 @@ impl CommandHandler for C {
             Self::Fetch(standby, on) => {
                 let slot = model.node(&standby).and_then(|node| model.slot_of(node));
                 let lost = slot.filter(|slot| on && slot.is_lost() && slot.fresh && slot.row.name == standby.as_str());
-                ArchiveAction::Fetch { standby, on, upstream: lost.map(|slot| slot.on) }
+                ArchiveAction::Fetch {
+                    standby,
+                    on,
+                    upstream: lost.map(|slot| slot.on),
+                }
             }
             Self::Fail(node) => ArchiveAction::SetBroken(node.map_or(primary, Ok)?, true),
             Self::HealNode(node) => ArchiveAction::SetBroken(node, false),
@@ -199,7 +226,9 @@ impl CommandHandler for C {
         }
         // No sample shows the repair on a node that is down.
         if let Self::HealNode(name) = self
-            && let Some(archiver) = model.node_mut(name).and_then(|node| node.sample.as_mut()?.archiver.as_mut())
+            && let Some(archiver) = model
+                .node_mut(name)
+                .and_then(|node| node.sample.as_mut()?.archiver.as_mut())
         {
             archiver.command = CommandKind::Lab;
         }
@@ -207,7 +236,11 @@ impl CommandHandler for C {
     }
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let reach = || model.restorable().map_or(String::new(), |restorable| format!("; {}", restorable.describe()));
+        let reach = || {
+            model
+                .restorable()
+                .map_or(String::new(), |restorable| format!("; {}", restorable.describe()))
+        };
         match (self, ended.outcome) {
             (Self::Mode(mode), _) => describe_mode(model, *mode),
             (Self::Switch, OpOutput::Segment(segment, None)) if !model.archive.store.contains(*segment) => {
@@ -221,42 +254,50 @@ impl CommandHandler for C {
             (Self::Switch, OpOutput::Segment(segment, Some(why))) => {
                 (Tone::Warn, format!("{segment} is complete, but {why}"))
             }
-            (Self::Lose(_), OpOutput::Segment(segment, _)) => {
-                (Tone::Warn, format!("{segment} is gone from the archive, and no server notices{}", reach()))
-            }
-            (Self::Fetch(node, true), _) => {
-                (Tone::Plain, format!("{node} has a restore_command: it reads from the archive what it can't stream"))
-            }
+            (Self::Lose(_), OpOutput::Segment(segment, _)) => (
+                Tone::Warn,
+                format!("{segment} is gone from the archive, and no server notices{}", reach()),
+            ),
+            (Self::Fetch(node, true), _) => (
+                Tone::Plain,
+                format!("{node} has a restore_command: it reads from the archive what it can't stream"),
+            ),
             (Self::Fetch(node, false), _) => (Tone::Plain, format!("{node} has no restore_command any more")),
             (Self::Fail(node), _) => {
-                let node = node.as_ref().or(model.primary.as_ref()).map_or("the primary", NodeName::as_str);
+                let node = node
+                    .as_ref()
+                    .or(model.primary.as_ref())
+                    .map_or("the primary", NodeName::as_str);
                 (
                     Tone::Warn,
                     format!("the archive_command of {node} fails from now on: completed segments stay in its pg_wal"),
                 )
             }
             (Self::HealNode(node), _) => (Tone::Good, format!("{node} has the lab's archive_command again")),
-            (Self::HealSegment(segment), _) => {
-                (Tone::Good, format!("{segment} is back in the archive; the lab had kept a copy"))
-            }
+            (Self::HealSegment(segment), _) => (
+                Tone::Good,
+                format!("{segment} is back in the archive; the lab had kept a copy"),
+            ),
             (Self::Status | Self::Limit(_) | Self::Switch | Self::Lose(_), _) => (Tone::Plain, "done".to_owned()),
         }
     }
 }
 
 fn validate_fail(model: Model, name: Option<&NodeName>) -> ValidationResult {
-    let name = name.or(model.primary.as_ref()).ok_or("there is no primary; name a node")?;
+    let name = name
+        .or(model.primary.as_ref())
+        .ok_or("there is no primary; name a node")?;
     require_running(model, name)?;
     let node = require_node(model, name)?;
     match node.archive_command() {
         Some(_) if node.is_restored => Err(format!("{name} is a restored copy, with settings of its own")),
         Some(CommandKind::Broken) => Err(format!("archiving on {name} already fails")),
-        Some(CommandKind::Other) => {
-            Err(format!("{name} has an archive_command of its own, which the lab leaves alone"))
-        }
-        None if node.setup().is_some() => {
-            Err(format!("archive_mode is off on {name}; `archive on`, then `restart {name}`"))
-        }
+        Some(CommandKind::Other) => Err(format!(
+            "{name} has an archive_command of its own, which the lab leaves alone"
+        )),
+        None if node.setup().is_some() => Err(format!(
+            "archive_mode is off on {name}; `archive on`, then `restart {name}`"
+        )),
         Some(CommandKind::Lab) | None => Ok(()),
     }
 }
@@ -264,7 +305,10 @@ fn validate_fail(model: Model, name: Option<&NodeName>) -> ValidationResult {
 /// Says which servers need a restart, and which have settings that override the lab's.
 fn describe_mode(model: Model, mode: ArchiveMode) -> (Tone, String) {
     let names = |is_wanted: &dyn Fn(&Node) -> bool| -> Vec<&NodeName> {
-        let running = model.group.members().filter(|node| !node.is_down() && model.has_own_system_identifier(node));
+        let running = model
+            .group
+            .members()
+            .filter(|node| !node.is_down() && model.has_own_system_identifier(node));
         running.filter(|node| is_wanted(node)).map(|node| &node.name).collect()
     };
     let pending = names(&|node| node.archive_mode() != mode);

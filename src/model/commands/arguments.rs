@@ -59,12 +59,22 @@ arguments_by_from_str!(
     ReaderPlan,
     Trial
 );
-arguments_by_word!(ArchiveMode, CommitLevel, ComparisonSubject, ConflictKind, ConflictPolicy);
+arguments_by_word!(
+    ArchiveMode,
+    CommitLevel,
+    ComparisonSubject,
+    ConflictKind,
+    ConflictPolicy
+);
 
 impl Argument for u32 {
     fn parse_argument(text: &str) -> Result<Self, String> {
         let is_too_large = text.bytes().all(|byte| byte.is_ascii_digit());
-        let problem = if is_too_large { "is too large" } else { "is not a whole number of 0 or more" };
+        let problem = if is_too_large {
+            "is too large"
+        } else {
+            "is not a whole number of 0 or more"
+        };
         text.parse().map_err(|_| format!("{} {problem}", quote_input(text)))
     }
 }
@@ -72,7 +82,10 @@ impl Argument for u32 {
 impl Argument for Segment {
     fn parse_argument(text: &str) -> Result<Self, String> {
         text.parse().map_err(|()| {
-            format!("{} is not the name of a WAL segment, which has 24 hexadecimal digits", quote_input(text))
+            format!(
+                "{} is not the name of a WAL segment, which has 24 hexadecimal digits",
+                quote_input(text)
+            )
         })
     }
 }
@@ -91,7 +104,10 @@ pub(super) struct ArgumentError {
 /// A reason that stands on its own: it is reported before any error at a position.
 impl From<String> for ArgumentError {
     fn from(reason: String) -> Self {
-        Self { reasons: vec![reason], ..Self::default() }
+        Self {
+            reasons: vec![reason],
+            ..Self::default()
+        }
     }
 }
 
@@ -148,7 +164,11 @@ pub(super) fn parse_time(text: &str, limits: RangeInclusive<u64>) -> Result<u64,
 
 /// Fails with this reason unless the condition holds.
 pub(super) fn require(condition: bool, reason: &str) -> Result<(), ArgumentError> {
-    if condition { Ok(()) } else { Err(reason.to_owned().into()) }
+    if condition {
+        Ok(())
+    } else {
+        Err(reason.to_owned().into())
+    }
 }
 
 /// One way to write a command.
@@ -178,7 +198,14 @@ impl<'a> ArgCursor<'a> {
 
     pub fn skip_keyword(self, keyword: &'static str) -> Result<Self, ArgumentError> {
         let (word, rest) = self.split_word();
-        if word == keyword { Ok(rest) } else { Err(ArgumentError { keywords: vec![keyword], ..self.error() }) }
+        if word == keyword {
+            Ok(rest)
+        } else {
+            Err(ArgumentError {
+                keywords: vec![keyword],
+                ..self.error()
+            })
+        }
     }
 
     pub fn parse_remainder<T: Argument>(self) -> Result<(T, Self), ArgumentError> {
@@ -193,7 +220,10 @@ impl<'a> ArgCursor<'a> {
         if part.is_empty() {
             return Err(self.error());
         }
-        T::parse_argument(part).map_err(|reason| ArgumentError { reasons: vec![reason], ..self.error() })
+        T::parse_argument(part).map_err(|reason| ArgumentError {
+            reasons: vec![reason],
+            ..self.error()
+        })
     }
 
     fn split_word(self) -> (&'a str, Self) {
@@ -202,6 +232,9 @@ impl<'a> ArgCursor<'a> {
     }
 
     fn error(self) -> ArgumentError {
-        ArgumentError { unread: self.0.to_owned(), ..ArgumentError::default() }
+        ArgumentError {
+            unread: self.0.to_owned(),
+            ..ArgumentError::default()
+        }
     }
 }

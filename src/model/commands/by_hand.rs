@@ -21,7 +21,10 @@ pub struct ByHand {
 
 impl ByHand {
     fn one_line(node: &NodeName, script: impl Into<String>, effect: String) -> Self {
-        Self { lines: vec![ShellLine::new(node, script)], effect }
+        Self {
+            lines: vec![ShellLine::new(node, script)],
+            effect,
+        }
     }
 }
 
@@ -37,9 +40,11 @@ impl Command {
         match command {
             Self::Rule(command) => Some(rule(command, primary?)),
             Self::Node(command) => node(command),
-            Self::Handover(HandoverCommand::Promote(node)) => {
-                Some(ByHand::one_line(node, psql(&["SELECT pg_promote()"]), format!("{node} is a primary")))
-            }
+            Self::Handover(HandoverCommand::Promote(node)) => Some(ByHand::one_line(
+                node,
+                psql(&["SELECT pg_promote()"]),
+                format!("{node} is a primary"),
+            )),
             Self::Handover(HandoverCommand::Fence(node)) => power(PowerAction::Kill, node),
             Self::Member(MemberCommand::Follow { standby, upstream }) => Some(follow(standby, upstream)),
             Self::Member(MemberCommand::Rejoin { node, method }) if *method != Some(RejoinMethod::Rebuild) => {
@@ -48,7 +53,11 @@ impl Command {
             Self::Restore(RestoreCommand::Backup { name, from }) => {
                 let name = name.clone().or_else(|| model.recovery.next_backup_name())?;
                 let script = format!("pg_basebackup -D $BACKUPS/{name} --checkpoint=fast");
-                Some(ByHand::one_line(from.as_ref().or(primary)?, script, format!("the backup {name} is complete")))
+                Some(ByHand::one_line(
+                    from.as_ref().or(primary)?,
+                    script,
+                    format!("the backup {name} is complete"),
+                ))
             }
             Self::Archive(ArchiveCommand::Switch) => {
                 let effect = "the current segment is in the archive".to_owned();
@@ -56,7 +65,11 @@ impl Command {
             }
             Self::Archive(ArchiveCommand::Fetch(node, true)) => {
                 let script = psql(&["ALTER SYSTEM SET restore_command = 'cp $ARCHIVE/%f %p'", RELOAD]);
-                Some(ByHand::one_line(node, script, format!("{node} has loaded a restore_command")))
+                Some(ByHand::one_line(
+                    node,
+                    script,
+                    format!("{node} has loaded a restore_command"),
+                ))
             }
             _ => None,
         }
@@ -114,15 +127,25 @@ fn power(action: PowerAction, node: &NodeName) -> Option<ByHand> {
 fn node(command: &NodeCommand) -> Option<ByHand> {
     match command {
         NodeCommand::PowerAction(action, node) => power(*action, node),
-        NodeCommand::PauseReplay(node) => {
-            Some(ByHand::one_line(node, psql(&["SELECT pg_wal_replay_pause()"]), format!("replay on {node} is paused")))
-        }
-        NodeCommand::ResumeReplay(node) => {
-            Some(ByHand::one_line(node, psql(&["SELECT pg_wal_replay_resume()"]), format!("{node} replays again")))
-        }
-        NodeCommand::Set { name, value, node: Some(node) } => {
-            Some(ByHand::one_line(node, set_and_reload(name, value), format!("{node} has loaded {name} = {value}")))
-        }
+        NodeCommand::PauseReplay(node) => Some(ByHand::one_line(
+            node,
+            psql(&["SELECT pg_wal_replay_pause()"]),
+            format!("replay on {node} is paused"),
+        )),
+        NodeCommand::ResumeReplay(node) => Some(ByHand::one_line(
+            node,
+            psql(&["SELECT pg_wal_replay_resume()"]),
+            format!("{node} replays again"),
+        )),
+        NodeCommand::Set {
+            name,
+            value,
+            node: Some(node),
+        } => Some(ByHand::one_line(
+            node,
+            set_and_reload(name, value),
+            format!("{node} has loaded {name} = {value}"),
+        )),
         NodeCommand::Set { node: None, .. }
         | NodeCommand::File { .. }
         | NodeCommand::Raise(_)
@@ -140,7 +163,11 @@ fn conninfo(standby: &NodeName, upstream: &NodeName) -> String {
 fn follow(standby: &NodeName, upstream: &NodeName) -> ByHand {
     let repoint = format!("ALTER SYSTEM SET primary_conninfo = '{}'", conninfo(standby, upstream));
     let script = psql(&[&repoint, "ALTER SYSTEM RESET primary_slot_name", RELOAD]);
-    ByHand::one_line(standby, script, format!("{standby} has loaded a primary_conninfo that leads to {upstream}"))
+    ByHand::one_line(
+        standby,
+        script,
+        format!("{standby} has loaded a primary_conninfo that leads to {upstream}"),
+    )
 }
 
 /// `pg_rewind` copies the settings of its source, with the name of the slot that the source had as a standby.
@@ -156,5 +183,8 @@ fn rewind(node: &NodeName, primary: &NodeName, model: Model) -> ByHand {
         ShellLine::new(node, "echo \"primary_slot_name = ''\" >> $PGDATA/postgresql.auto.conf"),
         ShellLine::new(node, "pg_ctl start"),
     ]);
-    ByHand { lines, effect: format!("{node} streams from {primary}") }
+    ByHand {
+        lines,
+        effect: format!("{node} streams from {primary}"),
+    }
 }

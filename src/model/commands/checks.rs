@@ -19,14 +19,22 @@ pub fn require_nodes(model: Model, names: &[NodeName]) -> ValidationResult {
 }
 
 pub fn require_unused_name(model: Model, name: &NodeName) -> ValidationResult {
-    let being_created = model.active_commands().any(|c| c.facts().creates.as_ref() == Some(name));
-    if model.node(name).is_some() || being_created { Err(format!("node {name} already exists")) } else { Ok(()) }
+    let being_created = model
+        .active_commands()
+        .any(|c| c.facts().creates.as_ref() == Some(name));
+    if model.node(name).is_some() || being_created {
+        Err(format!("node {name} already exists"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Fails for a restored copy.
 pub fn require_member(model: Model, name: &NodeName) -> ValidationResult {
     if model.is_restored_copy(name) {
-        return Err(format!("{name} is a restored copy, not a member of the cluster; `remove {name}` removes it"));
+        return Err(format!(
+            "{name} is a restored copy, not a member of the cluster; `remove {name}` removes it"
+        ));
     }
     Ok(())
 }
@@ -61,11 +69,15 @@ pub fn require_running(model: Model, name: &NodeName) -> ValidationResult {
 
 /// The error for a node that is neither known to run nor known to be down: it is being created, or can't be queried.
 pub fn unknown_state_error(model: Model, name: &NodeName) -> String {
-    require_not_rejoining(model, name).err().unwrap_or_else(|| format!("the state of {name} is not known yet"))
+    require_not_rejoining(model, name)
+        .err()
+        .unwrap_or_else(|| format!("the state of {name} is not known yet"))
 }
 
 pub fn require_not_rejoining(model: Model, name: &NodeName) -> ValidationResult {
-    model.pending_start_of(name).map_or(Ok(()), |already| Err(format!("`{already}` is in progress")))
+    model
+        .pending_start_of(name)
+        .map_or(Ok(()), |already| Err(format!("`{already}` is in progress")))
 }
 
 pub fn require_down(model: Model, name: &NodeName) -> ValidationResult {
@@ -83,7 +95,9 @@ pub fn require_promotable(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.role() {
         Some(Role::Primary) => Err(format!("{name} is already a primary")),
         Some(Role::Standby) => model.describe_pausing_shortfall(name).map_or(Ok(()), |why| {
-            Err(format!("{name} has stopped replaying ({why}): PostgreSQL can't promote it; `raise {name}` first"))
+            Err(format!(
+                "{name} has stopped replaying ({why}): PostgreSQL can't promote it; `raise {name}` first"
+            ))
         }),
         None => Err(format!("{name} has not answered yet")),
     }
@@ -91,7 +105,10 @@ pub fn require_promotable(model: Model, name: &NodeName) -> ValidationResult {
 
 /// Whether a standby streams from its upstream. Across a cut it doesn't, whatever the last sample says.
 pub fn is_streaming(model: Model, node: &Node) -> bool {
-    let cut = node.upstream.as_ref().is_some_and(|up| model.is_link_cut(up, &node.name));
+    let cut = node
+        .upstream
+        .as_ref()
+        .is_some_and(|up| model.is_link_cut(up, &node.name));
     node.is_running() && !cut && model.standby_status(node).link == LinkStatus::Connected(Stream::Streaming)
 }
 
@@ -113,11 +130,19 @@ pub fn require_no_handover(model: Model) -> ValidationResult {
 
 /// Fails while another command changes subscriptions or writes rows that they carry: these run one at a time in the whole lab.
 pub fn require_idle_subscriptions(model: Model) -> ValidationResult {
-    let mut in_progress = model.shared.ops.values().filter(|op| !op.deferred).filter_map(|op| op.command.as_ref());
+    let mut in_progress = model
+        .shared
+        .ops
+        .values()
+        .filter(|op| !op.deferred)
+        .filter_map(|op| op.command.as_ref());
     let busy = in_progress.find(|command| command.facts().uses_subscriptions);
     busy.map_or(Ok(()), |command| Err(format!("`{command}` is in progress")))
 }
 
 pub fn require_none_in_progress(model: Model, predicate: impl Fn(&Command) -> bool) -> ValidationResult {
-    model.active_commands().find(|c| predicate(c)).map_or(Ok(()), |c| Err(format!("`{c}` is in progress")))
+    model
+        .active_commands()
+        .find(|c| predicate(c))
+        .map_or(Ok(()), |c| Err(format!("`{c}` is in progress")))
 }

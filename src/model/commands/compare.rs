@@ -33,7 +33,11 @@ fn parse_subject(args: &str) -> Result<CompareCommand, ArgumentError> {
 impl CompareCommand {
     pub(super) fn facts(self) -> CommandFacts {
         let tries_rules = self.0 == ComparisonSubject::Rules;
-        let reach = if self.0 == ComparisonSubject::Regions { CommandScope::Lab } else { CommandScope::Group };
+        let reach = if self.0 == ComparisonSubject::Regions {
+            CommandScope::Lab
+        } else {
+            CommandScope::Group
+        };
         CommandFacts {
             scope: reach,
             uses_subscriptions: tries_rules || self.0 == ComparisonSubject::Regions,
@@ -48,15 +52,21 @@ impl CommandHandler for CompareCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         require_stable_topology(model)?;
         // In any group: both would use the same table, and the same machine.
-        let other =
-            model.shared.ops.values().filter_map(|op| op.command.as_ref()).find(|c| matches!(c, Command::Compare(_)));
+        let other = model
+            .shared
+            .ops
+            .values()
+            .filter_map(|op| op.command.as_ref())
+            .find(|c| matches!(c, Command::Compare(_)));
         if let Some(other) = other {
             return Err(format!("`{other}` is in progress"));
         }
         require_idle_subscriptions(model)?;
         require_primary(model.primary_node())?;
-        let by_links =
-            matches!(self.0, ComparisonSubject::Reads | ComparisonSubject::Rules | ComparisonSubject::Regions);
+        let by_links = matches!(
+            self.0,
+            ComparisonSubject::Reads | ComparisonSubject::Rules | ComparisonSubject::Regions
+        );
         if by_links && !model.shared.links.is_healthy() {
             return Err("a link has a fault: `heal` first".to_owned());
         }
@@ -81,13 +91,20 @@ impl CommandHandler for CompareCommand {
         let rule = model.write_target_rule_text().unwrap_or_default().to_owned();
         Ok(Started::Work(Action::Compare(
             self.0,
-            BenchTarget { primary, standbys: replaying_standbys(model.view()).cloned().collect(), rule },
+            BenchTarget {
+                primary,
+                standbys: replaying_standbys(model.view()).cloned().collect(),
+                rule,
+            },
         )))
     }
 
     /// The screen would show an empty table as still being measured.
     fn on_failure(&self, model: &mut ModelMut) {
-        model.shared.comparisons.retain(|table| table.subject != self.0 || !table.cases.is_empty());
+        model
+            .shared
+            .comparisons
+            .retain(|table| table.subject != self.0 || !table.cases.is_empty());
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
@@ -98,7 +115,9 @@ impl CommandHandler for CompareCommand {
     }
 
     fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let OpOutput::Compared(table) = ended.outcome else { return (Tone::Plain, format!("{self}: done")) };
+        let OpOutput::Compared(table) = ended.outcome else {
+            return (Tone::Plain, format!("{self}: done"));
+        };
         (Tone::Good, format!("{self}. {}", describe_extreme_cases(table)))
     }
 }
@@ -118,12 +137,20 @@ fn replaying_standbys(model: Model<'_>) -> impl Iterator<Item = &NodeName> {
 
 /// The cases with the highest and the lowest first metric.
 fn describe_extreme_cases(table: &ComparisonTable) -> String {
-    let mut all: Vec<(&ComparisonCase, f64)> =
-        table.cases.iter().filter_map(|case| Some((case, case.values.first()?.1))).collect();
+    let mut all: Vec<(&ComparisonCase, f64)> = table
+        .cases
+        .iter()
+        .filter_map(|case| Some((case, case.values.first()?.1)))
+        .collect();
     all.sort_by(|a, b| b.1.total_cmp(&a.1));
     let (Some(column), [(most, high), .., (least, low)]) = (table.columns().first().copied(), &all[..]) else {
         return table.subject.description().to_owned();
     };
     let (high, low) = (column.format_value(*high), column.format_value(*low));
-    format!("{}: {high} ({}), {low} ({})", column.description(), most.label, least.label)
+    format!(
+        "{}: {high} ({}), {low} ({})",
+        column.description(),
+        most.label,
+        least.label
+    )
 }

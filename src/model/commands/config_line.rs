@@ -28,7 +28,10 @@ impl ConfigFile {
 }
 
 pub(super) fn unquoted(value: &str) -> &str {
-    value.strip_prefix('\'').and_then(|v| v.strip_suffix('\'')).unwrap_or(value)
+    value
+        .strip_prefix('\'')
+        .and_then(|v| v.strip_suffix('\''))
+        .unwrap_or(value)
 }
 
 /// The setting that says where a standby streams from (see "Standby Servers" under "Replication").
@@ -48,7 +51,10 @@ pub(super) fn validate_config_line(file: ConfigFile, line: &str) -> Result<(), S
         ConfigFile::Settings => match parse_conf_assignment(line) {
             None => "the line is not SETTING = VALUE".to_owned(),
             Some((UPSTREAM, value)) if !names_only_lab_hosts(value) => {
-                format!("{UPSTREAM} takes {{to NODE}} and {} here, and no host outside the lab", CONNINFO.join(", "))
+                format!(
+                    "{UPSTREAM} takes {{to NODE}} and {} here, and no host outside the lab",
+                    CONNINFO.join(", ")
+                )
             }
             Some(_) => return Ok(()),
         },
@@ -68,9 +74,11 @@ pub(super) fn validate_config_line(file: ConfigFile, line: &str) -> Result<(), S
 /// A host is a name without a dot, and no address: it can't be on the internet.
 fn names_only_lab_hosts(conninfo: &str) -> bool {
     let known = |(key, value): (&str, &str)| CONNINFO.contains(&key) && (key != "host" || is_dotless_hostname(value));
-    let rest =
-        conninfo_node(conninfo).map_or(conninfo.to_owned(), |node| conninfo.replacen(&format!("{{to {node}}}"), "", 1));
-    rest.split_whitespace().all(|word| word.split_once('=').is_some_and(known))
+    let rest = conninfo_node(conninfo).map_or(conninfo.to_owned(), |node| {
+        conninfo.replacen(&format!("{{to {node}}}"), "", 1)
+    });
+    rest.split_whitespace()
+        .all(|word| word.split_once('=').is_some_and(known))
 }
 
 fn is_dotless_hostname(host: &str) -> bool {

@@ -35,11 +35,17 @@ impl Command {
             }
             (
                 Self::Member(MemberCommand::Add { name, from }),
-                Self::Member(MemberCommand::Add { name: other, from: source }),
+                Self::Member(MemberCommand::Add {
+                    name: other,
+                    from: source,
+                }),
             ) => name == other && from.as_ref().zip(source.as_ref()).is_none_or(|(a, b)| a == b),
             (
                 Self::Member(MemberCommand::Rejoin { node, method }),
-                Self::Member(MemberCommand::Rejoin { node: other, method: other_method }),
+                Self::Member(MemberCommand::Rejoin {
+                    node: other,
+                    method: other_method,
+                }),
             ) => node == other && (method.is_none() || method == other_method),
             (Self::Restore(a), Self::Restore(b)) => a.is_equivalent(b),
             (Self::Watch(WatchCommand::Query(a)), Self::Watch(WatchCommand::Query(b))) => {
@@ -57,7 +63,10 @@ impl Command {
 
     /// Whether it has SQL that its author wrote.
     pub fn carries_sql(&self) -> bool {
-        matches!(self.split_group().1, Self::Lab(LabCommand::Sql(_)) | Self::Subscriptions(SubscriptionCommand::Ddl(_)))
+        matches!(
+            self.split_group().1,
+            Self::Lab(LabCommand::Sql(_)) | Self::Subscriptions(SubscriptionCommand::Ddl(_))
+        )
     }
 
     /// Whether it lets the lab change the cluster. Commands for the clients don't, except for their `synchronous_commit`.
@@ -103,7 +112,12 @@ impl Command {
             last_command == Some(power.command_for(node.name.clone()).to_string().as_str())
         };
         let logged = |node: &Node, part: &str| node.logs.iter().any(|l| l.at >= since && l.line.text.contains(part));
-        let is_paused = |node: &Node| node.sample.as_ref().filter(|_| node.is_responding()).map(|s| s.replay_paused);
+        let is_paused = |node: &Node| {
+            node.sample
+                .as_ref()
+                .filter(|_| node.is_responding())
+                .map(|s| s.replay_paused)
+        };
         match command {
             Self::Rule(RuleCommand::Sync(rule)) => {
                 Some(model.primary_sync_rule().is_some_and(|now| rule.is_equivalent(&now)))
@@ -163,7 +177,11 @@ impl Command {
                 Some(WorkloadCommand::Commit(model.writer.plan.level).into())
             }
             Self::Watch(_) => {
-                let before = model.shared.watch.as_ref().map(|watch| WatchCommand::Query(watch.query.clone()));
+                let before = model
+                    .shared
+                    .watch
+                    .as_ref()
+                    .map(|watch| WatchCommand::Query(watch.query.clone()));
                 Some(before.unwrap_or(WatchCommand::Off).into())
             }
             Self::Archive(ArchiveCommand::Fail(node)) => {
@@ -185,8 +203,12 @@ fn normalize_sql(sql: &str) -> String {
     let mut rest = sql.trim().trim_end_matches(';');
     while let Some(c) = rest.chars().next() {
         // `$tag$` quotes like an apostrophe.
-        let tag = rest.strip_prefix('$').map(|body| body.trim_start_matches(|c: char| c.is_alphabetic() || c == '_'));
-        let tag_len = tag.filter(|after| after.starts_with('$')).map(|after| rest.len() - after.len() + 1);
+        let tag = rest
+            .strip_prefix('$')
+            .map(|body| body.trim_start_matches(|c: char| c.is_alphabetic() || c == '_'));
+        let tag_len = tag
+            .filter(|after| after.starts_with('$'))
+            .map(|after| rest.len() - after.len() + 1);
         let (token, after) = rest.split_at(tag_len.unwrap_or(c.len_utf8()));
         rest = after;
         if closing_quote.is_some() {

@@ -42,15 +42,23 @@ fn parse(text: &str) -> Result<ExamCommand, ArgumentError> {
         |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-,".contains(c));
     let mut pairs = Vec::new();
     for word in rest.0.split_whitespace() {
-        let pair = word.split_once('=').filter(|(keyword, value)| is_plain(keyword) && is_plain(value));
+        let pair = word
+            .split_once('=')
+            .filter(|(keyword, value)| is_plain(keyword) && is_plain(value));
         let (keyword, value) = pair.ok_or_else(|| {
-            format!("{} is not KEYWORD=VALUE, of letters, digits, `_`, `-` and commas", quote_input(word))
+            format!(
+                "{} is not KEYWORD=VALUE, of letters, digits, `_`, `-` and commas",
+                quote_input(word)
+            )
         })?;
         pairs.push((keyword.to_owned(), value.to_owned()));
     }
 
     let command = ExamCommand(trial, pairs);
-    require(command.conninfo_hosts().next().is_some(), "the connection string has no host=")?;
+    require(
+        command.conninfo_hosts().next().is_some(),
+        "the connection string has no host=",
+    )?;
     Ok(command)
 }
 
@@ -59,16 +67,23 @@ fn validate_conninfo_option(keyword: &str, value: &str) -> ValidationResult {
     match keyword {
         "target_session_attrs" if !ROLES.contains(&value) => Err(format!("{keyword} is one of {}", ROLES.join(", "))),
         "host" | "target_session_attrs" => Ok(()),
-        _ if KEYWORDS.contains(&keyword) => {
-            value.parse::<u32>().map(drop).map_err(|_| format!("{keyword} is a number without a unit"))
-        }
-        _ => Err(format!("the shop doesn't accept {keyword}. Valid keywords: {}", KEYWORDS.join(", "))),
+        _ if KEYWORDS.contains(&keyword) => value
+            .parse::<u32>()
+            .map(drop)
+            .map_err(|_| format!("{keyword} is a number without a unit")),
+        _ => Err(format!(
+            "the shop doesn't accept {keyword}. Valid keywords: {}",
+            KEYWORDS.join(", ")
+        )),
     }
 }
 
 impl ExamCommand {
     fn conninfo_hosts(&self) -> impl Iterator<Item = &str> {
-        self.1.iter().filter(|(keyword, _)| keyword == "host").flat_map(|(_, hosts)| hosts.split(','))
+        self.1
+            .iter()
+            .filter(|(keyword, _)| keyword == "host")
+            .flat_map(|(_, hosts)| hosts.split(','))
     }
 
     pub(super) fn facts(&self) -> CommandFacts {
@@ -83,7 +98,9 @@ impl ExamCommand {
 
 impl CommandHandler for ExamCommand {
     fn validate(&self, model: Model) -> ValidationResult {
-        self.1.iter().try_for_each(|(keyword, value)| validate_conninfo_option(keyword, value))?;
+        self.1
+            .iter()
+            .try_for_each(|(keyword, value)| validate_conninfo_option(keyword, value))?;
         let known: Vec<&str> = model.node_names().map(NodeName::as_str).chain([PRIMARY_HOST]).collect();
         if let Some(host) = self.conninfo_hosts().find(|host| !known.contains(host)) {
             return Err(format!("there is no host `{host}`. Valid hosts: {}", known.join(", ")));
@@ -101,6 +118,9 @@ impl CommandHandler for ExamCommand {
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         model.shared.exam = Some((self.0, Grade::Running, "the shop starts".to_owned()));
         model.shared.shop = None;
-        Ok(Started::Immediate(self.to_string(), vec![Effect::Exam(self.0, self.1.clone())]))
+        Ok(Started::Immediate(
+            self.to_string(),
+            vec![Effect::Exam(self.0, self.1.clone())],
+        ))
     }
 }

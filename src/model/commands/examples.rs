@@ -37,12 +37,13 @@ impl Command {
             Self::Exam(ExamCommand(Trial::Switchover, _)) => Some(format!(
                 "on {primary}: `pg_ctl stop`, on a standby: `SELECT pg_promote();` Watch your application"
             )),
-            Self::Exam(ExamCommand(trial, _)) => {
-                Some(format!("on a test cluster, watch your application while {}", trial.description()))
-            }
-            Self::Trace(_) => {
-                Some(format!("on {primary}: `SELECT write_lag, flush_lag, replay_lag FROM pg_stat_replication;`"))
-            }
+            Self::Exam(ExamCommand(trial, _)) => Some(format!(
+                "on a test cluster, watch your application while {}",
+                trial.description()
+            )),
+            Self::Trace(_) => Some(format!(
+                "on {primary}: `SELECT write_lag, flush_lag, replay_lag FROM pg_stat_replication;`"
+            )),
             Self::Lab(command) => lab(command),
             Self::Rule(_) | Self::Region(_) | Self::Shell(_) | Self::Aimed(_) => None,
         }
@@ -79,7 +80,11 @@ fn node(command: &NodeCommand) -> Option<String> {
     Some(match command {
         NodeCommand::PowerAction(PowerAction::Freeze, node) => format!("on {node}: {}", signal("STOP")),
         NodeCommand::PowerAction(PowerAction::Thaw, node) => format!("on {node}: {}", signal("CONT")),
-        NodeCommand::Set { name, value, node: None } => {
+        NodeCommand::Set {
+            name,
+            value,
+            node: None,
+        } => {
             let value = value.replace('\'', "''");
             format!("on each server: `ALTER SYSTEM SET {name} = '{value}'; SELECT pg_reload_conf();`")
         }
@@ -115,14 +120,23 @@ fn member(command: &MemberCommand, model: Model, primary: &str) -> Option<String
         MemberCommand::FollowAll(upstream) => {
             format!("on each standby: put `host={upstream}` into `primary_conninfo`, and `SELECT pg_reload_conf();`")
         }
-        MemberCommand::Rejoin { node, method: Some(RejoinMethod::Rebuild) } => {
+        MemberCommand::Rejoin {
+            node,
+            method: Some(RejoinMethod::Rebuild),
+        } => {
             format!("on {node}, stopped and emptied: {}", copy(primary, node))
         }
         MemberCommand::Add { name, from } => {
-            format!("on {name}: {}", copy(from.as_ref().map_or(primary, NodeName::as_str), name))
+            format!(
+                "on {name}: {}",
+                copy(from.as_ref().map_or(primary, NodeName::as_str), name)
+            )
         }
         MemberCommand::Remove(node) => {
-            let upstream = model.node(node).and_then(|node| node.upstream.as_ref()).map_or(primary, NodeName::as_str);
+            let upstream = model
+                .node(node)
+                .and_then(|node| node.upstream.as_ref())
+                .map_or(primary, NodeName::as_str);
             format!("on {node}: `pg_ctl stop`, on {upstream}: `SELECT pg_drop_replication_slot('{node}');`")
         }
         MemberCommand::Follow { .. }
@@ -163,7 +177,11 @@ fn recovery_settings(request: &RestoreRequest) -> Vec<String> {
             .then(|| format!("`recovery_target_timeline = {}`", request.timeline)),
         (!request.archives).then(|| "`archive_mode = off`".to_owned()),
     ];
-    target.into_iter().chain(others.into_iter().flatten()).map(|setting| format!(", {setting}")).collect()
+    target
+        .into_iter()
+        .chain(others.into_iter().flatten())
+        .map(|setting| format!(", {setting}"))
+        .collect()
 }
 
 /// Packets are dropped where they arrive, and slowed where they leave.
@@ -173,13 +191,26 @@ fn link(command: &LinkCommand, model: Model) -> Option<String> {
         LinkCommand::Inject(kind, links) => (links, *kind, false),
         LinkCommand::Heal(links) => {
             let (from, to) = first_pair(links)?;
-            (links, model.shared.links.direction_faults(&from, &to).active_faults_worst_first().next()?, true)
+            (
+                links,
+                model
+                    .shared
+                    .links
+                    .direction_faults(&from, &to)
+                    .active_faults_worst_first()
+                    .next()?,
+                true,
+            )
         }
         LinkCommand::HealAll => return Some("on each server: undo each fault".to_owned()),
     };
     let (from, to) = first_pair(links)?;
-    let filter =
-        |target| format!("on {to}: `iptables {} INPUT -s {from} -j {target}`", if is_healing { "-D" } else { "-I" });
+    let filter = |target| {
+        format!(
+            "on {to}: `iptables {} INPUT -s {from} -j {target}`",
+            if is_healing { "-D" } else { "-I" }
+        )
+    };
     let netem = |what: String| format!("on {from}: `tc qdisc add dev eth0 root netem {what}`");
     let text = match kind {
         LinkFaultKind::Cut => filter("DROP"),
@@ -189,7 +220,13 @@ fn link(command: &LinkCommand, model: Model) -> Option<String> {
         LinkFaultKind::Slow(delay) => netem(format!("delay {}ms", delay.delay_us as f64 / 1e3)),
         LinkFaultKind::Throttle(bytes) => netem(format!("rate {bytes}bps")),
     };
-    Some(text + if matches!(links, LinkSelector::Toward(..)) { "" } else { ", and the reverse" })
+    Some(
+        text + if matches!(links, LinkSelector::Toward(..)) {
+            ""
+        } else {
+            ", and the reverse"
+        },
+    )
 }
 
 fn shared_rows(command: &SharedRowsCommand) -> Option<String> {
@@ -211,7 +248,11 @@ fn shared_rows(command: &SharedRowsCommand) -> Option<String> {
 
 fn subscriptions(command: &SubscriptionCommand) -> Option<String> {
     Some(match command {
-        SubscriptionCommand::Join { sides: [from, to], one_way, forwards } => format!(
+        SubscriptionCommand::Join {
+            sides: [from, to],
+            one_way,
+            forwards,
+        } => format!(
             "on {to}: `CREATE SUBSCRIPTION {from}_to_{to} CONNECTION 'host={from}' PUBLICATION replab WITH (copy_data = false{});`{}",
             if *forwards { "" } else { ", origin = none" },
             if *one_way { "" } else { " And the reverse" }
@@ -243,7 +284,10 @@ fn lab(command: &LabCommand) -> Option<String> {
         LabCommand::Sql(sql) => format!("on {}: `{}`", sql.node, sql.text),
         LabCommand::Verify => "on each server: `SELECT` the keys that your clients saw committed".to_owned(),
         LabCommand::Heartbeat(on) => {
-            format!("in your scheduler: {} a job that updates one row", if *on { "start" } else { "stop" })
+            format!(
+                "in your scheduler: {} a job that updates one row",
+                if *on { "start" } else { "stop" }
+            )
         }
         LabCommand::Reset => return None,
     })

@@ -110,17 +110,27 @@ impl CommandFacts {
 
     /// The facts of a command that names nodes and leaves their processes alone.
     pub(super) fn naming_nodes(names: &[&NodeName]) -> Self {
-        Self { names: names.iter().map(|n| (*n).clone()).collect(), ..Self::default() }
+        Self {
+            names: names.iter().map(|n| (*n).clone()).collect(),
+            ..Self::default()
+        }
     }
 
     /// What it does to the processes of this node.
     pub fn effect_on(&self, node: &NodeName) -> Option<ProcessEffect> {
-        self.process_effect.as_ref().filter(|(_, target)| target == node).map(|(fate, _)| *fate)
+        self.process_effect
+            .as_ref()
+            .filter(|(_, target)| target == node)
+            .map(|(fate, _)| *fate)
     }
 
     /// Whether it rejoins an existing node, with data copied from another.
     pub fn is_rejoin(&self) -> bool {
-        self.creates.is_none() && self.process_effect.as_ref().is_some_and(|(fate, _)| *fate == ProcessEffect::IsCopied)
+        self.creates.is_none()
+            && self
+                .process_effect
+                .as_ref()
+                .is_some_and(|(fate, _)| *fate == ProcessEffect::IsCopied)
     }
 
     /// Whether it may move any standby to another upstream.

@@ -19,8 +19,25 @@ pub(super) const SPELLINGS: &[CommandSpec] = &[];
 
 /// `in` for what a group does, `by` for what its clients do.
 const PREPOSITIONS: [(&str, &[&str]); 2] = [
-    ("in", &["add", "auto-failover", "cancel", "compare", "failover", "reconnect", "sync", "terminate"]),
-    ("by", &["clients", "commit", "mix", "pause", "rate", "readers", "resume", "target", "trace", "write"]),
+    (
+        "in",
+        &[
+            "add",
+            "auto-failover",
+            "cancel",
+            "compare",
+            "failover",
+            "reconnect",
+            "sync",
+            "terminate",
+        ],
+    ),
+    (
+        "by",
+        &[
+            "clients", "commit", "mix", "pause", "rate", "readers", "resume", "target", "trace", "write",
+        ],
+    ),
 ];
 
 impl GroupCommand {
@@ -37,7 +54,11 @@ impl GroupCommand {
 impl Command {
     /// The group that it names, and the command without it.
     pub fn split_group(&self) -> (Option<&GroupName>, &Self) {
-        if let Self::Aimed(aimed) = self { (Some(&aimed.group), &aimed.command) } else { (None, self) }
+        if let Self::Aimed(aimed) = self {
+            (Some(&aimed.group), &aimed.command)
+        } else {
+            (None, self)
+        }
     }
 
     /// The same command for this group, if nothing in it says yet which group it is for.
@@ -46,7 +67,11 @@ impl Command {
         let facts = self.facts();
         let open = facts.scope == CommandScope::Group && facts.names.is_empty() && self.group_preposition().is_some();
         match group.filter(|_| open) {
-            Some(group) => GroupCommand { group: group.clone(), command: Box::new(self) }.into(),
+            Some(group) => GroupCommand {
+                group: group.clone(),
+                command: Box::new(self),
+            }
+            .into(),
             None => self,
         }
     }
@@ -67,12 +92,21 @@ impl Command {
 
 impl fmt::Display for GroupCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.command, self.command.group_preposition().unwrap_or("in"), self.group)
+        write!(
+            f,
+            "{} {} {}",
+            self.command,
+            self.command.group_preposition().unwrap_or("in"),
+            self.group
+        )
     }
 }
 
 fn group_preposition_for_verb(verb: &str) -> Option<&'static str> {
-    PREPOSITIONS.iter().find(|(_, verbs)| verbs.contains(&verb)).map(|(word, _)| *word)
+    PREPOSITIONS
+        .iter()
+        .find(|(_, verbs)| verbs.contains(&verb))
+        .map(|(word, _)| *word)
 }
 
 /// Parses a command that ends with its group; None if the text doesn't end so.
@@ -85,5 +119,11 @@ pub(super) fn parse_with_group_suffix(text: &str) -> Option<Result<Command, Pars
     }
 
     let group = group.parse().ok()?;
-    Some(rest.parse().map(|command| GroupCommand { group, command: Box::new(command) }.into()))
+    Some(rest.parse().map(|command| {
+        GroupCommand {
+            group,
+            command: Box::new(command),
+        }
+        .into()
+    }))
 }

@@ -66,7 +66,10 @@ impl C {
                 validated_against: NodeScope::Named,
                 ..CommandFacts::naming_nodes(&[n])
             },
-            Self::Switchover(n) => CommandFacts { names: vec![n.clone()], ..moves },
+            Self::Switchover(n) => CommandFacts {
+                names: vec![n.clone()],
+                ..moves
+            },
             Self::Failover { .. } => moves,
             Self::AutoFailover(_) => CommandFacts::default(),
             Self::Fence(n) => CommandFacts {
@@ -84,7 +87,11 @@ impl C {
 impl Command {
     /// The standby that it promotes by hand.
     pub fn promoted_standby(&self) -> Option<&NodeName> {
-        if let Self::Handover(C::Promote(node)) = self { Some(node) } else { None }
+        if let Self::Handover(C::Promote(node)) = self {
+            Some(node)
+        } else {
+            None
+        }
     }
 }
 
@@ -97,7 +104,11 @@ fn parse_auto_failover(args: &str) -> Result<C, ArgumentError> {
             "no-fence" => auto.fence = false,
             "allow-loss" => auto.allow_loss = true,
             _ => {
-                return Err(format!("expected `timeout`, `no-fence` or `allow-loss`, not {}", quote_input(word)).into());
+                return Err(format!(
+                    "expected `timeout`, `no-fence` or `allow-loss`, not {}",
+                    quote_input(word)
+                )
+                .into());
             }
         }
     }
@@ -145,8 +156,15 @@ impl CommandHandler for C {
                 Started::Work(poll_standbys::switchover_action(model.view(), old, node.clone()))
             }
             Self::Failover { allow_loss } => {
-                let waiting = if *allow_loss { poll_standbys::allow_loss_in_election(model, origin) } else { None };
-                waiting.map_or_else(|| Started::Work(poll_standbys::poll_action(model.view(), 0)), Started::Merged)
+                let waiting = if *allow_loss {
+                    poll_standbys::allow_loss_in_election(model, origin)
+                } else {
+                    None
+                };
+                waiting.map_or_else(
+                    || Started::Work(poll_standbys::poll_action(model.view(), 0)),
+                    Started::Merged,
+                )
             }
             Self::AutoFailover(auto) => {
                 let effect = poll_standbys::set_auto_failover(model, auto.clone());
@@ -213,7 +231,11 @@ fn describe_auto_failover(auto: Option<&AutoFailover>) -> String {
     let Some(auto) = auto else {
         return "auto-failover off: a failed primary is not replaced".to_owned();
     };
-    let fence = if auto.fence { "fenced first" } else { "not fenced: it may continue as a second primary" };
+    let fence = if auto.fence {
+        "fenced first"
+    } else {
+        "not fenced: it may continue as a second primary"
+    };
     format!(
         "auto-failover on {auto}: the primary is probed every {} ms; if it fails it is {fence}",
         auto.probe_interval_ms()
@@ -234,16 +256,24 @@ fn validate_switchover(model: Model, name: &NodeName) -> ValidationResult {
     require_member(model, name)?;
     require_stable_topology(model)?;
     require_promotable(model, name)?;
-    let primary = model.primary_node().ok_or("there is no primary to switch over from; `promote` a standby")?;
+    let primary = model
+        .primary_node()
+        .ok_or("there is no primary to switch over from; `promote` a standby")?;
     require_running(model, &primary.name)
         .map_err(|why| format!("{why}; use `failover` to replace a failed primary"))?;
     let node = require_node(model, name)?;
     if !node.follows(&primary.name) {
-        return Err(format!("{name} doesn't follow {0} directly; `follow {name} {0}` first", primary.name));
+        return Err(format!(
+            "{name} doesn't follow {0} directly; `follow {name} {0}` first",
+            primary.name
+        ));
     }
     if !is_streaming(model, node) {
         let fix = advice_to_resume_streaming(model, node, &primary.name);
-        return Err(format!("{name} doesn't stream from {}, so it can't receive all WAL; {fix}", primary.name));
+        return Err(format!(
+            "{name} doesn't stream from {}, so it can't receive all WAL; {fix}",
+            primary.name
+        ));
     }
     match model
         .replication_status()
@@ -288,16 +318,24 @@ fn validate_failover(model: Model, allow_loss: bool) -> ValidationResult {
         return Ok(());
     }
     require_stable_topology(model)?;
-    let primary = model.primary_node().ok_or("there is no primary to replace; `promote` a standby")?;
+    let primary = model
+        .primary_node()
+        .ok_or("there is no primary to replace; `promote` a standby")?;
     let standby = |n: &&Node| n.is_standby() && !model.has_diverged_from_primary(n);
     let standbys: Vec<&Node> = model.nodes.iter().filter(standby).collect();
     if standbys.is_empty() {
         let first = suggest_start_or_thaw(primary).map_or(String::new(), |fix| fix + " first, then ");
-        return Err(format!("there is no standby to fail over to; {first}`add NODE` creates one"));
+        return Err(format!(
+            "there is no standby to fail over to; {first}`add NODE` creates one"
+        ));
     }
     if !standbys.iter().any(|n| n.is_responding()) {
         let fixes: Vec<String> = standbys.iter().filter_map(|n| suggest_start_or_thaw(n)).collect();
-        let fixes = if fixes.is_empty() { "their logs say why".to_owned() } else { fixes.join(" or ") + " first" };
+        let fixes = if fixes.is_empty() {
+            "their logs say why".to_owned()
+        } else {
+            fixes.join(" or ") + " first"
+        };
         return Err(format!("no standby answers, so failover is impossible: {fixes}"));
     }
     let follows = |n: &&&Node| n.follows(&primary.name) && is_streaming(model, n);
@@ -323,7 +361,9 @@ fn validate_fence(model: Model, name: &NodeName) -> ValidationResult {
     require_member(model, name)?;
     require_up(model, name)?;
     if require_node(model, name)?.role() != Some(Role::Primary) {
-        return Err(format!("{name} is not a primary: there is nothing to fence; `kill {name}` kills it"));
+        return Err(format!(
+            "{name} is not a primary: there is nothing to fence; `kill {name}` kills it"
+        ));
     }
     let only = || format!("{name} is the only primary; fencing ends one of two. `kill {name}` kills it");
     other_primary(model, name).map(drop).ok_or_else(only)
@@ -349,15 +389,21 @@ fn on_fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
 
 fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) {
     let name = model.primary.as_ref().map_or("no node", NodeName::as_str);
-    let fork = handover.fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
+    let fork = handover
+        .fork
+        .map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
     let (tone, rule) = match (handover.names.as_str(), previous_sync_rule_text(model)) {
-        ("", Some(rule)) => {
-            (Tone::Warn, format!("the rule {rule} lists no other standby and is gone: commits wait for no standby"))
-        }
+        ("", Some(rule)) => (
+            Tone::Warn,
+            format!("the rule {rule} lists no other standby and is gone: commits wait for no standby"),
+        ),
         ("", None) => (Tone::Plain, "there is no synchronous rule".to_owned()),
         (names, _) => (Tone::Good, format!("the rule was carried over: {names}")),
     };
-    (tone, format!("{name} is the primary on timeline {}{fork}; {rule}", handover.timeline))
+    (
+        tone,
+        format!("{name} is the primary on timeline {}{fork}; {rule}", handover.timeline),
+    )
 }
 
 /// The rule of the primary before the last handover, by its last sample.
@@ -370,7 +416,10 @@ fn previous_sync_rule_text(model: Model) -> Option<String> {
 fn describe_fence(model: Model, name: &NodeName) -> String {
     let runs = |n: &&Node| n.name != *name && runs_as_primary(n);
     let primary = model.primary_node().filter(runs).into_iter();
-    let left: Vec<&str> = primary.chain(model.rival_primaries().filter(runs)).map(|n| n.name.as_str()).collect();
+    let left: Vec<&str> = primary
+        .chain(model.rival_primaries().filter(runs))
+        .map(|n| n.name.as_str())
+        .collect();
     match left.as_slice() {
         [] => format!("{name} is fenced: no primary is running"),
         [only] => format!(
@@ -383,6 +432,7 @@ fn describe_fence(model: Model, name: &NodeName) -> String {
 impl Model<'_> {
     /// Whether a standby is being promoted by hand.
     pub fn is_promoting(self) -> bool {
-        self.active_commands().any(|command| command.promoted_standby().is_some())
+        self.active_commands()
+            .any(|command| command.promoted_standby().is_some())
     }
 }

@@ -18,16 +18,18 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
         Fault::SegmentLost(segment) => Ok(ArchiveCommand::HealSegment(*segment).into()),
         Fault::Frozen(n) => Ok(PowerAction::Thaw.command_for(n.clone())),
         Fault::Down(n) if model.is_restored_copy(n) => Ok(PowerAction::Start.command_for(n.clone())),
-        Fault::Rival(n) => {
-            Err(format!("{n} remains a second primary: `fence {n}` ends it, `rejoin {n}` then makes it a standby"))
-        }
+        Fault::Rival(n) => Err(format!(
+            "{n} remains a second primary: `fence {n}` ends it, `rejoin {n}` then makes it a standby"
+        )),
         Fault::Down(n) if !model.restarts_as_standby(n) && model.primary.as_ref() != Some(n) => Err(format!(
             "{n} stays down: it was a primary, and starting it would create a second one; `rejoin {n}` makes it a standby"
         )),
         Fault::Down(n) | Fault::ReplayStopped(n, _)
             if model.restarts_as_standby(n) && model.node(n)?.promotes_at_recovery_target() =>
         {
-            Err(format!("{n} is not started: with recovery_target_action = promote it may become a second primary"))
+            Err(format!(
+                "{n} is not started: with recovery_target_action = promote it may become a second primary"
+            ))
         }
         Fault::ReplayStopped(n, _) => raise(n),
         // Whoever paused it, the target may be reached by now, or with the next record.
@@ -51,13 +53,20 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
 
 /// Starts the repairs of this group; the first group also heals all links.
 pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Accepted, String> {
-    let repairs: Vec<_> = model.view().faults().iter().filter_map(|fault| repair_of(model.view(), fault)).collect();
+    let repairs: Vec<_> = model
+        .view()
+        .faults()
+        .iter()
+        .filter_map(|fault| repair_of(model.view(), fault))
+        .collect();
     if model.number == 0 {
         model.shared.announce(origin.into(), Tone::Plain, "heal", Vec::new());
     }
     let entry = model.shared.journal.total_entries_written().checked_sub(1);
     if model.number == 0 && model.view().lab_faults().is_empty() {
-        model.shared.announce(Actor::Lab, Tone::Plain, "there is no fault to heal", Vec::new());
+        model
+            .shared
+            .announce(Actor::Lab, Tone::Plain, "there is no fault to heal", Vec::new());
     }
     report_orphaned_standbys(model);
     for why in repairs.iter().filter_map(|repair| repair.as_ref().err()) {
@@ -94,7 +103,9 @@ fn report_orphaned_standbys(model: &mut ModelMut) {
     let is_lost = |name: &NodeName| {
         *name != primary
             && model.view().pending_start_of(name).is_none()
-            && model.node(name).is_some_and(|n| n.is_down() && !model.restarts_as_standby(name))
+            && model
+                .node(name)
+                .is_some_and(|n| n.is_down() && !model.restarts_as_standby(name))
     };
     let is_rejoining = |name: &NodeName| model.view().pending_start_of(name).is_some();
     let orphans = model
@@ -103,7 +114,11 @@ fn report_orphaned_standbys(model: &mut ModelMut) {
         .filter(|n| n.is_responding() && !is_rejoining(&n.name) && n.upstream.as_ref().is_some_and(is_lost));
     let texts: Vec<String> = orphans
         .filter_map(|n| {
-            Some(format!("{0} still follows {1}, which is down: `follow {0} {primary}`", n.name, n.upstream.as_ref()?))
+            Some(format!(
+                "{0} still follows {1}, which is down: `follow {0} {primary}`",
+                n.name,
+                n.upstream.as_ref()?
+            ))
         })
         .collect();
     for text in texts {

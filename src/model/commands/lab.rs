@@ -42,7 +42,10 @@ impl From<Sql> for Command {
 
 impl fmt::Display for Sql {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let session = self.session.as_ref().map_or(String::new(), |session| format!(":{session}"));
+        let session = self
+            .session
+            .as_ref()
+            .map_or(String::new(), |session| format!(":{session}"));
         write!(f, "sql {}{session} {}", self.node, self.text)
     }
 }
@@ -76,8 +79,15 @@ spellings! {
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
         match self {
-            Self::Heartbeat(_) => CommandFacts { scope: CommandScope::EachGroup, ..CommandFacts::default() },
-            Self::Verify => CommandFacts { read_only: true, scope: CommandScope::EachGroup, ..CommandFacts::default() },
+            Self::Heartbeat(_) => CommandFacts {
+                scope: CommandScope::EachGroup,
+                ..CommandFacts::default()
+            },
+            Self::Verify => CommandFacts {
+                read_only: true,
+                scope: CommandScope::EachGroup,
+                ..CommandFacts::default()
+            },
             Self::Reset => CommandFacts {
                 scope: CommandScope::Lab,
                 primary_effect: PrimaryEffect::Uncertain,
@@ -85,9 +95,10 @@ impl C {
                 needs_confirmation: true,
                 ..CommandFacts::default()
             },
-            Self::Sql(sql) => {
-                CommandFacts { observed_on: NodeScope::Named, ..CommandFacts::naming_nodes(&[&sql.node]) }
-            }
+            Self::Sql(sql) => CommandFacts {
+                observed_on: NodeScope::Named,
+                ..CommandFacts::naming_nodes(&[&sql.node])
+            },
         }
     }
 }
@@ -95,7 +106,11 @@ impl C {
 impl Command {
     /// The SQL that it runs.
     pub fn sql(&self) -> Option<&Sql> {
-        if let Self::Lab(C::Sql(sql)) = self { Some(sql) } else { None }
+        if let Self::Lab(C::Sql(sql)) = self {
+            Some(sql)
+        } else {
+            None
+        }
     }
 }
 
@@ -121,7 +136,9 @@ impl CommandHandler for C {
             }
             Self::Sql(Sql { node, session, .. }) => {
                 require_node(model, node)?;
-                session.as_ref().map_or(Ok(()), |name| model.shared.check_session(name, node))
+                session
+                    .as_ref()
+                    .map_or(Ok(()), |name| model.shared.check_session(name, node))
             }
             Self::Heartbeat(_) | Self::Verify | Self::Reset => Ok(()),
         }
@@ -140,8 +157,16 @@ impl CommandHandler for C {
             Self::Sql(sql) => {
                 let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
                 let is_end_known = origin == CommandOrigin::Script
-                    && sql.session.as_ref().is_some_and(|name| model.shared.has_lesson_accepted_end_of(name));
-                Action::Sql { sql, opens, reports_session_end: !is_end_known, rights: model.shared.sql_rights(origin) }
+                    && sql
+                        .session
+                        .as_ref()
+                        .is_some_and(|name| model.shared.has_lesson_accepted_end_of(name));
+                Action::Sql {
+                    sql,
+                    opens,
+                    reports_session_end: !is_end_known,
+                    rights: model.shared.sql_rights(origin),
+                }
             }
         }))
     }
@@ -153,7 +178,11 @@ impl CommandHandler for C {
                 model.writer.plan.target = None;
                 return vec![Effect::Heartbeat(None), Effect::Writer(model.writer.plan.clone())];
             }
-            Self::Sql(Sql { node, session: Some(session), .. }) => {
+            Self::Sql(Sql {
+                node,
+                session: Some(session),
+                ..
+            }) => {
                 model.shared.statement_started(session, node, id, op.origin);
             }
             Self::Sql(_) | Self::Heartbeat(_) => {}
@@ -188,20 +217,35 @@ impl CommandHandler for C {
             (Self::Verify, _) => describe_verdict(model),
             (Self::Sql(Sql { node, .. }), OpOutput::Sql(result)) => match &result.error {
                 Some((state, message)) => {
-                    let hint = if state == "42501" { advice_on_missing_rights(model, ended.op.origin) } else { "" };
+                    let hint = if state == "42501" {
+                        advice_on_missing_rights(model, ended.op.origin)
+                    } else {
+                        ""
+                    };
                     let restore = model.node(node).and_then(|node| model.restore_of(node));
                     let is_locked =
                         ["55P03", "57014"].contains(&state.as_str()) && restore.is_some_and(|r| !r.locked.is_empty());
-                    let hint = if is_locked { "; recovery keeps its locks until `promote`" } else { hint };
+                    let hint = if is_locked {
+                        "; recovery keeps its locks until `promote`"
+                    } else {
+                        hint
+                    };
                     // Class 57 is "operator intervention": a timeout, a cancel request or a shutdown.
-                    let verb = if state.starts_with("57") { "aborted the statement" } else { "refused" };
+                    let verb = if state.starts_with("57") {
+                        "aborted the statement"
+                    } else {
+                        "refused"
+                    };
                     (Tone::Bad, format!("{node} {verb}: {message} (SQLSTATE {state}){hint}"))
                 }
                 None => (Tone::Plain, format!("{node} answers: {}", summarize_answer(result))),
             },
             (Self::Reset, _) => {
                 let seconds = model.shared.now.ms_since(ended.op.since) as f64 / 1e3;
-                (Tone::Good, format!("the lab is back in its initial state after {seconds:.1} s"))
+                (
+                    Tone::Good,
+                    format!("the lab is back in its initial state after {seconds:.1} s"),
+                )
             }
             (Self::Sql(_) | Self::Heartbeat(_), _) => (Tone::Plain, format!("{self}: done")),
         }
@@ -229,7 +273,10 @@ fn set_heartbeat(model: &mut ModelMut, on: bool) -> Started {
     } else {
         "heartbeat off: on an idle primary a standby now answers only every wal_receiver_status_interval"
     };
-    Started::Immediate(sentence.to_owned(), vec![Effect::Heartbeat(model.primary.clone().filter(|_| on))])
+    Started::Immediate(
+        sentence.to_owned(),
+        vec![Effect::Heartbeat(model.primary.clone().filter(|_| on))],
+    )
 }
 
 fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) {
@@ -259,8 +306,13 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
     // Until a promotion is complete it is unknown which history counts.
     if model.view().is_promoting() || model.view().active_handover().is_some() {
         let why = "a promotion is in progress".to_owned();
-        verification =
-            Verification { evaluated: false, lost: 0, stranded: 0, verdict: Verdict::Unknown(why), ..verification };
+        verification = Verification {
+            evaluated: false,
+            lost: 0,
+            stranded: 0,
+            verdict: Verdict::Unknown(why),
+            ..verification
+        };
     }
     model.verification = Some(verification);
 }
@@ -278,7 +330,9 @@ fn summarize_answer(result: &SqlResult) -> String {
 }
 
 fn describe_verdict(model: Model) -> (Tone, String) {
-    let Some(v) = &model.verification else { return (Tone::Bad, "nothing was read".to_owned()) };
+    let Some(v) = &model.verification else {
+        return (Tone::Bad, "nothing was read".to_owned());
+    };
     let tone = match v.verdict {
         Verdict::Sound if v.is_healthy() => Tone::Good,
         Verdict::Sound => Tone::Warn,
@@ -286,16 +340,26 @@ fn describe_verdict(model: Model) -> (Tone, String) {
     };
     let own = |(n, s): (&NodeName, &SplitBrainSide)| match count(&s.only) {
         0 => format!("{n} has no writer rows that the others lack"),
-        rows => format!("only {n} has {} of the writer ({})", count_with_noun(rows, "row"), format_first_ids(&s.only)),
+        rows => format!(
+            "only {n} has {} of the writer ({})",
+            count_with_noun(rows, "row"),
+            format_first_ids(&s.only)
+        ),
     };
     let sides: String = v.sides.iter().map(own).map(|text| format!("; {text}")).collect();
-    let nodes: String = v.describe_writes_per_node().map(|(_, text)| format!("; {text}")).collect();
+    let nodes: String = v
+        .describe_writes_per_node()
+        .map(|(_, text)| format!("; {text}"))
+        .collect();
     let written = v
         .written
         .as_deref()
         .and_then(row_changes::describe_lost_changes)
         .map_or(String::new(), |text| format!("; {text}"));
-    let verdict =
-        if v.lost > 0 { v.headline() } else { format!("{}; {}", v.describe_guarantee(), v.describe_losses()) };
+    let verdict = if v.lost > 0 {
+        v.headline()
+    } else {
+        format!("{}; {}", v.describe_guarantee(), v.describe_losses())
+    };
     (tone, format!("{verdict}{sides}{nodes}{written}"))
 }

@@ -49,12 +49,22 @@ spellings! {
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
         let about = |which: &LinkSelector| {
-            let nodes: Vec<&NodeName> = which.named_ends().into_iter().filter_map(links::LinkEnd::node).collect();
-            CommandFacts { crosses_groups: true, ..CommandFacts::naming_nodes(&nodes) }
+            let nodes: Vec<&NodeName> = which
+                .named_ends()
+                .into_iter()
+                .filter_map(links::LinkEnd::node)
+                .collect();
+            CommandFacts {
+                crosses_groups: true,
+                ..CommandFacts::naming_nodes(&nodes)
+            }
         };
         match self {
             Self::Inject(_, which) => about(which),
-            Self::Heal(which) => CommandFacts { observed_on: NodeScope::AllNodes, ..about(which) },
+            Self::Heal(which) => CommandFacts {
+                observed_on: NodeScope::AllNodes,
+                ..about(which)
+            },
             Self::HealAll => CommandFacts {
                 scope: CommandScope::EachGroup,
                 observed_on: NodeScope::AllNodes,
@@ -67,14 +77,21 @@ impl C {
 impl Command {
     /// The fault that it adds, and the links.
     pub fn link_fault(&self) -> Option<(LinkFaultKind, &LinkSelector)> {
-        if let Self::Link(C::Inject(kind, which)) = self { Some((*kind, which)) } else { None }
+        if let Self::Link(C::Inject(kind, which)) = self {
+            Some((*kind, which))
+        } else {
+            None
+        }
     }
 }
 
 /// A single end would mean all its links: that is `isolate`.
 fn parse_fault_command(fault: LinkFaultKind, args: &str) -> Result<C, ArgumentError> {
     let which = LinkSelector::parse_argument(args)?;
-    require(!matches!(which, LinkSelector::Of(_)), "a link has two ends, as in `p s1`")?;
+    require(
+        !matches!(which, LinkSelector::Of(_)),
+        "a link has two ends, as in `p s1`",
+    )?;
     Ok(C::Inject(fault, which))
 }
 
@@ -96,7 +113,10 @@ fn parse_slow(args: &str) -> Result<C, ArgumentError> {
 
 fn parse_expire(args: &str) -> Result<C, ArgumentError> {
     let (which, time) = split_links_and_amount(args, "30s")?;
-    parse_fault_command(LinkFaultKind::Expire(parse_time(time, MIN_LIFETIME_US..=u64::MAX)?), which)
+    parse_fault_command(
+        LinkFaultKind::Expire(parse_time(time, MIN_LIFETIME_US..=u64::MAX)?),
+        which,
+    )
 }
 
 fn parse_throttle(args: &str) -> Result<C, ArgumentError> {
@@ -117,7 +137,10 @@ impl CommandHandler for C {
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         match self {
-            Self::Inject(kind, which) => model.shared.links.inject(selected_directions(model.view(), which), *kind),
+            Self::Inject(kind, which) => model
+                .shared
+                .links
+                .inject(selected_directions(model.view(), which), *kind),
             Self::Heal(which) => model.shared.links.heal(&selected_directions(model.view(), which)),
             Self::HealAll => {}
         }
@@ -152,14 +175,21 @@ fn validate_inject(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> V
     validate_link_ends(model, which)?;
     let is_between_nodes = which.includes_node_to_node_link(model.linked_nodes().into_iter());
     if let Some(why) = model.shared.platform.direct_links.as_ref().filter(|_| is_between_nodes) {
-        return Err(format!("links between nodes can't be faulted here, they are direct: {why}"));
+        return Err(format!(
+            "links between nodes can't be faulted here, they are direct: {why}"
+        ));
     }
     if let (LinkFaultKind::Refuse, LinkSelector::Toward(a, b)) = (kind, which)
         && model.would_connect_to(b, a)
     {
-        return Err(format!("{a} opens no connection to {b}; {b} connects to {a}: `refuse {b} -> {a}`"));
+        return Err(format!(
+            "{a} opens no connection to {b}; {b} connects to {a}: `refuse {b} -> {a}`"
+        ));
     }
-    if selected_directions(model, which).iter().all(|(a, b)| model.shared.links.direction_faults(a, b).has(kind)) {
+    if selected_directions(model, which)
+        .iter()
+        .all(|(a, b)| model.shared.links.direction_faults(a, b).has(kind))
+    {
         return Err(format!("{} is already {}", which.describe(), kind.badge_text()));
     }
     Ok(())
@@ -168,7 +198,9 @@ fn validate_inject(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> V
 /// All ends exist, and no link leads back to its own end.
 fn validate_link_ends(model: Model, which: &LinkSelector) -> ValidationResult {
     for end in which.named_ends() {
-        let Some(node) = end.node().filter(|node| !model.linked_nodes().contains(node)) else { continue };
+        let Some(node) = end.node().filter(|node| !model.linked_nodes().contains(node)) else {
+            continue;
+        };
         require_node(model, node)?;
     }
     match selected_directions(model, which).iter().find(|(a, b)| a == b) {
@@ -186,7 +218,11 @@ fn validate_heal(model: Model, which: &LinkSelector) -> ValidationResult {
         return Ok(());
     }
     let frozen = |n: &&Node| n.is_frozen();
-    let alone = if let LinkSelector::Of(end) = which { Some(end) } else { None };
+    let alone = if let LinkSelector::Of(end) = which {
+        Some(end)
+    } else {
+        None
+    };
     let hint = alone.and_then(|end| model.node(end.node()?)).filter(frozen);
     let hint = hint.map_or(String::new(), |n| format!("; {0} is frozen: `thaw {0}`", n.name));
     let what = alone.map_or_else(|| which.describe(), |end| format!("any link of {end}"));
@@ -194,7 +230,11 @@ fn validate_heal(model: Model, which: &LinkSelector) -> ValidationResult {
 }
 
 fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> String {
-    let (what, amount, when) = (which.describe(), kind.format_amount(), describe_deferred_effect(model, which));
+    let (what, amount, when) = (
+        which.describe(),
+        kind.format_amount(),
+        describe_deferred_effect(model, which),
+    );
     match (kind, which) {
         (LinkFaultKind::Cut, LinkSelector::Of(end)) => {
             format!("{end} is isolated: {what} is cut, silently; no node is notified")
@@ -210,7 +250,10 @@ fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> St
         }
         (LinkFaultKind::Cut, _) => format!("{what} is cut, silently: neither side is notified"),
         (LinkFaultKind::Refuse, _) => {
-            format!("connections are refused on {what}{}", describe_connection_resets(model, which))
+            format!(
+                "connections are refused on {what}{}",
+                describe_connection_resets(model, which)
+            )
         }
         (LinkFaultKind::Slow(slow), LinkSelector::Toward(..)) => {
             format!("everything on {what} comes {slow} later{when}")
@@ -236,7 +279,11 @@ fn existing_links(model: Model, which: &LinkSelector) -> Vec<(LinkEnd, LinkEnd)>
 }
 
 fn format_link_list(links: &[&(LinkEnd, LinkEnd)]) -> String {
-    links.iter().map(|(from, to)| format!("{to}–{from}")).collect::<Vec<_>>().join(", ")
+    links
+        .iter()
+        .map(|(from, to)| format!("{to}–{from}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// When a delay or limit will show, if some of the links are cut.
@@ -274,10 +321,16 @@ fn describe_connection_resets(model: Model, which: &LinkSelector) -> String {
     let mut text = match frozen.as_slice() {
         [] => ": open ones are reset, so both sides know at once".to_owned(),
         [one] => format!(": open ones are reset; {one} is frozen and learns of it later"),
-        several => format!(": open ones are reset; {} are frozen and learn of it later", several.join(" and ")),
+        several => format!(
+            ": open ones are reset; {} are frozen and learn of it later",
+            several.join(" and ")
+        ),
     };
     if !cut.is_empty() {
-        text += &format!("; behind the cut ({}) the reset arrives only once it is healed", format_link_list(&cut));
+        text += &format!(
+            "; behind the cut ({}) the reset arrives only once it is healed",
+            format_link_list(&cut)
+        );
     }
     text
 }
@@ -300,7 +353,9 @@ fn is_frozen(model: Model, end: &LinkEnd) -> bool {
 }
 
 fn is_down(model: Model, end: &LinkEnd) -> bool {
-    end.node().and_then(|n| model.node(n)).is_some_and(|n| matches!(n.state, NodeState::Exited(_) | NodeState::Created))
+    end.node()
+        .and_then(|n| model.node(n))
+        .is_some_and(|n| matches!(n.state, NodeState::Exited(_) | NodeState::Created))
 }
 
 fn can_receive(model: Model, end: &LinkEnd) -> bool {

@@ -33,10 +33,19 @@ pub enum RejoinMethod {
 /// A command about members and their upstreams.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MemberCommand {
-    Follow { standby: NodeName, upstream: NodeName },
+    Follow {
+        standby: NodeName,
+        upstream: NodeName,
+    },
     FollowAll(NodeName),
-    Rejoin { node: NodeName, method: Option<RejoinMethod> },
-    Add { name: NodeName, from: Option<NodeName> },
+    Rejoin {
+        node: NodeName,
+        method: Option<RejoinMethod>,
+    },
+    Add {
+        name: NodeName,
+        from: Option<NodeName>,
+    },
     AddFresh(NodeName),
     AddEmpty(NodeName),
     Remove(NodeName),
@@ -108,7 +117,10 @@ impl C {
 impl CommandHandler for C {
     fn validate(&self, model: Model) -> ValidationResult {
         if !matches!(self, Self::Remove(_)) {
-            self.facts().names.iter().try_for_each(|name| require_member(model, name))?;
+            self.facts()
+                .names
+                .iter()
+                .try_for_each(|name| require_member(model, name))?;
         }
         match self {
             Self::Follow { standby, upstream } => validate_follow(model, standby, upstream),
@@ -125,8 +137,9 @@ impl CommandHandler for C {
             Self::Rejoin { node, .. } => format!(
                 "{}{node} becomes a standby. The lab counts the writer's rows that only {node} has, where they can be read. Then everything that \
                  only {node} has is discarded. This can't be undone.",
-                old_and_replacement_primary(model)
-                    .map_or(String::new(), |(old, new)| format!("{old} is down: {new} becomes the lab's primary. "))
+                old_and_replacement_primary(model).map_or(String::new(), |(old, new)| format!(
+                    "{old} is down: {new} becomes the lab's primary. "
+                ))
             ),
             Self::Remove(n) => format!("{n} is removed with all its data. This can't be undone."),
             Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) | Self::AddEmpty(_) => {
@@ -139,11 +152,14 @@ impl CommandHandler for C {
         let primary = || model.primary.clone().ok_or("there is no primary");
         Ok(Started::Work(match self.clone() {
             Self::Follow { standby, upstream } => Action::Follow { standby, upstream },
-            Self::FollowAll(upstream) => {
-                Action::FollowAll { standbys: standbys_to_repoint(model.view(), &upstream), upstream }
-            }
+            Self::FollowAll(upstream) => Action::FollowAll {
+                standbys: standbys_to_repoint(model.view(), &upstream),
+                upstream,
+            },
             Self::Rejoin { node, method } => {
-                let source = primary_to_follow(model.view()).map(|n| n.name.clone()).ok_or("there is no primary")?;
+                let source = primary_to_follow(model.view())
+                    .map(|n| n.name.clone())
+                    .ok_or("there is no primary")?;
                 Action::Rejoin {
                     histories: model.history_pair(&node, &source),
                     clients: model.client_id_range(),
@@ -152,10 +168,16 @@ impl CommandHandler for C {
                     method,
                 }
             }
-            Self::Add { name, from } => Action::Add { name, upstream: from.map_or_else(primary, Ok)? },
+            Self::Add { name, from } => Action::Add {
+                name,
+                upstream: from.map_or_else(primary, Ok)?,
+            },
             Self::AddFresh(name) => Action::AddFresh(name),
             Self::AddEmpty(name) => Action::AddEmpty(name),
-            Self::Remove(node) => Action::Remove { upstream: model.node(&node).and_then(|n| n.upstream.clone()), node },
+            Self::Remove(node) => Action::Remove {
+                upstream: model.node(&node).and_then(|n| n.upstream.clone()),
+                node,
+            },
         }))
     }
 
@@ -202,7 +224,10 @@ impl CommandHandler for C {
             (Self::Follow { standby, upstream }, _) => (Tone::Plain, format!("repointed {standby} to {upstream}")),
             (Self::FollowAll(upstream), OpOutput::Followed { missed }) if !missed.is_empty() => {
                 let list: Vec<String> = missed.iter().map(|(n, why)| format!("{n} ({why})")).collect();
-                (Tone::Warn, format!("repointed all standbys to {upstream} except {}", list.join(", ")))
+                (
+                    Tone::Warn,
+                    format!("repointed all standbys to {upstream} except {}", list.join(", ")),
+                )
             }
             (Self::FollowAll(upstream), _) => (Tone::Plain, format!("repointed all eligible standbys to {upstream}")),
             (Self::Rejoin { node, .. }, OpOutput::Rejoined(how)) => describe_rejoin(model, node, how, ended.op.since),
@@ -214,9 +239,10 @@ impl CommandHandler for C {
                 );
                 (Tone::Good, text)
             }
-            (Self::AddEmpty(n), _) => {
-                (Tone::Good, format!("{n} has an empty data directory and no server: fill it in `replab shell {n}`"))
-            }
+            (Self::AddEmpty(n), _) => (
+                Tone::Good,
+                format!("{n} has an empty data directory and no server: fill it in `replab shell {n}`"),
+            ),
             (Self::Remove(n), _) => (Tone::Warn, format!("{n} and its data were removed")),
         }
     }
@@ -237,7 +263,9 @@ fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> Val
             } else {
                 format!("`fence {standby}`, then `rejoin {standby}` makes it a standby")
             };
-            Err(format!("{standby} is a primary; it can't simply follow: its history may have forked. {fix}"))
+            Err(format!(
+                "{standby} is a primary; it can't simply follow: its history may have forked. {fix}"
+            ))
         }
         Some(Role::Standby) if has_diverged_from(model, standby, upstream) => Err(format!(
             "{standby} has diverged from {upstream}: their histories have forked; `rejoin {standby}` makes it a copy of the primary"
@@ -245,7 +273,9 @@ fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> Val
         Some(Role::Standby) if is_downstream_of(model, upstream, standby) => {
             let first = model.primary.as_ref().filter(|p| *p != standby);
             let first = first.map_or(String::new(), |p| format!("; `follow {upstream} {p}` first"));
-            Err(format!("{upstream} itself follows {standby}; that would create a cycle{first}"))
+            Err(format!(
+                "{upstream} itself follows {standby}; that would create a cycle{first}"
+            ))
         }
         Some(Role::Standby) => Ok(()),
         None => Err(format!("{standby} has not answered yet")),
@@ -253,7 +283,10 @@ fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> Val
 }
 
 fn has_diverged_from(model: Model, node: &NodeName, from: &NodeName) -> bool {
-    model.node(node).zip(model.node(from)).is_some_and(|(node, from)| model.has_diverged_from(node, from))
+    model
+        .node(node)
+        .zip(model.node(from))
+        .is_some_and(|(node, from)| model.has_diverged_from(node, from))
 }
 
 /// Directly or through other nodes.
@@ -291,7 +324,11 @@ fn validate_remove(model: Model, name: &NodeName) -> ValidationResult {
 fn validate_follow_all(model: Model, upstream: &NodeName) -> ValidationResult {
     require_running(model, upstream)?;
     let none = standbys_to_repoint(model, upstream).is_empty();
-    if none { Err(format!("every eligible standby already follows {upstream}")) } else { Ok(()) }
+    if none {
+        Err(format!("every eligible standby already follows {upstream}"))
+    } else {
+        Ok(())
+    }
 }
 
 /// The primary that a rejoining server will follow: the lab's primary. If that is down and exactly one other primary runs, the other one.
@@ -308,12 +345,22 @@ fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
 /// The lab's primary and the one that replaces it, if a rejoining server follows another one.
 fn old_and_replacement_primary(model: Model) -> Option<(NodeName, NodeName)> {
     let new = &primary_to_follow(model)?.name;
-    model.primary.clone().filter(|old| old != new).map(|old| (old, new.clone()))
+    model
+        .primary
+        .clone()
+        .filter(|old| old != new)
+        .map(|old| (old, new.clone()))
 }
 
 fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
-    let Some((old, new)) = old_and_replacement_primary(model.view()) else { return Vec::new() };
-    model.log(Actor::Lab, Tone::Warn, format!("{old} is down: {new} becomes the lab's primary"));
+    let Some((old, new)) = old_and_replacement_primary(model.view()) else {
+        return Vec::new();
+    };
+    model.log(
+        Actor::Lab,
+        Tone::Warn,
+        format!("{old} is down: {new} becomes the lab's primary"),
+    );
     promotion::become_primary(model, &new, Some(format!("{old} was down, and {new} was kept")))
 }
 
@@ -349,20 +396,29 @@ fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) 
     if node.is_frozen() {
         return Err(format!("{name} is frozen; `thaw {name}` or `kill {name}` first"));
     }
-    if node.sample.as_ref().is_some_and(|s| Some(s.system_identifier) != model.system_identifier) {
+    if node
+        .sample
+        .as_ref()
+        .is_some_and(|s| Some(s.system_identifier) != model.system_identifier)
+    {
         return Err(format!(
             "{name} is a separate cluster: its system identifier differs, so it can never follow; `remove {name}` removes it"
         ));
     }
     if model.is_link_cut(name, &primary.name) {
-        return Err(format!("the link between {name} and {0} is cut; `heal {name} {0}` first", primary.name));
+        return Err(format!(
+            "the link between {name} and {0} is cut; `heal {name} {0}` first",
+            primary.name
+        ));
     }
     if let Some(why) = model
         .history_pair(name, &primary.name)
         .describe_timeline_id_clash()
         .filter(|_| method == Some(RejoinMethod::Rewind))
     {
-        return Err(format!("pg_rewind would confuse the timelines: {why}; `rejoin {name}` rebuilds it"));
+        return Err(format!(
+            "pg_rewind would confuse the timelines: {why}; `rejoin {name}` rebuilds it"
+        ));
     }
     let healthy = node.is_standby() && is_streaming(model, node) && !model.has_diverged_from_primary(node);
     if healthy {
@@ -372,7 +428,9 @@ fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) 
         } else {
             format!("; `follow {name} {}` repoints it", primary.name)
         };
-        return Err(format!("{name} is a healthy standby: it streams from {upstream}{follow}"));
+        return Err(format!(
+            "{name} is a healthy standby: it streams from {upstream}{follow}"
+        ));
     }
     Ok(())
 }
@@ -390,7 +448,10 @@ fn add_node_to_model(model: &mut ModelMut, name: &NodeName, upstream: Option<Nod
             model.shared.regions.place_with_upstream(name, upstream);
         }
         let history = upstream.as_ref().and_then(|u| model.node(u)).and_then(|n| n.history);
-        model.nodes.push(Node { history, ..Node::new(name.clone(), upstream) });
+        model.nodes.push(Node {
+            history,
+            ..Node::new(name.clone(), upstream)
+        });
     }
 }
 
@@ -442,14 +503,20 @@ fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     }
     model.writer.follows = true;
     model.group.writer.plan.target.clone_from(&model.group.primary);
-    model.log(Actor::Lab, Tone::Plain, "the writer follows the primary again: its target is gone");
+    model.log(
+        Actor::Lab,
+        Tone::Plain,
+        "the writer follows the primary again: its target is gone",
+    );
     vec![Effect::Writer(model.writer.plan.clone())]
 }
 
 /// Reports the rows that only the rejoining node has, before they are discarded.
 pub fn report_stranded_rows(model: &mut ModelMut, id: OpId, stranded_ids: &WriteIds) {
     let command = model.shared.ops.get(&id).and_then(|op| op.command.as_ref());
-    let Some(Command::Member(C::Rejoin { node, .. })) = command.filter(|_| !stranded_ids.is_empty()) else { return };
+    let Some(Command::Member(C::Rejoin { node, .. })) = command.filter(|_| !stranded_ids.is_empty()) else {
+        return;
+    };
     let node = node.clone();
     let text = describe_stranded(model.view(), &node, stranded_ids);
     model.log(Actor::Lab, Tone::Warn, text);
@@ -466,7 +533,10 @@ fn describe_stranded(model: Model, node: &NodeName, stranded_ids: &WriteIds) -> 
 }
 
 fn count_acknowledged(model: Model, ids: &WriteIds) -> u64 {
-    count(&ids_intersection(ids, &ids_union(&model.ledger.acked, &model.ledger.warned)))
+    count(&ids_intersection(
+        ids,
+        &ids_union(&model.ledger.acked, &model.ledger.warned),
+    ))
 }
 
 fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) -> (Tone, String) {
@@ -475,7 +545,10 @@ fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) 
         RejoinedBy::Rewound => format!("pg_rewind rewound {node}"),
         RejoinedBy::Rebuilt => format!("pg_basebackup rebuilt {node}"),
     };
-    let detour = how.fallback_reason.as_ref().map_or(String::new(), |why| format!(" ({why})"));
+    let detour = how
+        .fallback_reason
+        .as_ref()
+        .map_or(String::new(), |why| format!(" ({why})"));
     let beyond = how.fork.zip(how.end).filter(|(fork, end)| end > fork);
     let fork = beyond.map_or(String::new(), |(fork, end)| {
         format!(
@@ -500,9 +573,19 @@ fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) 
         }
     };
     let may_hold_more = beyond.is_some() && model.shared.has_external_clients;
-    let others = if may_hold_more { "; whatever other programs committed there is discarded, too" } else { "" };
+    let others = if may_hold_more {
+        "; whatever other programs committed there is discarded, too"
+    } else {
+        ""
+    };
     let nothing = how.only.as_ref().is_ok_and(WriteIds::is_empty) && !may_hold_more;
     let seconds = model.shared.now.ms_since(since) as f64 / 1e3;
     let tone = if nothing { Tone::Good } else { Tone::Warn };
-    (tone, format!("{node} follows {} after {seconds:.1} s: {method}{detour}{fork}{rows}{others}", how.source))
+    (
+        tone,
+        format!(
+            "{node} follows {} after {seconds:.1} s: {method}{detour}{fork}{rows}{others}",
+            how.source
+        ),
+    )
 }

@@ -52,8 +52,16 @@ pub enum NodeCommand {
     Raise(NodeName),
     PauseReplay(NodeName),
     ResumeReplay(NodeName),
-    Set { name: String, value: String, node: Option<NodeName> },
-    File { node: NodeName, file: ConfigFile, line: String },
+    Set {
+        name: String,
+        value: String,
+        node: Option<NodeName>,
+    },
+    File {
+        node: NodeName,
+        file: ConfigFile,
+        line: String,
+    },
     Files(NodeName),
 }
 
@@ -104,25 +112,41 @@ impl C {
                 ..CommandFacts::with_process_effect(ProcessEffect::Starts, n)
             },
             Self::PowerAction(PowerAction::Freeze, n) => CommandFacts::with_process_effect(ProcessEffect::Freezes, n),
-            Self::PowerAction(PowerAction::Thaw, n) => {
-                CommandFacts { observed_on: shows_on, ..CommandFacts::with_process_effect(ProcessEffect::Thaws, n) }
-            }
-            Self::Raise(n) => {
-                CommandFacts { observed_on: shows_on, ..CommandFacts::with_process_effect(ProcessEffect::Starts, n) }
-            }
+            Self::PowerAction(PowerAction::Thaw, n) => CommandFacts {
+                observed_on: shows_on,
+                ..CommandFacts::with_process_effect(ProcessEffect::Thaws, n)
+            },
+            Self::Raise(n) => CommandFacts {
+                observed_on: shows_on,
+                ..CommandFacts::with_process_effect(ProcessEffect::Starts, n)
+            },
             Self::PauseReplay(n) | Self::ResumeReplay(n) => CommandFacts {
                 validated_against: NodeScope::Named,
                 observed_on: NodeScope::Named,
                 ..CommandFacts::naming_nodes(&[n])
             },
             Self::Set { node, .. } => {
-                let reach = if node.is_none() { CommandScope::EachGroup } else { CommandScope::Group };
-                CommandFacts { configures: true, scope: reach, ..CommandFacts::naming_nodes(&Vec::from_iter(node)) }
+                let reach = if node.is_none() {
+                    CommandScope::EachGroup
+                } else {
+                    CommandScope::Group
+                };
+                CommandFacts {
+                    configures: true,
+                    scope: reach,
+                    ..CommandFacts::naming_nodes(&Vec::from_iter(node))
+                }
             }
-            Self::Files(n) => CommandFacts { read_only: true, ..CommandFacts::naming_nodes(&[n]) },
+            Self::Files(n) => CommandFacts {
+                read_only: true,
+                ..CommandFacts::naming_nodes(&[n])
+            },
             Self::File { node, line, .. } => {
                 let names = std::iter::once(node.clone()).chain(conninfo_node(line)).collect();
-                CommandFacts { names, ..CommandFacts::default() }
+                CommandFacts {
+                    names,
+                    ..CommandFacts::default()
+                }
             }
         }
     }
@@ -143,7 +167,14 @@ impl Command {
         if let Self::Node(C::Set { name, value, .. }) = self {
             return Some((name, value, SettingContext::Reload));
         }
-        let Self::Node(C::File { file: ConfigFile::Settings, line, .. }) = self else { return None };
+        let Self::Node(C::File {
+            file: ConfigFile::Settings,
+            line,
+            ..
+        }) = self
+        else {
+            return None;
+        };
         // `primary_conninfo` has a check of its own: `validate_config_line`.
         parse_conf_assignment(line)
             .filter(|(name, _)| *name != UPSTREAM)
@@ -160,9 +191,15 @@ fn parse_set(args: &str) -> Result<C, ArgumentError> {
     }
 
     let rest = rest.trim().trim_start_matches('=').trim();
-    let on_node = rest.rsplit_once(" on ").and_then(|(value, node)| Some((value.trim(), Some(node.parse().ok()?))));
+    let on_node = rest
+        .rsplit_once(" on ")
+        .and_then(|(value, node)| Some((value.trim(), Some(node.parse().ok()?))));
     let (value, node) = on_node.unwrap_or((rest, None));
-    Ok(C::Set { name: name.to_ascii_lowercase(), value: unquoted(value).to_owned(), node })
+    Ok(C::Set {
+        name: name.to_ascii_lowercase(),
+        value: unquoted(value).to_owned(),
+        node,
+    })
 }
 
 fn parse_file_command(args: &str) -> Result<C, ArgumentError> {
@@ -173,7 +210,11 @@ fn parse_file_command(args: &str) -> Result<C, ArgumentError> {
         return Err(format!("{} is not one of {known}", quote_input(&name)).into());
     };
     validate_config_line(file, line)?;
-    Ok(C::File { node, file, line: line.to_owned() })
+    Ok(C::File {
+        node,
+        file,
+        line: line.to_owned(),
+    })
 }
 
 impl CommandHandler for C {
@@ -197,8 +238,14 @@ impl CommandHandler for C {
         Ok(Started::Work(match self.clone() {
             Self::PowerAction(power, node) => Action::Power(power, node),
             Self::Raise(node) => {
-                let low = model.node(&node).map(|n| model.setting_shortfalls(n)).unwrap_or_default();
-                Action::Raise { node, settings: low.into_iter().map(|s| (s.setting, s.needed)).collect() }
+                let low = model
+                    .node(&node)
+                    .map(|n| model.setting_shortfalls(n))
+                    .unwrap_or_default();
+                Action::Raise {
+                    node,
+                    settings: low.into_iter().map(|s| (s.setting, s.needed)).collect(),
+                }
             }
             Self::PauseReplay(node) => Action::Replay { node, pause: true },
             Self::ResumeReplay(node) => Action::Replay { node, pause: false },
@@ -207,7 +254,11 @@ impl CommandHandler for C {
                 Action::Set { nodes, name, value }
             }
             Self::Files(node) => Action::Files(node),
-            Self::File { node, file, line } => Action::File { node, file: file.file_name(), line },
+            Self::File { node, file, line } => Action::File {
+                node,
+                file: file.file_name(),
+                line,
+            },
         }))
     }
 
@@ -238,17 +289,20 @@ impl CommandHandler for C {
             Self::PowerAction(PowerAction::Kill, n) => (Tone::Warn, describe_kill(model, n)),
             Self::PowerAction(PowerAction::Stop, n) => (Tone::Warn, describe_stop(model, n)),
             Self::PowerAction(PowerAction::Start, n) => (Tone::Good, format!("{n} is started")),
-            Self::PowerAction(PowerAction::Restart, n) => {
-                (Tone::Good, format!("{n} is restarted, and has reread its configuration files"))
-            }
+            Self::PowerAction(PowerAction::Restart, n) => (
+                Tone::Good,
+                format!("{n} is restarted, and has reread its configuration files"),
+            ),
             Self::PowerAction(PowerAction::Freeze, n) => (Tone::Warn, describe_freeze(model, n)),
             Self::PowerAction(PowerAction::Thaw, n) => (Tone::Good, format!("{n} is thawed and running again")),
-            Self::Raise(n) => {
-                (Tone::Plain, format!("{n} is restarted with settings as high as its primary's, and replays again"))
-            }
-            Self::PauseReplay(n) => {
-                (Tone::Warn, format!("replay on {n} is paused: it receives and flushes, but shows nothing new"))
-            }
+            Self::Raise(n) => (
+                Tone::Plain,
+                format!("{n} is restarted with settings as high as its primary's, and replays again"),
+            ),
+            Self::PauseReplay(n) => (
+                Tone::Warn,
+                format!("replay on {n} is paused: it receives and flushes, but shows nothing new"),
+            ),
             Self::ResumeReplay(n) if model.node(n).is_some_and(|node| node.reached_target) => (
                 Tone::Warn,
                 format!("replay on {n} is resumed at its recovery target: recovery ends, and {n} becomes a primary"),
@@ -256,7 +310,11 @@ impl CommandHandler for C {
             Self::ResumeReplay(n) => (Tone::Good, format!("replay on {n} is resumed")),
             Self::Set { name, value, .. } => (Tone::Plain, format!("{name} = {value} is in force after a reload")),
             Self::Files(n) => {
-                let lines = if let OpOutput::Files(result) = ended.outcome { result.rows.len() as u64 } else { 0 };
+                let lines = if let OpOutput::Files(result) = ended.outcome {
+                    result.rows.len() as u64
+                } else {
+                    0
+                };
                 (
                     Tone::Plain,
                     format!(
@@ -266,7 +324,10 @@ impl CommandHandler for C {
                 )
             }
             Self::File { node, file, .. } => {
-                let text = format!("{} of {node} is written; `restart {node}` makes {node} read it", file.file_name());
+                let text = format!(
+                    "{} of {node} is written; `restart {node}` makes {node} read it",
+                    file.file_name()
+                );
                 (Tone::Plain, text)
             }
         }
@@ -275,19 +336,34 @@ impl CommandHandler for C {
 
 /// On one node, or on all of the group.
 fn record_setting(model: &mut ModelMut, node: Option<&NodeName>, command: &Command) {
-    let Some((name, value, _)) = command.changed_setting() else { return };
-    for server in model.nodes.iter_mut().filter(|server| node.is_none_or(|node| server.name == *node)) {
+    let Some((name, value, _)) = command.changed_setting() else {
+        return;
+    };
+    for server in model
+        .nodes
+        .iter_mut()
+        .filter(|server| node.is_none_or(|node| server.name == *node))
+    {
         server.changed.insert(name.to_owned(), value.to_owned());
     }
 }
 
 fn validate_freeze(model: Model, name: &NodeName) -> ValidationResult {
     require_running(model, name)?;
-    model.shared.platform.no_freezer.as_ref().map_or(Ok(()), |why| Err(format!("nodes can't be frozen here: {why}")))
+    model
+        .shared
+        .platform
+        .no_freezer
+        .as_ref()
+        .map_or(Ok(()), |why| Err(format!("nodes can't be frozen here: {why}")))
 }
 
 fn validate_thaw(model: Model, name: &NodeName) -> ValidationResult {
-    if require_node(model, name)?.state == NodeState::Frozen { Ok(()) } else { Err(format!("{name} is not frozen")) }
+    if require_node(model, name)?.state == NodeState::Frozen {
+        Ok(())
+    } else {
+        Err(format!("{name} is not frozen"))
+    }
 }
 
 fn validate_replay_pause(model: Model, name: &NodeName, paused: bool) -> ValidationResult {
@@ -298,12 +374,15 @@ fn validate_replay_pause(model: Model, name: &NodeName, paused: bool) -> Validat
     }
     if let Some(why) = model.describe_pausing_shortfall(name) {
         let then = if paused { "; resumed, it would shut down" } else { "" };
-        return Err(format!("PostgreSQL has paused replay on {name} itself: {why}{then}. `raise {name}` fixes it"));
+        return Err(format!(
+            "PostgreSQL has paused replay on {name} itself: {why}{then}. `raise {name}` fixes it"
+        ));
     }
     match node.sample.as_ref().map(|s| s.replay_paused) {
-        Some(now) if now != paused => {
-            Err(format!("replay on {name} is {}", if now { "already paused" } else { "not paused" }))
-        }
+        Some(now) if now != paused => Err(format!(
+            "replay on {name} is {}",
+            if now { "already paused" } else { "not paused" }
+        )),
         _ => Ok(()),
     }
 }
@@ -334,7 +413,11 @@ fn set_replay_paused(model: &mut ModelMut, name: &NodeName, paused: bool) {
 }
 
 fn describe_kill(model: Model, name: &NodeName) -> String {
-    let others: Vec<&str> = model.rival_primaries().filter(|n| n.name != *name).map(|n| n.name.as_str()).collect();
+    let others: Vec<&str> = model
+        .rival_primaries()
+        .filter(|n| n.name != *name)
+        .map(|n| n.name.as_str())
+        .collect();
     if model.primary.as_ref() == Some(name) {
         // Primaries of other groups keep running.
         let none = match &model.group_name {
@@ -352,7 +435,9 @@ fn describe_kill(model: Model, name: &NodeName) -> String {
     }
     format!(
         "{name} is killed{}",
-        model.node(name).map_or(String::new(), |node| describe_when_upstream_notices(model, node))
+        model
+            .node(name)
+            .map_or(String::new(), |node| describe_when_upstream_notices(model, node))
     )
 }
 
@@ -363,7 +448,9 @@ fn has_standby(model: Model, server: &Node, standby: &Node) -> bool {
 
 /// The upstream learns of the closed connection over the link from the standby: a cut, delay or limit there holds that back.
 fn describe_when_upstream_notices(model: Model, node: &Node) -> String {
-    let Some(upstream) = model.upstream_of(node) else { return String::new() };
+    let Some(upstream) = model.upstream_of(node) else {
+        return String::new();
+    };
     let up = &upstream.name;
     let connected = has_standby(model, upstream, node);
     let back = model.shared.links.faults_between_nodes(&node.name, up);
@@ -392,9 +479,14 @@ fn describe_when_upstream_notices(model: Model, node: &Node) -> String {
 /// A primary that shuts down waits for each connected standby; on one behind a cut it gives up at last.
 fn describe_stop(model: Model, name: &NodeName) -> String {
     let is = format!("{name} is shut down cleanly");
-    let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return is };
+    let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
+        return is;
+    };
     // It is down by now: its last sample shows which standbys were connected.
-    let connected = model.nodes.iter().filter(|n| n.name != *name && model.sender_of(node, n) != SenderMatch::None);
+    let connected = model
+        .nodes
+        .iter()
+        .filter(|n| n.name != *name && model.sender_of(node, n) != SenderMatch::None);
     let reached = |n: &&Node| n.is_running() && !model.is_link_cut(name, &n.name);
     let (have, lack): (Vec<&Node>, Vec<&Node>) = connected.partition(reached);
     let list = |nodes: &[&Node]| nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -403,13 +495,19 @@ fn describe_stop(model: Model, name: &NodeName) -> String {
         (have, []) => format!("{is}: all its WAL reached {}", list(have)),
         ([], lack) => format!("{is}: its last WAL may not have reached {}", list(lack)),
         (have, lack) => {
-            format!("{is}: all its WAL reached {}; its last WAL may not have reached {}", list(have), list(lack))
+            format!(
+                "{is}: all its WAL reached {}; its last WAL may not have reached {}",
+                list(have),
+                list(lack)
+            )
         }
     }
 }
 
 fn describe_freeze(model: Model, name: &NodeName) -> String {
-    let Some(node) = model.node(name) else { return format!("{name} is frozen") };
+    let Some(node) = model.node(name) else {
+        return format!("{name} is frozen");
+    };
     let upstream = model.upstream_of(node);
     let gone = |row: &SenderRow| {
         let standby = model.nodes.iter().find(|n| has_name(row, n.application_name()));
@@ -469,7 +567,10 @@ mod tests {
                 .changed_setting()
                 .map(|(name, value, when)| format!("{name} {value} {when:?}"))
         };
-        assert_eq!(setting("p postgresql.conf archive_command = 'rm'").unwrap(), "archive_command rm Start");
+        assert_eq!(
+            setting("p postgresql.conf archive_command = 'rm'").unwrap(),
+            "archive_command rm Start"
+        );
         let to = parse_file_command("s1 postgresql.conf primary_conninfo = '{to p}'").unwrap();
         assert_eq!(to.facts().names, ["s1".parse().unwrap(), "p".parse().unwrap()]);
     }

@@ -60,7 +60,9 @@ impl Shared {
 
     /// Whether `reset` is in progress: samples show nodes that end and begin meanwhile.
     pub fn is_resetting(&self) -> bool {
-        self.ops.values().any(|op| !op.deferred && op.command == Some(Command::RESET))
+        self.ops
+            .values()
+            .any(|op| !op.deferred && op.command == Some(Command::RESET))
     }
 }
 
@@ -82,13 +84,23 @@ impl Group {
 impl<'a> Model<'a> {
     /// A new operation of this group, not registered yet.
     pub(in crate::model) fn op(self, command: Option<Command>, origin: CommandOrigin) -> Op {
-        Op { command, origin, since: self.shared.now, group: self.number, ..Op::default() }
+        Op {
+            command,
+            origin,
+            since: self.shared.now,
+            group: self.number,
+            ..Op::default()
+        }
     }
 
     /// The commands of operations that have started and not ended, oldest first.
     pub fn active_commands(self) -> impl Iterator<Item = &'a Command> {
         let here = move |op: &&Op| !op.deferred && (op.group == self.number || op.command == Some(Command::RESET));
-        self.shared.ops.values().filter(here).filter_map(|op| op.command.as_ref())
+        self.shared
+            .ops
+            .values()
+            .filter(here)
+            .filter_map(|op| op.command.as_ref())
     }
 
     /// Whether `compare rules` is in progress: it cuts standbys off for moments, and samples show that.
@@ -114,12 +126,16 @@ impl<'a> Model<'a> {
 
     /// Whether a command in progress may take the primary down, or bring up another one.
     pub fn primary_may_change(self) -> bool {
-        self.active_commands().any(|command| command.facts().primary_effect != PrimaryEffect::Unchanged)
+        self.active_commands()
+            .any(|command| command.facts().primary_effect != PrimaryEffect::Unchanged)
     }
 
     /// The handover in progress.
     pub fn active_handover(self) -> Option<&'a Handover> {
-        self.group.handovers.last().filter(|h| self.shared.ops.contains_key(&h.op))
+        self.group
+            .handovers
+            .last()
+            .filter(|h| self.shared.ops.contains_key(&h.op))
     }
 
     /// The handover whose election waits for more answers.

@@ -12,9 +12,14 @@ use crate::model::{ExactStep, LabStage, Model, ModelMut, NodeName, Op, OpId};
 
 /// Handles the end of an operation.
 pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
-    let Some(op) = model.shared.ops.remove(&id) else { return Vec::new() };
+    let Some(op) = model.shared.ops.remove(&id) else {
+        return Vec::new();
+    };
     let outcome = match outcome {
-        OpOutcome { result: Ok(OpOutput::StandbysPolled(answers)), steps } => {
+        OpOutcome {
+            result: Ok(OpOutput::StandbysPolled(answers)),
+            steps,
+        } => {
             if let Some(why) = poll_standbys::cancel_obsolete_election(model, id) {
                 model.shared.record_result(id, Some(why.clone()));
                 return promotion::on_handover_failed(model, id, &why);
@@ -24,12 +29,24 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
                     model.shared.ops.insert(id, op);
                     return effects;
                 }
-                Err(why) => OpOutcome { result: Err(why), steps },
+                Err(why) => OpOutcome {
+                    result: Err(why),
+                    steps,
+                },
             }
         }
-        OpOutcome { result: Err(why), steps } => {
-            let explained = op.command.as_ref().and_then(|c| handler::handler_of(c).explain_failure(model.view()));
-            OpOutcome { result: Err(explained.unwrap_or(why)), steps }
+        OpOutcome {
+            result: Err(why),
+            steps,
+        } => {
+            let explained = op
+                .command
+                .as_ref()
+                .and_then(|c| handler::handler_of(c).explain_failure(model.view()));
+            OpOutcome {
+                result: Err(explained.unwrap_or(why)),
+                steps,
+            }
         }
         outcome => outcome,
     };
@@ -39,7 +56,11 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
     if let Some(command) = &op.command {
         let facts = command.facts();
         let (now, touched) = (model.shared.now, model.nodes_in_scope(&facts, facts.observed_on));
-        model.nodes.iter_mut().filter(|n| touched.contains(&n.name)).for_each(|n| n.last_action_at = Some(now));
+        model
+            .nodes
+            .iter_mut()
+            .filter(|n| touched.contains(&n.name))
+            .for_each(|n| n.last_action_at = Some(now));
     }
     match (&op.command, &outcome.result) {
         (_, Err(why)) => {
@@ -49,7 +70,14 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
         }
         (None, Ok(happened)) => on_lab_started(model, happened, outcome.steps.clone()),
         (Some(command), Ok(happened)) => {
-            let (handler, ended) = (handler::handler_of(command), Completed { id, op: &op, outcome: happened });
+            let (handler, ended) = (
+                handler::handler_of(command),
+                Completed {
+                    id,
+                    op: &op,
+                    outcome: happened,
+                },
+            );
             let effects = handler.on_success(model, &ended);
             if let (OpOutput::Sql(got), Some(script)) = (happened, &model.shared.script)
                 && script.should_retry(id, got, model.shared.now)
@@ -103,7 +131,10 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
         None => model.shared.stage = LabStage::Failed(why.to_owned()),
         Some(command) => handler::handler_of(command).on_failure(model),
     }
-    let what = op.command.as_ref().map_or_else(|| "bring-up".to_owned(), ToString::to_string);
+    let what = op
+        .command
+        .as_ref()
+        .map_or_else(|| "bring-up".to_owned(), ToString::to_string);
     let why = &fatal_server_error_of(model.view(), op).map_or_else(|| why.to_owned(), |last| format!("{why} ({last})"));
     if let LabStage::Failed(reason) = &mut model.shared.stage {
         reason.clone_from(why);
@@ -122,7 +153,9 @@ fn fatal_server_error_of(model: Model, op: &Op) -> Option<String> {
     let (name, last) = lines.find(|(_, l)| l.at >= op.since && l.line.is_fatal())?;
     // A server that rejects its configuration ends with a line that names the file. The line before says what is wrong in it.
     let before = lines.next().filter(|_| last.line.text.ends_with("contains errors"));
-    let wrong = before.and_then(|(_, l)| l.line.text.split_once(" in file ")).map(|(what, _)| format!("{what}; "));
+    let wrong = before
+        .and_then(|(_, l)| l.line.text.split_once(" in file "))
+        .map(|(what, _)| format!("{what}; "));
     let low = |name| model.node(name).and_then(|n| n.shortfall.as_ref());
     // The history of a standby that was ahead is not part of its upstream's (facts, "Rejoining the old primary").
     let fix = if last.line.text.starts_with("requested timeline") {

@@ -19,7 +19,10 @@ pub const MAX_ROUND_TRIP_US: u64 = 2_000_000;
 #[derive(Clone, Debug, PartialEq)]
 pub enum RegionCommand {
     Region(RegionAction, RegionName),
-    Distance { between: [RegionName; 2], round_trip_us: u64 },
+    Distance {
+        between: [RegionName; 2],
+        round_trip_us: u64,
+    },
 }
 
 /// What happens to a region.
@@ -52,22 +55,36 @@ spellings! {
 
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
-        let shows_on =
-            if matches!(self, Self::Region(RegionAction::Heal, _)) { NodeScope::AllNodes } else { NodeScope::NoNodes };
-        CommandFacts { scope: CommandScope::Lab, observed_on: shows_on, ..CommandFacts::default() }
+        let shows_on = if matches!(self, Self::Region(RegionAction::Heal, _)) {
+            NodeScope::AllNodes
+        } else {
+            NodeScope::NoNodes
+        };
+        CommandFacts {
+            scope: CommandScope::Lab,
+            observed_on: shows_on,
+            ..CommandFacts::default()
+        }
     }
 }
 
 impl Command {
     /// For `region down` and `region up`: the commands for each server there.
     pub fn expand_region_to_nodes(&self, regions: &Regions) -> Option<Vec<Self>> {
-        let Self::Region(C::Region(what, region)) = self else { return None };
+        let Self::Region(C::Region(what, region)) = self else {
+            return None;
+        };
         let power = match what {
             RegionAction::Down => PowerAction::Kill,
             RegionAction::Up => PowerAction::Start,
             RegionAction::Cut | RegionAction::Heal => return None,
         };
-        Some(regions.nodes_in(region).map(|node| power.command_for(node.clone())).collect())
+        Some(
+            regions
+                .nodes_in(region)
+                .map(|node| power.command_for(node.clone()))
+                .collect(),
+        )
     }
 }
 
@@ -77,7 +94,10 @@ fn parse_distance(args: &str) -> Result<C, ArgumentError> {
     let (time, rest): (String, _) = rest.parse_next_word()?;
     let round_trip_us = parse_time(&time, 1..=MAX_ROUND_TRIP_US)?;
     rest.require_end()?;
-    Ok(C::Distance { between: [one, other], round_trip_us })
+    Ok(C::Distance {
+        between: [one, other],
+        round_trip_us,
+    })
 }
 
 impl CommandHandler for C {
@@ -89,7 +109,9 @@ impl CommandHandler for C {
                 if crossing.is_empty() {
                     return Err(format!("all servers and clients are in {region}"));
                 }
-                let cut = crossing.iter().all(|(a, b)| model.shared.links.direction_faults(a, b).cut);
+                let cut = crossing
+                    .iter()
+                    .all(|(a, b)| model.shared.links.direction_faults(a, b).cut);
                 match (what, &model.shared.platform.direct_links) {
                     (RegionAction::Cut, Some(why)) => Err(format!("links can't be cut here, they are direct: {why}")),
                     (RegionAction::Cut, None) if cut => Err(format!("{region} is already cut off")),
@@ -102,7 +124,11 @@ impl CommandHandler for C {
             Self::Distance { between: [a, b], .. } => {
                 require_region(model, a)?;
                 require_region(model, b)?;
-                if a == b { Err(format!("{a} has no distance to itself")) } else { Ok(()) }
+                if a == b {
+                    Err(format!("{a} has no distance to itself"))
+                } else {
+                    Ok(())
+                }
             }
         }
     }
@@ -110,10 +136,16 @@ impl CommandHandler for C {
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         match self {
             Self::Region(RegionAction::Cut, region) => {
-                model.shared.links.inject(model.shared.regions.directions_crossing(region), LinkFaultKind::Cut);
+                model
+                    .shared
+                    .links
+                    .inject(model.shared.regions.directions_crossing(region), LinkFaultKind::Cut);
             }
             Self::Region(RegionAction::Heal, region) => {
-                model.shared.links.heal(&model.shared.regions.directions_crossing(region));
+                model
+                    .shared
+                    .links
+                    .heal(&model.shared.regions.directions_crossing(region));
             }
             Self::Region(RegionAction::Down | RegionAction::Up, region) => {
                 return Err(format!("{region} has no server"));
@@ -131,12 +163,22 @@ impl CommandHandler for C {
             Self::Region(RegionAction::Heal, region) => {
                 (Tone::Good, format!("{region} reaches all other regions again"))
             }
-            Self::Region(_, region) => {
-                (Tone::Warn, format!("{region} is cut off from all other regions. No server gets an error"))
-            }
-            Self::Distance { between: [a, b], round_trip_us } => {
-                let (both, one) = (format_exact(*round_trip_us, TIMES), format_exact(round_trip_us / 2, TIMES));
-                (Tone::Plain, format!("the round trip between {a} and {b} now takes {both}: {one} each way"))
+            Self::Region(_, region) => (
+                Tone::Warn,
+                format!("{region} is cut off from all other regions. No server gets an error"),
+            ),
+            Self::Distance {
+                between: [a, b],
+                round_trip_us,
+            } => {
+                let (both, one) = (
+                    format_exact(*round_trip_us, TIMES),
+                    format_exact(round_trip_us / 2, TIMES),
+                );
+                (
+                    Tone::Plain,
+                    format!("the round trip between {a} and {b} now takes {both}: {one} each way"),
+                )
             }
         }
     }

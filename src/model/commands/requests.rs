@@ -32,7 +32,10 @@ pub fn start_or_defer_command(
     let verdict = admit_by_latest_samples(model.view(), &command);
     if must_wait_for_sample(model.view(), &command, &verdict) {
         let id = model.shared.next_op_id();
-        let op = Op { deferred: true, ..model.view().op(Some(command), origin) };
+        let op = Op {
+            deferred: true,
+            ..model.view().op(Some(command), origin)
+        };
         model.shared.ops.insert(id, op);
         return Ok((vec![id], Vec::new()));
     }
@@ -49,11 +52,18 @@ fn must_wait_for_sample(model: Model, command: &Command, verdict: &ValidationRes
 
 /// Starts or refuses the deferred commands whose sample has arrived.
 pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
-    let waiting: Vec<OpId> =
-        model.shared.ops.iter().filter(|(_, op)| op.deferred && op.group == model.number).map(|(id, _)| *id).collect();
+    let waiting: Vec<OpId> = model
+        .shared
+        .ops
+        .iter()
+        .filter(|(_, op)| op.deferred && op.group == model.number)
+        .map(|(id, _)| *id)
+        .collect();
     let mut effects = Vec::new();
     for id in waiting {
-        let Some(op) = model.shared.ops.remove(&id) else { continue };
+        let Some(op) = model.shared.ops.remove(&id) else {
+            continue;
+        };
         let Some(command) = op.command.clone() else { continue };
         let verdict = admit_by_latest_samples(model.view(), &command);
         if must_wait_for_sample(model.view(), &command, &verdict) {
@@ -106,7 +116,11 @@ pub fn start_admitted_command(
     if let Some(node) = command.facts().node_taken_down() {
         model.group.fault_at.entry(node.clone()).or_insert(model.shared.now);
     }
-    let mut op = Op { entry, is_retry: again, ..model.view().op(Some(command.clone()), origin) };
+    let mut op = Op {
+        entry,
+        is_retry: again,
+        ..model.view().op(Some(command.clone()), origin)
+    };
     let mut effects = handler.prepare_operation(model, id, &mut op);
     model.shared.ops.insert(id, op);
     effects.push(Effect::Run(id, action));

@@ -21,7 +21,10 @@ use crate::model::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
 /// A command about base backups and the nodes that are restored from them.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RestoreCommand {
-    Backup { name: Option<BackupName>, from: Option<NodeName> },
+    Backup {
+        name: Option<BackupName>,
+        from: Option<NodeName>,
+    },
     Point(PointName),
     Restore(RestoreRequest),
     Count(NodeName),
@@ -59,7 +62,10 @@ impl C {
                 creates: Some(request.node.clone()),
                 ..CommandFacts::with_process_effect(ProcessEffect::Starts, &request.node)
             },
-            Self::Count(node) => CommandFacts { read_only: true, ..CommandFacts::naming_nodes(&[node]) },
+            Self::Count(node) => CommandFacts {
+                read_only: true,
+                ..CommandFacts::naming_nodes(&[node])
+            },
         }
     }
 
@@ -70,11 +76,19 @@ impl C {
     /// Whether `given` does what this one asks for. What this one leaves to a default, `given` may name.
     pub(super) fn is_equivalent(&self, given: &Self) -> bool {
         match (self, given) {
-            (Self::Backup { name, from }, Self::Backup { name: other, from: source }) => {
-                (name.is_none() || name == other) && (from.is_none() || from == source)
-            }
+            (
+                Self::Backup { name, from },
+                Self::Backup {
+                    name: other,
+                    from: source,
+                },
+            ) => (name.is_none() || name == other) && (from.is_none() || from == source),
             (Self::Restore(wanted), Self::Restore(given)) if wanted.backup.is_none() => {
-                *wanted == RestoreRequest { backup: None, ..given.clone() }
+                *wanted
+                    == RestoreRequest {
+                        backup: None,
+                        ..given.clone()
+                    }
             }
             _ => self == given,
         }
@@ -88,9 +102,9 @@ impl CommandHandler for C {
         }
         match self {
             Self::Backup { name, from } => validate_backup(model, name.as_ref(), from.as_ref()),
-            Self::Point(name) if model.recovery.point(name.as_str()).is_some() => {
-                Err(format!("the restore point {name} already exists, and recovery would stop at the first one"))
-            }
+            Self::Point(name) if model.recovery.point(name.as_str()).is_some() => Err(format!(
+                "the restore point {name} already exists, and recovery would stop at the first one"
+            )),
             Self::Point(_) => require_primary(model.primary_node()),
             Self::Restore(request) => validate_restore(model, request),
             Self::Count(name) => {
@@ -99,7 +113,9 @@ impl CommandHandler for C {
                 // Without a sample it may be one that was just restored by hand.
                 let node = require_node(model, name)?;
                 if node.setup().is_some() && !node.is_restored {
-                    return Err(format!("{name} is not a restored copy; `verify` counts the writes of the cluster"));
+                    return Err(format!(
+                        "{name} is not a restored copy; `verify` counts the writes of the cluster"
+                    ));
                 }
                 Ok(())
             }
@@ -110,7 +126,9 @@ impl CommandHandler for C {
         let primary = || model.primary.clone().ok_or("there is no primary");
         Ok(Started::Work(Action::Restore(match self.clone() {
             Self::Backup { name, from } => RestoreAction::Backup {
-                name: name.or_else(|| model.recovery.next_backup_name()).ok_or("the backup needs a name")?,
+                name: name
+                    .or_else(|| model.recovery.next_backup_name())
+                    .ok_or("the backup needs a name")?,
                 source: from.map_or_else(primary, Ok)?,
                 room: room_for_backup(model.view()),
             },
@@ -136,13 +154,22 @@ impl CommandHandler for C {
     }
 
     fn explain_failure(&self, model: Model) -> Option<String> {
-        if let Self::Restore(request) = self { words::explain_failure(model, request) } else { None }
+        if let Self::Restore(request) = self {
+            words::explain_failure(model, request)
+        } else {
+            None
+        }
     }
 
     fn on_failure(&self, model: &mut ModelMut) {
         if let Self::Restore(RestoreRequest { node, .. }) = self {
             model.nodes.retain(|other| other.name != *node);
-            if let Some(at) = model.recovery.restores.iter().rposition(|restore| restore.node == *node) {
+            if let Some(at) = model
+                .recovery
+                .restores
+                .iter()
+                .rposition(|restore| restore.node == *node)
+            {
                 model.recovery.restores.remove(at);
             }
         }
@@ -150,19 +177,34 @@ impl CommandHandler for C {
 
     /// A dry run has no output: what it creates must exist all the same.
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
-        let output = if let OpOutput::Restore(output) = ended.outcome { Some(&**output) } else { None };
+        let output = if let OpOutput::Restore(output) = ended.outcome {
+            Some(&**output)
+        } else {
+            None
+        };
         match self {
             Self::Backup { name, .. } => record_backup(model, name.as_ref(), ended.op, output),
             Self::Point(name) => {
-                let lsn = if let Some(RestoreOutput::PointCreated(lsn)) = output { *lsn } else { Lsn(0) };
-                model.recovery.points.push(RestorePoint { name: name.clone(), at: ended.op.since, lsn });
+                let lsn = if let Some(RestoreOutput::PointCreated(lsn)) = output {
+                    *lsn
+                } else {
+                    Lsn(0)
+                };
+                model.recovery.points.push(RestorePoint {
+                    name: name.clone(),
+                    at: ended.op.since,
+                    lsn,
+                });
             }
             Self::Restore(RestoreRequest { node, .. }) => {
                 model.set_node_state(node, NodeState::Running);
                 model.node_mut(node).iter_mut().for_each(|node| node.phase = None);
                 copies::follow_recovery(model, node);
                 if let Some(RestoreOutput::Restored { backup, reading }) = output {
-                    model.restore_mut(node).iter_mut().for_each(|restore| restore.backup = Some(backup.clone()));
+                    model
+                        .restore_mut(node)
+                        .iter_mut()
+                        .for_each(|restore| restore.backup = Some(backup.clone()));
                     copies::record_reading(model, node, ended.op.since, reading);
                 }
             }
@@ -176,9 +218,15 @@ impl CommandHandler for C {
     }
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let OpOutput::Restore(output) = ended.outcome else { return (Tone::Plain, format!("{self}: done")) };
+        let OpOutput::Restore(output) = ended.outcome else {
+            return (Tone::Plain, format!("{self}: done"));
+        };
         let described = match (self, &**output) {
-            (Self::Backup { .. }, _) => model.recovery.backups.last().map(|backup| describe_backup(model, backup)),
+            (Self::Backup { .. }, _) => model
+                .recovery
+                .backups
+                .last()
+                .map(|backup| describe_backup(model, backup)),
             (Self::Point(name), RestoreOutput::PointCreated(lsn)) => Some((
                 Tone::Plain,
                 format!("the restore point {name} is at {lsn}; it can be restored once its segment is archived"),
@@ -205,7 +253,9 @@ fn validate_backup(model: Model, name: Option<&BackupName>, from: Option<&NodeNa
     if let Some(why) = model.why_store_is_full() {
         return Err(why);
     }
-    let Some(from) = from else { return require_primary(model.primary_node()) };
+    let Some(from) = from else {
+        return require_primary(model.primary_node());
+    };
     require_running(model, from)?;
     require_not_rejoining(model, from)?;
     require_member(model, from)?;
@@ -220,8 +270,14 @@ fn validate_restore(model: Model, request: &RestoreRequest) -> ValidationResult 
     require_unused_name(model, &request.node)?;
     let plan = model.plan_restore(request)?;
     let backup = plan.backups.last().and_then(|(name, _)| model.recovery.backup(name));
-    match backup.zip(room_on_disk(model)).filter(|(backup, (room, _))| backup.contents.bytes > *room) {
-        Some((backup, (_, why))) => Err(format!("the copy needs {}, but {why}", format_bytes(backup.contents.bytes))),
+    match backup
+        .zip(room_on_disk(model))
+        .filter(|(backup, (room, _))| backup.contents.bytes > *room)
+    {
+        Some((backup, (_, why))) => Err(format!(
+            "the copy needs {}, but {why}",
+            format_bytes(backup.contents.bytes)
+        )),
         None => Ok(()),
     }
 }
@@ -229,21 +285,40 @@ fn validate_restore(model: Model, request: &RestoreRequest) -> ValidationResult 
 /// The bytes that may be written before the disk floor is reached, and that in words.
 fn room_on_disk(model: Model) -> Option<(u64, String)> {
     let (free, floor) = (model.shared.disk_free?, model.shared.disk_floor);
-    let why = format!("{} are free on the disk, and the lab keeps {} free", format_bytes(free), format_bytes(floor));
+    let why = format!(
+        "{} are free on the disk, and the lab keeps {} free",
+        format_bytes(free),
+        format_bytes(floor)
+    );
     Some((free.saturating_sub(floor), why))
 }
 
 fn room_for_backup(model: Model) -> Option<(u64, String)> {
     let (size, limit) = (model.archive.store.total_bytes(), model.archive.limit_bytes());
-    let why =
-        format!("the store has {} of {}; `archive limit SIZE` raises that", format_bytes(size), format_bytes(limit));
-    room_on_disk(model).into_iter().chain([(limit.saturating_sub(size), why)]).min()
+    let why = format!(
+        "the store has {} of {}; `archive limit SIZE` raises that",
+        format_bytes(size),
+        format_bytes(limit)
+    );
+    room_on_disk(model)
+        .into_iter()
+        .chain([(limit.saturating_sub(size), why)])
+        .min()
 }
 
 fn record_backup(model: &mut ModelMut, name: Option<&BackupName>, op: &Op, output: Option<&RestoreOutput>) {
     let name = name.cloned().or_else(|| model.recovery.next_backup_name());
-    let (Some(name), source, contents) = (name, op.targets.first().cloned(), BackupContents::default()) else { return };
-    let mut backup = Backup { name, source, started: op.since, finished: model.shared.now, contents, is_listed: None };
+    let (Some(name), source, contents) = (name, op.targets.first().cloned(), BackupContents::default()) else {
+        return;
+    };
+    let mut backup = Backup {
+        name,
+        source,
+        started: op.since,
+        finished: model.shared.now,
+        contents,
+        is_listed: None,
+    };
     if let Some(RestoreOutput::BackedUp { contents, clock_us }) = output {
         backup.contents = contents.clone();
         model.recovery.set_clock(op.since, *clock_us);
@@ -252,14 +327,19 @@ fn record_backup(model: &mut ModelMut, name: Option<&BackupName>, op: &Op, outpu
 }
 
 fn describe_backup(model: Model, backup: &Backup) -> (Tone, String) {
-    let BackupContents { timeline, end, bytes, .. } = &backup.contents;
+    let BackupContents {
+        timeline, end, bytes, ..
+    } = &backup.contents;
     let text = format!(
         "the backup {} is complete: {}, consistent at {end} on timeline {timeline}",
         backup.name,
         format_bytes(*bytes)
     );
     if model.primary_node().is_some_and(|primary| primary.archiver().is_none()) {
-        return (Tone::Warn, format!("{text}. The primary doesn't archive its WAL, so no later write can be restored"));
+        return (
+            Tone::Warn,
+            format!("{text}. The primary doesn't archive its WAL, so no later write can be restored"),
+        );
     }
     (Tone::Good, text)
 }
@@ -277,13 +357,22 @@ pub(super) fn promote_copy(model: Model, name: &NodeName) -> Action {
 
 /// Records that promotion, and the writes that it has made readable.
 pub(super) fn on_copy_promoted(model: &mut ModelMut, name: &NodeName, ended: &Completed<'_>) {
-    let timeline = model.node(name).and_then(|node| node.sample.as_ref()).map(|sample| sample.timeline);
-    model.restore_mut(name).iter_mut().for_each(|restore| restore.promoted_to = timeline);
+    let timeline = model
+        .node(name)
+        .and_then(|node| node.sample.as_ref())
+        .map(|sample| sample.timeline);
+    model
+        .restore_mut(name)
+        .iter_mut()
+        .for_each(|restore| restore.promoted_to = timeline);
     C::Count(name.clone()).on_success(model, ended);
 }
 
 pub(super) fn describe_copy_promotion(model: Model, name: &NodeName, ended: &Completed<'_>) -> (Tone, String) {
-    let timeline = model.node(name).and_then(|node| model.restore_of(node)?.promoted_to).unwrap_or_default();
+    let timeline = model
+        .node(name)
+        .and_then(|node| model.restore_of(node)?.promoted_to)
+        .unwrap_or_default();
     let (tone, counts) = C::Count(name.clone()).describe_completion(model, ended);
     let counts = counts.split(". ").next().unwrap_or_default();
     (tone, format!("{}; {counts}", words::describe_promotion(name, timeline)))

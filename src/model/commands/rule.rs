@@ -34,7 +34,10 @@ spellings! {
 
 impl RuleCommand {
     pub(super) fn facts(&self) -> CommandFacts {
-        CommandFacts { configures: matches!(self, Self::Sync(_)), ..CommandFacts::default() }
+        CommandFacts {
+            configures: matches!(self, Self::Sync(_)),
+            ..CommandFacts::default()
+        }
     }
 }
 
@@ -49,7 +52,11 @@ impl CommandHandler for RuleCommand {
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let node = model.write_target_name().cloned().ok_or("there is no primary")?;
         Ok(Started::Work(match self {
-            Self::Sync(rule) => Action::ApplyRule { node, rule: rule.clone(), nudge: model.heartbeat },
+            Self::Sync(rule) => Action::ApplyRule {
+                node,
+                rule: rule.clone(),
+                nudge: model.heartbeat,
+            },
             Self::Cancel => Action::CancelWaiting { node, terminate: false },
             Self::Terminate => Action::CancelWaiting { node, terminate: true },
         }))
@@ -71,18 +78,26 @@ impl CommandHandler for RuleCommand {
     }
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let sessions = if let OpOutput::Sessions(n) = ended.outcome { *n } else { 0 };
+        let sessions = if let OpOutput::Sessions(n) = ended.outcome {
+            *n
+        } else {
+            0
+        };
         match self {
             Self::Sync(rule) if rule.is_on() => {
                 (Tone::Good, format!("the rule is in force. {}", model.describe_rule()))
             }
             Self::Sync(_) => {
                 let server = model.write_target_name().map_or("the primary", NodeName::as_str);
-                (Tone::Plain, format!("the rule is off: commits return when {server} has flushed them"))
+                (
+                    Tone::Plain,
+                    format!("the rule is off: commits return when {server} has flushed them"),
+                )
             }
-            Self::Cancel | Self::Terminate if sessions == 0 => {
-                (Tone::Plain, format!("{self}: no commit waited for a standby, so nothing was done"))
-            }
+            Self::Cancel | Self::Terminate if sessions == 0 => (
+                Tone::Plain,
+                format!("{self}: no commit waited for a standby, so nothing was done"),
+            ),
             Self::Cancel => (Tone::Warn, describe_cancel(model, sessions)),
             Self::Terminate => (Tone::Warn, describe_terminate(sessions)),
         }
@@ -94,18 +109,37 @@ fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
     let (effective, candidates) = (model.effective_rule(rule), model.view().sync_candidates(rule));
     let there = candidates.iter().filter(|c| c.state.is_some()).count();
     let enough = effective.names().iter().any(|n| n == "*") || there >= rule.required_confirmations() as usize;
-    let server = model.write_target_name().filter(|_| effective.names().len() < rule.names().len());
+    let server = model
+        .write_target_name()
+        .filter(|_| effective.names().len() < rule.names().len());
     let (tone, then) = if enough {
         (Tone::Plain, "commits wait for the others of the rule")
     } else {
-        (Tone::Warn, "without it the rule names fewer standbys than it asks for, and commits wait")
+        (
+            Tone::Warn,
+            "without it the rule names fewer standbys than it asks for, and commits wait",
+        )
     };
-    let own = server.map(|name| (tone, format!("{name} is the server itself, not one of its standbys: {then}")));
-    let whom = if enough { "the others alone" } else { "a standby that never connects" };
+    let own = server.map(|name| {
+        (
+            tone,
+            format!("{name} is the server itself, not one of its standbys: {then}"),
+        )
+    });
+    let whom = if enough {
+        "the others alone"
+    } else {
+        "a standby that never connects"
+    };
     let unknown = candidates.iter().filter(|c| c.state.is_none()).map(|c| {
         let name = &c.name;
-        let node = model.nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name));
-        let hint = node.map_or(String::new(), |n| format!(" ({} connects as {})", n.name, n.application_name()));
+        let node = model
+            .nodes
+            .iter()
+            .find(|node| node.name.as_str().eq_ignore_ascii_case(name));
+        let hint = node.map_or(String::new(), |n| {
+            format!(" ({} connects as {})", n.name, n.application_name())
+        });
         (
             Tone::Warn,
             format!("no standby is called {name}{hint}: PostgreSQL accepts such a rule, and commits wait for {whom}"),
@@ -124,7 +158,10 @@ fn record_applied_sync_rule(model: &mut ModelMut, sync_standby_names: &str) {
     if let Some(sample) = server.and_then(|p| model.node_mut(&p)).and_then(|n| n.sample.as_mut()) {
         if sample.settings.synchronous_standby_names != sync_standby_names {
             // The next sample shows which standbys count under the new rule.
-            sample.senders.iter_mut().for_each(|row| row.sync_state = SyncState::Async);
+            sample
+                .senders
+                .iter_mut()
+                .for_each(|row| row.sync_state = SyncState::Async);
         }
         sync_standby_names.clone_into(&mut sample.settings.synchronous_standby_names);
     }
@@ -133,16 +170,24 @@ fn record_applied_sync_rule(model: &mut ModelMut, sync_standby_names: &str) {
 /// The server answers the clients whose waits were cancelled, but a cut link blocks the answer.
 fn describe_cancel(model: Model, cancelled_waits: u64) -> String {
     let server = model.write_target_name();
-    let cut =
-        server.is_some_and(|s| model.shared.links.direction_faults(&LinkEnd::Node(s.clone()), &LinkEnd::Client).cut);
+    let cut = server.is_some_and(|s| {
+        model
+            .shared
+            .links
+            .direction_faults(&LinkEnd::Node(s.clone()), &LinkEnd::Client)
+            .cut
+    });
     let but = match (cut, cancelled_waits) {
         (false, _) => "",
         (true, 1) => ", which the cut keeps from the client",
         (true, _) => ", which the cut keeps from the clients",
     };
     let server = server.map_or("the primary", NodeName::as_str);
-    let (those, they) =
-        if cancelled_waits == 1 { ("that commit is", "it is") } else { ("those commits are", "they are") };
+    let (those, they) = if cancelled_waits == 1 {
+        ("that commit is", "it is")
+    } else {
+        ("those commits are", "they are")
+    };
     format!(
         "{} cancelled: {those} acknowledged with a warning{but}; {they} there on {server}, perhaps nowhere else",
         count_with_noun(cancelled_waits, "wait")

@@ -21,8 +21,15 @@ use crate::model::{Model, ModelMut};
 #[derive(Clone, Debug, PartialEq)]
 pub enum SharedRowsCommand {
     Conflict(ConflictKind, [GroupName; 2]),
-    Diff { sides: [GroupName; 2], table: Option<String> },
-    Resolve { sides: [GroupName; 2], keep: GroupName, table: Option<String> },
+    Diff {
+        sides: [GroupName; 2],
+        table: Option<String>,
+    },
+    Resolve {
+        sides: [GroupName; 2],
+        keep: GroupName,
+        table: Option<String>,
+    },
     Rehearse([GroupName; 2]),
     Contend([GroupName; 2]),
 }
@@ -61,10 +68,15 @@ impl C {
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         let [a, b] = other.named_groups().clone();
         let reversed = match other {
-            Self::Diff { table, .. } => Self::Diff { sides: [b, a], table: table.clone() },
-            Self::Resolve { keep, table, .. } => {
-                Self::Resolve { sides: [b, a], keep: keep.clone(), table: table.clone() }
-            }
+            Self::Diff { table, .. } => Self::Diff {
+                sides: [b, a],
+                table: table.clone(),
+            },
+            Self::Resolve { keep, table, .. } => Self::Resolve {
+                sides: [b, a],
+                keep: keep.clone(),
+                table: table.clone(),
+            },
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => other.clone(),
         };
         self == other || *self == reversed
@@ -100,8 +112,9 @@ impl CommandHandler for C {
         require_idle_subscriptions(model)?;
         let [a, b] = self.named_groups();
         let (there, back) = subscriptions_between(model, a, b)?;
-        if let Some(subscription) =
-            [there, back].into_iter().find(|subscription| subscription.state == SubscriptionState::Unseen)
+        if let Some(subscription) = [there, back]
+            .into_iter()
+            .find(|subscription| subscription.state == SubscriptionState::Unseen)
         {
             return Err(format!("{} does not answer", subscription.subscriber));
         }
@@ -117,7 +130,10 @@ impl CommandHandler for C {
                 "the link between {a} and {b} is already cut: `heal` first, the conflict needs its own cut"
             )),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => {
-                match (&model.shared.platform.direct_links, [there, back].into_iter().find(|f| !f.state.is_healthy())) {
+                match (
+                    &model.shared.platform.direct_links,
+                    [there, back].into_iter().find(|f| !f.state.is_healthy()),
+                ) {
                     (Some(why), _) => Err(format!(
                         "`conflict` must cut a link briefly, but these links are direct, without a relay: {why}"
                     )),
@@ -135,14 +151,20 @@ impl CommandHandler for C {
         let [a, b] = self.named_groups();
         let keep = if let Self::Resolve { keep, .. } = self { keep } else { a };
         let other = if keep == a { b } else { a };
-        format!("Where rows of {} differ between {a} and {b}, what {other} has is discarded.", self.table_name())
+        format!(
+            "Where rows of {} differ between {a} and {b}, what {other} has is discarded.",
+            self.table_name()
+        )
     }
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let [a, b] = self.named_groups();
         let (there, back) = subscriptions_between(model.view(), a, b)?;
         let nodes = [there.publisher.clone(), there.subscriber.clone()];
-        let pair = ReplicationPair { nodes, subscriptions: [back.name(), there.name()] };
+        let pair = ReplicationPair {
+            nodes,
+            subscriptions: [back.name(), there.name()],
+        };
         Ok(Started::Work(match self {
             Self::Conflict(clash, _) => Action::Conflict(*clash, pair),
             Self::Diff { table, .. } => Action::Diff(pair, table.clone()),
@@ -168,13 +190,22 @@ impl CommandHandler for C {
         if let OpOutput::Diffed(copies) = ended.outcome
             && !copies.other_tables.is_empty()
         {
-            model.shared.sql_results.insert(ended.id, differences_as_sql_result(copies, self.named_groups()));
+            model
+                .shared
+                .sql_results
+                .insert(ended.id, differences_as_sql_result(copies, self.named_groups()));
         }
-        if let OpOutput::Rehearsed { conflicts: clashes, contests } = ended.outcome {
+        if let OpOutput::Rehearsed {
+            conflicts: clashes,
+            contests,
+        } = ended.outcome
+        {
             let [a, b] = self.named_groups();
             let mut table = conflict_outcome_table(clashes, [a, b]);
             let busy = contests.iter().map(|(_, contest)| Some(contest.summary()));
-            table.rows.push(std::iter::once(Some("many updates".to_owned())).chain(busy).collect());
+            table
+                .rows
+                .push(std::iter::once(Some("many updates".to_owned())).chain(busy).collect());
             model.shared.sql_results.insert(ended.id, table);
         }
         Vec::new()
@@ -185,7 +216,10 @@ impl CommandHandler for C {
         match (self, ended.outcome) {
             (Self::Conflict(clash, _), OpOutput::ConflictMade(clashed)) => {
                 let identical = clashed.stopped == [false; 2] && clashed.copies.convergence_label() == "converged";
-                (if identical { Tone::Warn } else { Tone::Bad }, clashed.describe(*clash, [a, b]))
+                (
+                    if identical { Tone::Warn } else { Tone::Bad },
+                    clashed.describe(*clash, [a, b]),
+                )
             }
             (Self::Rehearse(_), OpOutput::Rehearsed { conflicts: clashes, .. }) => {
                 (Tone::Plain, summarize_conflict_outcomes(clashes, [a, b]))
@@ -226,10 +260,18 @@ fn summarize_conflict_outcomes(
         let own: Vec<String> = outcome_summaries_for_policy(all, policy, sides).collect();
         let count = |what: &str| own.iter().filter(|done| done.starts_with(what)).count();
         let counts = ["converged", "diverged", "stopped"].map(|what| (count(what), what));
-        let each: Vec<String> = counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect();
+        let each: Vec<String> = counts
+            .iter()
+            .filter(|(n, _)| *n > 0)
+            .map(|(n, what)| format!("{n} {what}"))
+            .collect();
         format!("conflict-policy {policy}: {}", each.join(", "))
     };
-    format!("of {} conflicts each, with {}", ConflictKind::ALL.len(), ConflictPolicy::ALL.map(summary).join("; "))
+    format!(
+        "of {} conflicts each, with {}",
+        ConflictKind::ALL.len(),
+        ConflictPolicy::ALL.map(summary).join("; ")
+    )
 }
 
 fn outcome_summaries_for_policy<'a>(
@@ -237,13 +279,19 @@ fn outcome_summaries_for_policy<'a>(
     policy: ConflictPolicy,
     sides: [&'a GroupName; 2],
 ) -> impl Iterator<Item = String> + 'a {
-    all.iter().filter(move |(under, ..)| *under == policy).map(move |(_, clash, done)| done.summary(*clash, sides))
+    all.iter()
+        .filter(move |(under, ..)| *under == policy)
+        .map(move |(_, clash, done)| done.summary(*clash, sides))
 }
 
 fn differences_as_sql_result(copies: &DiffResult, [a, b]: &[GroupName; 2]) -> SqlResult {
     let row = |row: &OtherRowDifference| vec![Some(copies.row_label(row)), row.sides[0].clone(), row.sides[1].clone()];
     let columns = ["key".to_owned(), format!("on {a} (columns A to Z)"), format!("on {b}")].into();
-    SqlResult { columns, rows: copies.other_tables.iter().map(row).collect(), ..SqlResult::default() }
+    SqlResult {
+        columns,
+        rows: copies.other_tables.iter().map(row).collect(),
+        ..SqlResult::default()
+    }
 }
 
 /// A row for each conflict, a column for each conflict policy.
@@ -251,15 +299,20 @@ fn conflict_outcome_table(
     all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)],
     sides: [&GroupName; 2],
 ) -> SqlResult {
-    let columns: Vec<Vec<String>> =
-        ConflictPolicy::ALL.map(|policy| outcome_summaries_for_policy(all, policy, sides).collect()).into();
+    let columns: Vec<Vec<String>> = ConflictPolicy::ALL
+        .map(|policy| outcome_summaries_for_policy(all, policy, sides).collect())
+        .into();
     let row = |(n, word): (usize, &&str)| {
         let cells = columns.iter().map(|column| column.get(n).cloned());
         std::iter::once(Some((*word).to_owned())).chain(cells).collect()
     };
     let headers = std::iter::once("conflict").chain(ConflictPolicy::ALL.map(ConflictPolicy::word));
     let rows: Vec<_> = ConflictKind::WORDS.iter().enumerate().map(row).collect();
-    SqlResult { columns: headers.map(str::to_owned).collect(), rows, ..SqlResult::default() }
+    SqlResult {
+        columns: headers.map(str::to_owned).collect(),
+        rows,
+        ..SqlResult::default()
+    }
 }
 
 /// The subscriptions from `a` to `b`, and from `b` to `a`.

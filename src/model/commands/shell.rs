@@ -28,7 +28,11 @@ spellings! {
 impl ShellCommand {
     pub(super) fn facts(&self) -> CommandFacts {
         let Self::Run { node, .. } = self;
-        CommandFacts { needs_engine: true, observed_on: NodeScope::AllNodes, ..CommandFacts::naming_nodes(&[node]) }
+        CommandFacts {
+            needs_engine: true,
+            observed_on: NodeScope::AllNodes,
+            ..CommandFacts::naming_nodes(&[node])
+        }
     }
 
     /// The last lines of an output, as one line for the journal.
@@ -39,14 +43,21 @@ impl ShellCommand {
 
     /// Whether a text of the journal is such a command or its output.
     pub fn is_shown_in(text: &str) -> bool {
-        text.starts_with("shell ") || ["`shell ", ": shell ", "; shell "].iter().any(|form| text.contains(form))
+        text.starts_with("shell ")
+            || ["`shell ", ": shell ", "; shell "]
+                .iter()
+                .any(|form| text.contains(form))
     }
 }
 
 impl Command {
     /// The line of `sh` that it runs.
     pub fn shell_script(&self) -> Option<&str> {
-        if let Self::Shell(ShellCommand::Run { script, .. }) = self.split_group().1 { Some(script) } else { None }
+        if let Self::Shell(ShellCommand::Run { script, .. }) = self.split_group().1 {
+            Some(script)
+        } else {
+            None
+        }
     }
 }
 
@@ -64,8 +75,16 @@ impl CommandHandler for ShellCommand {
 
     fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
         let Self::Run { node, .. } = self;
-        let printed = if let OpOutput::Printed(text) = ended.outcome { text.as_str() } else { "" };
-        let summary = if printed.is_empty() { "no output".to_owned() } else { Self::summarize_output(printed) };
+        let printed = if let OpOutput::Printed(text) = ended.outcome {
+            text.as_str()
+        } else {
+            ""
+        };
+        let summary = if printed.is_empty() {
+            "no output".to_owned()
+        } else {
+            Self::summarize_output(printed)
+        };
         (Tone::Plain, format!("shell on {node}: {summary}"))
     }
 }

@@ -12,7 +12,10 @@ pub struct ShellLine {
 
 impl ShellLine {
     pub fn new(node: &NodeName, script: impl Into<String>) -> Self {
-        Self { node: node.clone(), script: script.into() }
+        Self {
+            node: node.clone(),
+            script: script.into(),
+        }
     }
 
     /// The commands in the code blocks of a markdown text. A line that ends in a backslash is joined with the next one.
@@ -45,13 +48,16 @@ impl From<ShellLine> for Command {
 impl Command {
     /// What a `shell` command runs, and where.
     pub fn shell_line(&self) -> Option<ShellLine> {
-        let Self::Shell(ShellCommand::Run { node, script }) = self.split_group().1 else { return None };
+        let Self::Shell(ShellCommand::Run { node, script }) = self.split_group().1 else {
+            return None;
+        };
         Some(ShellLine::new(node, script))
     }
 
     /// Its text; that of a `shell` command with the prompt of its node.
     pub fn as_typed(&self) -> String {
-        self.shell_line().map_or_else(|| self.to_string(), |line| format!("{}$ {}", line.node, line.script))
+        self.shell_line()
+            .map_or_else(|| self.to_string(), |line| format!("{}$ {}", line.node, line.script))
     }
 }
 
@@ -62,8 +68,10 @@ mod tests {
     #[test]
     fn commands_are_read_from_code_blocks_only() {
         let text = "p$ prose\n```\np$ psql -c \"SELECT \\\n     1\"\n(1 row)\ns1$ echo 'a$ b'\n```\np$ prose";
-        let found: Vec<String> =
-            ShellLine::all_in(text).into_iter().map(|line| Command::from(line).to_string()).collect();
+        let found: Vec<String> = ShellLine::all_in(text)
+            .into_iter()
+            .map(|line| Command::from(line).to_string())
+            .collect();
         assert_eq!(found, ["shell p psql -c \"SELECT 1\"", "shell s1 echo 'a$ b'"]);
     }
 }

@@ -52,7 +52,11 @@ impl fmt::Display for ExactStep {
 
 /// The steps in one text.
 pub fn join_steps(steps: &[ExactStep], separator: &str) -> String {
-    steps.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+    steps
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(separator)
 }
 
 /// The socket directory of a node's server, in its container.
@@ -63,7 +67,10 @@ pub fn format_as_shell_script(steps: &[ExactStep], lab_name: &str) -> String {
     let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
     let command = |step: &ExactStep| match step {
         ExactStep::Sql { node, text } => {
-            format!("docker exec -u postgres replab-{lab_name}-{node} psql -h {SOCKET} -c {}", quoted(text))
+            format!(
+                "docker exec -u postgres replab-{lab_name}-{node} psql -h {SOCKET} -c {}",
+                quoted(text)
+            )
         }
         ExactStep::Engine(text) => text.clone(),
         // A file step lacks the lines that were there before, and programs run while the server is down.
@@ -82,10 +89,20 @@ mod tests {
     fn steps_render_as_shell_commands() {
         let node: NodeName = "s1".parse().unwrap();
         let steps = [
-            ExactStep::Sql { node: node.clone(), text: "ALTER SYSTEM SET x = 'y'".into() },
-            ExactStep::File { node: node.clone(), path: "standby.signal".into(), lines: Vec::new() },
+            ExactStep::Sql {
+                node: node.clone(),
+                text: "ALTER SYSTEM SET x = 'y'".into(),
+            },
+            ExactStep::File {
+                node: node.clone(),
+                path: "standby.signal".into(),
+                lines: Vec::new(),
+            },
             ExactStep::Engine("docker pause replab-ab-s1".into()),
-            ExactStep::Program { node, argv: vec!["pg_rewind".into(), "--no-sync".into()] },
+            ExactStep::Program {
+                node,
+                argv: vec!["pg_rewind".into(), "--no-sync".into()],
+            },
         ];
         let expected = r"docker exec -u postgres replab-ab-s1 psql -h /replab/private -c 'ALTER SYSTEM SET x = '\''y'\'''
 # s1: standby.signal, an empty file

@@ -16,9 +16,16 @@ use crate::model::{Lsn, Model, ModelMut, NodeName};
 #[derive(Clone, Debug, PartialEq)]
 pub enum SubscriptionCommand {
     Reconnect,
-    Skip { from: GroupName, to: GroupName },
+    Skip {
+        from: GroupName,
+        to: GroupName,
+    },
     ConflictPolicy(ConflictPolicy),
-    Join { sides: [GroupName; 2], one_way: bool, forwards: bool },
+    Join {
+        sides: [GroupName; 2],
+        one_way: bool,
+        forwards: bool,
+    },
     Leave(GroupName),
     Ddl(String),
     DisableOnError(bool),
@@ -56,9 +63,11 @@ impl C {
                 uses_subscriptions: true,
                 ..CommandFacts::default()
             },
-            Self::ConflictPolicy(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => {
-                CommandFacts { scope: CommandScope::Lab, uses_subscriptions: true, ..CommandFacts::default() }
-            }
+            Self::ConflictPolicy(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => CommandFacts {
+                scope: CommandScope::Lab,
+                uses_subscriptions: true,
+                ..CommandFacts::default()
+            },
             Self::Leave(_) | Self::Skip { .. } => CommandFacts {
                 scope: CommandScope::Lab,
                 needs_confirmation: true,
@@ -105,11 +114,15 @@ impl CommandHandler for C {
         Ok(Started::Work(match self {
             Self::Reconnect => {
                 let node = model.primary.clone().ok_or("there is no primary")?;
-                Action::Reconnect { node, placed: model.view().resolved_subscriptions() }
+                Action::Reconnect {
+                    node,
+                    placed: model.view().resolved_subscriptions(),
+                }
             }
-            Self::Join { .. } => {
-                Action::Join(self.subscriptions_to_change(model.view())?, model.shared.conflict_policy)
-            }
+            Self::Join { .. } => Action::Join(
+                self.subscriptions_to_change(model.view())?,
+                model.shared.conflict_policy,
+            ),
             Self::Leave(_) => Action::Leave(self.subscriptions_to_change(model.view())?),
             Self::DisableOnError(on) => Action::DisableOnError(all_subscriptions(model.view())?, *on),
             Self::Ddl(text) => Action::Ddl {
@@ -118,12 +131,17 @@ impl CommandHandler for C {
                 placed: all_subscriptions(model.view())?,
                 lesson: model.shared.sql_rights(origin) != SqlRights::Superuser,
             },
-            Self::ConflictPolicy(policy) => {
-                Action::SetConflictPolicy { nodes: subscribed_primaries(model.view()), policy: *policy }
-            }
+            Self::ConflictPolicy(policy) => Action::SetConflictPolicy {
+                nodes: subscribed_primaries(model.view()),
+                policy: *policy,
+            },
             Self::Skip { from, to } => {
                 let (status, end) = blocked_subscription(model.view(), from, to)?;
-                Action::Skip { subscription: status.name(), node: status.subscriber.clone(), end }
+                Action::Skip {
+                    subscription: status.name(),
+                    node: status.subscriber.clone(),
+                    end,
+                }
             }
         }))
     }
@@ -132,21 +150,36 @@ impl CommandHandler for C {
         if let Self::ConflictPolicy(policy) = self {
             model.shared.conflict_policy = *policy;
         }
-        let missed = if let OpOutput::Reconnected { missed, .. } = ended.outcome { missed.as_slice() } else { &[] };
+        let missed = if let OpOutput::Reconnected { missed, .. } = ended.outcome {
+            missed.as_slice()
+        } else {
+            &[]
+        };
         if let Ok(mut placed) = self.subscriptions_to_change(model.view()) {
             placed.retain(|subscription| !missed.iter().any(|(name, _)| *name == subscription.plan.name()));
             let names: Vec<String> = placed.iter().map(|subscription| subscription.plan.name()).collect();
             model.shared.subscriptions.retain(|plan| !names.contains(&plan.name()));
             if let Self::Join { .. } = self {
-                model.shared.subscriptions.extend(placed.into_iter().map(|subscription| subscription.plan));
+                model
+                    .shared
+                    .subscriptions
+                    .extend(placed.into_iter().map(|subscription| subscription.plan));
             } else {
-                model.shared.subscription_status.retain(|status| !names.contains(&status.name()));
+                model
+                    .shared
+                    .subscription_status
+                    .retain(|status| !names.contains(&status.name()));
             }
         }
-        let OpOutput::Reconnected { moved: led, .. } = ended.outcome else { return Vec::new() };
+        let OpOutput::Reconnected { moved: led, .. } = ended.outcome else {
+            return Vec::new();
+        };
         for subscription in led {
-            if let Some(status) =
-                model.shared.subscription_status.iter_mut().find(|status| status.name() == subscription.plan.name())
+            if let Some(status) = model
+                .shared
+                .subscription_status
+                .iter_mut()
+                .find(|status| status.name() == subscription.plan.name())
             {
                 status.publisher.clone_from(&subscription.publisher);
                 status.subscriber.clone_from(&subscription.subscriber);
@@ -166,15 +199,30 @@ impl CommandHandler for C {
                 );
                 (Tone::Warn, text)
             }
-            (Self::Join { sides: [a, b], one_way, .. }, _) => {
-                let back = if *one_way { String::new() } else { format!(", and {a} what {b} writes") };
-                (Tone::Good, format!("{b} gets what {a} writes from now on{back}; existing rows are not copied"))
+            (
+                Self::Join {
+                    sides: [a, b], one_way, ..
+                },
+                _,
+            ) => {
+                let back = if *one_way {
+                    String::new()
+                } else {
+                    format!(", and {a} what {b} writes")
+                };
+                (
+                    Tone::Good,
+                    format!("{b} gets what {a} writes from now on{back}; existing rows are not copied"),
+                )
             }
             (Self::Leave(group), OpOutput::Reconnected { missed, .. }) if !missed.is_empty() => {
                 let each: Vec<&str> = missed.iter().map(|(_, why)| why.as_str()).collect();
                 (
                     Tone::Bad,
-                    format!("{group} has not left completely: {}. `leave {group}` tries again", each.join("; ")),
+                    format!(
+                        "{group} has not left completely: {}. `leave {group}` tries again",
+                        each.join("; ")
+                    ),
                 )
             }
             (Self::Leave(group), _) => (Tone::Warn, format!("{group} no longer publishes or subscribes")),
@@ -182,12 +230,19 @@ impl CommandHandler for C {
                 Self::ConflictPolicy(policy @ (ConflictPolicy::LastWriter | ConflictPolicy::FirstWriter)),
                 OpOutput::Unpublished(parts),
             ) => {
-                let (text, parts) = (describe_policy(*policy, subscribed_primaries(model).len()), parts.join(" and "));
-                (Tone::Warn, format!("{text}. A publication leaves out {parts}: there the copies can differ"))
+                let (text, parts) = (
+                    describe_policy(*policy, subscribed_primaries(model).len()),
+                    parts.join(" and "),
+                );
+                (
+                    Tone::Warn,
+                    format!("{text}. A publication leaves out {parts}: there the copies can differ"),
+                )
             }
-            (Self::ConflictPolicy(policy), _) => {
-                (Tone::Good, describe_policy(*policy, subscribed_primaries(model).len()).to_owned())
-            }
+            (Self::ConflictPolicy(policy), _) => (
+                Tone::Good,
+                describe_policy(*policy, subscribed_primaries(model).len()).to_owned(),
+            ),
             (Self::DisableOnError(true), _) => {
                 let text = "PostgreSQL now disables a subscription that can't apply a change. `resolve` or `skip` enables it again";
                 (Tone::Plain, text.to_owned())
@@ -197,13 +252,15 @@ impl CommandHandler for C {
                 "a subscription now retries a change that it can't apply. One that is disabled already stays disabled"
                     .to_owned(),
             ),
-            (Self::Ddl(_), OpOutput::SchemaChanged(change)) => {
-                (if change.is_clean() { Tone::Good } else { Tone::Warn }, change.describe())
-            }
+            (Self::Ddl(_), OpOutput::SchemaChanged(change)) => (
+                if change.is_clean() { Tone::Good } else { Tone::Warn },
+                change.describe(),
+            ),
             // Older recordings have no comparison.
-            (Self::Ddl(_), _) => {
-                (Tone::Good, "every group has the change. New tables and columns are replicated from now on".to_owned())
-            }
+            (Self::Ddl(_), _) => (
+                Tone::Good,
+                "every group has the change. New tables and columns are replicated from now on".to_owned(),
+            ),
             (Self::Reconnect, _) => (Tone::Plain, format!("{self}: done")),
         }
     }
@@ -212,12 +269,27 @@ impl CommandHandler for C {
 impl C {
     fn validate_join(&self, model: Model) -> ValidationResult {
         // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for ever.
-        if let Some(major @ ..16) = model.shared.postgres.split('.').next().and_then(|n| n.parse::<u32>().ok()) {
-            return Err(format!("groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"));
+        if let Some(major @ ..16) = model
+            .shared
+            .postgres
+            .split('.')
+            .next()
+            .and_then(|n| n.parse::<u32>().ok())
+        {
+            return Err(format!(
+                "groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"
+            ));
         }
-        for ResolvedSubscription { publisher: from, subscriber: to, .. } in self.subscriptions_to_change(model)? {
+        for ResolvedSubscription {
+            publisher: from,
+            subscriber: to,
+            ..
+        } in self.subscriptions_to_change(model)?
+        {
             if model.is_link_cut(&from, &to) {
-                return Err(format!("the link between {from} and {to} is cut: `heal {from} {to}` first"));
+                return Err(format!(
+                    "the link between {from} and {to} is cut: `heal {from} {to}` first"
+                ));
             }
         }
         Ok(())
@@ -225,10 +297,20 @@ impl C {
 
     /// For `join` and `leave`; an error for every other command.
     fn subscriptions_to_change(&self, model: Model) -> Result<Vec<ResolvedSubscription>, String> {
-        let has = |plan: &Subscription| model.shared.subscriptions.iter().any(|there| there.name() == plan.name());
+        let has = |plan: &Subscription| {
+            model
+                .shared
+                .subscriptions
+                .iter()
+                .any(|there| there.name() == plan.name())
+        };
         let plans: Vec<Subscription> = match self {
             Self::Join { sides: [a, b], .. } if a == b => return Err(format!("{a} can't join itself")),
-            Self::Join { sides: [a, b], one_way, forwards } => {
+            Self::Join {
+                sides: [a, b],
+                one_way,
+                forwards,
+            } => {
                 let plan = |from: &GroupName, to: &GroupName| Subscription {
                     from: from.clone(),
                     to: to.clone(),
@@ -254,20 +336,38 @@ impl C {
                 return Err(String::new());
             }
         };
-        plans.into_iter().map(|plan| resolve_subscription(model, plan)).collect()
+        plans
+            .into_iter()
+            .map(|plan| resolve_subscription(model, plan))
+            .collect()
     }
 }
 
 fn all_subscriptions(model: Model) -> Result<Vec<ResolvedSubscription>, String> {
-    let is_there =
-        |plan: &&Subscription| model.shared.subscription_status.iter().any(|status| status.name() == plan.name());
-    model.shared.subscriptions.iter().filter(is_there).map(|plan| resolve_subscription(model, plan.clone())).collect()
+    let is_there = |plan: &&Subscription| {
+        model
+            .shared
+            .subscription_status
+            .iter()
+            .any(|status| status.name() == plan.name())
+    };
+    model
+        .shared
+        .subscriptions
+        .iter()
+        .filter(is_there)
+        .map(|plan| resolve_subscription(model, plan.clone()))
+        .collect()
 }
 
 /// Between the servers that are primaries now.
 fn resolve_subscription(model: Model, plan: Subscription) -> Result<ResolvedSubscription, String> {
     let (publisher, subscriber) = (primary_of(model, &plan.from)?, primary_of(model, &plan.to)?);
-    Ok(ResolvedSubscription { plan, publisher, subscriber })
+    Ok(ResolvedSubscription {
+        plan,
+        publisher,
+        subscriber,
+    })
 }
 
 fn require_group(model: Model, group: &GroupName) -> ValidationResult {
@@ -275,7 +375,10 @@ fn require_group(model: Model, group: &GroupName) -> ValidationResult {
     match names.as_slice() {
         _ if model.shared.group_names.contains(group) => Ok(()),
         [] => Err("this lab has one group; `replab up --masters 2` opens one with two".to_owned()),
-        names => Err(format!("there is no group {group}; the groups are {}", names.join(", "))),
+        names => Err(format!(
+            "there is no group {group}; the groups are {}",
+            names.join(", ")
+        )),
     }
 }
 
@@ -299,18 +402,36 @@ fn require_healthy_subscriptions(model: Model) -> ValidationResult {
 
 fn primary_of(model: Model, group: &GroupName) -> Result<NodeName, String> {
     require_group(model, group)?;
-    model.shared.primaries.get(group).cloned().ok_or_else(|| format!("{group} has no primary"))
+    model
+        .shared
+        .primaries
+        .get(group)
+        .cloned()
+        .ok_or_else(|| format!("{group} has no primary"))
 }
 
 impl Model<'_> {
     /// The subscriptions from and to this group, between the servers that are primaries now.
     pub(in crate::model) fn resolved_subscriptions(self) -> Vec<ResolvedSubscription> {
-        let Some(own) = self.group_name.as_ref() else { return Vec::new() };
+        let Some(own) = self.group_name.as_ref() else {
+            return Vec::new();
+        };
         let subscription = |status: &SubscriptionStatus| {
-            let plan = self.shared.subscriptions.iter().find(|plan| plan.name() == status.name())?.clone();
-            let (publisher, subscriber) =
-                (self.shared.primaries.get(&plan.from)?.clone(), self.shared.primaries.get(&plan.to)?.clone());
-            Some(ResolvedSubscription { plan, publisher, subscriber })
+            let plan = self
+                .shared
+                .subscriptions
+                .iter()
+                .find(|plan| plan.name() == status.name())?
+                .clone();
+            let (publisher, subscriber) = (
+                self.shared.primaries.get(&plan.from)?.clone(),
+                self.shared.primaries.get(&plan.to)?.clone(),
+            );
+            Some(ResolvedSubscription {
+                plan,
+                publisher,
+                subscriber,
+            })
         };
         self.shared
             .subscription_status
@@ -327,13 +448,18 @@ fn blocked_subscription<'a>(
     from: &GroupName,
     to: &GroupName,
 ) -> Result<(&'a SubscriptionStatus, Lsn), String> {
-    let status = model.shared.subscription_status.iter().find(|status| status.from == *from && status.to == *to);
+    let status = model
+        .shared
+        .subscription_status
+        .iter()
+        .find(|status| status.from == *from && status.to == *to);
     let status = status.ok_or_else(|| format!("{to} does not subscribe to {from}"))?;
     match (status.state, status.stuck_at) {
         (SubscriptionState::Failing | SubscriptionState::Disabled, Some(end)) => Ok((status, end)),
-        (SubscriptionState::Failing | SubscriptionState::Disabled, None) => {
-            Err(format!("the log of {} does not show yet which transaction it can't apply", status.subscriber))
-        }
+        (SubscriptionState::Failing | SubscriptionState::Disabled, None) => Err(format!(
+            "the log of {} does not show yet which transaction it can't apply",
+            status.subscriber
+        )),
         _ => Err(format!("{to} applies what {from} writes: there is nothing to skip")),
     }
 }
@@ -341,9 +467,19 @@ fn blocked_subscription<'a>(
 /// The primaries of all groups that subscribe to others or are subscribed to.
 pub(super) fn subscribed_primaries(model: Model) -> Vec<NodeName> {
     let shares = |group: &GroupName| {
-        model.shared.subscription_status.iter().any(|status| [&status.from, &status.to].contains(&group))
+        model
+            .shared
+            .subscription_status
+            .iter()
+            .any(|status| [&status.from, &status.to].contains(&group))
     };
-    model.shared.primaries.iter().filter(|(group, _)| shares(group)).map(|(_, node)| node.clone()).collect()
+    model
+        .shared
+        .primaries
+        .iter()
+        .filter(|(group, _)| shares(group))
+        .map(|(_, node)| node.clone())
+        .collect()
 }
 
 fn describe_policy(policy: ConflictPolicy, servers: usize) -> &'static str {
@@ -369,7 +505,11 @@ fn describe_reconnect(model: Model, new_slots: &[GroupName], missed: &[(String, 
     let node = model.primary.as_ref().map_or("?", NodeName::as_str);
     let own = model.group_name.as_ref().map_or("the group", GroupName::as_str);
     if !missed.is_empty() {
-        let each = missed.iter().map(|(name, why)| format!("{name} ({why})")).collect::<Vec<_>>().join(", ");
+        let each = missed
+            .iter()
+            .map(|(name, why)| format!("{name} ({why})"))
+            .collect::<Vec<_>>()
+            .join(", ");
         let text = format!("not all subscriptions of {own} lead to {node}: {each}; `reconnect in {own}` tries again");
         return (Tone::Bad, text);
     }

@@ -30,7 +30,11 @@ impl TraceCommand {
     /// The transaction changes no table, so it only observes the lab.
     #[expect(clippy::unused_self, reason = "every family has this method")]
     pub(super) fn facts(self) -> CommandFacts {
-        CommandFacts { traces: true, read_only: true, ..CommandFacts::default() }
+        CommandFacts {
+            traces: true,
+            read_only: true,
+            ..CommandFacts::default()
+        }
     }
 }
 
@@ -42,7 +46,9 @@ impl CommandHandler for TraceCommand {
         let Some(server) = server else { return Ok(()) };
         let (name, end) = (&server.name, LinkEnd::Node(server.name.clone()));
         if server.is_standby() {
-            return Err(format!("the clients write to {name}, which is a standby; `target primary` first"));
+            return Err(format!(
+                "the clients write to {name}, which is a standby; `target primary` first"
+            ));
         }
         let faults = model.shared.links.faults_in_both_directions(&LinkEnd::Client, &end);
         if faults.iter().any(|direction| direction.cut || direction.refuse) {
@@ -58,22 +64,36 @@ impl CommandHandler for TraceCommand {
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let primary = model.write_target_name().ok_or("there is no primary")?.clone();
-        if let Some((id, _)) = model.shared.ops.iter().find(|(_, op)| matches!(op.command, Some(Command::Trace(_)))) {
+        if let Some((id, _)) = model
+            .shared
+            .ops
+            .iter()
+            .find(|(_, op)| matches!(op.command, Some(Command::Trace(_))))
+        {
             return Ok(Started::Merged(*id));
         }
         // A blocked commit keeps its server process even if its client leaves, so they must not pile up.
         let is_open = |trace: &&CommitTrace| trace.outcome == TraceOutcome::Waiting && trace.plan.primary == primary;
         if let Some(open) = model.shared.traces.last().filter(is_open) {
             let state = open.summary(model.shared.now);
-            return Ok(Started::Immediate(format!("trace: the last one is still open. {state}"), Vec::new()));
+            return Ok(Started::Immediate(
+                format!("trace: the last one is still open. {state}"),
+                Vec::new(),
+            ));
         }
         let standbys = standbys_below(model.view(), &primary, &primary);
-        Ok(Started::Work(Action::Trace(TracePlan { primary, level: model.writer.plan.level, standbys })))
+        Ok(Started::Work(Action::Trace(TracePlan {
+            primary,
+            level: model.writer.plan.level,
+            standbys,
+        })))
     }
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         let trace = model.shared.traces.iter().find(|trace| trace.op == ended.id);
-        trace.map_or((Tone::Plain, "trace: done".to_owned()), |trace| journal_message(model, trace))
+        trace.map_or((Tone::Plain, "trace: done".to_owned()), |trace| {
+            journal_message(model, trace)
+        })
     }
 }
 
@@ -86,7 +106,10 @@ fn standbys_below(model: Model, primary: &NodeName, upstream: &NodeName) -> Vec<
             node: node.name.clone(),
             upstream: upstream.clone(),
             application_name: node.application_name().to_owned(),
-            region: regions.region(&node.name).filter(|region| Some(*region) != regions.region(primary)).cloned(),
+            region: regions
+                .region(&node.name)
+                .filter(|region| Some(*region) != regions.region(primary))
+                .cloned(),
         });
         all.extend(standbys_below(model, primary, &node.name));
     }
@@ -94,8 +117,17 @@ fn standbys_below(model: Model, primary: &NodeName, upstream: &NodeName) -> Vec<
 }
 
 fn journal_message(model: Model, trace: &CommitTrace) -> (Tone, String) {
-    let missing = if trace.clock == TraceClock::ClientRelay { trace.clock.description() } else { "" };
-    (trace.tone(), format!("trace: {} {missing}", trace.summary(model.shared.now)).trim_end().to_owned())
+    let missing = if trace.clock == TraceClock::ClientRelay {
+        trace.clock.description()
+    } else {
+        ""
+    };
+    (
+        trace.tone(),
+        format!("trace: {} {missing}", trace.summary(model.shared.now))
+            .trim_end()
+            .to_owned(),
+    )
 }
 
 /// Keeps the latest state of a trace. If its commit ends after its operation, the journal reports that.
@@ -114,7 +146,10 @@ pub fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
         return;
     }
     let traces = &mut model.shared.traces;
-    for earlier in traces.iter_mut().filter(|earlier| earlier.outcome == TraceOutcome::Waiting) {
+    for earlier in traces
+        .iter_mut()
+        .filter(|earlier| earlier.outcome == TraceOutcome::Waiting)
+    {
         earlier.elapsed_us = earlier.wait_us(now);
         earlier.outcome = TraceOutcome::Unknown("the client left for the next trace".to_owned());
     }

@@ -36,7 +36,12 @@ spellings! {
 impl WatchCommand {
     #[expect(clippy::unused_self, reason = "every family has this method")]
     pub(super) fn facts(&self) -> CommandFacts {
-        CommandFacts { changes_watch: true, read_only: true, scope: CommandScope::Lab, ..CommandFacts::default() }
+        CommandFacts {
+            changes_watch: true,
+            read_only: true,
+            scope: CommandScope::Lab,
+            ..CommandFacts::default()
+        }
     }
 }
 
@@ -62,12 +67,18 @@ impl CommandHandler for WatchCommand {
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
-        let (Self::Query(query), OpOutput::Watched(answers)) = (self, ended.outcome) else { return Vec::new() };
+        let (Self::Query(query), OpOutput::Watched(answers)) = (self, ended.outcome) else {
+            return Vec::new();
+        };
         // A later `watch` has finished first.
         if model.shared.watch.as_ref().is_some_and(|watch| watch.id > ended.id) {
             return Vec::new();
         }
-        let mut watch = Watch { id: ended.id, query: query.clone(), servers: BTreeMap::new() };
+        let mut watch = Watch {
+            id: ended.id,
+            query: query.clone(),
+            servers: BTreeMap::new(),
+        };
         watch.record(model.shared.now, answers.clone());
         model.shared.watch = Some(watch);
         vec![Effect::Watch(Some((ended.id, query.clone())))]
@@ -75,11 +86,17 @@ impl CommandHandler for WatchCommand {
 
     fn describe_completion(&self, model: Model, _: &Completed<'_>) -> (Tone, String) {
         let servers = model.shared.watch.iter().flat_map(|watch| &watch.servers);
-        let unread: Vec<_> = servers.filter(|(_, read)| read.results.is_empty()).map(|(name, _)| name).collect();
+        let unread: Vec<_> = servers
+            .filter(|(_, read)| read.results.is_empty())
+            .map(|(name, _)| name)
+            .collect();
         if unread.is_empty() {
             (Tone::Plain, "watching the query on every server".to_owned())
         } else {
-            (Tone::Warn, format!("watching the query; no result from {} so far", joined(unread, ", ")))
+            (
+                Tone::Warn,
+                format!("watching the query; no result from {} so far", joined(unread, ", ")),
+            )
         }
     }
 }

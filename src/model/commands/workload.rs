@@ -71,7 +71,11 @@ spellings! {
 
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
-        let (Self::Target(Some(node)) | Self::Readers(Some(ReaderPlan { route: ReadRoute::Node(node), .. }))) = self
+        let (Self::Target(Some(node))
+        | Self::Readers(Some(ReaderPlan {
+            route: ReadRoute::Node(node),
+            ..
+        }))) = self
         else {
             return CommandFacts::default();
         };
@@ -81,13 +85,20 @@ impl C {
 
 impl CommandHandler for C {
     fn validate(&self, model: Model) -> ValidationResult {
-        if let Self::Readers(Some(ReaderPlan { region: Some(region), .. })) = self {
+        if let Self::Readers(Some(ReaderPlan {
+            region: Some(region), ..
+        })) = self
+        {
             region::require_region(model, region)?;
         }
         if let Self::Target(Some(node)) = self {
             require_member(model, node)?;
         }
-        if let Self::Write(_) = self { require_disk_space(model) } else { require_nodes(model, &self.facts().names) }
+        if let Self::Write(_) = self {
+            require_disk_space(model)
+        } else {
+            require_nodes(model, &self.facts().names)
+        }
     }
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
@@ -107,7 +118,10 @@ impl CommandHandler for C {
                 return Ok(Started::Immediate(describe_command(model.view(), self), Vec::new()));
             }
             Self::Write(n) => {
-                return Ok(Started::Immediate(describe_command(model.view(), self), vec![Effect::Burst(*n)]));
+                return Ok(Started::Immediate(
+                    describe_command(model.view(), self),
+                    vec![Effect::Burst(*n)],
+                ));
             }
             Self::Target(node) => {
                 model.group.writer.follows = node.is_none();
@@ -115,12 +129,17 @@ impl CommandHandler for C {
                 model.leave_waiting_behind(served.as_ref());
             }
         }
-        Ok(Started::Immediate(describe_command(model.view(), self), vec![Effect::Writer(model.writer.plan.clone())]))
+        Ok(Started::Immediate(
+            describe_command(model.view(), self),
+            vec![Effect::Writer(model.writer.plan.clone())],
+        ))
     }
 }
 
 fn require_disk_space(model: Model) -> ValidationResult {
-    let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) else { return Ok(()) };
+    let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) else {
+        return Ok(());
+    };
     Err(format!(
         "the disk of the nodes' data has only {} free, and the floor is {}: free some disk space, or restart with a lower `--disk-floor`",
         format_bytes(free),
@@ -139,9 +158,19 @@ fn describe_command(model: Model, command: &C) -> String {
         C::Clients(_) | C::Rate(_) => format!("{command}: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
         C::Pause => "pause: the writer is paused; writes in flight still finish".to_owned(),
         C::Resume => format!("resume: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
-        C::Write(_) if !plan.target.as_ref().and_then(|n| model.node(n)).is_some_and(Node::is_responding) => {
+        C::Write(_)
+            if !plan
+                .target
+                .as_ref()
+                .and_then(|n| model.node(n))
+                .is_some_and(Node::is_responding) =>
+        {
             let target = plan.target.as_ref().map_or("the primary", NodeName::as_str);
-            let or_who = if model.writer.follows { " or another primary" } else { "" };
+            let or_who = if model.writer.follows {
+                " or another primary"
+            } else {
+                ""
+            };
             format!("{command}: {target} does not answer; the writes wait until {target}{or_who} takes them")
         }
         C::Write(_) => command.to_string(),
@@ -169,6 +198,9 @@ fn describe_readers(plan: &ReaderPlan) -> String {
         ReadRoute::Node(name) => format!("from {name}"),
     };
     let verb = if plan.clients == 1 { "reads" } else { "read" };
-    let clients = plan.region.as_ref().map_or(clients.clone(), |region| format!("{clients} in {region}"));
+    let clients = plan
+        .region
+        .as_ref()
+        .map_or(clients.clone(), |region| format!("{clients} in {region}"));
     format!("{clients} {verb} {how}; the counts start at 0")
 }

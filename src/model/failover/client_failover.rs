@@ -26,15 +26,31 @@ pub fn update_client_destinations(lab: &mut Lab) -> Vec<Effect> {
         let guests = clients_failed_over_to(lab, lab.group_at(number));
         has_changed |= std::mem::replace(&mut lab.groups[number].writer.guests, guests) != guests;
     }
-    lab.for_each_group(|group| if has_changed { vec![Effect::Writer(group.writer.plan.clone())] } else { Vec::new() })
+    lab.for_each_group(|group| {
+        if has_changed {
+            vec![Effect::Writer(group.writer.plan.clone())]
+        } else {
+            Vec::new()
+        }
+    })
 }
 
 fn clients_failed_over_to(lab: &Lab, host: Model) -> Option<GuestClients> {
-    let guests = lab.iter().filter(|guest| guest.writer.away.is_some() && guest.writer.away == host.group_name);
-    let plans = guests.map(|guest| &guest.group.writer.plan).filter(|plan| !plan.paused && plan.clients > 0);
+    let guests = lab
+        .iter()
+        .filter(|guest| guest.writer.away.is_some() && guest.writer.away == host.group_name);
+    let plans = guests
+        .map(|guest| &guest.group.writer.plan)
+        .filter(|plan| !plan.paused && plan.clients > 0);
     plans
-        .map(|plan| GuestClients { clients: plan.clients, rate: plan.rate })
-        .reduce(|a, b| GuestClients { clients: a.clients + b.clients, rate: add_rates(a.rate, b.rate) })
+        .map(|plan| GuestClients {
+            clients: plan.clients,
+            rate: plan.rate,
+        })
+        .reduce(|a, b| GuestClients {
+            clients: a.clients + b.clients,
+            rate: add_rates(a.rate, b.rate),
+        })
 }
 
 fn add_rates(a: Rate, b: Rate) -> Rate {
@@ -50,9 +66,10 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
     }
     let clients = count_with_noun(group.writer.plan.clients.into(), "client");
     let (tone, text) = match &to {
-        Some(host) => {
-            (Tone::Warn, format!("this group has no running server. The writes of {clients} now go to {host}"))
-        }
+        Some(host) => (
+            Tone::Warn,
+            format!("this group has no running server. The writes of {clients} now go to {host}"),
+        ),
         None if takes_writes(group.view()) => {
             (Tone::Good, format!("the primary accepts the writes of {clients} again"))
         }
@@ -65,7 +82,10 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
 /// The group to which the clients of this one go; None if they have a server of their own, or may soon have one.
 fn find_fallback_group(lab: &Lab, group: Model) -> Option<GroupName> {
     let node = group.primary_node().filter(|_| group.writer.follows)?;
-    let is_open = |to: &GroupName| lab.group_index_by_name(to).is_some_and(|host| takes_writes(lab.group_at(host)));
+    let is_open = |to: &GroupName| {
+        lab.group_index_by_name(to)
+            .is_some_and(|host| takes_writes(lab.group_at(host)))
+    };
     if takes_writes(group) {
         return None;
     }
@@ -78,7 +98,9 @@ fn find_fallback_group(lab: &Lab, group: Model) -> Option<GroupName> {
     }
     let (own, all) = (group.group_name.as_ref()?, &lab.shared.subscription_status);
     let sends_back = |host: &GroupName| all.iter().any(|back| back.from == *host && back.to == *own);
-    let hosts = all.iter().filter(|out| out.from == *own && sends_back(&out.to) && is_open(&out.to));
+    let hosts = all
+        .iter()
+        .filter(|out| out.from == *own && sends_back(&out.to) && is_open(&out.to));
     let nearest = hosts.min_by_key(|out| lab.shared.regions.node_round_trip_us(&node.name, &out.subscriber))?;
     Some(nearest.to.clone())
 }

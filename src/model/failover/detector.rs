@@ -30,7 +30,11 @@ pub struct AutoFailover {
 
 impl Default for AutoFailover {
     fn default() -> Self {
-        Self { timeout_ms: TIMEOUT_MS, fence: true, allow_loss: false }
+        Self {
+            timeout_ms: TIMEOUT_MS,
+            fence: true,
+            allow_loss: false,
+        }
     }
 }
 
@@ -161,7 +165,11 @@ impl Detector {
                 let moved = *wal > view.wal;
                 view.wal = *wal;
                 let fed = *role == Role::Primary || moved || (*streams && *wal >= head);
-                view.caught_up_at = if fed { Some(now) } else { view.caught_up_at.or(Some(now)) };
+                view.caught_up_at = if fed {
+                    Some(now)
+                } else {
+                    view.caught_up_at.or(Some(now))
+                };
                 view.is_lagging = !fed;
             }
         }
@@ -191,7 +199,9 @@ impl Detector {
             return Some(FailoverCause::Silent);
         }
         let starved = self.all_stalled_since(now, standbys);
-        starved.is_some_and(|fed| now.ms_since(fed) >= timeout).then_some(FailoverCause::CutOff)
+        starved
+            .is_some_and(|fed| now.ms_since(fed) >= timeout)
+            .then_some(FailoverCause::CutOff)
     }
 
     /// When the last of the standbys got WAL, if all of them answer and none gets any now.
@@ -202,7 +212,12 @@ impl Detector {
             let answers = view.good.is_some_and(|good| now.ms_since(good) < timeout) && view.refused.is_none();
             view.caught_up_at.filter(|_| answers && view.is_lagging)
         };
-        standbys.iter().map(lost).collect::<Option<Vec<Stamp>>>()?.into_iter().max()
+        standbys
+            .iter()
+            .map(lost)
+            .collect::<Option<Vec<Stamp>>>()?
+            .into_iter()
+            .max()
     }
 
     /// When a node last answered a probe.
@@ -212,7 +227,9 @@ impl Detector {
 
     /// Whether a standby answered its last probe and lacked no WAL.
     pub fn is_caught_up(&self, standby: &NodeName) -> bool {
-        self.views.get(standby).is_some_and(|v| v.good.is_some() && v.refused.is_none() && !v.is_lagging)
+        self.views
+            .get(standby)
+            .is_some_and(|v| v.good.is_some() && v.refused.is_none() && !v.is_lagging)
     }
 
     /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its standbys) has missed some probes.
@@ -227,8 +244,10 @@ impl Detector {
         let good = self.last_answered_at(primary)?;
         let silent_ms = |since: Option<Stamp>| since.map(|at| now.ms_since(at)).filter(|ms| *ms > grace_ms);
         let left = |(cause, since)| Some((cause, auto.timeout_ms.saturating_sub(silent_ms(since)?)));
-        let causes =
-            [(FailoverCause::Silent, Some(good)), (FailoverCause::CutOff, self.all_stalled_since(now, standbys))];
+        let causes = [
+            (FailoverCause::Silent, Some(good)),
+            (FailoverCause::CutOff, self.all_stalled_since(now, standbys)),
+        ];
         causes.into_iter().filter_map(left).min_by_key(|(_, ms)| *ms)
     }
 }
@@ -244,8 +263,14 @@ mod tests {
     /// Runs a probe sequence for p, s1 and s2, one character per 50 ms ('.': LSN advances; '=': same LSN; ' ': no answer;
     /// 'x': refused; 'f': too many clients). Returns when and why the detector fires, with a timeout of 500 ms.
     fn run_probes(p: &str, s1: &str, s2: &str) -> Option<(u64, FailoverCause)> {
-        let auto = Some(AutoFailover { timeout_ms: 500, ..AutoFailover::default() });
-        let mut detector = Detector { auto, ..Detector::default() };
+        let auto = Some(AutoFailover {
+            timeout_ms: 500,
+            ..AutoFailover::default()
+        });
+        let mut detector = Detector {
+            auto,
+            ..Detector::default()
+        };
         let (primary, standbys) = (name("p"), [name("s1"), name("s2")]);
         let mut wal = [0; 3];
         for step in 0..p.len() {
@@ -254,7 +279,11 @@ mod tests {
                 let role = if i == 0 { Role::Primary } else { Role::Standby };
                 let mut answered = |step| {
                     wal[i] += step;
-                    Probe::Answered { role, wal: Lsn(wal[i]), streams: true }
+                    Probe::Answered {
+                        role,
+                        wal: Lsn(wal[i]),
+                        streams: true,
+                    }
                 };
                 let probe = match line.as_bytes()[step] {
                     b'.' => answered(1),
@@ -286,7 +315,12 @@ mod tests {
             // Full all the time, also from the first probe on; then it dies.
             ("....ffffffffffffffffff", fine, fine, None),
             ("ffffffffffffffffffffff", fine, fine, None),
-            ("ffffffffffffffffxxxxxx", fine, fine, Some((800, FailoverCause::Refused))),
+            (
+                "ffffffffffffffffxxxxxx",
+                fine,
+                fine,
+                Some((800, FailoverCause::Refused)),
+            ),
             // Full standbys say nothing of the primary.
             (fine, "....ffffffffffffffffff", "....==================", None),
             // Silence that ends in time.
@@ -294,7 +328,12 @@ mod tests {
             // One that was never there can't have died.
             ("xxxxxxxxxxxxxxxxxxxxxx", fine, fine, None),
             // Cut off: it keeps writing, and both standbys get nothing more.
-            (fine, "....==================", "....==================", Some((650, FailoverCause::CutOff))),
+            (
+                fine,
+                "....==================",
+                "....==================",
+                Some((650, FailoverCause::CutOff)),
+            ),
             // One of them still follows, or can't say: then it isn't cut off.
             (fine, "....==================", fine, None),
             (fine, "....==================", gone, None),
@@ -308,33 +347,56 @@ mod tests {
     #[test]
     fn own_stall_does_not_trigger_failover() {
         let auto = Some(AutoFailover::default());
-        let mut detector = Detector { auto, ..Detector::default() };
+        let mut detector = Detector {
+            auto,
+            ..Detector::default()
+        };
         let p = name("p");
-        let good = Probe::Answered { role: Role::Primary, wal: Lsn(1), streams: false };
+        let good = Probe::Answered {
+            role: Role::Primary,
+            wal: Lsn(1),
+            streams: false,
+        };
         detector.record_probe_is_newly_full(Stamp(0), &p, &good, Some(&p));
         assert_eq!(detector.detect_primary_failure(Stamp(0), &p, &[]), None);
         let late = Stamp::default().plus_ms(20_000);
-        assert_eq!(detector.detect_primary_failure(late, &p, &[]), None, "20 s without an evaluation");
+        assert_eq!(
+            detector.detect_primary_failure(late, &p, &[]),
+            None,
+            "20 s without an evaluation"
+        );
         for step in 1..=60 {
             let cause = detector.detect_primary_failure(late.plus_ms(step * 50), &p, &[]);
             assert_eq!(cause, (step == 60).then_some(FailoverCause::Silent), "{step}");
         }
-        assert_eq!(detector.time_to_detection(late.plus_ms(1_000), &p, &[]), Some((FailoverCause::Silent, 2_000)));
+        assert_eq!(
+            detector.time_to_detection(late.plus_ms(1_000), &p, &[]),
+            Some((FailoverCause::Silent, 2_000))
+        );
     }
 
     /// p keeps writing while s1, then s2, stop receiving WAL: the countdown must match the actual detection.
     #[test]
     fn cut_off_countdown_matches_detection() {
-        let mut detector = Detector { auto: Some(AutoFailover::default()), ..Detector::default() };
+        let mut detector = Detector {
+            auto: Some(AutoFailover::default()),
+            ..Detector::default()
+        };
         let (p, standbys) = (name("p"), [name("s1"), name("s2")]);
         let heard = |detector: &mut Detector, now, s2| {
-            for (node, wal, role) in
-                [("p", u64::MAX, Role::Primary), ("s1", 1, Role::Standby), ("s2", s2, Role::Standby)]
-            {
+            for (node, wal, role) in [
+                ("p", u64::MAX, Role::Primary),
+                ("s1", 1, Role::Standby),
+                ("s2", s2, Role::Standby),
+            ] {
                 detector.record_probe_is_newly_full(
                     now,
                     &name(node),
-                    &Probe::Answered { role, wal: Lsn(wal), streams: true },
+                    &Probe::Answered {
+                        role,
+                        wal: Lsn(wal),
+                        streams: true,
+                    },
                     Some(&p),
                 );
             }

@@ -39,7 +39,12 @@ fn cut_from_clients_and_standbys(model: Model) -> (bool, bool) {
     };
     let here = LinkEnd::from(primary.clone());
     let broken = |end: &LinkEnd| {
-        model.shared.links.faults_in_both_directions(&here, end).iter().any(|lane| lane.cut || lane.refuse)
+        model
+            .shared
+            .links
+            .faults_in_both_directions(&here, end)
+            .iter()
+            .any(|lane| lane.cut || lane.refuse)
     };
     let standbys = model.standbys_able_to_stream(primary);
     let all = !standbys.is_empty() && standbys.into_iter().all(|n| broken(&LinkEnd::from(n)));
@@ -51,7 +56,11 @@ fn forget_past_faults(model: &mut ModelMut) {
     let mut at = std::mem::take(&mut model.fault_at);
     at.retain(|name, _| {
         let runs = model.node(name).is_none_or(Node::is_running);
-        !runs || model.view().active_commands().any(|command| command.facts().node_taken_down() == Some(name))
+        !runs
+            || model
+                .view()
+                .active_commands()
+                .any(|command| command.facts().node_taken_down() == Some(name))
     });
     model.fault_at = at;
 }
@@ -73,7 +82,13 @@ impl Group {
     pub(in crate::model) fn fault_start(&self, cause: FailoverCause) -> Option<Stamp> {
         let primary = self.primary_node()?;
         let BrokenLinks { clients, standbys } = self.broken_links;
-        let out_of_service = self.fault_at.get(&primary.name).copied().into_iter().chain(clients).min();
+        let out_of_service = self
+            .fault_at
+            .get(&primary.name)
+            .copied()
+            .into_iter()
+            .chain(clients)
+            .min();
         match cause {
             FailoverCause::Refused | FailoverCause::Silent => out_of_service,
             FailoverCause::CutOff => standbys,

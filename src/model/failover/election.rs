@@ -63,14 +63,28 @@ impl Election<'_> {
         }
         let Some(best) = self.most_advanced_standby() else {
             let missing_standbys = self.standbys.iter().map(ToString::to_string).collect();
-            return ElectionResult::Wait { have: 0, need: self.required_answer_count().max(1), missing_standbys };
+            return ElectionResult::Wait {
+                have: 0,
+                need: self.required_answer_count().max(1),
+                missing_standbys,
+            };
         };
         let (have, need) = (self.count_sync_standby_answers(), self.required_answer_count());
         if have < need && !allow_loss {
-            let missing = self.sync_standby_names().into_iter().filter(|name| !self.has_answered(name));
-            return ElectionResult::Wait { have, need, missing_standbys: missing.map(str::to_owned).collect() };
+            let missing = self
+                .sync_standby_names()
+                .into_iter()
+                .filter(|name| !self.has_answered(name));
+            return ElectionResult::Wait {
+                have,
+                need,
+                missing_standbys: missing.map(str::to_owned).collect(),
+            };
         }
-        ElectionResult::Elected { loss_risk: self.data_loss_risk_reason(best), node: best.clone() }
+        ElectionResult::Elected {
+            loss_risk: self.data_loss_risk_reason(best),
+            node: best.clone(),
+        }
     }
 
     /// Why `chosen` may lack writes under a durability guarantee; None if it surely has them all.
@@ -81,7 +95,11 @@ impl Election<'_> {
         if !rule.is_on() {
             return None;
         }
-        let own = self.answers.iter().find(|a| a.node == *chosen).map(|a| (a.timeline, a.wal));
+        let own = self
+            .answers
+            .iter()
+            .find(|a| a.node == *chosen)
+            .map(|a| (a.timeline, a.wal));
         if let Some(ahead) = self.answers.iter().find(|a| Some((a.timeline, a.wal)) > own) {
             return Some(format!("{} is ahead of {chosen}", ahead.node));
         }
@@ -95,7 +113,15 @@ impl Election<'_> {
         let is_listed = |a: &PollAnswer| self.rule.is_some_and(|rule| rule.matches_standby(a.node.as_str()));
         self.answers
             .iter()
-            .max_by_key(|a| (a.timeline, a.wal, !self.delayed.contains(&a.node), is_listed(a), order(a)))
+            .max_by_key(|a| {
+                (
+                    a.timeline,
+                    a.wal,
+                    !self.delayed.contains(&a.node),
+                    is_listed(a),
+                    order(a),
+                )
+            })
             .map(|a| &a.node)
     }
 
@@ -124,13 +150,19 @@ impl Election<'_> {
     }
 
     fn count_sync_standby_answers(&self) -> usize {
-        self.sync_standby_names().into_iter().filter(|n| self.has_answered(n)).count()
+        self.sync_standby_names()
+            .into_iter()
+            .filter(|n| self.has_answered(n))
+            .count()
     }
 }
 
 /// "only 1 of the 2 required standbys answered"
 pub fn describe_missing_quorum(have: usize, need: usize) -> String {
-    format!("only {have} of the {need} required {} answered", pluralize(need as u64, "standby"))
+    format!(
+        "only {have} of the {need} required {} answered",
+        pluralize(need as u64, "standby")
+    )
 }
 
 #[cfg(test)]
@@ -143,21 +175,38 @@ mod tests {
     }
 
     fn answer(n: usize, wal: u64) -> PollAnswer {
-        PollAnswer { node: name(n), timeline: 1, wal: Lsn(wal) }
+        PollAnswer {
+            node: name(n),
+            timeline: 1,
+            wal: Lsn(wal),
+        }
     }
 
     fn elect(rule: &str, standbys: usize, answers: &[(usize, u64)], allow_loss: bool) -> ElectionResult {
         let rule: SyncRule = rule.parse().unwrap();
         let standbys: Vec<NodeName> = (1..=standbys).map(name).collect();
         let answers: Vec<PollAnswer> = answers.iter().map(|(n, wal)| answer(*n, *wal)).collect();
-        Election { rule: Some(&rule), standbys: &standbys, answers: &answers, delayed: &[] }.elect(allow_loss)
+        Election {
+            rule: Some(&rule),
+            standbys: &standbys,
+            answers: &answers,
+            delayed: &[],
+        }
+        .elect(allow_loss)
     }
 
     fn shown(choice: &ElectionResult) -> String {
         match choice {
             ElectionResult::Elected { node, loss_risk: None } => node.to_string(),
-            ElectionResult::Elected { node, loss_risk: Some(why) } => format!("{node}, but {why}"),
-            ElectionResult::Wait { have, need, missing_standbys } => {
+            ElectionResult::Elected {
+                node,
+                loss_risk: Some(why),
+            } => format!("{node}, but {why}"),
+            ElectionResult::Wait {
+                have,
+                need,
+                missing_standbys,
+            } => {
                 format!("{have} of {need}, waits for {}", missing_standbys.join(" "))
             }
             ElectionResult::NoStandby => "no standby".to_owned(),
@@ -175,7 +224,12 @@ mod tests {
             ("first 1 (s1)", &[(1, 5)], false, "s1"),
             ("first 1 (s1)", &[(1, 5), (2, 9)], false, "s2"),
             ("first 1 (s1)", &[(2, 9)], false, "0 of 1, waits for s1"),
-            ("first 1 (s1)", &[(2, 9)], true, "s2, but only 0 of the 1 required standby answered"),
+            (
+                "first 1 (s1)",
+                &[(2, 9)],
+                true,
+                "s2, but only 0 of the 1 required standby answered",
+            ),
             ("any 1 (s1, s2)", &[(2, 9)], false, "1 of 2, waits for s1"),
             ("any 2 (s1, s2, s3)", &[(2, 9), (3, 4)], false, "s2"),
             ("any 2 (s1, s2, s3)", &[(3, 4)], false, "1 of 2, waits for s1 s2"),
@@ -194,7 +248,15 @@ mod tests {
         let rule: SyncRule = "any 1 (p, s1, s2)".parse().unwrap();
         let (rule, standbys) = (rule.effective_on("p"), [name(1), name(2)]);
         let election = |answers: &[PollAnswer]| {
-            shown(&Election { rule: Some(&rule), standbys: &standbys, answers, delayed: &[] }.elect(false))
+            shown(
+                &Election {
+                    rule: Some(&rule),
+                    standbys: &standbys,
+                    answers,
+                    delayed: &[],
+                }
+                .elect(false),
+            )
         };
         assert_eq!(election(&[answer(1, 3), answer(2, 9)]), "s2");
         assert_eq!(election(&[answer(2, 9)]), "1 of 2, waits for s1");
@@ -203,8 +265,19 @@ mod tests {
     #[test]
     fn later_timeline_wins_regardless_of_lsn() {
         let rule = SyncRule::Off;
-        let answers = [answer(1, 99), PollAnswer { timeline: 2, ..answer(2, 5) }];
-        let election = Election { rule: Some(&rule), standbys: &[name(1), name(2)], answers: &answers, delayed: &[] };
+        let answers = [
+            answer(1, 99),
+            PollAnswer {
+                timeline: 2,
+                ..answer(2, 5)
+            },
+        ];
+        let election = Election {
+            rule: Some(&rule),
+            standbys: &[name(1), name(2)],
+            answers: &answers,
+            delayed: &[],
+        };
         assert_eq!(shown(&election.elect(false)), "s2");
         let election = Election { rule: None, ..election };
         assert!(shown(&election.elect(false)).contains("doesn't understand"));

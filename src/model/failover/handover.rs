@@ -142,10 +142,16 @@ impl Handover {
     /// The timings as a sentence, once there is a first write and all standbys follow.
     pub fn timing_summary(&self) -> Option<String> {
         let split = self.phase_times();
-        let (old, new) = (self.old.as_ref().map_or("no node", NodeName::as_str), self.new.as_ref()?);
+        let (old, new) = (
+            self.old.as_ref().map_or("no node", NodeName::as_str),
+            self.new.as_ref()?,
+        );
         let parts = [split.detection_ms, split.election_ms, split.promotion_ms];
-        let parts =
-            self.phase_names().into_iter().zip(parts).filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
+        let parts = self
+            .phase_names()
+            .into_iter()
+            .zip(parts)
+            .filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
         let from = match (self.kind, self.exact) {
             (HandoverKind::Switchover, _) => "from the request",
             (_, true) => "from the fault",

@@ -12,7 +12,11 @@ pub fn record_unrepointed_standbys(
     new: &NodeName,
     missed: &[(NodeName, String)],
 ) {
-    let behind: Vec<NodeName> = model.standbys_of(old).map(|n| n.name.clone()).filter(|n| n != new).collect();
+    let behind: Vec<NodeName> = model
+        .standbys_of(old)
+        .map(|n| n.name.clone())
+        .filter(|n| n != new)
+        .collect();
     for name in behind {
         let why = match (missed.iter().find(|(n, _)| *n == name), model.node(&name)) {
             (Some((_, why)), _) => why.as_str(),
@@ -20,7 +24,11 @@ pub fn record_unrepointed_standbys(
             (None, Some(node)) if node.is_down() => "it is down",
             (None, _) => "it didn't answer",
         };
-        if model.node(&name).and_then(Node::source).is_some_and(|source| source.peer.node.as_ref() == Some(new)) {
+        if model
+            .node(&name)
+            .and_then(Node::source)
+            .is_some_and(|source| source.peer.node.as_ref() == Some(new))
+        {
             let text = format!("{name} is repointed to {new}, but doesn't stream yet: {why}");
             model.log(Actor::Lab, Tone::Warn, text);
             roles::set_upstream(model, &name, Some(new));
@@ -38,7 +46,11 @@ pub fn repoint_returned_standbys(model: &mut ModelMut) -> Vec<Command> {
         return Vec::new();
     }
     let moving = model.view().active_commands().any(moves_primary);
-    let Some(primary) = model.primary_node().filter(|n| n.is_responding() && !moving).map(|n| n.name.clone()) else {
+    let Some(primary) = model
+        .primary_node()
+        .filter(|n| n.is_responding() && !moving)
+        .map(|n| n.name.clone())
+    else {
         return Vec::new();
     };
     let mut commands = Vec::new();
@@ -53,7 +65,13 @@ pub fn repoint_returned_standbys(model: &mut ModelMut) -> Vec<Command> {
                 "{name} is back and still follows {old}, which is no longer the primary: repointing it to {primary}"
             );
             model.log(Actor::Lab, Tone::Plain, text);
-            commands.push(MemberCommand::Follow { standby: name, upstream: primary.clone() }.into());
+            commands.push(
+                MemberCommand::Follow {
+                    standby: name,
+                    upstream: primary.clone(),
+                }
+                .into(),
+            );
         }
     }
     commands
@@ -72,5 +90,7 @@ fn has_answered_since_restart(model: Model, node: &Node) -> bool {
 fn moves_primary(command: &Command) -> bool {
     let facts = command.facts();
     facts.primary_effect != PrimaryEffect::Unchanged
-        && !facts.process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Starts)
+        && !facts
+            .process_effect
+            .is_some_and(|(fate, _)| fate == ProcessEffect::Starts)
 }

@@ -52,7 +52,10 @@ impl HistoryPair {
     /// Where they diverge, if the servers report these timelines; an error if that
     /// isn't known, or if equal numbers hide it from streaming and `pg_rewind`.
     pub fn divergence(&self, node_timeline: u32, source_timeline: u32) -> Result<Divergence, String> {
-        let pair = Self { node: self.history_up_to(node_timeline).to_vec(), ..self.clone() };
+        let pair = Self {
+            node: self.history_up_to(node_timeline).to_vec(),
+            ..self.clone()
+        };
         require_history_ends_at(&pair.node, node_timeline)?;
         require_history_ends_at(&pair.source, source_timeline)?;
         if let Some(why) = pair.describe_timeline_id_clash() {
@@ -77,16 +80,30 @@ impl HistoryPair {
     pub fn describe_timeline_id_clash(&self) -> Option<String> {
         let own = self.node.iter().skip(self.common_prefix_len());
         let twin = |history_entry: &HistoryEntry| self.source.iter().find(|s| s.id == history_entry.id);
-        let (own, other) = own.rev().find_map(|history_entry| Some((history_entry, twin(history_entry)?)))?;
+        let (own, other) = own
+            .rev()
+            .find_map(|history_entry| Some((history_entry, twin(history_entry)?)))?;
         // One node may have begun both.
         let later = |history_entry: &HistoryEntry, than: &HistoryEntry| {
-            if history_entry.by == than.by && history_entry.index > than.index { " begun later" } else { "" }
+            if history_entry.by == than.by && history_entry.index > than.index {
+                " begun later"
+            } else {
+                ""
+            }
         };
-        Some(format!("{own}{} and {other}{} are two histories with one number", later(own, other), later(other, own)))
+        Some(format!(
+            "{own}{} and {other}{} are two histories with one number",
+            later(own, other),
+            later(other, own)
+        ))
     }
 
     fn common_prefix_len(&self) -> usize {
-        self.node.iter().zip(&self.source).take_while(|(a, b)| a.index == b.index).count()
+        self.node
+            .iter()
+            .zip(&self.source)
+            .take_while(|(a, b)| a.index == b.index)
+            .count()
     }
 
     /// "timeline 2 of s1", or "timeline 2" if neither history has it.
@@ -101,7 +118,9 @@ impl HistoryPair {
 fn require_history_ends_at(history: &[HistoryEntry], timeline: u32) -> Result<(), String> {
     match history.last() {
         Some(history_entry) if history_entry.id == timeline => Ok(()),
-        _ => Err(format!("the lab did not see which node created timeline {timeline}, so histories can't be compared")),
+        _ => Err(format!(
+            "the lab did not see which node created timeline {timeline}, so histories can't be compared"
+        )),
     }
 }
 
@@ -111,14 +130,24 @@ impl Group {
         let line = node.history.map(|at| self.timeline_ancestry(at)).unwrap_or_default();
         let history_entry = |no: usize| {
             let timeline = self.timelines.get(no)?;
-            Some(HistoryEntry { index: no, id: timeline.id, by: timeline.node.clone(), fork: timeline.fork })
+            Some(HistoryEntry {
+                index: no,
+                id: timeline.id,
+                by: timeline.node.clone(),
+                fork: timeline.fork,
+            })
         };
         line.into_iter().filter_map(history_entry).collect()
     }
 
     /// The timelines that led to this one, and itself.
     fn timeline_ancestry(&self, timeline_index: usize) -> Vec<usize> {
-        let before = |at: &usize| self.timelines.get(*at).and_then(|t| t.parent_index).filter(|off| off < at);
+        let before = |at: &usize| {
+            self.timelines
+                .get(*at)
+                .and_then(|t| t.parent_index)
+                .filter(|off| off < at)
+        };
         let mut line: Vec<usize> = successors(Some(timeline_index), before).collect();
         line.reverse();
         line
@@ -127,8 +156,15 @@ impl Group {
     /// The histories of a node and of the source that it is to follow.
     pub fn history_pair(&self, node: &NodeName, source: &NodeName) -> HistoryPair {
         let line = |name: &NodeName| self.node(name).map(|n| self.history_of(n)).unwrap_or_default();
-        let led = self.node(node).and_then(|n| self.history_followed_from_upstream(n)).unwrap_or_default();
-        HistoryPair { node: line(node), source: line(source), via_upstream: led }
+        let led = self
+            .node(node)
+            .and_then(|n| self.history_followed_from_upstream(n))
+            .unwrap_or_default();
+        HistoryPair {
+            node: line(node),
+            source: line(source),
+            via_upstream: led,
+        }
     }
 
     /// How far a node may have followed its upstream, its own history first: up to a number that several timelines have, as it may be any of them.
@@ -137,7 +173,10 @@ impl Group {
         let more = theirs.strip_prefix(&own[..]).filter(|_| !own.is_empty())?;
         Some(
             own.iter()
-                .chain(more.iter().take_while(|history_entry| !self.is_timeline_id_ambiguous(history_entry.id)))
+                .chain(
+                    more.iter()
+                        .take_while(|history_entry| !self.is_timeline_id_ambiguous(history_entry.id)),
+                )
                 .cloned()
                 .collect(),
         )
@@ -150,7 +189,9 @@ impl Group {
     /// Whether a node's history has diverged from that of `from`, so that it can't follow, whatever the numbers say; false if
     /// unknown. A node that only has more of a timeline than `from` had when leaving it doesn't count: no number hides that.
     pub fn has_diverged_from(&self, node: &Node, from: &Node) -> bool {
-        let (Some(own), Some(theirs)) = (node.history, from.history) else { return false };
+        let (Some(own), Some(theirs)) = (node.history, from.history) else {
+            return false;
+        };
         let (own, theirs) = (self.timeline_ancestry(own), self.timeline_ancestry(theirs));
         // A standby's history may be newer than what is known of its upstream; a primary's own is known.
         let ahead = own.starts_with(&theirs) && !from.is_primary();
@@ -159,14 +200,17 @@ impl Group {
 
     /// Whether WAL positions of two nodes can be compared: one history is the other's, or leads to it. True if unknown.
     pub fn are_lsns_comparable(&self, a: &Node, b: &Node) -> bool {
-        let (Some(a), Some(b)) = (a.history, b.history) else { return true };
+        let (Some(a), Some(b)) = (a.history, b.history) else {
+            return true;
+        };
         let (a, b) = (self.timeline_ancestry(a), self.timeline_ancestry(b));
         a.starts_with(&b) || b.starts_with(&a)
     }
 
     /// Whether a node's history has diverged from that of the lab's primary.
     pub fn has_diverged_from_primary(&self, node: &Node) -> bool {
-        self.primary_node().is_some_and(|primary| primary.name != node.name && self.has_diverged_from(node, primary))
+        self.primary_node()
+            .is_some_and(|primary| primary.name != node.name && self.has_diverged_from(node, primary))
     }
 
     /// The node that created this node's timeline, if another timeline has the same number.
@@ -219,7 +263,10 @@ impl Group {
     ) -> Option<usize> {
         let line = self.timeline_ancestry(descendant_index);
         let after = line.iter().position(|at| *at == ancestor_index)?;
-        line[after..].iter().copied().find(|at| self.timelines[*at].id == timeline)
+        line[after..]
+            .iter()
+            .copied()
+            .find(|at| self.timelines[*at].id == timeline)
     }
 }
 
@@ -259,7 +306,12 @@ mod tests {
     use super::*;
 
     fn history_entry(no: usize, id: u32, by: &str, fork: u64) -> HistoryEntry {
-        HistoryEntry { index: no, id, by: by.parse().unwrap(), fork: (no > 0).then_some(Lsn(fork)) }
+        HistoryEntry {
+            index: no,
+            id,
+            by: by.parse().unwrap(),
+            fork: (no > 0).then_some(Lsn(fork)),
+        }
     }
 
     /// p began timeline 1; s1 and s2 each a timeline 2, off the same one; s2 a timeline 3; s3 a 4 off that of s1.
@@ -275,7 +327,11 @@ mod tests {
 
     fn pair(node: &[usize], source: &[usize]) -> HistoryPair {
         let line = |all: &[usize]| all.iter().map(|at| history_entries()[*at].clone()).collect();
-        HistoryPair { node: line(node), source: line(source), via_upstream: Vec::new() }
+        HistoryPair {
+            node: line(node),
+            source: line(source),
+            via_upstream: Vec::new(),
+        }
     }
 
     fn divergence(node: &[usize], source: &[usize]) -> Result<Divergence, String> {
@@ -288,7 +344,10 @@ mod tests {
         assert_eq!(divergence(&[0], &[0]), Ok(Divergence::Identical));
         assert_eq!(divergence(&[0, 2], &[0, 2]), Ok(Divergence::Identical));
         assert_eq!(divergence(&[0], &[0, 1]), Ok(Divergence::SourceSwitched(Some(Lsn(90)))));
-        assert_eq!(divergence(&[0, 2], &[0, 2, 3]), Ok(Divergence::SourceSwitched(Some(Lsn(200)))));
+        assert_eq!(
+            divergence(&[0, 2], &[0, 2, 3]),
+            Ok(Divergence::SourceSwitched(Some(Lsn(200))))
+        );
         assert_eq!(divergence(&[0, 1], &[0]), Ok(Divergence::Diverged(Some(Lsn(90)))));
     }
 
@@ -296,7 +355,11 @@ mod tests {
     #[test]
     fn detects_timeline_id_collision_anywhere_in_history() {
         let two = "timeline 2 of s1 and timeline 2 of s2 are two histories with one number";
-        for (node, source) in [(&[0, 1][..], &[0, 2][..]), (&[0, 1], &[0, 2, 3]), (&[0, 1, 4], &[0, 2, 3])] {
+        for (node, source) in [
+            (&[0, 1][..], &[0, 2][..]),
+            (&[0, 1], &[0, 2, 3]),
+            (&[0, 1, 4], &[0, 2, 3]),
+        ] {
             let why = divergence(node, source).unwrap_err();
             assert!(why.starts_with(two), "{why}");
         }
@@ -305,7 +368,10 @@ mod tests {
     #[test]
     fn unknown_histories_are_not_compared() {
         let why = pair(&[0], &[0, 1]).divergence(2, 2).unwrap_err();
-        assert_eq!(why, "the lab did not see which node created timeline 2, so histories can't be compared");
+        assert_eq!(
+            why,
+            "the lab did not see which node created timeline 2, so histories can't be compared"
+        );
         assert!(pair(&[], &[0]).divergence(1, 1).is_err() && pair(&[0], &[0]).divergence(1, 2).is_err());
         assert_eq!(pair(&[0, 1], &[0]).describe_timeline(2), "timeline 2 of s1");
         assert_eq!(pair(&[0], &[0]).describe_timeline(7), "timeline 7");
@@ -319,13 +385,22 @@ mod tests {
             ..pair(node, source)
         };
         assert_eq!(led(&[0], &[0, 2], &[0, 2]).divergence(2, 2), Ok(Divergence::Identical));
-        assert_eq!(led(&[0], &[0, 2, 3], &[0, 2, 3]).divergence(2, 3), Ok(Divergence::SourceSwitched(Some(Lsn(200)))));
+        assert_eq!(
+            led(&[0], &[0, 2, 3], &[0, 2, 3]).divergence(2, 3),
+            Ok(Divergence::SourceSwitched(Some(Lsn(200))))
+        );
         assert_eq!(
             led(&[0], &[0, 2], &[0, 2]).divergence(1, 2),
             Ok(Divergence::SourceSwitched(Some(Lsn(90)))),
             "it had not moved"
         );
-        assert!(led(&[0], &[0, 2], &[0, 1]).divergence(2, 2).is_err(), "it followed the other timeline 2");
-        assert!(led(&[0], &[0, 2], &[0]).divergence(2, 2).is_err(), "no upstream was on that timeline");
+        assert!(
+            led(&[0], &[0, 2], &[0, 1]).divergence(2, 2).is_err(),
+            "it followed the other timeline 2"
+        );
+        assert!(
+            led(&[0], &[0, 2], &[0]).divergence(2, 2).is_err(),
+            "no upstream was on that timeline"
+        );
     }
 }

@@ -34,7 +34,11 @@ pub fn set_auto_failover(model: &mut ModelMut, auto: Option<AutoFailover>) -> Ef
 
 /// Records a probe, and starts a failover if the primary is gone.
 pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
-    if model.group.detector.record_probe_is_newly_full(model.shared.now, node, probe, model.group.primary.as_ref()) {
+    if model
+        .group
+        .detector
+        .record_probe_is_newly_full(model.shared.now, node, probe, model.group.primary.as_ref())
+    {
         let text = format!(
             "{node} is full (too many clients). It counts as alive; the failure detector keeps trying to connect"
         );
@@ -45,14 +49,23 @@ pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Eff
 
 /// Asks the detector, and begins a failover when the primary is gone.
 pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
-    let Some(primary) = model.primary.clone().filter(|_| model.detector.auto.is_some()) else { return Vec::new() };
+    let Some(primary) = model.primary.clone().filter(|_| model.detector.auto.is_some()) else {
+        return Vec::new();
+    };
     let now = model.shared.now;
     let busy = model.view().primary_may_change() || model.seen_promotion.is_some();
-    if busy || model.view().active_commands().any(|c| c.facts().repoints || c.facts().cuts_links) {
+    if busy
+        || model
+            .view()
+            .active_commands()
+            .any(|c| c.facts().repoints || c.facts().cuts_links)
+    {
         model.detector.reset_lag_timers(now);
     }
     let witnesses = model.standbys_able_to_stream(&primary);
-    let Some(cause) = model.detector.detect_primary_failure(now, &primary, &witnesses) else { return Vec::new() };
+    let Some(cause) = model.detector.detect_primary_failure(now, &primary, &witnesses) else {
+        return Vec::new();
+    };
     let failed =
         |h: &Handover| h.failed.is_some() && !h.cancelled && h.kind != HandoverKind::Failover(FailoverCause::Ordered);
     let too_soon = |h: &Handover| failed(h) && now.ms_since(h.detected_or_started_at()) < RETRY_DELAY_MS;
@@ -60,9 +73,20 @@ pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
         return Vec::new();
     }
     let allow_loss = model.detector.auto.as_ref().is_some_and(|a| a.allow_loss);
-    let then = if cause == FailoverCause::CutOff { "a failover begins" } else { "it is taken for dead" };
-    model.log(Actor::Lab, Tone::Bad, format!("{primary} {}: {then}", cause.description()));
-    let id = model.register_op(Some(HandoverCommand::Failover { allow_loss }.into()), CommandOrigin::Lab);
+    let then = if cause == FailoverCause::CutOff {
+        "a failover begins"
+    } else {
+        "it is taken for dead"
+    };
+    model.log(
+        Actor::Lab,
+        Tone::Bad,
+        format!("{primary} {}: {then}", cause.description()),
+    );
+    let id = model.register_op(
+        Some(HandoverCommand::Failover { allow_loss }.into()),
+        CommandOrigin::Lab,
+    );
     start_failover(model, id, cause, model.detector.last_answered_at(&primary));
     vec![Effect::Run(id, poll_action(model.view(), 0))]
 }
@@ -73,7 +97,14 @@ pub fn start_requested_handover(model: &mut ModelMut, id: OpId, kind: HandoverKi
         return start_failover(model, id, cause, model.primary_node().and_then(|n| n.seen));
     }
     let (old, began) = (model.primary.clone(), model.shared.now);
-    model.handovers.push(Handover { op: id, kind, old, started_at: began, exact: true, ..Handover::default() });
+    model.handovers.push(Handover {
+        op: id,
+        kind,
+        old,
+        started_at: began,
+        exact: true,
+        ..Handover::default()
+    });
 }
 
 /// Records a failover. It starts at its fault if the lab injected one, else when the primary last answered.
@@ -121,7 +152,11 @@ fn wants_fencing(model: Model) -> bool {
 /// Whether the primary can write nothing more once a poll that begins now is answered. One that
 /// is just being killed by a command may be fenced with the first poll, which takes nothing away.
 fn will_primary_have_stopped(model: Model, delay_ms: u64) -> bool {
-    let killed = |p: &Node| model.active_commands().any(|c| *c == PowerAction::Kill.command_for(p.name.clone()));
+    let killed = |p: &Node| {
+        model
+            .active_commands()
+            .any(|c| *c == PowerAction::Kill.command_for(p.name.clone()))
+    };
     let ended = |p: &Node| p.is_down() || (delay_ms == 0 && killed(p));
     model.primary_node().is_some_and(ended)
 }
@@ -142,12 +177,22 @@ fn fence_and_poll(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
         h.waits_for.clear();
     }
     let (standbys, fence) = (election_candidates(model.view()), model.primary.clone());
-    vec![Effect::Run(id, Action::PollStandbys { standbys, fence, after_ms: 0, counts: false })]
+    vec![Effect::Run(
+        id,
+        Action::PollStandbys {
+            standbys,
+            fence,
+            after_ms: 0,
+            counts: false,
+        },
+    )]
 }
 
 /// Whether the primary was started or thawed while the election waited.
 fn was_primary_revived(model: Model, waiting: &Handover) -> bool {
-    model.primary_node().is_some_and(|p| p.is_running() && p.state_since > waiting.detected_or_started_at())
+    model
+        .primary_node()
+        .is_some_and(|p| p.is_running() && p.state_since > waiting.detected_or_started_at())
 }
 
 /// Whether the primary was revived while the election waited, and may still be coming up: then it isn't fenced, and no other node promoted.
@@ -160,9 +205,13 @@ fn may_old_primary_be_starting(model: Model) -> bool {
 
 /// Whether the old primary answers as a primary again, and the reason for the failover is over.
 fn is_old_primary_back(model: Model, waiting: &Handover) -> bool {
-    let Some(primary) = model.primary_node().filter(|p| p.accepts_writes()) else { return false };
+    let Some(primary) = model.primary_node().filter(|p| p.accepts_writes()) else {
+        return false;
+    };
     let over = if waiting.kind == HandoverKind::Failover(FailoverCause::CutOff) {
-        model.standbys_of(&primary.name).any(|n| model.detector.is_caught_up(&n.name))
+        model
+            .standbys_of(&primary.name)
+            .any(|n| model.detector.is_caught_up(&n.name))
     } else {
         model.detector.last_answered_at(&primary.name) > Some(waiting.detected_or_started_at())
     };
@@ -233,26 +282,53 @@ pub fn on_poll_result(
     let (rule, standbys) = (model.sync_rule_without_primary(), election_candidates(model.view()));
     let (received, delayed) = (answers, model.standbys_that_stay_behind());
     let answers = &promotable_positions(model.view(), received);
-    let election = Election { rule: rule.as_ref(), standbys: &standbys, answers, delayed: &delayed };
+    let election = Election {
+        rule: rule.as_ref(),
+        standbys: &standbys,
+        answers,
+        delayed: &delayed,
+    };
     let mut result = election.elect(allow_loss);
     if let ElectionResult::Elected { node, loss_risk } = &mut result
         && let Some((why, advice)) = wal_beyond_recovery_target(model.view(), received, answers, node)
     {
         if !allow_loss {
-            return Err(format!("{cost}{why}. {advice}, then `failover`; `failover allow-loss` discards that WAL"));
+            return Err(format!(
+                "{cost}{why}. {advice}, then `failover`; `failover allow-loss` discards that WAL"
+            ));
         }
         loss_risk.get_or_insert(why);
     }
     match result {
         ElectionResult::NoStandby => Err(format!("{cost}there is no standby left")),
-        ElectionResult::Wait { have, need, missing_standbys: whom } if is_automatic => {
-            let hint = if answers.is_empty() { "" } else { " (`failover allow-loss` continues without them)" };
-            report_election_wait(model, id, &format!("{cost}{}", describe_missing_quorum(have, need)), whom, hint);
+        ElectionResult::Wait {
+            have,
+            need,
+            missing_standbys: whom,
+        } if is_automatic => {
+            let hint = if answers.is_empty() {
+                ""
+            } else {
+                " (`failover allow-loss` continues without them)"
+            };
+            report_election_wait(
+                model,
+                id,
+                &format!("{cost}{}", describe_missing_quorum(have, need)),
+                whom,
+                hint,
+            );
             Ok(poll_again(model, id))
         }
-        ElectionResult::Wait { have, need, missing_standbys: whom } => {
-            let (so_far, are) =
-                (describe_missing_quorum(have, need), singular_or_plural(whom.len() as u64, "is", "are"));
+        ElectionResult::Wait {
+            have,
+            need,
+            missing_standbys: whom,
+        } => {
+            let (so_far, are) = (
+                describe_missing_quorum(have, need),
+                singular_or_plural(whom.len() as u64, "is", "are"),
+            );
             Err(format!(
                 "{cost}{so_far}. {} {are} missing. `failover allow-loss` continues without them",
                 whom.join(" and ")
@@ -283,7 +359,13 @@ pub fn on_poll_result(
 /// The answers, each with the WAL that its standby would surely replay if it were promoted.
 fn promotable_positions(model: Model, answers: &[PollAnswer]) -> Vec<PollAnswer> {
     let limit = |answer: &PollAnswer| model.node(&answer.node)?.sample.as_ref()?.promotion_limit();
-    answers.iter().map(|a| PollAnswer { wal: limit(a).map_or(a.wal, |at| at.min(a.wal)), ..a.clone() }).collect()
+    answers
+        .iter()
+        .map(|a| PollAnswer {
+            wal: limit(a).map_or(a.wal, |at| at.min(a.wal)),
+            ..a.clone()
+        })
+        .collect()
 }
 
 /// If a standby has received WAL that `elected` would lack, but can't replay it: that fact, and the repair.
@@ -294,9 +376,15 @@ fn wal_beyond_recovery_target(
     elected: &NodeName,
 ) -> Option<(String, String)> {
     let own = promotable.iter().find(|a| a.node == *elected)?;
-    let name = &received.iter().find(|a| (a.timeline, a.wal) > (own.timeline, own.wal))?.node;
+    let name = &received
+        .iter()
+        .find(|a| (a.timeline, a.wal) > (own.timeline, own.wal))?
+        .node;
     let target = model.node(name)?.recovery_target()?;
-    Some((format!("only {name} has the last WAL, and it stops replaying at {target}"), target.removal_advice(name)))
+    Some((
+        format!("only {name} has the last WAL, and it stops replaying at {target}"),
+        target.removal_advice(name),
+    ))
 }
 
 /// Records the result of the election, and has the elected standby promoted.
@@ -307,9 +395,17 @@ fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_
     }
     let mut effects = prepare_writer(model.view(), &node);
     let others = |n: &&Node| n.name != node && n.is_running() && !model.has_diverged_from_primary(n);
-    let standbys = model.primary.iter().flat_map(|p| model.standbys_of(p)).filter(others).map(|n| n.name.clone());
-    let action =
-        Action::Failover { standbys: standbys.collect(), rule: sync_rule_for_next_primary(model.view(), &node), node };
+    let standbys = model
+        .primary
+        .iter()
+        .flat_map(|p| model.standbys_of(p))
+        .filter(others)
+        .map(|n| n.name.clone());
+    let action = Action::Failover {
+        standbys: standbys.collect(),
+        rule: sync_rule_for_next_primary(model.view(), &node),
+        node,
+    };
     effects.push(Effect::Run(id, action));
     effects
 }
@@ -317,16 +413,28 @@ fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_
 /// The rule for the next primary: without its own name. None if it has that already, or if the rule isn't known.
 fn sync_rule_for_next_primary(model: Model, node: &NodeName) -> Option<SyncRule> {
     let (rule, own) = (model.primary_sync_rule()?, model.node(node)?.application_name());
-    let is_shared = model.nodes.iter().any(|n| n.name != *node && n.is_standby() && n.connects_as(own));
+    let is_shared = model
+        .nodes
+        .iter()
+        .any(|n| n.name != *node && n.is_standby() && n.connects_as(own));
     let rule = if is_shared { rule } else { rule.without(own) };
     (model.node(node).and_then(Node::sync_rule_text) != Some(&rule.to_setting_value())).then_some(rule)
 }
 
 /// The action that carries out a switchover.
 pub fn switchover_action(model: Model, old: NodeName, node: NodeName) -> Action {
-    let standbys = model.standbys_of(&old).map(|n| n.name.clone()).filter(|n| *n != node).collect();
+    let standbys = model
+        .standbys_of(&old)
+        .map(|n| n.name.clone())
+        .filter(|n| *n != node)
+        .collect();
     let rule = sync_rule_for_next_primary(model, &node);
-    Action::Switchover { old, node, rule, standbys }
+    Action::Switchover {
+        old,
+        node,
+        rule,
+        standbys,
+    }
 }
 
 /// `failover allow-loss` while an election waits: from the next poll on, any answer is enough.
@@ -334,12 +442,18 @@ pub fn allow_loss_in_election(model: &mut ModelMut, origin: CommandOrigin) -> Op
     let id = model.view().waiting_election()?.op;
     let (op, command) = (model.shared.ops.get_mut(&id)?, lossy_failover_command());
     op.command = Some(command.clone());
-    model.log(origin.into(), Tone::Plain, format!("{command}: the election continues with the standbys that answer"));
+    model.log(
+        origin.into(),
+        Tone::Plain,
+        format!("{command}: the election continues with the standbys that answer"),
+    );
     Some(id)
 }
 
 fn report_election_wait(model: &mut ModelMut, id: OpId, progress_text: &str, whom: Vec<String>, hint: &str) {
-    let waited_for = model.handover_mut(id).map(|h| std::mem::replace(&mut h.waits_for, whom.clone()));
+    let waited_for = model
+        .handover_mut(id)
+        .map(|h| std::mem::replace(&mut h.waits_for, whom.clone()));
     if waited_for.as_ref() != Some(&whom) {
         let whom = whom.join(", ");
         let text = format!(
@@ -356,7 +470,10 @@ fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss
     if let Some(why) = loss_risk {
         text += &format!("; acknowledged writes may be lost: {why}");
     }
-    if let Some(other) = model.primary_node().and_then(|old| Some(&model.foreign_senders(old).first()?.name)) {
+    if let Some(other) = model
+        .primary_node()
+        .and_then(|old| Some(&model.foreign_senders(old).first()?.name))
+    {
         text += &format!("; a connection called {other} counted too, and {node} may lack what it alone confirmed");
     }
     text
@@ -374,7 +491,13 @@ fn describe_delays(model: Model, answers: &[PollAnswer], elected: &NodeName) -> 
     let position = answers.iter().find(|a| a.node == *elected).map(|a| (a.timeline, a.wal));
     let equals = answers.iter().filter(|a| Some((a.timeline, a.wal)) == position);
     equals
-        .filter_map(|a| Some(format!("; {} has the same WAL, but is delayed by {}", a.node, delay(&a.node)?)))
+        .filter_map(|a| {
+            Some(format!(
+                "; {} has the same WAL, but is delayed by {}",
+                a.node,
+                delay(&a.node)?
+            ))
+        })
         .collect()
 }
 

@@ -21,13 +21,23 @@ impl Group {
 
 /// The writer logs in to the next primary, and holds back until that accepts writes: a login takes longer than promoting a small server.
 pub(in crate::model) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
-    let plan = WriterPlan { target: Some(next.clone()), paused: true, ..model.writer.plan.clone() };
-    if model.writer.follows { vec![Effect::Writer(plan)] } else { Vec::new() }
+    let plan = WriterPlan {
+        target: Some(next.clone()),
+        paused: true,
+        ..model.writer.plan.clone()
+    };
+    if model.writer.follows {
+        vec![Effect::Writer(plan)]
+    } else {
+        Vec::new()
+    }
 }
 
 /// Records how far a handover has come, and starts what follows.
 pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect> {
-    let Some(h) = model.group.handover_mut(id) else { return Vec::new() };
+    let Some(h) = model.group.handover_mut(id) else {
+        return Vec::new();
+    };
     match reached {
         Milestone::Stopped => h.detected = Some(model.shared.now),
         Milestone::Chosen(node) => {
@@ -58,8 +68,16 @@ pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, l
             return model.log(Actor::Lab, Tone::Warn, text);
         }
     };
-    let more = if tables.len() > NAMED { format!(" and {} more", tables.len() - NAMED) } else { String::new() };
-    let (subject, has) = if tables.len() == 1 { ("table", "has lost its") } else { ("tables", "have lost their") };
+    let more = if tables.len() > NAMED {
+        format!(" and {} more", tables.len() - NAMED)
+    } else {
+        String::new()
+    };
+    let (subject, has) = if tables.len() == 1 {
+        ("table", "has lost its")
+    } else {
+        ("tables", "have lost their")
+    };
     let text = format!(
         "the unlogged {subject} {}{more} {has} rows, if there were any: unlogged rows are not in the WAL, so {node} never received them",
         joined(tables.iter().take(NAMED), ", ")
@@ -131,8 +149,18 @@ pub fn start_timeline(
     let (at, off) = (model.shared.now, history(model.view()));
     let forked_off = off.and_then(|at| model.timelines.get(at)).map(|t| t.id);
     let older = || model.timelines.iter().map(|t| t.id).filter(|id| *id < timeline).max();
-    let parent = forked_off.or(parent_timeline).filter(|id| *id < timeline).or_else(older);
-    model.timelines.push(Timeline { id: timeline, parent, fork, node: name.clone(), at, parent_index: off });
+    let parent = forked_off
+        .or(parent_timeline)
+        .filter(|id| *id < timeline)
+        .or_else(older);
+    model.timelines.push(Timeline {
+        id: timeline,
+        parent,
+        fork,
+        node: name.clone(),
+        at,
+        parent_index: off,
+    });
     model.group.set_history(name, Some(model.group.timelines.len() - 1));
 }
 
@@ -157,7 +185,9 @@ pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, taken: &HandoverRes
     let Some(h) = model.group.handover_mut(id) else { return };
     h.alone = taken.followed.is_empty() && taken.missed.is_empty();
     h.repointed = h.repointed.or(Some(model.shared.now)).filter(|_| !h.alone);
-    let (old, Some(new)) = (h.old.clone(), h.new.clone()) else { return };
+    let (old, Some(new)) = (h.old.clone(), h.new.clone()) else {
+        return;
+    };
     record_promotion(model, &new, taken.timeline, taken.fork, &taken.names);
     for name in &taken.followed {
         roles::set_standby_of(model, name, &new);
@@ -181,7 +211,9 @@ pub fn record_first_acked_write(model: &mut ModelMut, node: &NodeName) {
 }
 
 fn report_handover_timings(model: &mut ModelMut) {
-    let Some(h) = model.handovers.last_mut().filter(|h| !h.reported && h.failed.is_none()) else { return };
+    let Some(h) = model.handovers.last_mut().filter(|h| !h.reported && h.failed.is_none()) else {
+        return;
+    };
     if let Some(sentence) = h.timing_summary() {
         h.reported = true;
         model.log(Actor::Lab, Tone::Good, sentence);
@@ -190,7 +222,9 @@ fn report_handover_timings(model: &mut ModelMut) {
 
 /// A handover has failed: the writer goes back to where it was.
 pub fn on_handover_failed(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
-    let Some(h) = model.handover_mut(id) else { return Vec::new() };
+    let Some(h) = model.handover_mut(id) else {
+        return Vec::new();
+    };
     h.failed = Some(why.to_owned());
     h.waits_for.clear();
     vec![Effect::Writer(model.writer.plan.clone())]

@@ -38,7 +38,8 @@ impl AckBatch {
     fn count_among(&self, ids: &WriteIds) -> u64 {
         let of_client = |own: &IdRange| {
             let common = |(first, last): &(u64, u64)| own.last.min(*last).checked_sub(own.first.max(*first));
-            ids.get(&own.client).map_or(0, |set| set.as_slice().iter().filter_map(common).map(|n| n + 1).sum())
+            ids.get(&own.client)
+                .map_or(0, |set| set.as_slice().iter().filter_map(common).map(|n| n + 1).sum())
         };
         self.writes.iter().map(of_client).sum()
     }
@@ -67,7 +68,11 @@ impl AckLog {
         writes: impl IntoIterator<Item = IdRange>,
         events: impl FnOnce() -> Vec<Stamp>,
     ) {
-        let mut batch = AckBatch { from: at, to: at, writes: Vec::new() };
+        let mut batch = AckBatch {
+            from: at,
+            to: at,
+            writes: Vec::new(),
+        };
         batch.add(writes);
         let limit = (MAX_RANGES / batch.writes.len().max(1)).clamp(MIN_BATCHES, MAX_BATCHES);
         self.batches.push(batch);
@@ -86,7 +91,10 @@ impl AckLog {
             self.batches.dedup_by(|later, earlier| {
                 let next = events.partition_point(|event| *event < earlier.from);
                 let before = next.checked_sub(1).map(|n| earlier.from.us_since(events[n]));
-                let distance = before.into_iter().chain(events.get(next).map(|event| event.us_since(later.to))).min();
+                let distance = before
+                    .into_iter()
+                    .chain(events.get(next).map(|event| event.us_since(later.to)))
+                    .min();
                 let allowed_us = distance.unwrap_or(0).saturating_add(BATCH_US) as f64 * share;
                 let merges = later.to.us_since(earlier.from) as f64 <= allowed_us;
                 if merges {
@@ -107,7 +115,12 @@ impl AckLog {
     /// For each client, all ids up to the last one that was surely acknowledged by `at`.
     pub fn writes_until(&self, at: Stamp) -> WriteIds {
         let mut ids = WriteIds::new();
-        for range in self.batches.iter().take_while(|batch| batch.to <= at).flat_map(|batch| &batch.writes) {
+        for range in self
+            .batches
+            .iter()
+            .take_while(|batch| batch.to <= at)
+            .flat_map(|batch| &batch.writes)
+        {
             ids.entry(range.client).or_default().insert(0, range.last);
         }
         ids
@@ -127,7 +140,11 @@ impl AckLog {
                 Some(last) if is_open || batch.from.ms_since(last.to) < SAME_PERIOD_MS => {
                     (last.to, last.writes) = (batch.to, last.writes + writes);
                 }
-                _ => periods.push(AckPeriod { from: batch.from, to: batch.to, writes }),
+                _ => periods.push(AckPeriod {
+                    from: batch.from,
+                    to: batch.to,
+                    writes,
+                }),
             }
             is_open = writes > 0;
         }

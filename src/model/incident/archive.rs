@@ -37,7 +37,10 @@ impl ArchiveLanes {
         if !model.has_archive() && model.recovery.is_empty() {
             return Self::default();
         }
-        let history = model.primary_node().map(|primary| model.history_of(primary)).unwrap_or_default();
+        let history = model
+            .primary_node()
+            .map(|primary| model.history_of(primary))
+            .unwrap_or_default();
         let mut lanes = vec![backups_lane(model), history_lane(model, &history)];
         lanes.extend(foreign_lanes(model, &history));
         lanes.retain(|lane| !lane.spans.is_empty());
@@ -45,7 +48,10 @@ impl ArchiveLanes {
             lane.enter(model.shared.now, LaneState::Absent, None);
         }
         lanes.extend(restores(model).filter_map(|restore| copy_lane(model, log, restore)));
-        Self { period: period(model, log).filter(|_| !lanes.is_empty()), lanes }
+        Self {
+            period: period(model, log).filter(|_| !lanes.is_empty()),
+            lanes,
+        }
     }
 
     /// Leaves the axis to a recent incident that would be too small on it, unless a backup or a restore has followed.
@@ -69,7 +75,9 @@ pub fn describe_reach(model: Model, width: usize) -> Option<String> {
         return None;
     }
     let Some(restorable) = model.restorable() else {
-        return model.unarchived_writes().map(|_| "nothing is restorable: no base backup, no archived WAL".to_owned());
+        return model
+            .unarchived_writes()
+            .map(|_| "nothing is restorable: no base backup, no archived WAL".to_owned());
     };
     let mut text = restorable.describe();
     for (long, short) in [(", where the archive has a hole", " (hole)"), (" acknowledged", "")] {
@@ -87,19 +95,35 @@ pub(super) fn labels(span: &LaneSpan, is_clipped: bool) -> Vec<String> {
     match (span.state, span.detail) {
         (LaneState::Backup, _) if is_clipped => all(&[&format!("{peer}, from {}", span.from.format_elapsed())]),
         (LaneState::Backup, _) => all(&[&format!("base backup {peer}"), peer]),
-        (LaneState::Archived, SpanDetail::Timeline(id)) => {
-            all(&[&format!("archived: timeline {id}"), &format!("timeline {id}"), &format!("tl {id}")])
-        }
+        (LaneState::Archived, SpanDetail::Timeline(id)) => all(&[
+            &format!("archived: timeline {id}"),
+            &format!("timeline {id}"),
+            &format!("tl {id}"),
+        ]),
         (LaneState::Hole, _) => all(&["hole"]),
         (LaneState::NotArchived, _) => all(&["not archived", "not yet"]),
         (LaneState::ForeignTimeline, SpanDetail::Timeline(id)) => {
             let short = format!("timeline {id}");
-            let whose = if peer.is_empty() { short.clone() } else { format!("{short} of {peer}") };
-            all(&[&format!("{whose}, not the primary's"), &whose, &short, &format!("tl {id}")])
+            let whose = if peer.is_empty() {
+                short.clone()
+            } else {
+                format!("{short} of {peer}")
+            };
+            all(&[
+                &format!("{whose}, not the primary's"),
+                &whose,
+                &short,
+                &format!("tl {id}"),
+            ])
         }
         (LaneState::Replayed, SpanDetail::Target(at)) => {
             let (short, at) = (format!("{peer} + WAL"), at.format_elapsed());
-            all(&[&format!("{short} up to the target, {at}"), &format!("{short} to target"), &short, peer])
+            all(&[
+                &format!("{short} up to the target, {at}"),
+                &format!("{short} to target"),
+                &short,
+                peer,
+            ])
         }
         (LaneState::Replayed, _) => all(&[&format!("{peer} + WAL"), peer]),
         (LaneState::LeftOut, _) if is_clipped => all(&["after the target", "left out"]),
@@ -124,7 +148,9 @@ fn restores(model: Model<'_>) -> impl Iterator<Item = &Restore> {
 
 fn last_backup_or_restore(model: Model) -> Option<Stamp> {
     let restored = restores(model).map(|restore| restore.finished.unwrap_or(model.shared.now));
-    restored.chain(model.recovery.available_backups().map(|backup| backup.finished)).max()
+    restored
+        .chain(model.recovery.available_backups().map(|backup| backup.finished))
+        .max()
 }
 
 /// It ends with the last write, segment or other event, so that the diagram stands still in an idle lab.
@@ -132,9 +158,15 @@ fn period(model: Model, log: &IncidentLog) -> Option<Range<Stamp>> {
     let (recovery, starts) = (&model.group.recovery, &model.group.archive.starts);
     let used = restores(model).filter_map(|restore| recovery.backup(restore.backup.as_ref()?));
     let backups = recovery.available_backups().rev().take(BACKUPS_SHOWN).chain(used);
-    let from = backups.map(|backup| backup.started).min().or_else(|| Some(starts.times().next()?.1))?;
+    let from = backups
+        .map(|backup| backup.started)
+        .min()
+        .or_else(|| Some(starts.times().next()?.1))?;
     let incident = log.incident_at(model.shared.now).filter(|incident| incident.to >= from);
-    let earlier = [incident.map(|incident| incident.from), model.restorable().and_then(|found| found.until)];
+    let earlier = [
+        incident.map(|incident| incident.from),
+        model.restorable().and_then(|found| found.until),
+    ];
     let from = earlier.into_iter().flatten().fold(from, Stamp::min);
     let events = [
         incident.map(|incident| incident.to),
@@ -142,7 +174,10 @@ fn period(model: Model, log: &IncidentLog) -> Option<Range<Stamp>> {
         starts.times().next_back().map(|(_, at)| at),
         last_backup_or_restore(model),
     ];
-    let to = events.into_iter().flatten().fold(from.plus_ms(MIN_PERIOD_MS), Stamp::max);
+    let to = events
+        .into_iter()
+        .flatten()
+        .fold(from.plus_ms(MIN_PERIOD_MS), Stamp::max);
     // The time after the last event has room for labels.
     let length_ms = to.ms_since(from);
     Some(Stamp(from.0.saturating_sub(length_ms.saturating_mul(25)))..to.plus_ms(length_ms / 4))
@@ -157,7 +192,10 @@ fn begin(lane: &mut Lane, from: Stamp, state: LaneState, peer: Option<&NodeName>
 }
 
 fn backups_lane(model: Model) -> Lane {
-    let mut lane = Lane { owner: LaneOwner::Backups, spans: Vec::new() };
+    let mut lane = Lane {
+        owner: LaneOwner::Backups,
+        spans: Vec::new(),
+    };
     for backup in model.recovery.available_backups() {
         lane.enter(backup.finished, LaneState::Backup, Some(&backup.name));
     }
@@ -166,25 +204,40 @@ fn backups_lane(model: Model) -> Lane {
 
 /// The segments of the primary's history, each at the time in which it was written. Empty if the lab can't tell.
 fn history_lane(model: Model, history: &[HistoryEntry]) -> Lane {
-    let mut lane = Lane { owner: LaneOwner::Archive, spans: Vec::new() };
+    let mut lane = Lane {
+        owner: LaneOwner::Archive,
+        spans: Vec::new(),
+    };
     if model.restorable().is_none() && model.unarchived_writes().is_none() {
         return lane;
     }
     let (store, holes) = (&model.archive.store, model.archive.store.holes());
     for (number, at) in model.archive.starts.times() {
         let has_begun = |entry: &&HistoryEntry| entry.fork.is_none_or(|fork| Segment::number_at(fork) <= number);
-        let Some(timeline) = history.iter().rfind(has_begun).map(|entry| entry.id) else { continue };
+        let Some(timeline) = history.iter().rfind(has_begun).map(|entry| entry.id) else {
+            continue;
+        };
         let hole = holes.iter().find(|hole| {
             hole.first.timeline == timeline && (hole.first.number..hole.first.number + hole.count).contains(&number)
         });
         let (state, detail) = match hole {
-            Some(hole) => (LaneState::Hole, SpanDetail::Segments { first: hole.first, count: hole.count }),
+            Some(hole) => (
+                LaneState::Hole,
+                SpanDetail::Segments {
+                    first: hole.first,
+                    count: hole.count,
+                },
+            ),
             None if store.contains(Segment { timeline, number }) => {
                 (LaneState::Archived, SpanDetail::Timeline(timeline))
             }
             None => (LaneState::NotArchived, SpanDetail::None),
         };
-        if lane.spans.last().is_none_or(|last| (last.state, last.detail) != (state, detail)) {
+        if lane
+            .spans
+            .last()
+            .is_none_or(|last| (last.state, last.detail) != (state, detail))
+        {
             begin(&mut lane, at, state, None, detail);
         }
     }
@@ -193,21 +246,46 @@ fn history_lane(model: Model, history: &[HistoryEntry]) -> Lane {
 
 /// The archive's other timelines, each from the moment at which it leaves the primary's history.
 fn foreign_lanes(model: Model, history: &[HistoryEntry]) -> Vec<Lane> {
-    let (newest, own) = (model.foreign_archive_timeline(), history.last().map_or(0, |entry| entry.id));
+    let (newest, own) = (
+        model.foreign_archive_timeline(),
+        history.last().map_or(0, |entry| entry.id),
+    );
     let is_foreign = |id: u32| newest == Some(id) || (id < own && history.iter().all(|entry| entry.id != id));
     let mut lanes = Vec::new();
-    for (&id, timeline) in model.archive.store.timelines.iter().rev().filter(|(id, _)| is_foreign(**id)) {
+    for (&id, timeline) in model
+        .archive
+        .store
+        .timelines
+        .iter()
+        .rev()
+        .filter(|(id, _)| is_foreign(**id))
+    {
         let copy = model
             .recovery
             .restores
             .iter()
             .find(|restore| restore.promoted_to == Some(id) && (restore.archives || restore.by_hand));
-        let fork = timeline.history.last().and_then(|(_, lsn)| model.archive.starts.get(Segment::number_at(*lsn)));
-        let Some(from) = copy.and_then(|copy| copy.restored_to.or(copy.finished)).or(fork.map(|start| start.at)) else {
+        let fork = timeline
+            .history
+            .last()
+            .and_then(|(_, lsn)| model.archive.starts.get(Segment::number_at(*lsn)));
+        let Some(from) = copy
+            .and_then(|copy| copy.restored_to.or(copy.finished))
+            .or(fork.map(|start| start.at))
+        else {
             continue;
         };
-        let mut lane = Lane { owner: LaneOwner::Archive, spans: Vec::new() };
-        begin(&mut lane, from, LaneState::ForeignTimeline, copy.map(|copy| &copy.node), SpanDetail::Timeline(id));
+        let mut lane = Lane {
+            owner: LaneOwner::Archive,
+            spans: Vec::new(),
+        };
+        begin(
+            &mut lane,
+            from,
+            LaneState::ForeignTimeline,
+            copy.map(|copy| &copy.node),
+            SpanDetail::Timeline(id),
+        );
         lanes.push(lane);
     }
     lanes.truncate(MAX_FOREIGN_LANES);
@@ -223,23 +301,60 @@ fn copy_lane(model: Model, log: &IncidentLog, restore: &Restore) -> Option<Lane>
         .backups
         .iter()
         .rfind(|backup| Some(&backup.name) == restore.backup.as_ref() && backup.started <= restore.started)?;
-    let reached = restore.restored_to.or(restore.writes.as_ref().map(|_| backup.finished))?;
-    let (left_out, missing) = restore.writes.as_ref().map_or((0, 0), |writes| (writes.left_out, writes.missing));
-    let count = |writes: u64| if writes > 0 { SpanDetail::Writes(writes) } else { SpanDetail::None };
+    let reached = restore
+        .restored_to
+        .or(restore.writes.as_ref().map(|_| backup.finished))?;
+    let (left_out, missing) = restore
+        .writes
+        .as_ref()
+        .map_or((0, 0), |writes| (writes.left_out, writes.missing));
+    let count = |writes: u64| {
+        if writes > 0 {
+            SpanDetail::Writes(writes)
+        } else {
+            SpanDetail::None
+        }
+    };
     let has_target = restore.target.is_some();
-    let mut lane = Lane { owner, spans: Vec::new() };
-    let detail = if has_target { SpanDetail::Target(reached) } else { SpanDetail::None };
-    begin(&mut lane, backup.finished, LaneState::Replayed, Some(&backup.name), detail);
+    let mut lane = Lane {
+        owner,
+        spans: Vec::new(),
+    };
+    let detail = if has_target {
+        SpanDetail::Target(reached)
+    } else {
+        SpanDetail::None
+    };
+    begin(
+        &mut lane,
+        backup.finished,
+        LaneState::Replayed,
+        Some(&backup.name),
+        detail,
+    );
     let (rest, detail) = match (has_target, missing) {
         (true, _) => (LaneState::LeftOut, count(left_out)),
         (false, 0) => (LaneState::Absent, SpanDetail::None),
         (false, _) => (LaneState::Missing, count(missing)),
     };
     begin(&mut lane, reached.min(restore.started), rest, None, detail);
-    let first = logged.spans.partition_point(|span| span.from <= restore.started).saturating_sub(1);
+    let first = logged
+        .spans
+        .partition_point(|span| span.from <= restore.started)
+        .saturating_sub(1);
     for span in &logged.spans[first..] {
-        let detail = if span.state == LaneState::Restored { count(missing) } else { span.detail };
-        begin(&mut lane, span.from.max(restore.started), span.state, span.peer.as_ref(), detail);
+        let detail = if span.state == LaneState::Restored {
+            count(missing)
+        } else {
+            span.detail
+        };
+        begin(
+            &mut lane,
+            span.from.max(restore.started),
+            span.state,
+            span.peer.as_ref(),
+            detail,
+        );
     }
     Some(lane)
 }

@@ -78,8 +78,14 @@ pub struct Diagram<'a> {
 impl IncidentLog {
     /// The incident that belongs to a moment: the latest one of its cluster, or else the next.
     pub fn incident_at(&self, at: Stamp) -> Option<&Incident> {
-        let of_run = || self.incidents.iter().filter(|i| i.run_start <= at && i.run_end.is_none_or(|end| at <= end));
-        of_run().rfind(|incident| incident.from <= at.plus_ms(APPROACH_MS)).or_else(|| of_run().next())
+        let of_run = || {
+            self.incidents
+                .iter()
+                .filter(|i| i.run_start <= at && i.run_end.is_none_or(|end| at <= end))
+        };
+        of_run()
+            .rfind(|incident| incident.from <= at.plus_ms(APPROACH_MS))
+            .or_else(|| of_run().next())
     }
 
     /// The diagram of an incident, or of the last minute. The axis includes `cursor`; see [`TimeAxis::covering`] for the sizes.
@@ -90,7 +96,10 @@ impl IncidentLog {
         columns: usize,
         min_tick_columns: usize,
     ) -> Diagram<'_> {
-        static NO_ARCHIVE: ArchiveLanes = ArchiveLanes { lanes: Vec::new(), period: None };
+        static NO_ARCHIVE: ArchiveLanes = ArchiveLanes {
+            lanes: Vec::new(),
+            period: None,
+        };
         self.diagram_with_archive(&NO_ARCHIVE, incident, cursor, columns, min_tick_columns)
     }
 
@@ -105,20 +114,37 @@ impl IncidentLog {
     ) -> Diagram<'a> {
         let own = || incident.map_or_else(|| self.calm_period(cursor), |incident| self.period_around(incident));
         let wanted = archive.period.clone().unwrap_or_else(own);
-        let (from, to) = cursor.map_or((wanted.start, wanted.end), |at| (wanted.start.min(at), wanted.end.max(at)));
+        let (from, to) = cursor.map_or((wanted.start, wanted.end), |at| {
+            (wanted.start.min(at), wanted.end.max(at))
+        });
         let axis = TimeAxis::covering(from, to, columns, min_tick_columns);
         let run = incident.map_or(Stamp(0)..self.now, |i| i.run_start..i.run_end.unwrap_or(self.now));
         // The current span may have begun a moment after `now`: see `Lane::enter`.
         let shown = axis.period().start.max(run.start)..axis.period().end.min(run.end.plus_ms(1));
         let row = |lane| self.row(lane, axis, &shown, run.end);
-        let logged = self.lanes.iter().map(|lane| archive.lanes.iter().find(|l| l.owner == lane.owner).unwrap_or(lane));
-        let added = archive.lanes.iter().filter(|lane| !matches!(lane.owner, LaneOwner::Node(_)));
-        let rows: Vec<LaneRow> = logged.chain(added).map(row).filter(|row| !row.bars.is_empty()).collect();
+        let logged = self
+            .lanes
+            .iter()
+            .map(|lane| archive.lanes.iter().find(|l| l.owner == lane.owner).unwrap_or(lane));
+        let added = archive
+            .lanes
+            .iter()
+            .filter(|lane| !matches!(lane.owner, LaneOwner::Node(_)));
+        let rows: Vec<LaneRow> = logged
+            .chain(added)
+            .map(row)
+            .filter(|row| !row.bars.is_empty())
+            .collect();
         let brackets = self.brackets(&rows, incident, axis, &shown);
         let is_last = |incident: &&Incident| self.incidents.last() == Some(incident) && incident.run_end.is_none();
         let has_ended = archive.period.is_none() && self.now >= axis.period().end;
         let unchanged_since = incident.filter(is_last).filter(|_| has_ended).map(|i| i.to);
-        Diagram { axis, rows, brackets, unchanged_since }
+        Diagram {
+            axis,
+            rows,
+            brackets,
+            unchanged_since,
+        }
     }
 
     fn calm_period(&self, cursor: Option<Stamp>) -> Range<Stamp> {
@@ -148,7 +174,11 @@ impl IncidentLog {
     /// The time after the incident has room for the last labels.
     fn period_around(&self, incident: &Incident) -> Range<Stamp> {
         let is_current = self.incidents.last() == Some(incident) && incident.run_end.is_none();
-        let to = if is_current { self.end_of_current(incident) } else { incident.to };
+        let to = if is_current {
+            self.end_of_current(incident)
+        } else {
+            incident.to
+        };
         let length_us = to.us_since(incident.from);
         let (before, after) = ((length_us / 4).max(BEFORE_US), (length_us / 3).max(AFTER_US));
         Stamp(incident.from.0.saturating_sub(before))..Stamp(to.0.saturating_add(after))
@@ -156,10 +186,23 @@ impl IncidentLog {
 
     /// A span gets a column even if it is shorter, unless another short one has taken that. A landmark then gets the next.
     fn row<'a>(&self, lane: &'a Lane, axis: TimeAxis, shown: &Range<Stamp>, end: Stamp) -> LaneRow<'a> {
-        let first = lane.spans.partition_point(|span| span.from <= shown.start).saturating_sub(1);
+        let first = lane
+            .spans
+            .partition_point(|span| span.from <= shown.start)
+            .saturating_sub(1);
         let mut pieces = Vec::new();
-        for (n, span) in lane.spans.iter().enumerate().skip(first).take_while(|(_, span)| span.from < shown.end) {
-            self.split_at_losses(span, lane.spans.get(n + 1).map_or(end.max(span.from), |next| next.from), &mut pieces);
+        for (n, span) in lane
+            .spans
+            .iter()
+            .enumerate()
+            .skip(first)
+            .take_while(|(_, span)| span.from < shown.end)
+        {
+            self.split_at_losses(
+                span,
+                lane.spans.get(n + 1).map_or(end.max(span.from), |next| next.from),
+                &mut pieces,
+            );
         }
         let (mut bars, mut free) = (Vec::new(), 0);
         for (span, to) in pieces {
@@ -168,14 +211,26 @@ impl IncidentLog {
                 continue;
             }
             let start = axis.clamped_column(span.from.max(shown.start));
-            let start = if span.state.is_landmark() { start.max(free) } else { start };
+            let start = if span.state.is_landmark() {
+                start.max(free)
+            } else {
+                start
+            };
             let columns = start.max(free)..axis.clamped_column(to).max(start + 1).min(axis.columns());
             if !columns.is_empty() {
                 free = columns.end;
-                bars.push(Bar { columns, span, to, is_clipped });
+                bars.push(Bar {
+                    columns,
+                    span,
+                    to,
+                    is_clipped,
+                });
             }
         }
-        LaneRow { owner: &lane.owner, bars }
+        LaneRow {
+            owner: &lane.owner,
+            bars,
+        }
     }
 
     /// Adds a span with its end to `pieces`; of acknowledged writes, the missing ones as spans of their own.
@@ -187,20 +242,39 @@ impl IncidentLog {
             _ => pieces.push((LaneSpan { from, ..span.clone() }, to)),
         };
         for loss in self.losses.iter().filter(|_| span.state == LaneState::Acknowledged) {
-            let (start, end) = (loss.period.from.max(from), Stamp(loss.period.to.0.saturating_add(1)).min(to));
+            let (start, end) = (
+                loss.period.from.max(from),
+                Stamp(loss.period.to.0.saturating_add(1)).min(to),
+            );
             if start >= end {
                 continue;
             }
             if from < start {
                 add_rest(pieces, from, start);
             }
-            let state = if loss.is_one_sided { LaneState::OneSided } else { LaneState::Lost };
+            let state = if loss.is_one_sided {
+                LaneState::OneSided
+            } else {
+                LaneState::Lost
+            };
             // The last answers of an old primary may arrive after the clients have moved.
             let continued = pieces.pop_if(|(last, to)| last.state == state && *to == start && start > loss.period.from);
             let start = continued.map_or(start, |(last, _)| last.from);
             let is_whole = start == loss.period.from && end >= loss.period.to;
-            let detail = if is_whole { SpanDetail::Writes(loss.period.writes) } else { SpanDetail::None };
-            pieces.push((LaneSpan { from: start, state, peer: Some(loss.server.clone()), detail }, end));
+            let detail = if is_whole {
+                SpanDetail::Writes(loss.period.writes)
+            } else {
+                SpanDetail::None
+            };
+            pieces.push((
+                LaneSpan {
+                    from: start,
+                    state,
+                    peer: Some(loss.server.clone()),
+                    detail,
+                },
+                end,
+            ));
             from = end;
         }
         add_rest(pieces, from, to);
@@ -217,11 +291,17 @@ impl IncidentLog {
         let mut add = |kind, from: Stamp, to: Stamp, labels: &dyn Fn() -> Vec<String>| {
             if to >= shown.start && from < shown.end {
                 let start = axis.clamped_column(from);
-                all.push(Bracket { kind, columns: start..axis.clamped_column(to).max(start + 1), labels: labels() });
+                all.push(Bracket {
+                    kind,
+                    columns: start..axis.clamped_column(to).max(start + 1),
+                    labels: labels(),
+                });
             }
         };
         for loss in &self.losses {
-            add(BracketKind::Loss, loss.period.from, loss.period.to, &|| loss_labels(loss));
+            add(BracketKind::Loss, loss.period.from, loss.period.to, &|| {
+                loss_labels(loss)
+            });
         }
         for outage in &self.outages {
             add(BracketKind::Outage, outage.from, outage.to, &|| {
@@ -232,7 +312,9 @@ impl IncidentLog {
         for bar in rows.iter().flat_map(|row| &row.bars) {
             if let SpanDetail::Segments { first, count } = bar.span.detail {
                 let short = format!("hole: {}", count_with_noun(count, "segment"));
-                add(BracketKind::Hole, bar.span.from, bar.to, &|| vec![format!("{short} from {first}"), short.clone()]);
+                add(BracketKind::Hole, bar.span.from, bar.to, &|| {
+                    vec![format!("{short} from {first}"), short.clone()]
+                });
             }
         }
         let mut primaries: Vec<(&str, &Bar)> = Vec::new();
@@ -242,27 +324,44 @@ impl IncidentLog {
         }
         primaries.sort_by_key(|(_, bar)| bar.span.from);
         for (n, (name, bar)) in primaries.iter().enumerate() {
-            let (from, earlier) = (bar.span.from, primaries[..n].iter().max_by_key(|(_, earlier)| earlier.to));
+            let (from, earlier) = (
+                bar.span.from,
+                primaries[..n].iter().max_by_key(|(_, earlier)| earlier.to),
+            );
             if let Some((other, to)) = earlier.map(|(other, earlier)| (other, earlier.to.min(bar.to)))
                 && to.ms_since(from) >= MIN_OVERLAP_MS
             {
-                let labels =
-                    || vec![format!("split brain: {other} and {name} are primaries"), "split brain".to_owned()];
+                let labels = || {
+                    vec![
+                        format!("split brain: {other} and {name} are primaries"),
+                        "split brain".to_owned(),
+                    ]
+                };
                 add(BracketKind::SplitBrain, from, to, &labels);
             }
             if let SpanDetail::Fork { timeline, parent, lsn } = bar.span.detail {
                 let place = lsn.map_or(String::new(), |lsn| format!(" at {lsn}"));
                 let short = format!("timeline {timeline} forks from {parent}");
-                add(BracketKind::Fork, from, from, &|| vec![format!("{short}{place}"), short.clone()]);
+                add(BracketKind::Fork, from, from, &|| {
+                    vec![format!("{short}{place}"), short.clone()]
+                });
             }
         }
-        let promotion = primaries.iter().rfind(|(_, bar)| matches!(bar.span.detail, SpanDetail::Fork { .. }));
+        let promotion = primaries
+            .iter()
+            .rfind(|(_, bar)| matches!(bar.span.detail, SpanDetail::Fork { .. }));
         if let Some((incident, at)) = incident.zip(promotion.map(|(_, bar)| bar.span.from))
             && incident.verified_at.is_some_and(|verified| verified >= at)
-            && !self.losses.iter().any(|loss| (incident.run_start..=at).contains(&loss.period.from))
+            && !self
+                .losses
+                .iter()
+                .any(|loss| (incident.run_start..=at).contains(&loss.period.from))
         {
-            let labels =
-                || ["RPO 0: no acknowledged write is lost", "RPO 0: nothing lost", "RPO 0"].map(str::to_owned).to_vec();
+            let labels = || {
+                ["RPO 0: no acknowledged write is lost", "RPO 0: nothing lost", "RPO 0"]
+                    .map(str::to_owned)
+                    .to_vec()
+            };
             add(BracketKind::NoLoss, at, at, &labels);
         }
         all.sort_by_key(|bracket| (bracket.kind, std::cmp::Reverse(bracket.columns.start)));
@@ -272,17 +371,27 @@ impl IncidentLog {
 
 fn loss_labels(loss: &Loss) -> Vec<String> {
     let Loss { period, server, .. } = loss;
-    let (writes, are) =
-        (count_with_noun(period.writes, "acknowledged write"), singular_or_plural(period.writes, "is", "are"));
+    let (writes, are) = (
+        count_with_noun(period.writes, "acknowledged write"),
+        singular_or_plural(period.writes, "is", "are"),
+    );
     if loss.is_one_sided {
         let short = format!("{} only on {server}", period.writes);
         return vec![format!("{writes} only on {server}"), short, period.writes.to_string()];
     }
     // Answers are reported in batches, so a shorter time can't be measured.
     let us = period.to.us_since(period.from);
-    let length = if us < 100_000 { "< 0.1 s".to_owned() } else { format_micros(us) };
+    let length = if us < 100_000 {
+        "< 0.1 s".to_owned()
+    } else {
+        format_micros(us)
+    };
     let rpo = format!("RPO {length}");
-    vec![format!("{rpo}: {writes} {are} not on {server}"), format!("{rpo}: {} lost", period.writes), rpo]
+    vec![
+        format!("{rpo}: {writes} {are} not on {server}"),
+        format!("{rpo}: {} lost", period.writes),
+        rpo,
+    ]
 }
 
 impl Bar {
@@ -293,12 +402,21 @@ impl Bar {
 
     /// Its longest label of at most so many characters.
     pub fn label(&self, max_width: usize) -> Option<String> {
-        if max_width < 2 { None } else { self.labels().into_iter().find(|label| label.len() <= max_width) }
+        if max_width < 2 {
+            None
+        } else {
+            self.labels().into_iter().find(|label| label.len() <= max_width)
+        }
     }
 
     /// The longest first.
     fn labels(&self) -> Vec<String> {
-        let LaneSpan { from, state, peer, detail } = &self.span;
+        let LaneSpan {
+            from,
+            state,
+            peer,
+            detail,
+        } = &self.span;
         let with_peer = |word: &str, link: &str| {
             let long = peer.as_ref().map(|peer: &NodeName| format!("{word} {link} {peer}"));
             long.into_iter().chain([word.to_owned()]).collect::<Vec<_>>()
@@ -308,14 +426,19 @@ impl Bar {
         match (state, detail) {
             (LaneState::Primary, SpanDetail::Fork { timeline, .. }) if !self.is_clipped => {
                 let middle = format!("primary, timeline {timeline}");
-                or(format!("promoted: {middle}"), &["promoted: primary", "new primary", "promoted", "primary"])
+                or(
+                    format!("promoted: {middle}"),
+                    &["promoted: primary", "new primary", "promoted", "primary"],
+                )
             }
             (LaneState::Primary, SpanDetail::Fork { timeline, .. } | SpanDetail::Timeline(timeline)) => {
                 or(format!("primary, timeline {timeline}"), &["primary"])
             }
             (LaneState::Primary, _) => vec!["primary".to_owned()],
             (LaneState::Standby, SpanDetail::Rejoined(method)) if *method != RejoinedBy::Straight => {
-                let long = with_peer("standby", "of").into_iter().map(|rest| format!("{}: {rest}", method.word()));
+                let long = with_peer("standby", "of")
+                    .into_iter()
+                    .map(|rest| format!("{}: {rest}", method.word()));
                 long.chain([method.word().to_owned()]).collect()
             }
             (LaneState::Standby, _) => with_peer("standby", "of"),
@@ -334,9 +457,12 @@ impl Bar {
             (LaneState::NoAnswer, _) => vec!["no answer".to_owned()],
             (LaneState::Frozen, _) => vec!["frozen".to_owned()],
             (LaneState::Down, _) => vec!["down".to_owned()],
-            (LaneState::Acknowledged, _) => {
-                [with_peer("acknowledged", "by"), with_peer("acked", "by"), vec!["OK".to_owned()]].concat()
-            }
+            (LaneState::Acknowledged, _) => [
+                with_peer("acknowledged", "by"),
+                with_peer("acked", "by"),
+                vec!["OK".to_owned()],
+            ]
+            .concat(),
             (LaneState::Paused, _) => vec!["paused".to_owned()],
             (LaneState::Blocked, _) => timed("blocked"),
             (LaneState::Failing, _) => timed("failing"),
@@ -347,7 +473,10 @@ impl Bar {
             (LaneState::Lost, _) => or("acknowledged, but lost".to_owned(), &["lost"]),
             (LaneState::OneSided, _) => {
                 let only = format!("only on {}", peer.as_ref().map_or("one side", NodeName::as_str));
-                or(format!("acknowledged, {only}"), &[&only, only.trim_start_matches("only ")])
+                or(
+                    format!("acknowledged, {only}"),
+                    &[&only, only.trim_start_matches("only ")],
+                )
             }
             (
                 LaneState::Backup
@@ -390,17 +519,31 @@ impl Diagram<'_> {
             };
             // Within the bracket a label is clearest, even the short one; then to its right.
             let mut spots = Vec::new();
-            for (labels, side) in bracket.labels.chunks(2).flat_map(|labels| (0..3).map(move |side| (labels, side))) {
+            for (labels, side) in bracket
+                .labels
+                .chunks(2)
+                .flat_map(|labels| (0..3).map(move |side| (labels, side)))
+            {
                 for label in labels {
                     let width = (label.len() + 2) * char_columns;
                     let inside = (width + 2 <= end - start).then(|| start + (end - start - width) / 2);
                     let from = [inside, Some(end), start.checked_sub(width)][side];
-                    spots.extend(from.into_iter().flat_map(|from| (0..rows).map(move |row| (label, row, from, width))));
+                    spots.extend(
+                        from.into_iter()
+                            .flat_map(|from| (0..rows).map(move |row| (label, row, from, width))),
+                    );
                 }
             }
-            let found = spots.into_iter().find(|(_, row, from, width)| is_free(*row, *from, from + width));
+            let found = spots
+                .into_iter()
+                .find(|(_, row, from, width)| is_free(*row, *from, from + width));
             if let Some((label, row, from, width)) = found {
-                placed.push(PlacedBracket { bracket, row, label, label_columns: from..from + width });
+                placed.push(PlacedBracket {
+                    bracket,
+                    row,
+                    label,
+                    label_columns: from..from + width,
+                });
             }
         }
         placed

@@ -93,7 +93,10 @@ impl LaneState {
 
     /// Whether a diagram must show it, however short it is.
     pub fn is_landmark(self) -> bool {
-        matches!(self, Self::Backup | Self::Hole | Self::NotArchived | Self::LeftOut | Self::Missing)
+        matches!(
+            self,
+            Self::Backup | Self::Hole | Self::NotArchived | Self::LeftOut | Self::Missing
+        )
     }
 
     /// Whether the clients want to write and can't.
@@ -110,7 +113,11 @@ pub enum SpanDetail {
     /// The WAL timeline of a primary, or of archived segments.
     Timeline(u32),
     /// The span began with a promotion: the new timeline, its parent, and where it forked.
-    Fork { timeline: u32, parent: u32, lsn: Option<Lsn> },
+    Fork {
+        timeline: u32,
+        parent: u32,
+        lsn: Option<Lsn>,
+    },
     /// How a standby came back.
     Rejoined(RejoinedBy),
     /// How many writes are lost, one-sided, left out or missing.
@@ -156,11 +163,19 @@ impl Lane {
 
     /// The same, also if nothing changes.
     pub(super) fn push(&mut self, from: Stamp, state: LaneState, peer: Option<&NodeName>) -> Stamp {
-        let from = self.spans.last().map_or(from, |span| from.max(Stamp(span.from.0.saturating_add(1))));
+        let from = self
+            .spans
+            .last()
+            .map_or(from, |span| from.max(Stamp(span.from.0.saturating_add(1))));
         if self.spans.len() == MAX_SPANS {
             self.spans.remove(0);
         }
-        self.spans.push(LaneSpan { from, state, peer: peer.cloned(), detail: SpanDetail::None });
+        self.spans.push(LaneSpan {
+            from,
+            state,
+            peer: peer.cloned(),
+            detail: SpanDetail::None,
+        });
         from
     }
 
@@ -186,17 +201,26 @@ impl Lane {
 
     /// The lab learns of a new timeline only after the promotion, so the current span is updated.
     fn record_timeline(&mut self, model: Model, node: &Node) {
-        let Some(timeline) = node.history.and_then(|at| model.timelines.get(at)) else { return };
+        let Some(timeline) = node.history.and_then(|at| model.timelines.get(at)) else {
+            return;
+        };
         // A primary that was only restarted had its timeline before the previous span.
         let is_new =
             timeline.node == node.name && self.spans.iter().rev().nth(1).is_some_and(|s| s.from <= timeline.at);
         let Some(span) = self.spans.last_mut() else { return };
         let detail = match timeline.parent.filter(|_| is_new) {
-            Some(parent) => SpanDetail::Fork { timeline: timeline.id, parent, lsn: timeline.fork },
+            Some(parent) => SpanDetail::Fork {
+                timeline: timeline.id,
+                parent,
+                lsn: timeline.fork,
+            },
             None => SpanDetail::Timeline(timeline.id),
         };
         if std::mem::replace(&mut span.detail, detail) != detail {
-            let parent = timeline.parent_index.filter(|_| is_new).and_then(|at| model.timelines.get(at));
+            let parent = timeline
+                .parent_index
+                .filter(|_| is_new)
+                .and_then(|at| model.timelines.get(at));
             span.peer = parent.map(|parent| parent.node.clone());
         }
     }
@@ -236,7 +260,9 @@ fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
 fn standby_state(model: Model, node: &Node) -> LaneState {
     // This runs at every tick, and mostly no link has a fault.
     let upstream = model.upstream_of(node).filter(|_| !model.shared.links.is_healthy());
-    let faults = upstream.map(|upstream| model.link_faults(upstream, node)).unwrap_or_default();
+    let faults = upstream
+        .map(|upstream| model.link_faults(upstream, node))
+        .unwrap_or_default();
     if node.reported.forked {
         LaneState::Diverged
     } else if faults.iter().any(|fault| fault.cut || fault.refuse) {

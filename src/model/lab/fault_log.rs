@@ -27,7 +27,11 @@ pub(in crate::model) fn record_faults(model: &mut ModelMut) {
         return;
     }
     // What `reset` does to nodes is not a fault.
-    let now = if model.shared.is_resetting() { Vec::new() } else { active_fault_kinds_and_texts(model.view()) };
+    let now = if model.shared.is_resetting() {
+        Vec::new()
+    } else {
+        active_fault_kinds_and_texts(model.view())
+    };
     let at = model.shared.now;
     for span in model.fault_log.iter_mut().filter(|s| s.to.is_none()) {
         if !now.iter().any(|(_, what)| *what == span.what) {
@@ -36,7 +40,12 @@ pub(in crate::model) fn record_faults(model: &mut ModelMut) {
     }
     for (kind, what) in now {
         if !model.fault_log.iter().any(|s| s.to.is_none() && s.what == what) {
-            model.fault_log.push(FaultSpan { kind: kind.to_owned(), what, from: at, to: None });
+            model.fault_log.push(FaultSpan {
+                kind: kind.to_owned(),
+                what,
+                from: at,
+                to: None,
+            });
         }
     }
     let over = model.fault_log.len().saturating_sub(MAX_SPANS);
@@ -46,17 +55,34 @@ pub(in crate::model) fn record_faults(model: &mut ModelMut) {
 /// Logs a server process that died and ended all sessions: that fault is over at once.
 pub(in crate::model) fn record_crash(model: &mut ModelMut, node: &NodeName) {
     let (at, what) = (model.shared.now, format!("a process of {node} died"));
-    model.fault_log.push(FaultSpan { kind: "crash".to_owned(), what, from: at, to: Some(at) });
+    model.fault_log.push(FaultSpan {
+        kind: "crash".to_owned(),
+        what,
+        from: at,
+        to: Some(at),
+    });
 }
 
 /// The faults that `heal` knows, and those that it can't repair.
 fn active_fault_kinds_and_texts(model: Model) -> Vec<(&'static str, String)> {
-    let engine = model.shared.engine_down.iter().map(|_| ("engine-lost", "the engine doesn't answer".to_owned()));
-    let slots =
-        model.nodes.iter().flat_map(|n| n.sample.iter().flat_map(|s| &s.slots).map(move |slot| (&n.name, slot)));
+    let engine = model
+        .shared
+        .engine_down
+        .iter()
+        .map(|_| ("engine-lost", "the engine doesn't answer".to_owned()));
+    let slots = model
+        .nodes
+        .iter()
+        .flat_map(|n| n.sample.iter().flat_map(|s| &s.slots).map(move |slot| (&n.name, slot)));
     let lost = slots.filter(|(_, slot)| slot.wal_status == Some(WalStatus::Lost));
     let lost = lost.map(|(on, slot)| ("slot-lost", format!("slot {} on {on} is lost", slot.name)));
-    model.faults().iter().map(|f| (fault_kind_name(f), describe(f))).chain(engine).chain(lost).collect()
+    model
+        .faults()
+        .iter()
+        .map(|f| (fault_kind_name(f), describe(f)))
+        .chain(engine)
+        .chain(lost)
+        .collect()
 }
 
 fn fault_kind_name(fault: &Fault) -> &'static str {

@@ -48,8 +48,13 @@ impl Group {
     /// All running primaries of this cluster, the lab's first; None if there is only one. One that is down or frozen accepts no writes.
     pub fn split_brain_primaries(&self) -> Option<Vec<&NodeName>> {
         let runs = |n: &&Node| n.is_running() && n.is_primary();
-        let all: Vec<&NodeName> =
-            self.primary_node().filter(runs).into_iter().chain(self.rival_primaries()).map(|n| &n.name).collect();
+        let all: Vec<&NodeName> = self
+            .primary_node()
+            .filter(runs)
+            .into_iter()
+            .chain(self.rival_primaries())
+            .map(|n| &n.name)
+            .collect();
         (all.len() > 1).then_some(all)
     }
 }
@@ -72,11 +77,21 @@ impl Model<'_> {
             let whole = by_region(&f.from, &f.to) || isolated.contains(&f.from) || isolated.contains(&f.to);
             f.both && f.kind == LinkFaultKind::Cut && whole
         };
-        let rest =
-            self.shared.links.faults().into_iter().filter(|f| !is_covered(f)).map(Fault::Link).collect::<Vec<_>>();
-        let regions =
-            regions.iter().map(|(names, _)| Fault::CutOff(names.iter().map(|name| (*name).clone()).collect()));
-        regions.chain(isolated.iter().cloned().map(Fault::Isolated)).chain(rest).collect()
+        let rest = self
+            .shared
+            .links
+            .faults()
+            .into_iter()
+            .filter(|f| !is_covered(f))
+            .map(Fault::Link)
+            .collect::<Vec<_>>();
+        let regions = regions
+            .iter()
+            .map(|(names, _)| Fault::CutOff(names.iter().map(|name| (*name).clone()).collect()));
+        regions
+            .chain(isolated.iter().cloned().map(Fault::Isolated))
+            .chain(rest)
+            .collect()
     }
 
     /// The faults of this group's nodes and archive, and of all links.
@@ -90,8 +105,15 @@ impl Model<'_> {
 
     /// The faults of the whole lab, those of [`Self::faults`] first.
     pub fn lab_faults(self) -> Vec<Fault> {
-        let others = self.shared.node_faults.iter().filter(|(group, _)| *group != self.number);
-        self.faults().into_iter().chain(others.map(|(_, fault)| fault.clone())).collect()
+        let others = self
+            .shared
+            .node_faults
+            .iter()
+            .filter(|(group, _)| *group != self.number);
+        self.faults()
+            .into_iter()
+            .chain(others.map(|(_, fault)| fault.clone()))
+            .collect()
     }
 }
 
@@ -99,7 +121,12 @@ impl Lab {
     /// Lets each of several groups see the faults of the others.
     pub(in crate::model) fn share_node_faults(&mut self) {
         if self.group_count() > 1 {
-            let of = |group: &Group| group.node_faults().map(|fault| (group.number, fault)).collect::<Vec<_>>();
+            let of = |group: &Group| {
+                group
+                    .node_faults()
+                    .map(|fault| (group.number, fault))
+                    .collect::<Vec<_>>()
+            };
             self.shared.node_faults = self.groups.iter().flat_map(of).collect();
         }
     }

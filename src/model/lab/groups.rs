@@ -26,7 +26,11 @@ pub fn client_id_range_of(group: usize) -> RangeInclusive<u32> {
 impl Group {
     /// The numbers of this group's clients; in a lab of one group, all numbers.
     pub fn client_id_range(&self) -> RangeInclusive<u32> {
-        if self.group_name.is_some() { client_id_range_of(self.number) } else { 0..=u32::MAX }
+        if self.group_name.is_some() {
+            client_id_range_of(self.number)
+        } else {
+            0..=u32::MAX
+        }
     }
 }
 
@@ -58,7 +62,10 @@ pub struct ModelMut<'a> {
 impl ModelMut<'_> {
     /// A read-only view.
     pub fn view(&self) -> Model<'_> {
-        Model { shared: self.shared, group: self.group }
+        Model {
+            shared: self.shared,
+            group: self.group,
+        }
     }
 }
 
@@ -70,14 +77,20 @@ impl Default for Lab {
 
 impl From<Group> for Lab {
     fn from(group: Group) -> Self {
-        Self { shared: Shared::default(), groups: vec![group] }
+        Self {
+            shared: Shared::default(),
+            groups: vec![group],
+        }
     }
 }
 
 impl Lab {
     /// All groups, in the topology's order.
     pub fn iter(&self) -> impl Iterator<Item = Model<'_>> {
-        self.groups.iter().map(|group| Model { shared: &self.shared, group })
+        self.groups.iter().map(|group| Model {
+            shared: &self.shared,
+            group,
+        })
     }
 
     /// The first group; the only one of most labs.
@@ -87,12 +100,18 @@ impl Lab {
 
     /// The group with this number, or the first if there is none.
     pub fn group_at(&self, number: usize) -> Model<'_> {
-        Model { shared: &self.shared, group: self.groups.get(number).unwrap_or(&self.groups[0]) }
+        Model {
+            shared: &self.shared,
+            group: self.groups.get(number).unwrap_or(&self.groups[0]),
+        }
     }
 
     /// The group with this number, to change it.
     pub(in crate::model) fn nth_mut(&mut self, number: usize) -> ModelMut<'_> {
-        ModelMut { shared: &mut self.shared, group: &mut self.groups[number] }
+        ModelMut {
+            shared: &mut self.shared,
+            group: &mut self.groups[number],
+        }
     }
 
     pub fn group_count(&self) -> usize {
@@ -106,31 +125,48 @@ impl Lab {
 
     /// The number of the group with this name.
     pub fn group_index_by_name(&self, name: &GroupName) -> Option<usize> {
-        self.groups.iter().position(|group| group.group_name.as_ref() == Some(name))
+        self.groups
+            .iter()
+            .position(|group| group.group_name.as_ref() == Some(name))
     }
 
     /// The number of the group that a condition names, or of the group of its node; else the first.
     pub(in crate::model) fn group_of(&self, condition: &Condition) -> Option<usize> {
         match condition.group() {
             Some(name) => self.group_index_by_name(name),
-            None => Some(condition.node().and_then(|node| self.group_index_of_node(node)).unwrap_or(0)),
+            None => Some(
+                condition
+                    .node()
+                    .and_then(|node| self.group_index_of_node(node))
+                    .unwrap_or(0),
+            ),
         }
     }
 
     /// Whether a condition holds in its group, and its value.
     pub(in crate::model) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
         let group = self.group_of(condition);
-        group.map_or((false, QuantityValue::Unknown), |number| condition.holds_with_value(self.group_at(number)))
+        group.map_or((false, QuantityValue::Unknown), |number| {
+            condition.holds_with_value(self.group_at(number))
+        })
     }
 
     /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
     pub fn lesson_metric_values(&self) -> BTreeMap<String, String> {
         let script = self.shared.script.as_ref();
-        let shown = script.and_then(Script::displayed_text_step).map_or(&[][..], |step| &step.show);
-        let watched =
-            script.and_then(Script::current_step).map_or(&[][..], Step::conditions).iter().map(Condition::metric);
+        let shown = script
+            .and_then(Script::displayed_text_step)
+            .map_or(&[][..], |step| &step.show);
+        let watched = script
+            .and_then(Script::current_step)
+            .map_or(&[][..], Step::conditions)
+            .iter()
+            .map(Condition::metric);
         let value_of = |metric: &Metric| {
-            let group_model = self.iter().find(|group| metric.belongs_to_group(*group)).unwrap_or(self.first_group());
+            let group_model = self
+                .iter()
+                .find(|group| metric.belongs_to_group(*group))
+                .unwrap_or(self.first_group());
             (metric.to_string(), metric.describe_current(group_model))
         };
         shown.iter().chain(watched).map(value_of).collect()
@@ -155,7 +191,16 @@ impl Lab {
     #[must_use]
     pub fn snapshot_at_lesson_step(&self, step: usize) -> Self {
         let mut lab = self.clone();
-        let Shared { now, script: Some(script), ops, journal, .. } = &mut lab.shared else { return lab };
+        let Shared {
+            now,
+            script: Some(script),
+            ops,
+            journal,
+            ..
+        } = &mut lab.shared
+        else {
+            return lab;
+        };
         let asks = script.question_at_step(step).is_some();
         // If the text was skipped, the next actions have already started. They could reveal the answer.
         let was_passed = script.at > step;
@@ -164,7 +209,11 @@ impl Lab {
             journal.truncate(result.after);
         }
         script.results.truncate(step);
-        script.progress = if asks { StepProgress::Asking(*now) } else { StepProgress::Reading(*now) };
+        script.progress = if asks {
+            StepProgress::Asking(*now)
+        } else {
+            StepProgress::Reading(*now)
+        };
         ops.retain(|_, op| !was_passed || op.since < *now);
         lab
     }
@@ -173,14 +222,33 @@ impl Lab {
     #[must_use]
     pub fn redacted(&self, is_secret: impl Fn(&str) -> bool) -> Self {
         let mut lab = self.clone();
-        lab.shared.watch.take_if(|watch| watch.texts().any(|text| is_secret(text)));
-        let Shared { journal, ops, sql_results: answers, sql, script, .. } = &mut lab.shared;
+        lab.shared
+            .watch
+            .take_if(|watch| watch.texts().any(|text| is_secret(text)));
+        let Shared {
+            journal,
+            ops,
+            sql_results: answers,
+            sql,
+            script,
+            ..
+        } = &mut lab.shared;
         let shows = |result: &SqlResult| {
             let error = result.error.iter().map(|(_, text)| text);
-            result.rows.iter().flatten().flatten().chain(error).any(|text| is_secret(text))
+            result
+                .rows
+                .iter()
+                .flatten()
+                .flatten()
+                .chain(error)
+                .any(|text| is_secret(text))
         };
         journal.redact(&is_secret);
-        ops.retain(|_, op| op.command.as_ref().is_none_or(|command| !is_secret(&command.to_string())));
+        ops.retain(|_, op| {
+            op.command
+                .as_ref()
+                .is_none_or(|command| !is_secret(&command.to_string()))
+        });
         answers.retain(|_, result| !shows(result));
         sql.take_if(|(_, result)| shows(result));
         if let Some(script) = script {
@@ -189,7 +257,10 @@ impl Lab {
             script.goal.feedback.take_if(|text| is_secret(text));
         }
         for result in script.iter_mut().flat_map(|script| &mut script.results) {
-            for text in [&mut result.detail, &mut result.wording].into_iter().filter(|text| is_secret(text)) {
+            for text in [&mut result.detail, &mut result.wording]
+                .into_iter()
+                .filter(|text| is_secret(text))
+            {
                 text.clear();
             }
         }
@@ -215,16 +286,27 @@ impl Lab {
         &mut self,
         mut apply: impl FnMut(&mut ModelMut) -> Vec<Effect>,
     ) -> Vec<Effect> {
-        (0..self.group_count()).flat_map(|group| self.with_group(group, &mut apply)).collect()
+        (0..self.group_count())
+            .flat_map(|group| self.with_group(group, &mut apply))
+            .collect()
     }
 }
 
 /// Wraps effects for a group's clients or nodes in [`Effect::Of`]; the first group's stay bare, as in a lab that has no other.
 pub(in crate::model) fn route_effects(group: usize, effects: Vec<Effect>) -> Vec<Effect> {
     let is_for_group = |e: &Effect| {
-        matches!(e, Effect::Writer(_) | Effect::Readers(_) | Effect::Burst(_) | Effect::Heartbeat(_) | Effect::Probe(_))
+        matches!(
+            e,
+            Effect::Writer(_) | Effect::Readers(_) | Effect::Burst(_) | Effect::Heartbeat(_) | Effect::Probe(_)
+        )
     };
-    let to = |e: Effect| if group > 0 && is_for_group(&e) { Effect::Of(group, Box::new(e)) } else { e };
+    let to = |e: Effect| {
+        if group > 0 && is_for_group(&e) {
+            Effect::Of(group, Box::new(e))
+        } else {
+            e
+        }
+    };
     effects.into_iter().map(to).collect()
 }
 

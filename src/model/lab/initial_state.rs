@@ -27,7 +27,12 @@ pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
     lab.shared.script = config.script;
     lab.shared.disk_floor = config.disk_floor;
     lab.shared.topology = config.topology;
-    let writer = Writer { first: config.writer.clone(), plan: config.writer, follows: true, ..Writer::default() };
+    let writer = Writer {
+        first: config.writer.clone(),
+        plan: config.writer,
+        follows: true,
+        ..Writer::default()
+    };
     lab.for_each_group(|model| {
         model.heartbeat = true;
         model.writer = writer.clone();
@@ -43,7 +48,10 @@ impl ModelMut<'_> {
         let topology = self.shared.topology.clone();
         let here = |plan: &&NodePlan| self.group_name.is_none() || plan.group == self.group_name;
         let plans: Vec<&NodePlan> = topology.nodes.iter().filter(here).collect();
-        self.nodes = plans.iter().map(|n| Node::new(n.name.clone(), n.upstream.clone())).collect();
+        self.nodes = plans
+            .iter()
+            .map(|n| Node::new(n.name.clone(), n.upstream.clone()))
+            .collect();
         self.primary = plans.iter().find(|n| n.upstream.is_none()).map(|n| n.name.clone());
         self.shared.links = Links::default();
         self.archive.reset(topology.archive);
@@ -81,21 +89,38 @@ impl ModelMut<'_> {
 
 /// Makes the lab live after bring-up or `reset`: the writer and the heartbeat start.
 pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Vec<Effect> {
-    let OpOutput::BroughtUp { ms, postgres, system_identifier, others, samples, platform } = output else {
+    let OpOutput::BroughtUp {
+        ms,
+        postgres,
+        system_identifier,
+        others,
+        samples,
+        platform,
+    } = output
+    else {
         return Vec::new();
     };
     model.shared.stage = LabStage::Live;
     model.shared.bring_up_ms = Some(*ms);
     let now = model.shared.now;
-    model.shared.subscription_status.iter_mut().for_each(|subscription| subscription.since = now);
+    model
+        .shared
+        .subscription_status
+        .iter_mut()
+        .for_each(|subscription| subscription.since = now);
     model.shared.postgres.clone_from(postgres);
-    let identifiers: Vec<u64> = std::iter::once(*system_identifier).chain(others.iter().copied()).collect();
+    let identifiers: Vec<u64> = std::iter::once(*system_identifier)
+        .chain(others.iter().copied())
+        .collect();
     model.system_identifier = identifiers.get(model.number).copied();
     model.foreign_node = None;
     model.shared.platform.clone_from(platform);
     model.shared.phase.clear();
     if model.number == 0 {
-        let frozen = platform.no_freezer.iter().map(|why| format!("nodes can't be frozen here: {why}"));
+        let frozen = platform
+            .no_freezer
+            .iter()
+            .map(|why| format!("nodes can't be frozen here: {why}"));
         let direct = platform.direct_links.iter();
         let direct = direct.map(|why| format!("links between nodes are direct and can't be faulted: {why}"));
         for text in frozen.chain(direct) {
@@ -124,7 +149,10 @@ pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Ve
     model.group.writer.arrived.clone_from(&model.group.primary);
     for node in &mut model.nodes {
         (node.phase, node.history) = (None, Some(0));
-        if let Some((_, sample)) = samples.iter().find(|(name, _)| *name == node.name && node.sample.is_none()) {
+        if let Some((_, sample)) = samples
+            .iter()
+            .find(|(name, _)| *name == node.name && node.sample.is_none())
+        {
             (node.sample, node.seen) = (Some(sample.clone()), Some(now));
             if node.state == NodeState::Created {
                 (node.state, node.state_since) = (NodeState::Running, now);
@@ -132,11 +160,21 @@ pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Ve
         }
     }
     if let Some(node) = model.primary.clone() {
-        model.timelines =
-            vec![Timeline { id: 1, parent: None, fork: None, node, at: model.shared.now, parent_index: None }];
+        model.timelines = vec![Timeline {
+            id: 1,
+            parent: None,
+            fork: None,
+            node,
+            at: model.shared.now,
+            parent_index: None,
+        }];
     }
     model.detector = Detector::default();
     let beat = model.primary.clone().filter(|_| model.heartbeat);
     model.heartbeat_since = model.shared.now;
-    vec![Effect::Writer(model.writer.plan.clone()), Effect::Heartbeat(beat), Effect::Probe(None)]
+    vec![
+        Effect::Writer(model.writer.plan.clone()),
+        Effect::Heartbeat(beat),
+        Effect::Probe(None),
+    ]
 }

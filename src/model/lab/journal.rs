@@ -112,20 +112,27 @@ impl Journal {
 
     /// The number of the newest entry that ends with this text.
     pub(in crate::model) fn last_with(&self, text: &str) -> Option<usize> {
-        self.entries.iter().rposition(|entry| entry.text.ends_with(text)).map(|i| self.dropped + i)
+        self.entries
+            .iter()
+            .rposition(|entry| entry.text.ends_with(text))
+            .map(|i| self.dropped + i)
     }
 
     /// The newest entry is the result of the command whose entry is `asked`.
     pub(in crate::model) fn link_result(&mut self, asked: Option<usize>) {
         if let Some(asked) = asked {
-            self.results.insert(asked, self.total_entries_written().saturating_sub(1));
+            self.results
+                .insert(asked, self.total_entries_written().saturating_sub(1));
         }
         self.results = self.results.split_off(&self.dropped);
     }
 
     /// The exact steps of an entry; for a command's entry, the steps taken for it.
     pub fn steps_of_entry(&self, n: usize) -> &[ExactStep] {
-        let steps = |n: usize| self.nearest_kept_entry(n).map_or(&[][..], |(_, entry)| &entry.steps[..]);
+        let steps = |n: usize| {
+            self.nearest_kept_entry(n)
+                .map_or(&[][..], |(_, entry)| &entry.steps[..])
+        };
         match (steps(n), self.results.get(&n)) {
             ([], Some(result)) => steps(*result),
             (steps, _) => steps,
@@ -147,10 +154,15 @@ impl Journal {
 impl<'a> Model<'a> {
     /// Entry `n`, or the nearest one that may be seen: a lesson's task or question may hide what was done for it.
     pub fn visible_journal_entry(self, n: usize) -> Option<(usize, &'a JournalEntry)> {
-        let Some(script) = &self.shared.script else { return self.shared.journal.nearest_kept_entry(n) };
+        let Some(script) = &self.shared.script else {
+            return self.shared.journal.nearest_kept_entry(n);
+        };
         let hidden = script.hidden_journal_entries();
         let (n, _) = self.shared.journal.nearest_kept_entry(n)?;
-        self.shared.journal.nearest_kept_entry(hidden.nearest_visible_entry(n)).filter(|(n, _)| !hidden.contains(*n))
+        self.shared
+            .journal
+            .nearest_kept_entry(hidden.nearest_visible_entry(n))
+            .filter(|(n, _)| !hidden.contains(*n))
     }
 }
 
@@ -170,8 +182,11 @@ impl ModelMut<'_> {
     ) {
         let text = text.into();
         // SQL results start with the node's name, which can also be the group's: don't repeat it.
-        let is_named =
-            |name: &str| ["answers", "refused"].iter().any(|verb| text.starts_with(&format!("{name} {verb}: ")));
+        let is_named = |name: &str| {
+            ["answers", "refused"]
+                .iter()
+                .any(|verb| text.starts_with(&format!("{name} {verb}: ")))
+        };
         let text = match &self.group_name {
             Some(name) if !is_named(&name.to_string()) => format!("{name}: {text}"),
             _ => text,

@@ -75,7 +75,15 @@ pub struct WriterPlan {
 impl Default for WriterPlan {
     fn default() -> Self {
         let (rate, level) = (Rate::PerSecond(20), CommitLevel::On);
-        Self { target: None, clients: 4, rate, level, mix: None, paused: false, held: false }
+        Self {
+            target: None,
+            clients: 4,
+            rate,
+            level,
+            mix: None,
+            paused: false,
+            held: false,
+        }
     }
 }
 

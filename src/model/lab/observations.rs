@@ -51,7 +51,11 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
         }
         Observation::Node(_, NodeObservation::HostUnreachable(Some(why))) => model.log(Actor::Lab, Tone::Warn, why),
         Observation::Node(name, NodeObservation::HostUnreachable(None)) => {
-            model.log(Actor::Lab, Tone::Good, format!("connections of {name} reach this host again"));
+            model.log(
+                Actor::Lab,
+                Tone::Good,
+                format!("connections of {name} reach this host again"),
+            );
         }
         Observation::Node(name, NodeObservation::Subscriptions(found)) => {
             if let Some(node) = model.group.node_mut(&name) {
@@ -81,7 +85,12 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
 /// A standby that is ahead of its upstream's fork only repeats a line in its log (facts, "Electing safely").
 fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let forked = |l: &LogLine| l.text.contains("forked off current database system timeline");
-    let Some(node) = model.node_mut(name).filter(|n| !n.reported.forked && lines.iter().any(forked)) else { return };
+    let Some(node) = model
+        .node_mut(name)
+        .filter(|n| !n.reported.forked && lines.iter().any(forked))
+    else {
+        return;
+    };
     node.reported.forked = true;
     let text = wording::describe_standby_past_fork(model.view(), name);
     model.log(Actor::Lab, Tone::Bad, text);
@@ -115,7 +124,9 @@ fn report_setting_below_primary(model: &mut ModelMut, name: &NodeName, lines: &[
     for (mut low, ends) in logged_shortfalls {
         let Some(node) = model.node(name) else { return };
         let known = node.shortfall.clone().filter(|old| old.is_same(&low));
-        low.source = known.as_ref().map_or_else(|| model.source_of_value(node, &low), |old| old.source.clone());
+        low.source = known
+            .as_ref()
+            .map_or_else(|| model.source_of_value(node, &low), |old| old.source.clone());
         let why = low.to_string();
         if let Some(node) = model.node_mut(name) {
             node.shortfall = Some(low);
@@ -165,7 +176,10 @@ fn record_engine_status(model: &mut ModelMut, outage_reason: Option<String>) {
         }
         (Some(why), Some((since, _))) => model.shared.engine_down = Some((since, why)),
         (None, Some((since, _))) => {
-            let text = format!("the engine answers again after {:.1} s", model.shared.now.ms_since(since) as f64 / 1e3);
+            let text = format!(
+                "the engine answers again after {:.1} s",
+                model.shared.now.ms_since(since) as f64 / 1e3
+            );
             model.shared.announce(Actor::Lab, Tone::Good, text, Vec::new());
         }
         (None, None) => {}
@@ -177,16 +191,28 @@ fn record_relay_status(model: &mut ModelMut, outage_reason: Option<String>) {
         Some(why) => {
             let text =
                 "the relay container has exited; nothing passes between nodes until replab has started another one";
-            (Tone::Bad, if why.is_empty() { text.to_owned() } else { format!("{text} ({why})") })
+            (
+                Tone::Bad,
+                if why.is_empty() {
+                    text.to_owned()
+                } else {
+                    format!("{text} ({why})")
+                },
+            )
         }
-        None => (Tone::Good, "a new relay container is running; link faults are unchanged".to_owned()),
+        None => (
+            Tone::Good,
+            "a new relay container is running; link faults are unchanged".to_owned(),
+        ),
     };
     model.shared.announce(Actor::Lab, tone, text, Vec::new());
 }
 
 fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effect> {
     let now = model.shared.now;
-    let Some(node) = model.node_mut(name) else { return Vec::new() };
+    let Some(node) = model.node_mut(name) else {
+        return Vec::new();
+    };
     let was_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     let silent = node.unreachable.take();
     if node.state == NodeState::Created {
@@ -229,14 +255,23 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
 
 /// WAL bytes per second since the last sample. After a late sample the next comes early, so the interval counts as `SAMPLE_INTERVAL_MS` at least.
 fn wal_bytes_per_second(node: &Node, now: Stamp, sample: &Sample) -> u64 {
-    let Some((seen, last)) = node.seen.zip(node.sample.as_ref()) else { return 0 };
+    let Some((seen, last)) = node.seen.zip(node.sample.as_ref()) else {
+        return 0;
+    };
     sample.wal.bytes_ahead_of(last.wal).saturating_mul(1_000) / now.ms_since(seen).max(SAMPLE_INTERVAL_MS)
 }
 
 fn report_slot_status_changes(model: &mut ModelMut, name: &NodeName) {
-    let rows: Vec<SlotRow> = model.slots().into_iter().filter(|s| s.on == *name).map(|s| s.row).collect();
+    let rows: Vec<SlotRow> = model
+        .slots()
+        .into_iter()
+        .filter(|s| s.on == *name)
+        .map(|s| s.row)
+        .collect();
     for row in rows {
-        let (Some(node), Some(status)) = (model.node_mut(name), row.wal_status) else { continue };
+        let (Some(node), Some(status)) = (model.node_mut(name), row.wal_status) else {
+            continue;
+        };
         let before = node.reported.slots.insert(row.name.clone(), status);
         if before.is_some_and(|b| b != status) || (before.is_none() && status != WalStatus::Reserved) {
             let (tone, text) = wording::describe_slot_wal_status(model.view(), name, &row);
@@ -253,22 +288,32 @@ fn report_unknown_sync_standbys(model: &mut ModelMut) {
         model.log(Actor::Lab, Tone::Warn, text.clone());
     }
     if now.is_empty() && !before.is_empty() && !model.write_target_rule_text().unwrap_or_default().trim().is_empty() {
-        let server = model.write_target_name().map_or(String::new(), |server| format!(" of {server}"));
-        model.log(Actor::Lab, Tone::Good, format!("only standbys of the lab count for the rule{server} again"));
+        let server = model
+            .write_target_name()
+            .map_or(String::new(), |server| format!(" of {server}"));
+        model.log(
+            Actor::Lab,
+            Tone::Good,
+            format!("only standbys of the lab count for the rule{server} again"),
+        );
     }
 }
 
 fn report_blocked_commits(model: &mut ModelMut) {
     let waiting = model.view().blocked_commits().iter().filter(|w| w.listed).count();
     // Without a rule PostgreSQL is just releasing them.
-    let ruled = model.write_target_rule_text().is_some_and(|text| !text.trim().is_empty());
+    let ruled = model
+        .write_target_rule_text()
+        .is_some_and(|text| !text.trim().is_empty());
     let own = model.view().replab_recently_stalled() || model.view().is_comparing_rules();
     match (model.reported_waiting, waiting) {
         (0, 1..) if ruled && !own => {
             let whom = model.view().required_standbys().describe();
             let server = model.write_target_name().map_or("the primary", NodeName::as_str);
-            let (commits, wait) =
-                (count_with_noun(waiting as u64, "commit"), singular_or_plural(waiting as u64, "waits", "wait"));
+            let (commits, wait) = (
+                count_with_noun(waiting as u64, "commit"),
+                singular_or_plural(waiting as u64, "waits", "wait"),
+            );
             let text =
                 format!("{commits} {wait} for a synchronous standby ({whom}): done on {server}, not acknowledged");
             model.log(Actor::Lab, Tone::Warn, text);
@@ -291,7 +336,11 @@ fn report_lock_wait(model: &mut ModelMut, name: &NodeName, locked: Option<LockWa
             model.log(Actor::Lab, Tone::Warn, text);
         }
         None if before.is_some() => {
-            model.log(Actor::Lab, Tone::Good, format!("no session on {name} waits for a lock any more"));
+            model.log(
+                Actor::Lab,
+                Tone::Good,
+                format!("no session on {name} waits for a lock any more"),
+            );
         }
         _ => {}
     }
@@ -311,17 +360,23 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
             LinkStatus::Forked => "forked".to_owned(),
             LinkStatus::Unseen => continue,
         };
-        let Some(upstream) = status.upstream.as_ref() else { continue };
+        let Some(upstream) = status.upstream.as_ref() else {
+            continue;
+        };
         // An upstream that doesn't answer has only old values, and its own state is reported elsewhere.
         let upstream_answers = model.node(upstream).is_some_and(Node::is_responding);
         // Links that broke while replab was stalled recover automatically; those that don't are reported later.
         let lost = matches!(status.link, LinkStatus::LastKnown { .. } | LinkStatus::Disconnected);
         let own = lost && model.view().replab_recently_stalled();
         let cut = model.shared.links.faults_between_nodes(upstream, &status.name).cut;
-        let Some(node) = model.node_mut(&status.name) else { continue };
+        let Some(node) = model.node_mut(&status.name) else {
+            continue;
+        };
         let frozen = node.is_frozen();
-        let receives =
-            node.sample.as_ref().is_some_and(|s| s.receiver.as_ref().is_some_and(|r| r.status == Stream::Streaming));
+        let receives = node
+            .sample
+            .as_ref()
+            .is_some_and(|s| s.receiver.as_ref().is_some_and(|r| r.status == Stream::Streaming));
         let believes_connected = cut && receives && node.is_responding();
         if own && node.is_running() {
             continue;
@@ -337,9 +392,10 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
         }
         let name = &status.name;
         let (tone, text) = match status.link {
-            LinkStatus::LastKnown { state, .. } if frozen => {
-                (Tone::Warn, format!("{name} is silent, and on {upstream} PostgreSQL still calls it \"{state}\""))
-            }
+            LinkStatus::LastKnown { state, .. } if frozen => (
+                Tone::Warn,
+                format!("{name} is silent, and on {upstream} PostgreSQL still calls it \"{state}\""),
+            ),
             LinkStatus::LastKnown { .. } | LinkStatus::Disconnected if !upstream_answers => continue,
             LinkStatus::LastKnown { state, ms } => (
                 Tone::Warn,
@@ -371,7 +427,10 @@ fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
     let new = !node.reported.unreachable && node.sample.is_some() && node.is_running();
     let lasts = now.ms_since(since) >= REPORT_UNREACHABLE_AFTER_MS;
     if new && lasts && !resetting && !model.node(name).is_some_and(|node| model.view().is_starting(node)) {
-        model.node_mut(name).iter_mut().for_each(|node| node.reported.unreachable = true);
+        model
+            .node_mut(name)
+            .iter_mut()
+            .for_each(|node| node.reported.unreachable = true);
         model.log(Actor::Lab, Tone::Warn, wording::describe_unreachable_node(name, &why));
     }
     report_link_state_changes(model, Some(name));

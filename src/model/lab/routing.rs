@@ -18,7 +18,11 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::Probed(name, _)
         | Msg::OtherSlots(name, _)
         | Msg::FirstAck(name) => of_node(name),
-        Msg::SessionEnded(name, _) => lab.shared.sessions.get(name).map_or(vec![0], |session| of_node(&session.node)),
+        Msg::SessionEnded(name, _) => lab
+            .shared
+            .sessions
+            .get(name)
+            .map_or(vec![0], |session| of_node(&session.node)),
         Msg::Reached(id, _) | Msg::Done(id, _) => of_op(id),
         Msg::Observed(Observation::Engine(_) | Observation::Traffic(_) | Observation::Disk(_))
         | Msg::Tick
@@ -65,7 +69,12 @@ fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, Stri
     let mut found: Option<(usize, &NodeName)> = None;
     for name in &facts.names {
         let group = lab.group_index_of_node(name).ok_or_else(|| {
-            let names: Vec<&str> = lab.groups.iter().flat_map(Group::node_names).map(NodeName::as_str).collect();
+            let names: Vec<&str> = lab
+                .groups
+                .iter()
+                .flat_map(Group::node_names)
+                .map(NodeName::as_str)
+                .collect();
             format!("there is no node {name}; the nodes are {}", names.join(", "))
         })?;
         match found {
@@ -79,7 +88,9 @@ fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, Stri
                 {
                     continue;
                 }
-                return Err(format!("{first} and {name} are in different groups, and nothing links them"));
+                return Err(format!(
+                    "{first} and {name} are in different groups, and nothing links them"
+                ));
             }
             _ => found = Some((group, name)),
         }
@@ -97,16 +108,26 @@ fn unknown_group_message(lab: &Lab, name: &GroupName) -> String {
 
 fn group_required_message(lab: &Lab, command: &Command) -> String {
     let word = command.group_preposition().unwrap_or("in");
-    let choices: Vec<String> = lab.shared.group_names.iter().map(|name| format!("`{command} {word} {name}`")).collect();
+    let choices: Vec<String> = lab
+        .shared
+        .group_names
+        .iter()
+        .map(|name| format!("`{command} {word} {name}`"))
+        .collect();
     format!("in which group? {}", choices.join(" or "))
 }
 
 /// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
 pub fn request_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Result<Accepted, String> {
-    if let Some(parts) = command.expand_region_to_nodes(&lab.shared.regions).filter(|parts| !parts.is_empty()) {
+    if let Some(parts) = command
+        .expand_region_to_nodes(&lab.shared.regions)
+        .filter(|parts| !parts.is_empty())
+    {
         return combine_results(parts.into_iter().map(|part| request_command(lab, part, origin)));
     }
-    start_in_groups(lab, &command, |model, command| requests::start_or_defer_command(model, command, origin))
+    start_in_groups(lab, &command, |model, command| {
+        requests::start_or_defer_command(model, command, origin)
+    })
 }
 
 /// Starts a lesson's command without validating it, for a dry run that knows too little about the cluster.
@@ -136,7 +157,10 @@ fn combine_results(all: impl Iterator<Item = Result<Accepted, String>>) -> Resul
         Some(why) if started.is_empty() => why,
         _ => {
             let (ids, effects): (Vec<_>, Vec<_>) = started.into_iter().flatten().unzip();
-            Ok((ids.into_iter().flatten().collect(), effects.into_iter().flatten().collect()))
+            Ok((
+                ids.into_iter().flatten().collect(),
+                effects.into_iter().flatten().collect(),
+            ))
         }
     }
 }

@@ -142,7 +142,10 @@ impl Shared {
 
     /// Whether a command is a part of the running trial, not an action of the learner.
     pub fn is_from_exam(&self, origin: CommandOrigin) -> bool {
-        matches!((origin, &self.exam), (CommandOrigin::External(_), Some((_, Grade::Running, _))))
+        matches!(
+            (origin, &self.exam),
+            (CommandOrigin::External(_), Some((_, Grade::Running, _)))
+        )
     }
 
     /// The rights of SQL from this origin.
@@ -174,6 +177,12 @@ impl Shared {
         steps: Vec<ExactStep>,
     ) {
         let at = self.now;
-        self.journal.add(JournalEntry { at, actor, tone, text: text.into(), steps });
+        self.journal.add(JournalEntry {
+            at,
+            actor,
+            tone,
+            text: text.into(),
+            steps,
+        });
     }
 }

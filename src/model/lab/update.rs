@@ -28,8 +28,17 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         Msg::ShellOpened => playing::on_shell_opened(lab),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
         Msg::Of(group, msg) if group < lab.group_count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
-        Msg::Done(id, OpOutcome { result: Ok(up @ OpOutput::BroughtUp { .. }), steps }) => {
-            let outcome = OpOutcome { result: Ok(up.clone()), steps };
+        Msg::Done(
+            id,
+            OpOutcome {
+                result: Ok(up @ OpOutput::BroughtUp { .. }),
+                steps,
+            },
+        ) => {
+            let outcome = OpOutcome {
+                result: Ok(up.clone()),
+                steps,
+            };
             let first = lab.with_group(0, |model| outcomes::complete_operation(model, id, outcome));
             let others = (1..lab.group_count()).flat_map(|group| lab.with_group(group, |model| model.reset_state(&up)));
             first.into_iter().chain(others.collect::<Vec<_>>()).collect()
@@ -55,7 +64,9 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
             // The last group takes the message itself, so a lab of one group copies nothing.
             let copies = std::iter::repeat_n(msg, groups.len());
             let by_group = groups.into_iter().zip(copies);
-            by_group.flat_map(|(group, msg)| lab.with_group(group, |model| apply_to_group(model, msg))).collect()
+            by_group
+                .flat_map(|(group, msg)| lab.with_group(group, |model| apply_to_group(model, msg)))
+                .collect()
         }
     };
     if !writes {
@@ -86,7 +97,11 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Eff
     let is_from_exam = lab.shared.is_from_exam(origin);
     let undo = command.inverse(lab.first_group());
     let is_learners = origin != CommandOrigin::Lab && !is_from_exam;
-    let allowed = if is_learners { admit::check_task_allows(&lab.shared, &command) } else { Ok(()) };
+    let allowed = if is_learners {
+        admit::check_task_allows(&lab.shared, &command)
+    } else {
+        Ok(())
+    };
     let (answer, mut effects) = match allowed.and_then(|()| routing::request_command(lab, command.clone(), origin)) {
         Ok((ops, effects)) => {
             if !is_from_exam {

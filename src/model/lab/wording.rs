@@ -25,9 +25,23 @@ pub fn describe_unreachable_node(name: &NodeName, why: &str) -> String {
 
 /// For sessions that wait for a lock.
 pub fn describe_lock_wait(name: &NodeName, locked: &LockWait) -> String {
-    let LockWait { waiting, table, pid, holder, query, open_s } = locked;
-    let (sessions, wait) = (count_with_noun(*waiting, "session"), singular_or_plural(*waiting, "waits", "wait"));
-    let holder = if holder.is_empty() { String::new() } else { format!(" ({holder})") };
+    let LockWait {
+        waiting,
+        table,
+        pid,
+        holder,
+        query,
+        open_s,
+    } = locked;
+    let (sessions, wait) = (
+        count_with_noun(*waiting, "session"),
+        singular_or_plural(*waiting, "waits", "wait"),
+    );
+    let holder = if holder.is_empty() {
+        String::new()
+    } else {
+        format!(" ({holder})")
+    };
     format!(
         "{sessions} on {name} {wait} for a lock on {table}. Process {pid}{holder} holds it, in a transaction that has been open for {open_s} s; its last \
          statement is `{query}`. End that transaction: `sql {name} SELECT pg_terminate_backend({pid})`"
@@ -43,7 +57,10 @@ pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
     let pair = model.history_pair(name, &upstream);
     let why = match (pair.node.last(), pair.source.get(pair.node.len())) {
         (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.index == b.index) => {
-            format!("{name} has replayed more of {own} than {} had when it started timeline {}", next.by, next.id)
+            format!(
+                "{name} has replayed more of {own} than {} had when it started timeline {}",
+                next.by, next.id
+            )
         }
         _ => format!("{name} has replayed WAL that is not part of {upstream}'s history"),
     };
@@ -53,9 +70,18 @@ pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
 /// For a standby whose history differs from its upstream's.
 pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeName) -> String {
     let pair = model.history_pair(name, upstream);
-    let on = |line: &[HistoryEntry]| line.last().map_or_else(|| "a history of its own".to_owned(), ToString::to_string);
+    let on = |line: &[HistoryEntry]| {
+        line.last()
+            .map_or_else(|| "a history of its own".to_owned(), ToString::to_string)
+    };
     let why = pair.describe_timeline_id_clash().map_or_else(
-        || format!("{name} is on {}, and {upstream} on {}", on(&pair.node), on(&pair.source)),
+        || {
+            format!(
+                "{name} is on {}, and {upstream} on {}",
+                on(&pair.node),
+                on(&pair.source)
+            )
+        },
         |why| format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
     );
     format!("{name} has diverged from {upstream}: {why}. {name} is not a copy of {upstream}; `rejoin {name}` fixes it")
@@ -63,7 +89,9 @@ pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeN
 
 /// For a session that ended unexpectedly. A server says why it ends a session; a killed server process says nothing.
 pub fn describe_lost_session(model: Model, session: &NodeName, node: &NodeName, message: &str) -> String {
-    let during = model.active_commands().find(|command| downtime::ends(model, command, node));
+    let during = model
+        .active_commands()
+        .find(|command| downtime::ends(model, command, node));
     match (message, during) {
         ("", Some(command)) => {
             format!(
@@ -93,11 +121,17 @@ pub fn describe_slot_wal_status(model: Model, on: &NodeName, row: &SlotRow) -> (
         None if is_a_standbys => slot,
         None => "its consumer",
     };
-    let why = row.invalidated.as_ref().map_or(String::new(), |why| format!(" ({why})"));
+    let why = row
+        .invalidated
+        .as_ref()
+        .map_or(String::new(), |why| format!(" ({why})"));
     let is = format!("the slot {slot} on {on} is {status}{why}");
     match status {
         WalStatus::Reserved => (Tone::Good, format!("{is}: it keeps no more WAL than max_wal_size")),
-        WalStatus::Extended => (Tone::Warn, format!("{is}: it makes {on} keep more WAL than max_wal_size")),
+        WalStatus::Extended => (
+            Tone::Warn,
+            format!("{is}: it makes {on} keep more WAL than max_wal_size"),
+        ),
         WalStatus::Unreserved => (
             Tone::Warn,
             format!("{is}: beyond max_slot_wal_keep_size; at the next checkpoint it is lost unless {who} catches up"),
@@ -144,14 +178,21 @@ pub fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, Str
     }
     if !slots.gone.is_empty() {
         let gone = slots.gone.join(", ");
-        sentences.push(format!("Slots of other programs were discarded with the old data of {node}: {gone}"));
+        sentences.push(format!(
+            "Slots of other programs were discarded with the old data of {node}: {gone}"
+        ));
     }
     if !slots.moved.is_empty() {
         let moved = slots.moved.join(", ");
-        sentences.push(format!("Failover slots are on {source} now, and {node} has dropped its old ones: {moved}"));
+        sentences.push(format!(
+            "Failover slots are on {source} now, and {node} has dropped its old ones: {moved}"
+        ));
     }
     let is_left_alone = slots.kept.is_empty() && slots.gone.is_empty();
-    (if is_left_alone { Tone::Plain } else { Tone::Warn }, sentences.join(". "))
+    (
+        if is_left_alone { Tone::Plain } else { Tone::Warn },
+        sentences.join(". "),
+    )
 }
 
 #[cfg(test)]

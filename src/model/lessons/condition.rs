@@ -107,30 +107,51 @@ impl Condition {
 
     /// Whether it must name a group where a lab has several: it names no node or session, and its value isn't the same for all groups.
     pub fn needs_group_name(&self) -> bool {
-        const SHARED: [&str; 6] = ["copies", "disk_free", "sql_rows", "sql_value", "sqlstate", "writer_held"];
+        const SHARED: [&str; 6] = [
+            "copies",
+            "disk_free",
+            "sql_rows",
+            "sql_value",
+            "sqlstate",
+            "writer_held",
+        ];
         self.metric.of.is_none() && !SHARED.contains(&self.quantity_name())
     }
 
     /// The node's name that it compares with, if its quantity is `primary`.
     pub fn expected_primary_name(&self) -> Option<&str> {
-        let QuantityValue::Text(name) = &self.value else { return None };
+        let QuantityValue::Text(name) = &self.value else {
+            return None;
+        };
         (self.quantity_name() == "primary" && !self.cmp.is_substring_match()).then_some(name)
     }
 
     /// The word that its quantity must equal, if it is a word.
     pub fn expected_word(&self) -> Option<&str> {
-        if let (QuantityValue::Text(word), Comparison::Eq) = (&self.value, self.cmp) { Some(word) } else { None }
+        if let (QuantityValue::Text(word), Comparison::Eq) = (&self.value, self.cmp) {
+            Some(word)
+        } else {
+            None
+        }
     }
 
     /// A lint: why this well-formed condition can never hold, or never fail.
     pub fn why_always_true_or_false(&self) -> Option<String> {
         let (quantity, name) = (self.metric.quantity, self.quantity_name());
         let is_of_sign = |c: &char| "!=<>~".contains(*c);
-        let sign: String = self.text.chars().skip_while(|c| !is_of_sign(c)).take_while(is_of_sign).collect();
+        let sign: String = self
+            .text
+            .chars()
+            .skip_while(|c| !is_of_sign(c))
+            .take_while(is_of_sign)
+            .collect();
         if COMPARISONS.iter().all(|(known, _)| *known != sign) {
             return Some(format!("`{sign}` is no comparison; there are = != < <= > >= ~ !~"));
         }
-        let ordered = matches!(self.cmp, Comparison::Lt | Comparison::Le | Comparison::Gt | Comparison::Ge);
+        let ordered = matches!(
+            self.cmp,
+            Comparison::Lt | Comparison::Le | Comparison::Gt | Comparison::Ge
+        );
         match (&self.value, quantity.dimension) {
             (QuantityValue::Number(n), Dimension::Count) if n.fract() != 0.0 && name != "commits_per_s" && !ordered => {
                 Some(format!("`{name}` is a whole number; it is never {n}"))
@@ -144,7 +165,10 @@ impl Condition {
 
     /// The quantity's session argument.
     pub fn session_argument(&self) -> Option<&NodeName> {
-        self.metric.of.as_ref().filter(|_| self.metric.quantity.of == ArgumentKind::Session)
+        self.metric
+            .of
+            .as_ref()
+            .filter(|_| self.metric.quantity.of == ArgumentKind::Session)
     }
 }
 
@@ -209,7 +233,12 @@ impl FromStr for Condition {
         if let (QuantityValue::Text(word), false) = (&value, cmp.is_substring_match()) {
             words::require_allowed_value(quantity.name, word).map_err(ConditionError)?;
         }
-        Ok(Self { text: with_alias_resolved(text.trim()), metric, cmp, value })
+        Ok(Self {
+            text: with_alias_resolved(text.trim()),
+            metric,
+            cmp,
+            value,
+        })
     }
 }
 
@@ -220,30 +249,46 @@ fn parse_value(quantity: &Quantity, value_text: &str) -> Result<QuantityValue, C
     if matches!(quantity.dimension, Dimension::Text | Dimension::Lines) {
         return Ok(QuantityValue::Text(value_text.trim_matches(['\'', '"']).to_owned()));
     }
-    Ok(QuantityValue::Number(parse_number(quantity.name, quantity.dimension, value_text)?))
+    Ok(QuantityValue::Number(parse_number(
+        quantity.name,
+        quantity.dimension,
+        value_text,
+    )?))
 }
 
 /// Parses a size with its unit, such as `1MB`, into bytes.
 pub fn parse_size_bytes(text: &str) -> Result<u64, ConditionError> {
     let bytes = parse_number("disk_free", Dimension::Bytes, text.trim())?;
-    if bytes < 0.0 { Err(ConditionError(format!("`{text}` is negative"))) } else { Ok(bytes as u64) }
+    if bytes < 0.0 {
+        Err(ConditionError(format!("`{text}` is negative")))
+    } else {
+        Ok(bytes as u64)
+    }
 }
 
 /// A number with its unit, in the base unit of the quantity `name`.
 fn parse_number(name: &str, dimension: Dimension, text: &str) -> Result<f64, ConditionError> {
     let (digits, unit) = units::split_number_and_unit(text);
-    let number: f64 = digits.parse().map_err(|_| ConditionError(format!("`{text}` is not a number")))?;
+    let number: f64 = digits
+        .parse()
+        .map_err(|_| ConditionError(format!("`{text}` is not a number")))?;
     let (known, base) = dimension.units_and_base_factor();
     if let Some(factor) = units::unit_factor(known, units::normalize_unit(unit)) {
         return Ok(number * factor as f64 / base as f64);
     }
     match (dimension == Dimension::Count, unit) {
         (is_count, "") if is_count || number == 0.0 => Ok(number),
-        (true, _) => Err(ConditionError(format!("`{name}` is a plain count; `{unit:.12}` doesn't belong there"))),
-        (false, "") => Err(ConditionError(format!("`{name}` needs a unit: {}", units::list_unit_names(known)))),
-        (false, _) => {
-            Err(ConditionError(format!("`{unit:.12}` is no unit of `{name}`: use {}", units::list_unit_names(known))))
-        }
+        (true, _) => Err(ConditionError(format!(
+            "`{name}` is a plain count; `{unit:.12}` doesn't belong there"
+        ))),
+        (false, "") => Err(ConditionError(format!(
+            "`{name}` needs a unit: {}",
+            units::list_unit_names(known)
+        ))),
+        (false, _) => Err(ConditionError(format!(
+            "`{unit:.12}` is no unit of `{name}`: use {}",
+            units::list_unit_names(known)
+        ))),
     }
 }
 
@@ -256,11 +301,26 @@ mod tests {
 
     #[test]
     fn conditions_are_parsed_and_evaluated() {
-        let mut model = Lab::from(Group { nodes: vec![Node::new("s1".parse().unwrap(), None)], ..Group::default() });
+        let mut model = Lab::from(Group {
+            nodes: vec![Node::new("s1".parse().unwrap(), None)],
+            ..Group::default()
+        });
         model.groups[0].nodes[0].state = NodeState::Frozen;
-        let line = crate::model::nodes::sample::LogLine { severity: "LOG".into(), text: "it forked off".into() };
-        model.groups[0].nodes[0].logs.push_back(crate::model::LogEntry { at: crate::model::Stamp(1), line });
-        model.groups[0].ledger.record_attempts(&[crate::model::work::ledger::IdRange { client: 1, first: 1, last: 5 }]);
+        let line = crate::model::nodes::sample::LogLine {
+            severity: "LOG".into(),
+            text: "it forked off".into(),
+        };
+        model.groups[0].nodes[0].logs.push_back(crate::model::LogEntry {
+            at: crate::model::Stamp(1),
+            line,
+        });
+        model.groups[0]
+            .ledger
+            .record_attempts(&[crate::model::work::ledger::IdRange {
+                client: 1,
+                first: 1,
+                last: 5,
+            }]);
         for (text, holds) in [
             ("state(s1) = frozen", true),
             ("state(s1) != frozen", false),
@@ -278,7 +338,14 @@ mod tests {
             ("rule ~ FIRST", false),
             ("session(a) = idle", false),
         ] {
-            assert_eq!(text.parse::<Condition>().unwrap().holds_with_value(model.first_group()).0, holds, "{text}");
+            assert_eq!(
+                text.parse::<Condition>()
+                    .unwrap()
+                    .holds_with_value(model.first_group())
+                    .0,
+                holds,
+                "{text}"
+            );
         }
     }
 

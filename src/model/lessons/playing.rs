@@ -25,7 +25,9 @@ use crate::model::{Lab, LabStage, NodeName, Stamp};
 
 /// Advances the lesson until it has to wait.
 pub fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
-    let Some(mut playing) = LessonRunner::for_active_lesson(lab) else { return Vec::new() };
+    let Some(mut playing) = LessonRunner::for_active_lesson(lab) else {
+        return Vec::new();
+    };
     if playing.lab.shared.stage == LabStage::Live && playing.poll_reset_before_jump() {
         playing.play_until_blocked();
         playing.track_mistakes();
@@ -44,15 +46,26 @@ struct LessonRunner<'a> {
 impl<'a> LessonRunner<'a> {
     /// None if no lesson plays.
     fn for_active_lesson(lab: &'a mut Lab) -> Option<Self> {
-        lab.shared.script.is_some().then_some(Self { lab, effects: Vec::new() })
+        lab.shared.script.is_some().then_some(Self {
+            lab,
+            effects: Vec::new(),
+        })
     }
 
     fn script(&self) -> &Script {
-        self.lab.shared.script.as_ref().unwrap_or_else(|| unreachable!("a lesson plays"))
+        self.lab
+            .shared
+            .script
+            .as_ref()
+            .unwrap_or_else(|| unreachable!("a lesson plays"))
     }
 
     fn script_mut(&mut self) -> &mut Script {
-        self.lab.shared.script.as_mut().unwrap_or_else(|| unreachable!("a lesson plays"))
+        self.lab
+            .shared
+            .script
+            .as_mut()
+            .unwrap_or_else(|| unreachable!("a lesson plays"))
     }
 
     /// The current step. The lesson must not be over.
@@ -99,9 +112,11 @@ impl<'a> LessonRunner<'a> {
         match self.current_step().kind.clone() {
             _ if self.is_left_to_the_learner() => self.finish_step(true, LEFT_TO_LEARNER.to_owned()),
             StepKind::Task(_) => self.finish_step(true, String::new()),
-            StepKind::Goal { conditions, within_ms, during_ms } => {
-                self.poll_goal_step(&conditions, within_ms, during_ms)
-            }
+            StepKind::Goal {
+                conditions,
+                within_ms,
+                during_ms,
+            } => self.poll_goal_step(&conditions, within_ms, during_ms),
             StepKind::Say(_) if self.is_next_step_learner_action() => self.finish_step(true, String::new()),
             StepKind::Say(_) | StepKind::Observe(_) => self.poll_text_step(String::new()),
             StepKind::Ask(question) => self.poll_question_step(&question),
@@ -114,9 +129,11 @@ impl<'a> LessonRunner<'a> {
             StepKind::Expect { .. } if self.script().has_given_up => self.finish_step(true, "not checked".to_owned()),
             StepKind::Sql(query) => self.poll_query_step(&query),
             StepKind::Wait { condition, within_ms } => self.poll_check_step(condition, within_ms, 0),
-            StepKind::Expect { condition, within_ms, during_ms } => {
-                self.poll_check_step(condition, within_ms, during_ms)
-            }
+            StepKind::Expect {
+                condition,
+                within_ms,
+                during_ms,
+            } => self.poll_check_step(condition, within_ms, during_ms),
             StepKind::Pause(ms) => self.finish_step_after_delay(ms),
         }
     }
@@ -142,11 +159,17 @@ impl<'a> LessonRunner<'a> {
 
     /// Like `finish`; `wording` is the result as shown to the user.
     fn finish_with_summary(&mut self, ok: bool, detail: String, user_summary: String) -> bool {
-        let (ms, after) =
-            (self.now().ms_since(self.step_started_at()), self.lab.shared.journal.total_entries_written());
+        let (ms, after) = (
+            self.now().ms_since(self.step_started_at()),
+            self.lab.shared.journal.total_entries_written(),
+        );
         if !ok {
             let name = self.current_step().name_for_result(ok);
-            let text = if detail.starts_with(name) { detail.clone() } else { format!("{name}: {detail}") };
+            let text = if detail.starts_with(name) {
+                detail.clone()
+            } else {
+                format!("{name}: {detail}")
+            };
             self.log_to_journal(Tone::Bad, text);
         }
         let step = self.current_step();
@@ -157,7 +180,13 @@ impl<'a> LessonRunner<'a> {
         }
 
         let script = self.script_mut();
-        script.results.push(StepResult { ok, ms, detail, wording: user_summary, after });
+        script.results.push(StepResult {
+            ok,
+            ms,
+            detail,
+            wording: user_summary,
+            after,
+        });
         script.go_to(script.at + 1);
         script.furthest = script.furthest.max(script.at);
         if !script.is_fast_forwarding() {

@@ -82,12 +82,20 @@ impl StepProgress {
 
     /// The index of the current command or attempt.
     pub fn command_or_attempt_index(&self) -> usize {
-        if let Self::Running { index, .. } = self { *index } else { 0 }
+        if let Self::Running { index, .. } = self {
+            *index
+        } else {
+            0
+        }
     }
 
     /// The operations of the current command or attempt, once submitted.
     pub fn submitted_ops(&self) -> Option<&[OpId]> {
-        if let Self::Running { ops, .. } = self { ops.as_deref() } else { None }
+        if let Self::Running { ops, .. } = self {
+            ops.as_deref()
+        } else {
+            None
+        }
     }
 }
 
@@ -228,7 +236,14 @@ impl Script {
     /// A lesson that has not started.
     pub fn new(name: &str, title: &str, summary: &str, steps: Vec<Step>) -> Self {
         let [name, title, summary] = [name, title, summary].map(str::to_owned);
-        Self { name, title, summary, steps, by_effect: true, ..Self::default() }
+        Self {
+            name,
+            title,
+            summary,
+            steps,
+            by_effect: true,
+            ..Self::default()
+        }
     }
 
     /// Its name without directory and extension, safe to share.
@@ -241,15 +256,21 @@ impl Script {
         let nodes = || topology.nodes.iter().map(|plan| &plan.name);
         let between = |command: &Command| {
             command.facts().cuts_links
-                || command.link_fault().is_some_and(|(_, which)| which.includes_node_to_node_link(nodes()))
+                || command
+                    .link_fault()
+                    .is_some_and(|(_, which)| which.includes_node_to_node_link(nodes()))
         };
         topology.needs_relays() || self.required_commands().any(between)
     }
 
     /// Whether it freezes nodes.
     pub fn freezes_nodes(&self) -> bool {
-        self.required_commands()
-            .any(|command| command.facts().process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Freezes))
+        self.required_commands().any(|command| {
+            command
+                .facts()
+                .process_effect
+                .is_some_and(|(fate, _)| fate == ProcessEffect::Freezes)
+        })
     }
 
     /// Whether each server gets its share of the processors, as `compare reads` needs it.
@@ -260,7 +281,10 @@ impl Script {
 
     /// The commands that must succeed for the lesson to work.
     fn required_commands(&self) -> impl Iterator<Item = &Command> {
-        let actions = self.steps.iter().filter(|step| step.refused.is_none() && !step.may_fail);
+        let actions = self
+            .steps
+            .iter()
+            .filter(|step| step.refused.is_none() && !step.may_fail);
         actions.flat_map(Step::commands)
     }
 
@@ -290,10 +314,19 @@ impl Script {
     fn later_step_checks(&self, quantities: &[&str]) -> bool {
         let runs_sql = |step: &Step| step.query().is_some() || step.commands().iter().any(|c| c.sql().is_some());
         let asks = |step: &Step| {
-            let mut metrics = step.conditions().iter().chain(&step.holds).map(Condition::metric).chain(&step.show);
+            let mut metrics = step
+                .conditions()
+                .iter()
+                .chain(&step.holds)
+                .map(Condition::metric)
+                .chain(&step.show);
             metrics.any(|metric| quantities.contains(&metric.quantity_name()))
         };
-        self.steps.iter().skip(self.at + 1).take_while(|step| !runs_sql(step)).any(asks)
+        self.steps
+            .iter()
+            .skip(self.at + 1)
+            .take_while(|step| !runs_sql(step))
+            .any(asks)
     }
 
     /// The current step; the failed one if the lesson ended early.
@@ -330,20 +363,29 @@ impl Script {
 
     /// The current step if it is a text, else the last text before it.
     pub fn latest_text_index(&self) -> Option<usize> {
-        self.steps.iter().take(self.current_index() + 1).rposition(Step::is_text)
+        self.steps
+            .iter()
+            .take(self.current_index() + 1)
+            .rposition(Step::is_text)
     }
 
     /// Checks that held, and those that failed. Any other step that failed counts as a failed check.
     pub fn passed_and_failed_counts(&self) -> (usize, usize) {
         let done = self.steps.iter().zip(&self.results);
-        let checks: Vec<bool> = done.filter(|(s, r)| s.has_check() || !r.ok).map(|(_, r)| r.ok).collect();
+        let checks: Vec<bool> = done
+            .filter(|(s, r)| s.has_check() || !r.ok)
+            .map(|(_, r)| r.ok)
+            .collect();
         let good = checks.iter().filter(|ok| **ok).count();
         (good, checks.len() - good)
     }
 
     /// The chapters: the first step of each, and its name.
     pub fn chapters(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.steps.iter().enumerate().filter_map(|(at, step)| Some((at, step.chapter.as_deref()?)))
+        self.steps
+            .iter()
+            .enumerate()
+            .filter_map(|(at, step)| Some((at, step.chapter.as_deref()?)))
     }
 
     /// Records the time if the current step starts a chapter.
@@ -356,19 +398,30 @@ impl Script {
 
     /// The chapter that a step belongs to: its number from 1, and its name.
     pub fn chapter_of(&self, step: usize) -> Option<(usize, &str)> {
-        self.chapters().enumerate().take_while(|(_, (at, _))| *at <= step).last().map(|(n, (_, name))| (n + 1, name))
+        self.chapters()
+            .enumerate()
+            .take_while(|(_, (at, _))| *at <= step)
+            .last()
+            .map(|(n, (_, name))| (n + 1, name))
     }
 
     /// The step that `[` and `]` start from: the current one, the target of a jump, or the one where the lesson ended early.
     pub fn navigation_step_index(&self) -> usize {
-        self.jump.as_ref().map_or(self.current_index().min(self.results.len()), |jump| jump.to)
+        self.jump
+            .as_ref()
+            .map_or(self.current_index().min(self.results.len()), |jump| jump.to)
     }
 
     /// Where `[` goes: to the beginning of this chapter; from there, to the chapter before. 0 is the lesson's beginning.
     pub fn previous_chapter(&self) -> usize {
         let here = self.navigation_step_index().min(self.steps.len());
-        let begins =
-            |at: usize| self.chapters().map(|(step, _)| step).take_while(|step| *step < at).last().unwrap_or(0);
+        let begins = |at: usize| {
+            self.chapters()
+                .map(|(step, _)| step)
+                .take_while(|step| *step < at)
+                .last()
+                .unwrap_or(0)
+        };
         let this = begins((here + 1).min(self.steps.len()));
         let read = self.steps[this..here.max(this)].iter().any(Step::is_text);
         if read { this } else { begins(this) }
@@ -376,6 +429,8 @@ impl Script {
 
     /// Where `]` goes: to the next chapter.
     pub fn next_chapter(&self) -> Option<usize> {
-        self.chapters().map(|(step, _)| step).find(|step| *step > self.navigation_step_index())
+        self.chapters()
+            .map(|(step, _)| step)
+            .find(|step| *step > self.navigation_step_index())
     }
 }

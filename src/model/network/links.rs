@@ -96,9 +96,15 @@ impl DirectionFaults {
         let cut = self.cut.then_some(LinkFaultKind::Cut);
         let refuse = self.refuse.then_some(LinkFaultKind::Refuse);
         let expire = self.expires_us.map(LinkFaultKind::Expire);
-        [cut, refuse, expire, self.slow.map(LinkFaultKind::Slow), self.rate.map(LinkFaultKind::Throttle)]
-            .into_iter()
-            .flatten()
+        [
+            cut,
+            refuse,
+            expire,
+            self.slow.map(LinkFaultKind::Slow),
+            self.rate.map(LinkFaultKind::Throttle),
+        ]
+        .into_iter()
+        .flatten()
     }
 }
 
@@ -122,9 +128,15 @@ impl LinkSelector {
         match self {
             Self::Between(a, b) => both(a, b).to_vec(),
             Self::Toward(a, b) => vec![(a.clone(), b.clone())],
-            Self::Across(left, right) => left.iter().flat_map(|a| right.iter().flat_map(move |b| both(a, b))).collect(),
+            Self::Across(left, right) => left
+                .iter()
+                .flat_map(|a| right.iter().flat_map(move |b| both(a, b)))
+                .collect(),
             Self::Of(a) => {
-                let others = nodes.map(|n| LinkEnd::Node(n.clone())).chain([LinkEnd::Client]).filter(|b| b != a);
+                let others = nodes
+                    .map(|n| LinkEnd::Node(n.clone()))
+                    .chain([LinkEnd::Client])
+                    .filter(|b| b != a);
                 others.flat_map(|b| both(a, &b)).collect()
             }
         }
@@ -142,7 +154,9 @@ impl LinkSelector {
 
     /// Whether there are links between nodes among them, not only links of the clients.
     pub fn includes_node_to_node_link<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> bool {
-        self.directed_pairs(nodes).iter().any(|(a, b)| a.node().is_some() && b.node().is_some())
+        self.directed_pairs(nodes)
+            .iter()
+            .any(|(a, b)| a.node().is_some() && b.node().is_some())
     }
 
     /// The ends that are named.
@@ -202,7 +216,10 @@ pub struct Traffic {
 
 /// The faults of all links.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Vec<((LinkEnd, LinkEnd), DirectionFaults)>", into = "Vec<((LinkEnd, LinkEnd), DirectionFaults)>")]
+#[serde(
+    from = "Vec<((LinkEnd, LinkEnd), DirectionFaults)>",
+    into = "Vec<((LinkEnd, LinkEnd), DirectionFaults)>"
+)]
 pub struct Links(BTreeMap<(LinkEnd, LinkEnd), DirectionFaults>);
 
 impl From<Vec<((LinkEnd, LinkEnd), DirectionFaults)>> for Links {
@@ -264,17 +281,22 @@ impl Links {
 
     /// Removes the faults of a node that no longer exists.
     pub fn remove_faults_of_node(&mut self, node: &NodeName) {
-        self.0.retain(|(a, b), _| a.node() != Some(node) && b.node() != Some(node));
+        self.0
+            .retain(|(a, b), _| a.node() != Some(node) && b.node() != Some(node));
     }
 
     /// Removes all faults of the clients' links.
     pub fn heal_clients(&mut self) {
-        self.0.retain(|(a, b), _| *a != LinkEnd::Client && *b != LinkEnd::Client);
+        self.0
+            .retain(|(a, b), _| *a != LinkEnd::Client && *b != LinkEnd::Client);
     }
 
     /// The ends (of these nodes and the clients) that are cut off from every other, both ways.
     pub fn isolated_ends<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<LinkEnd> {
-        let ends: Vec<LinkEnd> = nodes.map(|n| LinkEnd::Node(n.clone())).chain([LinkEnd::Client]).collect();
+        let ends: Vec<LinkEnd> = nodes
+            .map(|n| LinkEnd::Node(n.clone()))
+            .chain([LinkEnd::Client])
+            .collect();
         let silent = |a: &LinkEnd, b: &LinkEnd| self.direction_faults(a, b).cut && self.direction_faults(b, a).cut;
         // With two ends each is cut off from the other: that is a cut link, not an isolated node.
         let alone = |end: &&LinkEnd| ends.len() > 2 && ends.iter().filter(|b| b != end).all(|b| silent(end, b));
@@ -288,7 +310,12 @@ impl Links {
             for kind in lane.active_faults_worst_first() {
                 let both = self.direction_faults(to, from).has(kind);
                 if !both || from < to {
-                    found.push(LinkFault { from: from.clone(), to: to.clone(), both, kind });
+                    found.push(LinkFault {
+                        from: from.clone(),
+                        to: to.clone(),
+                        both,
+                        kind,
+                    });
                 }
             }
         }
@@ -308,7 +335,10 @@ mod tests {
         let nodes: Vec<NodeName> = ["p", "s1", "s2"].map(|n| n.parse().unwrap()).into();
         let mut links = Links::default();
         for (which, fault_kind) in faults {
-            links.inject(which.parse::<LinkSelector>().unwrap().directed_pairs(nodes.iter()), *fault_kind);
+            links.inject(
+                which.parse::<LinkSelector>().unwrap().directed_pairs(nodes.iter()),
+                *fault_kind,
+            );
         }
         links
     }
@@ -316,15 +346,28 @@ mod tests {
     #[test]
     fn faults_combine_and_heal() {
         let slow = LinkFaultKind::Slow(LinkDelay::new(80_000, 10_000).unwrap());
-        let mut links = links_with(&[("p s1", slow), ("s1 p", LinkFaultKind::Cut), ("p -> s2", LinkFaultKind::Refuse)]);
+        let mut links = links_with(&[
+            ("p s1", slow),
+            ("s1 p", LinkFaultKind::Cut),
+            ("p -> s2", LinkFaultKind::Refuse),
+        ]);
         assert_eq!(
-            links.direction_faults(&end("s1"), &end("p")).active_faults_worst_first().collect::<Vec<_>>(),
+            links
+                .direction_faults(&end("s1"), &end("p"))
+                .active_faults_worst_first()
+                .collect::<Vec<_>>(),
             [LinkFaultKind::Cut, slow]
         );
-        let faults: Vec<_> =
-            links.faults().into_iter().map(|f| (f.from.to_string(), f.to.to_string(), f.both)).collect();
+        let faults: Vec<_> = links
+            .faults()
+            .into_iter()
+            .map(|f| (f.from.to_string(), f.to.to_string(), f.both))
+            .collect();
         let names = |a: &str, b: &str, both| (a.to_owned(), b.to_owned(), both);
-        assert_eq!(faults, [names("p", "s1", true), names("p", "s1", true), names("p", "s2", false)]);
+        assert_eq!(
+            faults,
+            [names("p", "s1", true), names("p", "s1", true), names("p", "s2", false)]
+        );
         links.heal(&[(end("p"), end("s1"))]);
         assert!(
             links.has_fault(&end("p"), &end("s1"))
@@ -349,7 +392,10 @@ mod tests {
 
     #[test]
     fn links_survive_a_serde_round_trip() {
-        let links = links_with(&[("p | s1 client", LinkFaultKind::Throttle(1_024)), ("s2 -> p", LinkFaultKind::Cut)]);
+        let links = links_with(&[
+            ("p | s1 client", LinkFaultKind::Throttle(1_024)),
+            ("s2 -> p", LinkFaultKind::Cut),
+        ]);
         let text = serde_json::to_string(&links).unwrap();
         assert_eq!(serde_json::from_str::<Links>(&text).unwrap(), links);
     }

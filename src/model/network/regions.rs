@@ -30,10 +30,23 @@ pub struct Regions {
 impl Regions {
     /// The map of a topology. Clients are where the topology says, else where the first primary of their group is.
     pub fn from_topology(topology: &Topology) -> Self {
-        let home = |group| topology.nodes.iter().find(|n| n.upstream.is_none() && n.group == group)?.region.clone();
+        let home = |group| {
+            topology
+                .nodes
+                .iter()
+                .find(|n| n.upstream.is_none() && n.group == group)?
+                .region
+                .clone()
+        };
         let placement = |plan: &NodePlan| {
             let clients = topology.clients.clone().or_else(|| home(plan.group.clone()))?;
-            Some((plan.name.clone(), Placement { region: plan.region.clone()?, clients }))
+            Some((
+                plan.name.clone(),
+                Placement {
+                    region: plan.region.clone()?,
+                    clients,
+                },
+            ))
         };
         Self {
             placements: topology.nodes.iter().filter_map(placement).collect(),
@@ -69,13 +82,19 @@ impl Regions {
 
     /// All regions that have nodes or clients, each once.
     pub fn region_names(&self) -> Vec<&RegionName> {
-        let ends = self.placements.values().flat_map(|placement| [&placement.region, &placement.clients]);
+        let ends = self
+            .placements
+            .values()
+            .flat_map(|placement| [&placement.region, &placement.clients]);
         ends.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// The nodes in a region.
     pub fn nodes_in<'a>(&'a self, region: &'a RegionName) -> impl Iterator<Item = &'a NodeName> {
-        self.placements.iter().filter(move |(_, placement)| placement.region == *region).map(|(node, _)| node)
+        self.placements
+            .iter()
+            .filter(move |(_, placement)| placement.region == *region)
+            .map(|(node, _)| node)
     }
 
     /// All directions between a region and the others, including those of its clients.
@@ -84,7 +103,10 @@ impl Regions {
         let mut found = Vec::new();
         for (node, placement) in &self.placements {
             let here = LinkEnd::Node(node.clone());
-            let others = self.placements.iter().filter(|(_, other)| is_in(&other.region) != is_in(&placement.region));
+            let others = self
+                .placements
+                .iter()
+                .filter(|(_, other)| is_in(&other.region) != is_in(&placement.region));
             found.extend(others.map(|(other, _)| (here.clone(), LinkEnd::Node(other.clone()))));
             if is_in(&placement.clients) != is_in(&placement.region) {
                 found.extend([(here.clone(), LinkEnd::Client), (LinkEnd::Client, here)]);
@@ -111,8 +133,12 @@ impl Regions {
 
     /// Sets the distance between two regions.
     pub fn set_distance(&mut self, between: &[RegionName; 2], round_trip_us: u64) {
-        self.distances.retain(|distance| !distance.is_between(&between[0], &between[1]));
-        self.distances.push(Distance { between: between.clone(), round_trip_us });
+        self.distances
+            .retain(|distance| !distance.is_between(&between[0], &between[1]));
+        self.distances.push(Distance {
+            between: between.clone(),
+            round_trip_us,
+        });
     }
 
     /// The round trip between two ends without any fault, in microseconds.
@@ -128,19 +154,24 @@ impl Regions {
 
     /// The same between two nodes.
     pub fn node_round_trip_us(&self, a: &NodeName, b: &NodeName) -> u64 {
-        self.region(a).zip(self.region(b)).map_or(0, |(a, b)| self.region_round_trip_us(a, b))
+        self.region(a)
+            .zip(self.region(b))
+            .map_or(0, |(a, b)| self.region_round_trip_us(a, b))
     }
 
     /// The same between a node and its clients.
     pub fn client_round_trip_us(&self, node: &NodeName) -> u64 {
-        self.placements
-            .get(node)
-            .map_or(0, |placement| self.region_round_trip_us(&placement.clients, &placement.region))
+        self.placements.get(node).map_or(0, |placement| {
+            self.region_round_trip_us(&placement.clients, &placement.region)
+        })
     }
 
     /// The same between two regions.
     pub fn region_round_trip_us(&self, a: &RegionName, b: &RegionName) -> u64 {
-        self.distances.iter().find(|distance| distance.is_between(a, b)).map_or(0, |distance| distance.round_trip_us)
+        self.distances
+            .iter()
+            .find(|distance| distance.is_between(a, b))
+            .map_or(0, |distance| distance.round_trip_us)
     }
 
     /// The longest round trip between a node and any other node or its clients, in microseconds.
@@ -154,9 +185,18 @@ impl Regions {
     /// Adds the distance to the faults of one direction.
     pub fn add_distance(&self, lane: DirectionFaults, (from, to): (&LinkEnd, &LinkEnd)) -> DirectionFaults {
         let distance_us = self.round_trip_us(from, to) / 2;
-        let slow = lane.slow.unwrap_or(LinkDelay { delay_us: 0, jitter_us: 0 });
-        let slow = LinkDelay { delay_us: slow.delay_us + distance_us, ..slow };
-        DirectionFaults { slow: (slow.delay_us > 0).then_some(slow), ..lane }
+        let slow = lane.slow.unwrap_or(LinkDelay {
+            delay_us: 0,
+            jitter_us: 0,
+        });
+        let slow = LinkDelay {
+            delay_us: slow.delay_us + distance_us,
+            ..slow
+        };
+        DirectionFaults {
+            slow: (slow.delay_us > 0).then_some(slow),
+            ..lane
+        }
     }
 
     /// The distance between two ends, if there is one.
@@ -186,23 +226,40 @@ mod tests {
             plan.region = Some(region.parse().unwrap());
         }
         let between = ["us", "eu"].map(|region| region.parse().unwrap());
-        topology.distances = vec![Distance { between, round_trip_us: 80_000 }];
+        topology.distances = vec![Distance {
+            between,
+            round_trip_us: 80_000,
+        }];
         Regions::from_topology(&topology)
     }
 
     fn round_trips(map: &Regions, ends: &[(&str, &str)]) -> Vec<u64> {
-        ends.iter().map(|(a, b)| map.round_trip_us(&a.parse().unwrap(), &b.parse().unwrap())).collect()
+        ends.iter()
+            .map(|(a, b)| map.round_trip_us(&a.parse().unwrap(), &b.parse().unwrap()))
+            .collect()
     }
 
     #[test]
     fn round_trip_is_the_distance_between_regions() {
         let mut map = map();
-        let ends = [("p", "s1"), ("p", "s2"), ("s2", "p"), ("client", "p"), ("s2", "client"), ("p", "s3")];
+        let ends = [
+            ("p", "s1"),
+            ("p", "s2"),
+            ("s2", "p"),
+            ("client", "p"),
+            ("s2", "client"),
+            ("p", "s3"),
+        ];
         assert_eq!(round_trips(&map, &ends), [0, 80_000, 80_000, 0, 80_000, 0]);
         map.place_with_upstream(&"s3".parse().unwrap(), &"s2".parse().unwrap());
         assert_eq!(round_trips(&map, &ends[5..]), [80_000]);
         assert_eq!(map.longest_round_trip_us(&"s1".parse().unwrap()), 80_000);
-        assert_eq!(map.distance_between(&LinkEnd::Client, &"s2".parse().unwrap()).unwrap().to_string(), "80ms away");
+        assert_eq!(
+            map.distance_between(&LinkEnd::Client, &"s2".parse().unwrap())
+                .unwrap()
+                .to_string(),
+            "80ms away"
+        );
         map.forget(&"s3".parse().unwrap());
         assert_eq!(round_trips(&map, &ends[5..]), [0]);
     }
@@ -214,8 +271,11 @@ mod tests {
         assert_eq!(map.region_names(), [&region("eu"), &region("us")]);
         let eu = region("eu");
         assert_eq!(map.nodes_in(&eu).map(NodeName::as_str).collect::<Vec<_>>(), ["p", "s1"]);
-        let ends: Vec<String> =
-            map.directions_crossing(&region("us")).iter().map(|(a, b)| format!("{a}-{b}")).collect();
+        let ends: Vec<String> = map
+            .directions_crossing(&region("us"))
+            .iter()
+            .map(|(a, b)| format!("{a}-{b}"))
+            .collect();
         assert_eq!(ends, ["p-s2", "s1-s2", "s2-p", "s2-s1", "s2-client", "client-s2"]);
     }
 
@@ -224,7 +284,11 @@ mod tests {
         let (map, p, s2) = (map(), "p".parse().unwrap(), "s2".parse().unwrap());
         let healthy = map.add_distance(DirectionFaults::default(), (&p, &s2));
         assert_eq!(healthy.slow, LinkDelay::new(40_000, 0));
-        let faulty = DirectionFaults { cut: true, slow: LinkDelay::new(100_000, 10_000), ..DirectionFaults::default() };
+        let faulty = DirectionFaults {
+            cut: true,
+            slow: LinkDelay::new(100_000, 10_000),
+            ..DirectionFaults::default()
+        };
         let both = map.add_distance(faulty, (&p, &s2));
         assert!(both.has(LinkFaultKind::Cut) && both.slow == LinkDelay::new(140_000, 10_000));
         assert_eq!(

@@ -34,7 +34,10 @@ impl Group {
     /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets nothing anyway.
     pub fn standbys_able_to_stream(&self, primary: &NodeName) -> Vec<NodeName> {
         let can_show = |n: &&Node| !n.reported.forked && !self.slot_of(n).is_some_and(|s| s.is_lost());
-        self.standbys_of(primary).filter(can_show).map(|n| n.name.clone()).collect()
+        self.standbys_of(primary)
+            .filter(can_show)
+            .map(|n| n.name.clone())
+            .collect()
     }
 }
 
@@ -70,7 +73,11 @@ impl Model<'_> {
     /// The countdown of this standby while it hears nothing from its upstream. At its end the WAL receiver ends, and a new one connects.
     pub fn receiver_countdown(self, standby: &Node) -> Option<TimeoutCountdown> {
         let sample = standby.sample.as_ref().filter(|_| standby.is_responding())?;
-        let age_us = sample.receiver.as_ref().filter(|r| r.status == Stream::Streaming)?.last_msg_age_us?;
+        let age_us = sample
+            .receiver
+            .as_ref()
+            .filter(|r| r.status == Stream::Streaming)?
+            .last_msg_age_us?;
         let upstream = self.upstream_of(standby)?;
         let timeout_ms = sample.settings.wal_receiver_timeout_ms;
         let silent = self.silence_us(age_us, standby) > self.receiver_grace_us(standby, upstream, timeout_ms);
@@ -86,11 +93,17 @@ impl Model<'_> {
     /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a fault; else half of its
     /// timeout, when the receiver itself asks for a reply (manual, "Standby Servers").
     fn receiver_grace_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
-        let cut = self.shared.links.faults_between_nodes(&upstream.name, &standby.name).cut;
+        let cut = self
+            .shared
+            .links
+            .faults_between_nodes(&upstream.name, &standby.name)
+            .cut;
         if cut || upstream.is_frozen() || upstream.is_down() || self.has_heartbeat(upstream) {
             SILENT_US
         } else {
-            i64::try_from(timeout_ms * 500).unwrap_or(i64::MAX).saturating_add(1_000_000)
+            i64::try_from(timeout_ms * 500)
+                .unwrap_or(i64::MAX)
+                .saturating_add(1_000_000)
         }
     }
 
@@ -102,9 +115,12 @@ impl Model<'_> {
     /// Milliseconds until a server notices this fault; None if it was noticed already or never will be.
     pub fn ms_until_fault_noticed(self, fault: &Fault) -> Option<u64> {
         let about = |c: &TimeoutCountdown| match fault {
-            Fault::Link(LinkFault { from, to, kind: LinkFaultKind::Cut, .. }) => {
-                [[from.node(), to.node()], [to.node(), from.node()]].contains(&[Some(&c.by), Some(&c.on)])
-            }
+            Fault::Link(LinkFault {
+                from,
+                to,
+                kind: LinkFaultKind::Cut,
+                ..
+            }) => [[from.node(), to.node()], [to.node(), from.node()]].contains(&[Some(&c.by), Some(&c.on)]),
             Fault::Isolated(end) => end.node().is_some_and(|n| [&c.by, &c.on].contains(&n)),
             Fault::CutOff(regions) => {
                 let is_in = |name| self.shared.regions.region(name) == regions.first();
@@ -121,21 +137,30 @@ impl Model<'_> {
             | Fault::SegmentLost(_)
             | Fault::Rival(_) => false,
         };
-        self.link_timeout_countdowns().iter().filter(|c| about(c)).find_map(TimeoutCountdown::left_ms)
+        self.link_timeout_countdowns()
+            .iter()
+            .filter(|c| about(c))
+            .find_map(TimeoutCountdown::left_ms)
     }
 
     /// Milliseconds until the failure detector declares the primary dead, and why it will.
     pub fn ms_until_failover(self) -> Option<(FailoverCause, u64)> {
         let primary = self.primary.as_ref().filter(|_| self.active_handover().is_none())?;
-        self.detector.time_to_detection(self.shared.now, primary, &self.standbys_able_to_stream(primary))
+        self.detector
+            .time_to_detection(self.shared.now, primary, &self.standbys_able_to_stream(primary))
     }
 
     /// When the clients' server gives up on the silent standby that commits wait for.
     pub fn sync_standby_countdown(self) -> Option<TimeoutCountdown> {
         let needs = self.required_standbys();
-        let standbys = self.nodes.iter().filter(|n| n.upstream.as_ref() == self.write_target_name());
+        let standbys = self
+            .nodes
+            .iter()
+            .filter(|n| n.upstream.as_ref() == self.write_target_name());
         let waited = standbys.filter(|n| needs.includes_standby(n.application_name()));
-        waited.filter_map(|n| self.sender_countdown(n)).find(|c| c.timeout_ms > 0)
+        waited
+            .filter_map(|n| self.sender_countdown(n))
+            .find(|c| c.timeout_ms > 0)
     }
 }
 
@@ -201,28 +226,50 @@ mod tests {
         };
         let mut p = Node::new("p".parse().unwrap(), None);
         let mut s1 = Node::new("s1".parse().unwrap(), Some("p".parse().unwrap()));
-        p.sample = Some(Sample { senders: vec![sender], ..sample(Role::Primary) });
-        s1.sample = Some(Sample { receiver: Some(receiver), ..sample(Role::Standby) });
+        p.sample = Some(Sample {
+            senders: vec![sender],
+            ..sample(Role::Primary)
+        });
+        s1.sample = Some(Sample {
+            receiver: Some(receiver),
+            ..sample(Role::Standby)
+        });
         let mut nodes = vec![p, s1];
         for node in &mut nodes {
             node.state = NodeState::Running;
             node.seen = Some(Stamp(9_900_000));
         }
         let primary = Some("p".parse().unwrap());
-        let mut model = Lab::from(Group { nodes, primary, heartbeat: true, ..Group::default() });
+        let mut model = Lab::from(Group {
+            nodes,
+            primary,
+            heartbeat: true,
+            ..Group::default()
+        });
         (model.shared.now, model.shared.stage) = (Stamp(10_000_000), LabStage::Live);
         model
     }
 
     fn left(model: Model) -> Vec<String> {
-        model.link_timeout_countdowns().iter().map(|c| format!("{}>{} {:?}", c.by, c.on, c.left_ms())).collect()
+        model
+            .link_timeout_countdowns()
+            .iter()
+            .map(|c| format!("{}>{} {:?}", c.by, c.on, c.left_ms()))
+            .collect()
     }
 
     #[test]
     fn each_side_counts_from_its_last_received_message() {
         assert_eq!(left(model(40, 40).first_group()), [""; 0]);
-        assert_eq!(left(model(1_900, 1_500).first_group()), ["s1>p Some(2400)", "p>s1 Some(3000)"]);
-        assert_eq!(left(model(9_000, 40).first_group()), ["p>s1 Some(0)"], "it is over, but not yet seen to be");
+        assert_eq!(
+            left(model(1_900, 1_500).first_group()),
+            ["s1>p Some(2400)", "p>s1 Some(3000)"]
+        );
+        assert_eq!(
+            left(model(9_000, 40).first_group()),
+            ["p>s1 Some(0)"],
+            "it is over, but not yet seen to be"
+        );
     }
 
     /// With one direction cut, the side that still receives messages has no countdown.
@@ -241,7 +288,12 @@ mod tests {
     #[test]
     fn zero_timeout_never_expires() {
         let mut model = model(1_900, 40);
-        model.groups[0].nodes[0].sample.as_mut().unwrap().settings.wal_sender_timeout_ms = 0;
+        model.groups[0].nodes[0]
+            .sample
+            .as_mut()
+            .unwrap()
+            .settings
+            .wal_sender_timeout_ms = 0;
         assert_eq!(left(model.first_group()), ["p>s1 None"]);
         assert_eq!(model.first_group().sync_standby_countdown(), None);
     }
@@ -251,7 +303,12 @@ mod tests {
         let mut model = model(1_900, 1_900);
         model.groups[0].nodes[1].state = NodeState::Frozen;
         assert_eq!(left(model.first_group()), ["p>s1 Some(3000)"]);
-        assert_eq!(model.first_group().ms_until_fault_noticed(&Fault::Frozen("s1".parse().unwrap())), Some(3_000));
+        assert_eq!(
+            model
+                .first_group()
+                .ms_until_fault_noticed(&Fault::Frozen("s1".parse().unwrap())),
+            Some(3_000)
+        );
         model.groups[0].nodes[0].state = NodeState::Frozen;
         assert_eq!(left(model.first_group()), [""; 0]);
     }
@@ -261,14 +318,25 @@ mod tests {
         let mut model = model(1_900, 1_900);
         model.groups[0].heartbeat = false;
         assert_eq!(left(model.first_group()), [""; 0]);
-        let (p, s1) = (model.groups[0].nodes[0].name.clone(), model.groups[0].nodes[1].name.clone());
+        let (p, s1) = (
+            model.groups[0].nodes[0].name.clone(),
+            model.groups[0].nodes[1].name.clone(),
+        );
         let (p, s1) = (LinkEnd::Node(p), LinkEnd::Node(s1));
-        model
-            .shared
-            .links
-            .inject(LinkSelector::Between(p.clone(), s1.clone()).directed_pairs([].iter()), LinkFaultKind::Cut);
+        model.shared.links.inject(
+            LinkSelector::Between(p.clone(), s1.clone()).directed_pairs([].iter()),
+            LinkFaultKind::Cut,
+        );
         assert_eq!(left(model.first_group()), ["s1>p Some(2000)", "p>s1 Some(3000)"]);
-        let cut = LinkFault { from: p, to: s1, both: true, kind: LinkFaultKind::Cut };
-        assert_eq!(model.first_group().ms_until_fault_noticed(&Fault::Link(cut)), Some(2_000));
+        let cut = LinkFault {
+            from: p,
+            to: s1,
+            both: true,
+            kind: LinkFaultKind::Cut,
+        };
+        assert_eq!(
+            model.first_group().ms_until_fault_noticed(&Fault::Link(cut)),
+            Some(2_000)
+        );
     }
 }

@@ -17,10 +17,15 @@ const MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
 pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> {
     lab.shared.disk_free = free_bytes;
     if free_bytes.is_some_and(|free| free >= MIN_FREE_BYTES) {
-        lab.groups.iter_mut().flat_map(|group| &mut group.nodes).for_each(|node| node.reported.disk_full = false);
+        lab.groups
+            .iter_mut()
+            .flat_map(|group| &mut group.nodes)
+            .for_each(|node| node.reported.disk_full = false);
     }
     // Free space that can't be seen changes nothing.
-    let Some(free) = free_bytes.filter(|_| lab.shared.disk_floor > 0) else { return Vec::new() };
+    let Some(free) = free_bytes.filter(|_| lab.shared.disk_floor > 0) else {
+        return Vec::new();
+    };
     let (left, floor) = (format_bytes(free), format_bytes(lab.shared.disk_floor));
     if !lab.shared.disk_low && free < lab.shared.disk_floor {
         lab.shared.disk_low = true;
@@ -31,12 +36,23 @@ pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> 
         lab.shared.announce(Actor::Lab, Tone::Bad, text, Vec::new());
     } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * RESUME_PERCENT {
         lab.shared.disk_low = false;
-        lab.shared.announce(Actor::Lab, Tone::Good, format!("{left} are free again: the writer resumes"), Vec::new());
+        lab.shared.announce(
+            Actor::Lab,
+            Tone::Good,
+            format!("{left} are free again: the writer resumes"),
+            Vec::new(),
+        );
     } else {
         return Vec::new();
     }
     let live = lab.shared.stage == LabStage::Live;
-    lab.for_each_group(|model| if live { vec![Effect::Writer(model.writer.plan.clone())] } else { Vec::new() })
+    lab.for_each_group(|model| {
+        if live {
+            vec![Effect::Writer(model.writer.plan.clone())]
+        } else {
+            Vec::new()
+        }
+    })
 }
 
 /// A server reports a full disk only in its log; clients see failed writes or a lost connection.
@@ -53,7 +69,10 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]
         model.log(Actor::Lab, Tone::Warn, text);
     }
     let full = |line: &LogLine| full(line) && !is_memory(line);
-    let Some(node) = model.node_mut(name).filter(|node| !node.reported.disk_full && lines.iter().any(full)) else {
+    let Some(node) = model
+        .node_mut(name)
+        .filter(|node| !node.reported.disk_full && lines.iter().any(full))
+    else {
         return;
     };
     node.reported.disk_full = true;

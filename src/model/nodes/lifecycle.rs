@@ -25,7 +25,10 @@ pub struct UnaskedExit {
 /// Records a node's new state, and reports it unless a command will.
 pub fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) {
     let now = model.shared.now;
-    let is_asked = model.view().active_commands().any(|c| downtime::ends(model.view(), c, name));
+    let is_asked = model
+        .view()
+        .active_commands()
+        .any(|c| downtime::ends(model.view(), c, name));
     let is_news = model.shared.stage == LabStage::Live && !is_asked;
     let has_shells = may_have_shells(model.view());
     let Some(node) = model.node_mut(name) else { return };
@@ -35,7 +38,11 @@ pub fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) 
     let was_down = node.is_down() || node.state == NodeState::Created;
     (node.state, node.state_since) = (state, now);
     if let (NodeState::Exited(code), true) = (&node.state, is_news) {
-        node.reported.exit = Some(UnaskedExit { at: now, seen: node.seen, code: *code });
+        node.reported.exit = Some(UnaskedExit {
+            at: now,
+            seen: node.seen,
+            code: *code,
+        });
         report_exits(model);
     } else if node.is_running() && was_down && is_news && has_shells {
         model.heartbeat_since = now;
@@ -59,15 +66,19 @@ pub fn report_exits(model: &mut ModelMut) {
 
 /// `is_back`: the server runs again, so the report can't wait for its log.
 fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
-    let Some((node, exit)) = model.node(name).and_then(|node| Some((node, node.reported.exit?))) else { return };
+    let Some((node, exit)) = model.node(name).and_then(|node| Some((node, node.reported.exit?))) else {
+        return;
+    };
     let may_be_asked = may_have_shells(model.view()) && exit.code.is_none_or(|code| code == 0);
     let (tone, text) = match requested_shutdown_mode(node, exit).filter(|_| may_be_asked) {
-        _ if recent_log(node, exit).any(|text| text == "shutdown at recovery target") => {
-            (Tone::Warn, format!("{name} has shut down at its recovery target, and does so again at each start"))
-        }
-        Some("immediate") => {
-            (Tone::Warn, format!("{name} was shut down by hand, in immediate mode: its next start recovers from WAL"))
-        }
+        _ if recent_log(node, exit).any(|text| text == "shutdown at recovery target") => (
+            Tone::Warn,
+            format!("{name} has shut down at its recovery target, and does so again at each start"),
+        ),
+        Some("immediate") => (
+            Tone::Warn,
+            format!("{name} was shut down by hand, in immediate mode: its next start recovers from WAL"),
+        ),
         Some(_) => (Tone::Warn, format!("{name} was shut down cleanly, by hand")),
         None if may_be_asked && is_back => (Tone::Warn, format!("{name} was down for a moment")),
         None if may_be_asked && model.shared.now.ms_since(exit.at) < LOG_DELAY_MS => return,
@@ -79,7 +90,10 @@ fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
             (Tone::Bad, format!("{name} went down unexpectedly{how}"))
         }
     };
-    model.node_mut(name).iter_mut().for_each(|node| node.reported.exit = None);
+    model
+        .node_mut(name)
+        .iter_mut()
+        .for_each(|node| node.reported.exit = None);
     model.log(Actor::Lab, tone, text);
 }
 
@@ -90,7 +104,10 @@ fn requested_shutdown_mode(node: &Node, exit: UnaskedExit) -> Option<&str> {
 
 /// What the server has logged since its last answer before the exit, the newest line first.
 fn recent_log(node: &Node, exit: UnaskedExit) -> impl Iterator<Item = &str> {
-    let recent =
-        node.logs.iter().rev().take_while(move |l| exit.seen.is_none_or(|at| at.ms_since(l.at) < LAST_ANSWER_MS));
+    let recent = node
+        .logs
+        .iter()
+        .rev()
+        .take_while(move |l| exit.seen.is_none_or(|at| at.ms_since(l.at) < LAST_ANSWER_MS));
     recent.map(|l| l.line.text.as_str())
 }

@@ -29,7 +29,12 @@ pub struct SettingTooLow {
 
 impl fmt::Display for SettingTooLow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { setting, value, minimum: least, why } = self;
+        let Self {
+            setting,
+            value,
+            minimum: least,
+            why,
+        } = self;
         write!(f, "`{setting}` must be at least {least} here, not {value}: {why}")
     }
 }
@@ -40,14 +45,22 @@ impl Topology {
         let validate = |(name, value): (&String, &String)| {
             let (setting, value) = (name.to_ascii_lowercase(), value.trim().parse().ok()?);
             let (least, why) = self.setting_minimum_and_reason(&setting)?;
-            (value < least).then_some(SettingTooLow { setting, value, minimum: least, why })
+            (value < least).then_some(SettingTooLow {
+                setting,
+                value,
+                minimum: least,
+                why,
+            })
         };
         self.settings.iter().filter_map(validate).collect()
     }
 
     fn setting_minimum_and_reason(&self, setting: &str) -> Option<(u64, String)> {
         let has_standbys = self.nodes.iter().any(|node| node.upstream.is_some());
-        let at_start = INITIAL_LIMITS.iter().find(|(name, _)| *name == setting).filter(|_| has_standbys);
+        let at_start = INITIAL_LIMITS
+            .iter()
+            .find(|(name, _)| *name == setting)
+            .filter(|_| has_standbys);
         if let Some((_, least)) = at_start {
             let why =
                 "replab's servers start with that, and PostgreSQL starts no standby with less than its primary had";
@@ -65,8 +78,16 @@ impl Topology {
         let (mut readers, mut sources) = (0, 0);
         for group in self.groups() {
             let standbys = self.nodes.iter().filter(|node| node.group == group).count() - 1;
-            let published = self.subscriptions.iter().filter(|s| Some(&s.from) == group.as_ref()).count();
-            let subscribed = self.subscriptions.iter().filter(|s| Some(&s.to) == group.as_ref()).count();
+            let published = self
+                .subscriptions
+                .iter()
+                .filter(|s| Some(&s.from) == group.as_ref())
+                .count();
+            let subscribed = self
+                .subscriptions
+                .iter()
+                .filter(|s| Some(&s.to) == group.as_ref())
+                .count();
             readers = readers.max((standbys + published) as u64);
             sources = sources.max(subscribed as u64);
         }
@@ -86,8 +107,15 @@ mod tests {
     use super::*;
 
     fn diagnostics(topology: Topology, settings: &[(&str, &str)]) -> Vec<String> {
-        let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Topology { settings, ..topology }.too_low_settings().iter().map(ToString::to_string).collect()
+        let settings = settings
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        Topology { settings, ..topology }
+            .too_low_settings()
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     #[test]
@@ -99,12 +127,27 @@ mod tests {
             of_standbys[1].starts_with("`max_connections` must be at least 150 here, not 100: "),
             "{of_standbys:?}"
         );
-        assert_eq!(diagnostics(Topology::primary_with_standbys(0), &low), [""; 0], "no standbys");
-        assert_eq!(diagnostics(Topology::primary_with_standbys(0), &[("max_connections", "5")]).len(), 1);
+        assert_eq!(
+            diagnostics(Topology::primary_with_standbys(0), &low),
+            [""; 0],
+            "no standbys"
+        );
+        assert_eq!(
+            diagnostics(Topology::primary_with_standbys(0), &[("max_connections", "5")]).len(),
+            1
+        );
         let mesh = |settings: &[(&str, &str)]| diagnostics(Topology::with_primaries(12, 0), settings);
-        let enough = [(ORIGINS, "11"), ("max_worker_processes", "12"), ("max_replication_slots", "11")];
+        let enough = [
+            (ORIGINS, "11"),
+            ("max_worker_processes", "12"),
+            ("max_replication_slots", "11"),
+        ];
         assert_eq!(mesh(&enough), [""; 0]);
-        for low in [(ORIGINS, "10"), ("max_worker_processes", "11"), ("max_logical_replication_workers", "4")] {
+        for low in [
+            (ORIGINS, "10"),
+            ("max_worker_processes", "11"),
+            ("max_logical_replication_workers", "4"),
+        ] {
             assert_eq!(mesh(&[low]).len(), 1, "{low:?}");
         }
     }

@@ -192,7 +192,11 @@ impl Node {
 
     /// Whether one of its subscriptions leads to this node.
     pub fn subscribes_to(&self, publisher: &NodeName) -> bool {
-        self.setup().is_some_and(|s| s.subscriptions.iter().any(|row| row.publisher.node.as_ref() == Some(publisher)))
+        self.setup().is_some_and(|s| {
+            s.subscriptions
+                .iter()
+                .any(|row| row.publisher.node.as_ref() == Some(publisher))
+        })
     }
 
     /// `synchronous_standby_names` in its last sample.
@@ -212,7 +216,8 @@ impl Node {
 
     /// The name that a synchronous rule knows it by. The lab gives its standbys their own names.
     pub fn application_name(&self) -> &str {
-        self.source().map_or(self.name.as_str(), |source| &source.application_name)
+        self.source()
+            .map_or(self.name.as_str(), |source| &source.application_name)
     }
 
     /// Whether that is this name: PostgreSQL compares without case.
@@ -222,7 +227,8 @@ impl Node {
 
     /// The slot that it uses on its upstream, if any. The lab gives its standbys slots of their own names.
     pub fn slot_name(&self) -> Option<&str> {
-        self.source().map_or(Some(self.name.as_str()), |source| source.slot.as_deref())
+        self.source()
+            .map_or(Some(self.name.as_str()), |source| source.slot.as_deref())
     }
 
     /// The WAL senders in its last sample.
@@ -250,6 +256,8 @@ impl Group {
 
     /// Whether a node's last sample shows a copy of this group's cluster.
     pub fn has_own_system_identifier(&self, node: &Node) -> bool {
-        node.sample.as_ref().is_some_and(|s| Some(s.system_identifier) == self.system_identifier)
+        node.sample
+            .as_ref()
+            .is_some_and(|s| Some(s.system_identifier) == self.system_identifier)
     }
 }

@@ -31,19 +31,29 @@ impl fmt::Display for RecoveryTarget {
 impl RecoveryTarget {
     /// The commands after which `node` replays all WAL again.
     pub fn removal_advice(&self, node: &NodeName) -> String {
-        format!("`file {node} postgresql.conf {} = ''` and `restart {node}` remove the target", self.setting)
+        format!(
+            "`file {node} postgresql.conf {} = ''` and `restart {node}` remove the target",
+            self.setting
+        )
     }
 }
 
 impl Sample {
     /// A standby's `recovery_min_apply_delay` in milliseconds; None if it has none.
     pub fn apply_delay_ms(&self) -> Option<u64> {
-        self.setup.as_ref()?.apply_delay_ms.filter(|_| self.role == Role::Standby)
+        self.setup
+            .as_ref()?
+            .apply_delay_ms
+            .filter(|_| self.role == Role::Standby)
     }
 
     /// A standby's recovery target, reached or not.
     pub fn recovery_target(&self) -> Option<&RecoveryTarget> {
-        self.setup.as_ref()?.recovery_target.as_ref().filter(|_| self.role == Role::Standby)
+        self.setup
+            .as_ref()?
+            .recovery_target
+            .as_ref()
+            .filter(|_| self.role == Role::Standby)
     }
 
     /// Where replay is held, if a promotion may stop there: WAL that the standby has received after it may lie beyond its recovery target.
@@ -55,9 +65,10 @@ impl Sample {
     /// Why the standby `node` can't replay new WAL within `limit_ms`, and what changes that; None if nothing is known to hold it back.
     pub fn describe_replay_hold(&self, node: &NodeName, limit_ms: u64) -> Option<String> {
         match (self.replay_paused, self.recovery_target()) {
-            (true, Some(target)) => {
-                Some(format!("replay on {node} is paused, with {target} ({})", target.removal_advice(node)))
-            }
+            (true, Some(target)) => Some(format!(
+                "replay on {node} is paused, with {target} ({})",
+                target.removal_advice(node)
+            )),
             (true, None) => Some(format!("replay on {node} is paused (`heal` resumes it)")),
             (false, _) => self.apply_delay_ms().filter(|ms| *ms >= limit_ms).map(|ms| {
                 let delay = format_delay(ms);
@@ -91,14 +102,21 @@ impl Node {
     /// Whether a start may end its recovery, by its last sample and by what the lab has written into its files since.
     pub fn promotes_at_recovery_target(&self) -> bool {
         let sampled = self.recovery_target().map(|target| &target.action);
-        self.changed.get("recovery_target_action").or(sampled).is_some_and(|action| action == "promote")
+        self.changed
+            .get("recovery_target_action")
+            .or(sampled)
+            .is_some_and(|action| action == "promote")
     }
 }
 
 impl Group {
     /// The standbys that have a delay or a recovery target.
     pub fn standbys_that_stay_behind(&self) -> Vec<NodeName> {
-        self.nodes.iter().filter(|node| node.stays_behind()).map(|node| node.name.clone()).collect()
+        self.nodes
+            .iter()
+            .filter(|node| node.stays_behind())
+            .map(|node| node.name.clone())
+            .collect()
     }
 }
 

@@ -68,7 +68,9 @@ pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Samp
     if let Some(effects) = copies::follow_sample(model, name, before) {
         return effects;
     }
-    let Some(now) = model.node(name).and_then(|n| n.sample.as_ref()) else { return Vec::new() };
+    let Some(now) = model.node(name).and_then(|n| n.sample.as_ref()) else {
+        return Vec::new();
+    };
     let (role, timeline, setup) = (now.role, now.timeline, now.setup.clone());
     let is_ours = Some(now.system_identifier) == model.system_identifier;
     if !is_ours && before.is_some_and(|b| Some(b.system_identifier) == model.system_identifier) {
@@ -118,13 +120,17 @@ fn is_being_changed(model: Model, name: &NodeName) -> bool {
 /// Whether a command is making another node the primary. An election that has chosen none isn't yet.
 fn is_handing_over(model: Model) -> bool {
     let moves = |command: &Command| command.facts().primary_effect == PrimaryEffect::Changes;
-    let is_electing =
-        model.active_handover().is_some_and(|h| h.kind != HandoverKind::Switchover && h.elected.is_none());
+    let is_electing = model
+        .active_handover()
+        .is_some_and(|h| h.kind != HandoverKind::Switchover && h.elected.is_none());
     model.is_promoting() || (!is_electing && model.active_commands().any(moves))
 }
 
 fn is_settled(model: Model, node: &Node) -> bool {
-    let is_recent = |at| node.sample_started_at().is_none_or(|began| began.ms_since(at) < SETTLE_MS);
+    let is_recent = |at| {
+        node.sample_started_at()
+            .is_none_or(|began| began.ms_since(at) < SETTLE_MS)
+    };
     !node.commanded_at.is_some_and(is_recent) && !is_being_changed(model, &node.name)
 }
 
@@ -132,7 +138,9 @@ fn is_settled(model: Model, node: &Node) -> bool {
 fn follow_upstream(model: &mut ModelMut, name: &NodeName, setup: &Setup) -> Option<Effect> {
     let node = model.node(name)?;
     let source = setup.source.as_ref();
-    let upstream = source.and_then(|s| s.peer.node.as_ref()).filter(|up| *up != name && model.node(up).is_some());
+    let upstream = source
+        .and_then(|s| s.peer.node.as_ref())
+        .filter(|up| *up != name && model.node(up).is_some());
     let astray = source.filter(|_| upstream.is_none()).map(|s| s.peer.address.clone());
     let has_moved = node.upstream.as_ref() != upstream;
     if (!has_moved && node.reported.astray == astray) || !is_settled(model.view(), node) {
@@ -146,38 +154,56 @@ fn follow_upstream(model: &mut ModelMut, name: &NodeName, setup: &Setup) -> Opti
     has_moved.then(|| {
         store_upstream(model, name, upstream);
         // It doesn't stream from there yet, and the journal is to say when it does.
-        model.node_mut(name).iter_mut().for_each(|node| "disconnected".clone_into(&mut node.reported.link));
+        model
+            .node_mut(name)
+            .iter_mut()
+            .for_each(|node| "disconnected".clone_into(&mut node.reported.link));
         Effect::Upstream(name.clone(), upstream.cloned())
     })
 }
 
 fn describe_source(name: &NodeName, source: &Source, upstream: Option<&NodeName>) -> (Tone, String) {
-    let Source { peer, application_name, slot } = source;
+    let Source {
+        peer,
+        application_name,
+        slot,
+    } = source;
     let problem = match (upstream, &peer.node) {
         (Some(upstream), _) => {
-            let slot = slot.as_ref().map_or("without a slot".to_owned(), |slot| format!("with the slot {slot}"));
+            let slot = slot
+                .as_ref()
+                .map_or("without a slot".to_owned(), |slot| format!("with the slot {slot}"));
             let text = format!("{name} is set to follow {upstream}, as application_name {application_name}, {slot}");
             return (Tone::Plain, text);
         }
         (None, Some(other)) if other == name => format!("its primary_conninfo leads to {name} itself"),
         (None, Some(other)) => format!("its primary_conninfo leads to {other}, which is not in its cluster"),
         (None, None) if peer.address.is_empty() => "it has no primary_conninfo".to_owned(),
-        (None, None) => format!("its primary_conninfo names {}, which is unknown to the lab", peer.address),
+        (None, None) => format!(
+            "its primary_conninfo names {}, which is unknown to the lab",
+            peer.address
+        ),
     };
     (Tone::Warn, format!("{name} is a standby of no node: {problem}"))
 }
 
 /// Follows a node's data to another history: when it was copied, or when it began a timeline.
 fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setup, before: Option<&Sample>) {
-    let is_new_copy = before.and_then(|b| b.setup.as_ref()).is_some_and(|old| old.copy != setup.copy);
+    let is_new_copy = before
+        .and_then(|b| b.setup.as_ref())
+        .is_some_and(|old| old.copy != setup.copy);
     let is_unplaced = model.node(name).is_some_and(|node| node.history.is_none());
     let is_copied = (is_new_copy || is_unplaced) && !is_being_changed(model.view(), name);
     if is_copied {
         place_copy(model, name, setup);
     }
     let before = before.filter(|_| !is_copied);
-    let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return };
-    let Some(timeline) = node.sample.as_ref().map(|s| s.timeline) else { return };
+    let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
+        return;
+    };
+    let Some(timeline) = node.sample.as_ref().map(|s| s.timeline) else {
+        return;
+    };
     let known = node.history.and_then(|at| model.timelines.get(at)).map(|t| t.id);
     let began = known.is_some_and(|id| id < timeline) || before.is_some_and(|b| b.timeline < timeline);
     let as_standby = before.filter(|b| b.role == Role::Standby);
@@ -192,12 +218,21 @@ fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setup, before: 
                 .filter(|id| *id < timeline)
                 .max()
                 .unwrap_or(timeline),
-            wal: setup.fork.filter(|_| began).max(as_standby.map(|b| b.wal)).unwrap_or_default(),
+            wal: setup
+                .fork
+                .filter(|_| began)
+                .max(as_standby.map(|b| b.wal))
+                .unwrap_or_default(),
         };
         let diverged = model.has_diverged_from_primary(node);
         let source = as_standby.and_then(|b| b.setup.as_ref()?.source.as_ref());
         let application_name = source.map_or_else(|| name.to_string(), |s| s.application_name.clone());
-        model.group.seen_promotion = Some(SeenPromotion { had, application_name, at: model.shared.now, diverged });
+        model.group.seen_promotion = Some(SeenPromotion {
+            had,
+            application_name,
+            at: model.shared.now,
+            diverged,
+        });
     }
     if began {
         promotion::start_timeline(model, name, timeline, before.map(|b| b.timeline), setup.fork);
@@ -206,11 +241,27 @@ fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setup, before: 
 
 /// A copy has the history of the server that it follows, else of the primary, up to its own timeline.
 fn place_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) {
-    let Some((node, sample)) = model.node(name).and_then(|n| Some((n, n.sample.as_ref()?))) else { return };
-    let others = model.upstream_of(node).into_iter().chain(model.primary_node()).chain(model.rival_primaries());
-    let Some(source) = others.into_iter().find(|n| n.name != *name && n.history.is_some()) else { return };
-    let history = model.history_of(source).into_iter().rfind(|entry| entry.id <= sample.timeline).map(|e| e.index);
-    let role = if node.is_standby() { "a standby" } else { "a primary, as it has no standby.signal" };
+    let Some((node, sample)) = model.node(name).and_then(|n| Some((n, n.sample.as_ref()?))) else {
+        return;
+    };
+    let others = model
+        .upstream_of(node)
+        .into_iter()
+        .chain(model.primary_node())
+        .chain(model.rival_primaries());
+    let Some(source) = others.into_iter().find(|n| n.name != *name && n.history.is_some()) else {
+        return;
+    };
+    let history = model
+        .history_of(source)
+        .into_iter()
+        .rfind(|entry| entry.id <= sample.timeline)
+        .map(|e| e.index);
+    let role = if node.is_standby() {
+        "a standby"
+    } else {
+        "a primary, as it has no standby.signal"
+    };
     let text = match &setup.copy {
         Some(copy) if copy.rewound => {
             format!("{name} was rewound by pg_rewind, which discarded what only {name} had. It runs as {role}")
@@ -238,11 +289,23 @@ pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
     let runs = |n: &&Node| n.accepts_writes() && model.has_own_system_identifier(n);
     let running: Vec<NodeName> = model.nodes.iter().filter(runs).map(|n| n.name.clone()).collect();
     if let Some(name) = running.first() {
-        model.log(Actor::Lab, Tone::Warn, format!("{name} accepts writes, and becomes the lab's primary"));
-        return promotion::become_primary(model, name, Some(format!("{name} became the primary without an election")));
+        model.log(
+            Actor::Lab,
+            Tone::Warn,
+            format!("{name} accepts writes, and becomes the lab's primary"),
+        );
+        return promotion::become_primary(
+            model,
+            name,
+            Some(format!("{name} became the primary without an election")),
+        );
     }
     let Some(old) = demoted else { return Vec::new() };
-    model.log(Actor::Lab, Tone::Warn, format!("{old} is a standby now: there is no primary until one is promoted"));
+    model.log(
+        Actor::Lab,
+        Tone::Warn,
+        format!("{old} is a standby now: there is no primary until one is promoted"),
+    );
     (model.primary, model.sampled_rule) = (None, None);
     vec![Effect::Heartbeat(None)]
 }
@@ -254,7 +317,10 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
         model.seen_promotion = None;
         return Vec::new();
     };
-    let since = model.primary_node().filter(|old| old.is_down()).map_or(seen.at, |old| old.state_since.min(seen.at));
+    let since = model
+        .primary_node()
+        .filter(|old| old.is_down())
+        .map_or(seen.at, |old| old.state_since.min(seen.at));
     let is_outdated = |n: &Node| n.is_standby() && n.is_responding() && n.sample_started_at() < Some(since);
     if model.nodes.iter().any(is_outdated) {
         return Vec::new();
@@ -264,29 +330,49 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
         Some(_) => model.promotion_loss_risk(name, Some(&seen.had)),
         None => Some(format!("{name} became the primary without an election")),
     };
-    let (timeline, fork) = (node.sample.as_ref().map_or(0, |s| s.timeline), node.setup().and_then(|s| s.fork));
+    let (timeline, fork) = (
+        node.sample.as_ref().map_or(0, |s| s.timeline),
+        node.setup().and_then(|s| s.fork),
+    );
     let (tone, text) = model.describe_promotion(name, timeline, fork, node.sync_rule_text().unwrap_or_default());
-    let risk = loss_risk.as_ref().map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"));
+    let risk = loss_risk
+        .as_ref()
+        .map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"));
     model.log(Actor::Lab, tone, text + &risk);
     promotion::become_primary(model, name, loss_risk)
 }
 
 /// Reports a synchronous rule that no command has set.
 fn report_rule_change(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
-    let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return };
-    let was = before.filter(|b| b.role == Role::Primary).map(|b| b.settings.synchronous_standby_names.as_str());
-    let Some((_, rule)) = was.zip(node.sync_rule_text()).filter(|(was, rule)| was != rule) else { return };
+    let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
+        return;
+    };
+    let was = before
+        .filter(|b| b.role == Role::Primary)
+        .map(|b| b.settings.synchronous_standby_names.as_str());
+    let Some((_, rule)) = was.zip(node.sync_rule_text()).filter(|(was, rule)| was != rule) else {
+        return;
+    };
     let view = model.view();
-    if !is_settled(view, node) || view.active_commands().any(|c| c.facts().configures || c.facts().cuts_links) {
+    if !is_settled(view, node)
+        || view
+            .active_commands()
+            .any(|c| c.facts().configures || c.facts().cuts_links)
+    {
         return;
     }
     let text = match rule.trim() {
         "" => format!("the rule on {name} is off now: commits return when {name} has flushed them"),
         rule if model.write_target_name() == Some(name) => {
             let renamed = view.standbys_of(name).filter(|n| !n.connects_as(n.name.as_str()));
-            let aliases: Vec<String> =
-                renamed.map(|n| format!(" The standby {} connects as {}.", n.name, n.application_name())).collect();
-            format!("the rule on {name} is {rule} now. {}{}", view.describe_rule(), aliases.concat())
+            let aliases: Vec<String> = renamed
+                .map(|n| format!(" The standby {} connects as {}.", n.name, n.application_name()))
+                .collect();
+            format!(
+                "the rule on {name} is {rule} now. {}{}",
+                view.describe_rule(),
+                aliases.concat()
+            )
         }
         rule => format!("the rule on {name} is {rule} now"),
     };
@@ -314,8 +400,12 @@ fn report_other_system_identifier(model: &mut ModelMut, name: &NodeName) {
 
 /// The standby's log may say nothing: with equal timeline numbers PostgreSQL may stream for good, though the standby has diverged.
 fn report_divergence(model: &mut ModelMut, name: &NodeName) {
-    let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else { return };
-    let Some(upstream) = model.upstream_of(node) else { return };
+    let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else {
+        return;
+    };
+    let Some(upstream) = model.upstream_of(node) else {
+        return;
+    };
     if model.view().pending_start_of(name).is_some() || !model.has_diverged_from(node, upstream) {
         return;
     }
@@ -329,9 +419,12 @@ fn report_divergence(model: &mut ModelMut, name: &NodeName) {
 /// Reports a second primary once; not during a handover, when the last sample may be outdated.
 fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
     let moving = model.view().primary_may_change() || model.seen_promotion.is_some();
-    let rival =
-        model.split_brain_primaries().is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
-    let Some(node) = model.node_mut(name).filter(|_| !moving) else { return };
+    let rival = model
+        .split_brain_primaries()
+        .is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
+    let Some(node) = model.node_mut(name).filter(|_| !moving) else {
+        return;
+    };
     if std::mem::replace(&mut node.reported.rival, rival) || !rival {
         return;
     }

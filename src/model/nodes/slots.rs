@@ -25,7 +25,10 @@ impl Slot {
 
     /// Bytes of WAL that it keeps; None if it keeps none or is lost.
     pub fn retained_wal_bytes(&self) -> Option<u64> {
-        self.row.kept_bytes.map(|b| b.max(0).unsigned_abs()).filter(|_| !self.is_lost())
+        self.row
+            .kept_bytes
+            .map(|b| b.max(0).unsigned_abs())
+            .filter(|_| !self.is_lost())
     }
 }
 

@@ -32,7 +32,11 @@ impl Lab {
             let names = group.sync_rule_text().filter(|names| !names.is_empty())?;
             Some((group.primary.clone()?, names.to_owned()))
         };
-        let changed = self.groups.iter().flat_map(|group| &group.nodes).filter(|node| !node.changed.is_empty());
+        let changed = self
+            .groups
+            .iter()
+            .flat_map(|group| &group.nodes)
+            .filter(|node| !node.changed.is_empty());
         ClusterSnapshot {
             topology,
             rules: self.iter().filter_map(rule).collect(),
@@ -45,8 +49,11 @@ impl Lab {
         let mut parts = Vec::new();
         for group in self.iter() {
             for node in &group.nodes {
-                let standbys =
-                    group.nodes.iter().filter(|n| n.follows(&node.name)).map(|n| node_name_with_state(group, n));
+                let standbys = group
+                    .nodes
+                    .iter()
+                    .filter(|n| n.follows(&node.name))
+                    .map(|n| node_name_with_state(group, n));
                 match joined(standbys, ", ").as_str() {
                     "" if node.upstream.is_some() => {}
                     "" => parts.push(node_name_with_state(group, node)),
@@ -56,7 +63,9 @@ impl Lab {
         }
         let subscriptions = &self.shared.subscription_status;
         if !subscriptions.is_empty() {
-            let each = subscriptions.iter().map(|status| format!("{} → {}", status.from, status.to));
+            let each = subscriptions
+                .iter()
+                .map(|status| format!("{} → {}", status.from, status.to));
             parts.push(format!("writes also go {}", joined(each, ", ")));
         }
         parts.join("; ")
@@ -82,24 +91,38 @@ fn current_node_plans(group: Model) -> Vec<NodePlan> {
     let primary = group.primary.as_ref();
     let plan = |node: &Node| NodePlan {
         name: node.name.clone(),
-        upstream: node.upstream.as_ref().or(primary).filter(|_| primary != Some(&node.name)).cloned(),
+        upstream: node
+            .upstream
+            .as_ref()
+            .or(primary)
+            .filter(|_| primary != Some(&node.name))
+            .cloned(),
         group: group.group_name.clone(),
         region: group.shared.regions.region(&node.name).cloned(),
     };
     // A server that was initialised separately can't follow another one.
     let is_copy = |node: &&Node| {
         let own = node.sample.as_ref().map(|sample| sample.system_identifier);
-        own.zip(group.system_identifier).is_none_or(|(own, wanted)| own == wanted)
+        own.zip(group.system_identifier)
+            .is_none_or(|(own, wanted)| own == wanted)
     };
     let is_empty = |node: &Node| node.sample.is_none() && node.upstream.is_none() && primary != Some(&node.name);
-    group.members().filter(is_copy).filter(|node| !is_empty(node)).map(plan).collect()
+    group
+        .members()
+        .filter(is_copy)
+        .filter(|node| !is_empty(node))
+        .map(plan)
+        .collect()
 }
 
 fn sort_upstreams_first(mut rest: Vec<NodePlan>) -> Vec<NodePlan> {
     let mut nodes: Vec<NodePlan> = Vec::new();
     loop {
-        let is_ready =
-            |plan: &mut NodePlan| plan.upstream.as_ref().is_none_or(|up| nodes.iter().any(|n| n.name == *up));
+        let is_ready = |plan: &mut NodePlan| {
+            plan.upstream
+                .as_ref()
+                .is_none_or(|up| nodes.iter().any(|n| n.name == *up))
+        };
         let ready: Vec<NodePlan> = rest.extract_if(.., is_ready).collect();
         if ready.is_empty() {
             // None of the rest, if there is any, has its upstream in the list.

@@ -28,7 +28,11 @@ pub struct SqlSessionStatus {
 impl SqlSessionStatus {
     /// "running" during a statement, else its state between statements.
     pub fn state_label(&self) -> &'static str {
-        if self.op.is_some() { "running" } else { self.state.word() }
+        if self.op.is_some() {
+            "running"
+        } else {
+            self.state.word()
+        }
     }
 
     fn is_open(&self) -> bool {
@@ -119,8 +123,18 @@ impl Shared {
 impl Lab {
     /// Marks idle sessions on servers that are down as closed.
     pub(in crate::model) fn close_dead_sessions(&mut self) {
-        let is_up = |name: &NodeName| self.groups.iter().filter_map(|group| group.node(name)).any(|n| !n.is_down());
-        for session in self.shared.sessions.values_mut().filter(|s| s.op.is_none() && s.is_open() && !is_up(&s.node)) {
+        let is_up = |name: &NodeName| {
+            self.groups
+                .iter()
+                .filter_map(|group| group.node(name))
+                .any(|n| !n.is_down())
+        };
+        for session in self
+            .shared
+            .sessions
+            .values_mut()
+            .filter(|s| s.op.is_none() && s.is_open() && !is_up(&s.node))
+        {
             session.state = SessionState::Closed;
         }
     }

@@ -44,7 +44,12 @@ impl Shortfall {
         let (own, rest) = rest.split_once(" is a lower setting than on the primary server, where its value was ")?;
         let needed = rest.trim_end_matches('.').parse().ok()?;
         AT_LEAST.contains(&setting).then_some(())?;
-        Some(Self { setting: setting.to_owned(), own: own.parse().ok()?, needed, source: None })
+        Some(Self {
+            setting: setting.to_owned(),
+            own: own.parse().ok()?,
+            needed,
+            source: None,
+        })
     }
 
     /// Whether setting and values are the same, whatever their source.
@@ -92,7 +97,12 @@ impl Group {
     /// low is PostgreSQL's, and one that was there before is the user's.
     pub fn replay_pause_reason(&self, node: &Node) -> Option<PauseReason> {
         node.sample.as_ref().filter(|s| s.replay_paused)?;
-        let seen = || self.sampled_setting_shortfalls(node).into_iter().next().filter(|_| !node.paused_by_user);
+        let seen = || {
+            self.sampled_setting_shortfalls(node)
+                .into_iter()
+                .next()
+                .filter(|_| !node.paused_by_user)
+        };
         Some(match node.shortfall.clone().or_else(seen) {
             Some(shortfall) => PauseReason::Postgres(shortfall),
             None if node.is_at_recovery_target() => PauseReason::Target,
@@ -117,22 +127,38 @@ impl Group {
     fn sampled_setting_shortfalls(&self, node: &Node) -> Vec<Shortfall> {
         let limits = |node: &Node| node.sample.as_ref().and_then(|s| s.limits);
         let from = self.source_of(node);
-        let Some((own, needed)) = limits(node).zip(from.and_then(limits)) else { return Vec::new() };
+        let Some((own, needed)) = limits(node).zip(from.and_then(limits)) else {
+            return Vec::new();
+        };
         let source = from.map(|n| n.name.clone());
         let each = AT_LEAST.iter().zip(own.into_iter().zip(needed));
         let low = each.filter(|(_, (own, needed))| own < needed);
-        low.map(|(name, (own, needed))| Shortfall { setting: (*name).to_owned(), own, needed, source: source.clone() })
-            .collect()
+        low.map(|(name, (own, needed))| Shortfall {
+            setting: (*name).to_owned(),
+            own,
+            needed,
+            source: source.clone(),
+        })
+        .collect()
     }
 
     /// The primary whose value a standby's log has just named: the one that it follows, unless that has another value and a former primary
     /// has this one. The replayed WAL may be older than the last failover.
     pub(in crate::model) fn source_of_value(&self, node: &Node, low: &Shortfall) -> Option<NodeName> {
-        let has = |n: &Node| n.sample.as_ref().and_then(|s| low.setting_value_in(s)).map(|has| has == low.needed);
+        let has = |n: &Node| {
+            n.sample
+                .as_ref()
+                .and_then(|s| low.setting_value_in(s))
+                .map(|has| has == low.needed)
+        };
         let from = self.source_of(node);
         let was_primary = |n: &&Node| n.name != node.name && self.timelines.iter().any(|t| t.node == n.name);
         let other = || self.nodes.iter().filter(was_primary).find(|n| has(n) == Some(true));
-        let source = if from.and_then(has) == Some(false) { other().or(from) } else { from };
+        let source = if from.and_then(has) == Some(false) {
+            other().or(from)
+        } else {
+            from
+        };
         source.map(|n| n.name.clone())
     }
 

@@ -37,7 +37,10 @@ impl Lab {
 impl<'a> Model<'a> {
     /// A node's subscriptions, without those between groups that the lab manages.
     fn unplanned_subscriptions(self, node: &'a Node) -> impl Iterator<Item = &'a SampledSubscription> {
-        node.setup().into_iter().flat_map(|setup| &setup.subscriptions).filter(move |row| !self.is_planned(row))
+        node.setup()
+            .into_iter()
+            .flat_map(|setup| &setup.subscriptions)
+            .filter(move |row| !self.is_planned(row))
     }
 
     fn is_planned(self, row: &SampledSubscription) -> bool {
@@ -47,11 +50,16 @@ impl<'a> Model<'a> {
     /// One of them that doesn't stream, else any, with its state in a word.
     pub fn worst_subscription(self, node: &Node) -> Option<(&SampledSubscription, &'static str)> {
         let all = node.setup()?.subscriptions.iter().filter(|row| !self.is_planned(row));
-        all.map(|row| (row, self.subscription_word(node, row))).min_by_key(|(_, state)| *state == "streaming")
+        all.map(|row| (row, self.subscription_word(node, row)))
+            .min_by_key(|(_, state)| *state == "streaming")
     }
 
     fn subscription_word(self, node: &Node, row: &SampledSubscription) -> &'static str {
-        let is_cut = row.publisher.node.as_ref().is_some_and(|from| self.is_link_cut(from, &node.name));
+        let is_cut = row
+            .publisher
+            .node
+            .as_ref()
+            .is_some_and(|from| self.is_link_cut(from, &node.name));
         match self.subscription_state(node, row) {
             state @ (State::Unseen | State::Disabled) => state.word(),
             _ if is_cut => "cut",
@@ -81,9 +89,18 @@ pub fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
     let mut all = Vec::new();
     for group in lab.iter().filter(|group| group.group_name.is_some()) {
         let Some(node) = group.primary_node() else { continue };
-        all.extend(group.unplanned_subscriptions(node).filter_map(|row| status_of(lab, group, node, row)));
+        all.extend(
+            group
+                .unplanned_subscriptions(node)
+                .filter_map(|row| status_of(lab, group, node, row)),
+        );
     }
-    all.retain(|one| !lab.shared.subscriptions.iter().any(|plan| plan.from == one.from && plan.to == one.to));
+    all.retain(|one| {
+        !lab.shared
+            .subscriptions
+            .iter()
+            .any(|plan| plan.from == one.from && plan.to == one.to)
+    });
     all.sort_by_key(|one| (one.from.clone(), one.to.clone(), one.state.is_healthy()));
     all.dedup_by_key(|one| (one.from.clone(), one.to.clone()));
     all
@@ -92,11 +109,16 @@ pub fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
 /// None unless the publisher is a node of another group. The heartbeat may not be published, so the lag is unknown.
 fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -> Option<SubscriptionStatus> {
     let publisher = row.publisher.node.as_ref()?;
-    let source = lab.group_at(lab.group_index_of_node(publisher).filter(|number| *number != target.number)?);
+    let source = lab.group_at(
+        lab.group_index_of_node(publisher)
+            .filter(|number| *number != target.number)?,
+    );
     let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
     let failed_at = node.reported.subscription_errors.get(&row.name).copied();
     let state = target.subscription_state(node, row);
-    let errors = failed_at.filter(|_| state == State::Failing).map(|at| logged_worker_errors(node, at));
+    let errors = failed_at
+        .filter(|_| state == State::Failing)
+        .map(|at| logged_worker_errors(node, at));
     let error = errors.as_ref().and_then(|errors| errors.first());
     // PostgreSQL counts an unreachable publisher as an error, too.
     let is_unreachable =
@@ -118,7 +140,9 @@ fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -
         no_row: None,
         origin_differs: None,
         missing: None,
-        last_error: error.filter(|_| is_alone && !is_unreachable).map(|error| error.text.to_owned()),
+        last_error: error
+            .filter(|_| is_alone && !is_unreachable)
+            .map(|error| error.text.to_owned()),
         stuck_at: None,
         repointed_to: [None, None],
         reported: State::Unseen,
@@ -128,26 +152,54 @@ fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -
 /// Reports what has become of a node's unplanned subscriptions since the sample `before`.
 pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
     let (view, now) = (model.view(), model.shared.now);
-    let Some(node) = view.node(name).filter(|n| n.is_primary()) else { return };
-    let Some(old) = before.filter(|b| b.role == Role::Primary).and_then(|b| b.setup.as_ref()) else { return };
-    if view.shared.ops.values().any(|op| op.command.as_ref().is_some_and(|c| c.facts().uses_subscriptions)) {
+    let Some(node) = view.node(name).filter(|n| n.is_primary()) else {
+        return;
+    };
+    let Some(old) = before
+        .filter(|b| b.role == Role::Primary)
+        .and_then(|b| b.setup.as_ref())
+    else {
+        return;
+    };
+    if view
+        .shared
+        .ops
+        .values()
+        .any(|op| op.command.as_ref().is_some_and(|c| c.facts().uses_subscriptions))
+    {
         return;
     }
     let is_same = |a: &SampledSubscription, b: &SampledSubscription| a.name == b.name && a.database == b.database;
     let (mut news, mut failed) = (Vec::new(), Vec::new());
     for row in view.unplanned_subscriptions(node) {
         let (what, from) = (&row.name, row.describe_publisher());
-        match old.subscriptions.iter().find(|was| is_same(was, row) && was.publisher == row.publisher) {
+        match old
+            .subscriptions
+            .iter()
+            .find(|was| is_same(was, row) && was.publisher == row.publisher)
+        {
             None => {
-                news.push((Tone::Plain, format!("{name} subscribes to {from}: {what}, in database {}", row.database)));
+                news.push((
+                    Tone::Plain,
+                    format!("{name} subscribes to {from}: {what}, in database {}", row.database),
+                ));
             }
             Some(was) if was.enabled != row.enabled => {
-                let (tone, state) = if row.enabled { (Tone::Good, "enabled") } else { (Tone::Warn, "disabled") };
+                let (tone, state) = if row.enabled {
+                    (Tone::Good, "enabled")
+                } else {
+                    (Tone::Warn, "disabled")
+                };
                 news.push((tone, format!("the subscription {what} on {name} is {state}")));
             }
             Some(was) if was.errors < row.errors => {
                 failed.push(what.clone());
-                if node.reported.subscription_errors.get(what).is_none_or(|at| now.ms_since(*at) >= FAILING_MS) {
+                if node
+                    .reported
+                    .subscription_errors
+                    .get(what)
+                    .is_none_or(|at| now.ms_since(*at) >= FAILING_MS)
+                {
                     news.push((
                         Tone::Bad,
                         format!("the subscription {what} on {name} fails; the log of {name} says why"),
@@ -158,10 +210,21 @@ pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
         }
     }
     let is_gone = |was: &&SampledSubscription| !view.unplanned_subscriptions(node).any(|row| is_same(was, row));
-    let gone = old.subscriptions.iter().filter(|was| !view.is_planned(was)).filter(is_gone);
-    news.extend(gone.map(|was| (Tone::Plain, format!("the subscription {} on {name} is dropped", was.name))));
+    let gone = old
+        .subscriptions
+        .iter()
+        .filter(|was| !view.is_planned(was))
+        .filter(is_gone);
+    news.extend(gone.map(|was| {
+        (
+            Tone::Plain,
+            format!("the subscription {} on {name} is dropped", was.name),
+        )
+    }));
     if let Some(node) = model.node_mut(name) {
-        node.reported.subscription_errors.extend(failed.into_iter().map(|what| (what, now)));
+        node.reported
+            .subscription_errors
+            .extend(failed.into_iter().map(|what| (what, now)));
     }
     for (tone, text) in news {
         model.log(Actor::Lab, tone, text);

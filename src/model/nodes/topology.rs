@@ -33,18 +33,29 @@ pub struct Topology {
 impl Topology {
     /// The usual topology: primary p with standbys s1 to sN.
     pub fn primary_with_standbys(standbys: u32) -> Self {
-        Self { nodes: primary_and_standbys("p", "s", standbys as usize, None), ..Self::default() }
+        Self {
+            nodes: primary_and_standbys("p", "s", standbys as usize, None),
+            ..Self::default()
+        }
     }
 
     /// Groups a, b, c and so on, each with so many standbys. Every group subscribes to all others.
     pub fn with_primaries(count: usize, standbys: usize) -> Self {
-        let groups: Vec<GroupName> =
-            ('a'..='z').take(count).map(|letter| valid_node_name(&letter.to_string())).collect();
+        let groups: Vec<GroupName> = ('a'..='z')
+            .take(count)
+            .map(|letter| valid_node_name(&letter.to_string()))
+            .collect();
         let mut topology = Self::default();
         for to in &groups {
-            topology.nodes.extend(primary_and_standbys(to.as_str(), to.as_str(), standbys, Some(to)));
+            topology
+                .nodes
+                .extend(primary_and_standbys(to.as_str(), to.as_str(), standbys, Some(to)));
             for from in groups.iter().filter(|from| *from != to) {
-                topology.subscriptions.push(Subscription { from: from.clone(), to: to.clone(), forwards: false });
+                topology.subscriptions.push(Subscription {
+                    from: from.clone(),
+                    to: to.clone(),
+                    forwards: false,
+                });
             }
         }
         topology
@@ -52,7 +63,11 @@ impl Topology {
 
     /// The same with the lab's archive. Fails if there are several groups.
     pub fn with_archive(self, archive: ArchiveMode) -> Result<Self, &'static str> {
-        if archive.is_off() || self.groups().len() < 2 { Ok(Self { archive, ..self }) } else { Err(ONE_GROUP_ONLY) }
+        if archive.is_off() || self.groups().len() < 2 {
+            Ok(Self { archive, ..self })
+        } else {
+            Err(ONE_GROUP_ONLY)
+        }
     }
 
     /// The oldest major version that works, if not any: 16 brought `origin = none`, and applies changes with the rights of the table's owner.
@@ -67,7 +82,10 @@ impl Topology {
 
     /// The first primary of a group.
     pub fn primary_of(&self, group: &GroupName) -> Option<&NodeName> {
-        self.nodes.iter().find(|n| n.upstream.is_none() && n.group.as_ref() == Some(group)).map(|n| &n.name)
+        self.nodes
+            .iter()
+            .find(|n| n.upstream.is_none() && n.group.as_ref() == Some(group))
+            .map(|n| &n.name)
     }
 
     /// The node without upstream; with several groups, the first group's.
@@ -99,14 +117,19 @@ fn primary_and_standbys(
     standbys: usize,
     group: Option<&GroupName>,
 ) -> Vec<NodePlan> {
-    let plan =
-        |text: &str, upstream| NodePlan { name: valid_node_name(text), upstream, group: group.cloned(), region: None };
+    let plan = |text: &str, upstream| NodePlan {
+        name: valid_node_name(text),
+        upstream,
+        group: group.cloned(),
+        region: None,
+    };
     let standbys = (1..=standbys).map(|n| plan(&format!("{standby_prefix}{n}"), Some(valid_node_name(primary))));
     std::iter::once(plan(primary, None)).chain(standbys).collect()
 }
 
 fn valid_node_name(text: &str) -> NodeName {
-    text.parse().unwrap_or_else(|_| unreachable!("a letter, with or without a number, is a name"))
+    text.parse()
+        .unwrap_or_else(|_| unreachable!("a letter, with or without a number, is a name"))
 }
 
 /// One node of a topology.
@@ -128,7 +151,12 @@ pub struct NodePlan {
 impl NodePlan {
     /// A primary in a lab of one group.
     pub fn new_primary(name: NodeName) -> Self {
-        Self { name, upstream: None, group: None, region: None }
+        Self {
+            name,
+            upstream: None,
+            group: None,
+            region: None,
+        }
     }
 }
 

@@ -80,7 +80,9 @@ impl Watch {
                     }
                 }
                 WatchAnswer::Failed { error, read_ms_ago } => {
-                    server.last_read.get_or_insert(Stamp(now.0.saturating_sub(read_ms_ago.saturating_mul(1_000))));
+                    server
+                        .last_read
+                        .get_or_insert(Stamp(now.0.saturating_sub(read_ms_ago.saturating_mul(1_000))));
                     server.error = error;
                 }
             }
@@ -89,16 +91,25 @@ impl Watch {
 
     /// A node's live result in one line, such as `1, tea; 2, milk` or `no rows`; None if it can't be read now.
     pub fn live_text(&self, node: &Node) -> Option<String> {
-        let server = self.servers.get(&node.name).filter(|server| server.outdated_since(node).is_none())?;
+        let server = self
+            .servers
+            .get(&node.name)
+            .filter(|server| server.outdated_since(node).is_none())?;
         let rows = &server.results.first()?.rows;
-        Some(if rows.is_empty() { "no rows".to_owned() } else { joined(rows.iter().map(|row| row_text(row)), "; ") })
+        Some(if rows.is_empty() {
+            "no rows".to_owned()
+        } else {
+            joined(rows.iter().map(|row| row_text(row)), "; ")
+        })
     }
 
     /// The query, and every value and error that is kept.
     pub fn texts(&self) -> impl Iterator<Item = &String> {
         let results = self.servers.values().flat_map(|server| &server.results);
         let values = results.flat_map(|result| result.rows.iter().flatten().flatten());
-        values.chain(self.servers.values().filter_map(|server| server.error.as_ref())).chain([&self.query])
+        values
+            .chain(self.servers.values().filter_map(|server| server.error.as_ref()))
+            .chain([&self.query])
     }
 }
 

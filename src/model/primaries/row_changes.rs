@@ -46,9 +46,17 @@ impl FromStr for WriteMix {
         let rows = rows.ok_or_else(|| format!("the number of rows is from 1 to {}", ROWS.1))?;
 
         let share = |part: &str| part.parse::<u32>().ok().filter(|n| *n <= 100);
-        match shares.split('/').map(share).collect::<Option<Vec<u32>>>().unwrap_or_default()[..] {
+        match shares
+            .split('/')
+            .map(share)
+            .collect::<Option<Vec<u32>>>()
+            .unwrap_or_default()[..]
+        {
             [inserts, updates, deletes] if inserts + updates + deletes == 100 => Ok(Self { updates, deletes, rows }),
-            _ => Err(format!("{} is not three shares that add up to 100, such as 60/30/10", quote_input(shares))),
+            _ => Err(format!(
+                "{} is not three shares that add up to 100, such as 60/30/10",
+                quote_input(shares)
+            )),
         }
     }
 }
@@ -67,7 +75,12 @@ pub struct WriterChanges {
 /// "12 of 264 changes to shared rows lost a conflict: 9 by a, 3 by b"; None if no row was changed.
 pub fn describe_lost_changes(all: &[WriterChanges]) -> Option<String> {
     let (changes, lost) = all.iter().fold((0, 0), |(c, l), of| (c + of.changes, l + of.lost));
-    let whose = joined(all.iter().filter(|of| of.lost > 0).map(|of| format!("{} by {}", of.lost, of.writer)), ", ");
+    let whose = joined(
+        all.iter()
+            .filter(|of| of.lost > 0)
+            .map(|of| format!("{} by {}", of.lost, of.writer)),
+        ", ",
+    );
     let all = count_with_noun(changes, "change");
     match (changes, lost) {
         (0, _) => None,
@@ -105,8 +118,19 @@ impl ContentionResult {
         copies: DiffResult,
     ) -> Self {
         let everywhere: Vec<&String> = lost[0].intersection(&lost[1]).collect();
-        let by = |writer: &str| everywhere.iter().filter(|v| v.split(' ').next() == Some(writer)).count() as u64;
-        Self { rows, changes, lost: writers.map(by), copies, ..Self::default() }
+        let by = |writer: &str| {
+            everywhere
+                .iter()
+                .filter(|v| v.split(' ').next() == Some(writer))
+                .count() as u64
+        };
+        Self {
+            rows,
+            changes,
+            lost: writers.map(by),
+            copies,
+            ..Self::default()
+        }
     }
 
     /// "diverged; 12 of 180 lost"
@@ -138,7 +162,13 @@ impl ContentionResult {
                 "The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}: a change that loses a conflict takes its count with it"
             )
         });
-        joined([done, lost].into_iter().chain(counted).chain([self.copies.describe([a, b])]), ". ")
+        joined(
+            [done, lost]
+                .into_iter()
+                .chain(counted)
+                .chain([self.copies.describe([a, b])]),
+            ". ",
+        )
     }
 }
 
@@ -149,9 +179,23 @@ mod tests {
     #[test]
     fn mix_round_trips() {
         let mix: WriteMix = "60/30/10 over 50 rows".parse().unwrap();
-        assert_eq!(mix, WriteMix { updates: 30, deletes: 10, rows: 50 });
+        assert_eq!(
+            mix,
+            WriteMix {
+                updates: 30,
+                deletes: 10,
+                rows: 50
+            }
+        );
         assert_eq!(mix.to_string().parse(), Ok(mix));
-        assert_eq!("0/100/0".parse(), Ok(WriteMix { updates: 100, deletes: 0, rows: 100 }));
+        assert_eq!(
+            "0/100/0".parse(),
+            Ok(WriteMix {
+                updates: 100,
+                deletes: 0,
+                rows: 100
+            })
+        );
         for wrong in [
             "",
             "60/30",
@@ -172,18 +216,29 @@ mod tests {
         let versions = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
         let lost = [versions(&["a 1", "a 2", "b 7"]), versions(&["a 2", "b 7", "b 8"])];
         let contest = ContentionResult::evaluate(3, [5, 9], ["a", "b"], &lost, DiffResult::default());
-        assert_eq!((contest.changes, contest.lost), ([5, 9], [1, 1]), "a 1 is on the second, b 8 on the first");
+        assert_eq!(
+            (contest.changes, contest.lost),
+            ([5, 9], [1, 1]),
+            "a 1 is on the second, b 8 on the first"
+        );
     }
 
     #[test]
     fn losses_are_reported_per_writer() {
-        let of = |writer: &str, changes, lost| WriterChanges { writer: writer.to_owned(), changes, lost };
+        let of = |writer: &str, changes, lost| WriterChanges {
+            writer: writer.to_owned(),
+            changes,
+            lost,
+        };
         assert_eq!(describe_lost_changes(&[]), None);
         assert_eq!(
             describe_lost_changes(&[of("a", 7, 0)]).unwrap(),
             "no change to a shared row lost a conflict (7 changes)"
         );
         let expected = "4 of 16 changes to shared rows lost a conflict: 3 by a, 1 by b";
-        assert_eq!(describe_lost_changes(&[of("a", 7, 3), of("b", 9, 1)]).unwrap(), expected);
+        assert_eq!(
+            describe_lost_changes(&[of("a", 7, 3), of("b", 9, 1)]).unwrap(),
+            expected
+        );
     }
 }

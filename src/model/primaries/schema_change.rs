@@ -35,7 +35,11 @@ impl SchemaChange {
         let list = |lead: &str, items: &[String], separator: &str| {
             let shown = joined(items.iter().take(MAX_ITEMS_SHOWN), separator);
             let more = items.len().saturating_sub(MAX_ITEMS_SHOWN);
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            let more = if more > 0 {
+                format!(" and {more} more")
+            } else {
+                String::new()
+            };
             (!items.is_empty()).then(|| format!("{lead}{shown}{more}"))
         };
         let identical = format!("{} identical in ", count_with_noun(self.rows, "row"));
@@ -43,7 +47,9 @@ impl SchemaChange {
             Some("every group has the change".to_owned()),
             list("The servers differed before, and still do: ", &self.differences, "; "),
             list("Not replicated: ", &self.unreplicated, ", "),
-            self.differences.is_empty().then(|| "What it touched has the same definitions and publications".to_owned()),
+            self.differences
+                .is_empty()
+                .then(|| "What it touched has the same definitions and publications".to_owned()),
             list(&identical, &self.compared, ", ").filter(|_| self.rows > 0 || self.compared != self.published),
             list("Replicated from now on: ", &self.published, ", "),
         ];

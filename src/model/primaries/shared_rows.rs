@@ -166,7 +166,11 @@ impl DiffResult {
 
     /// A row's key, with its table if several were compared.
     pub fn row_label(&self, OtherRowDifference { table, key, .. }: &OtherRowDifference) -> String {
-        if self.differing_tables.is_empty() { key.clone() } else { format!("{key} of {table}") }
+        if self.differing_tables.is_empty() {
+            key.clone()
+        } else {
+            format!("{key} of {table}")
+        }
     }
 
     fn describe_rows(&self, [a, b]: [&GroupName; 2]) -> String {
@@ -176,11 +180,17 @@ impl DiffResult {
                 let own = self.differences.first().map(|row| row.describe([a, b]));
                 let first = own.or_else(|| {
                     let row = self.other_tables.first()?;
-                    Some(describe_row(self.row_label(row), [a, b], row.sides.each_ref().map(Option::as_deref)))
+                    Some(describe_row(
+                        self.row_label(row),
+                        [a, b],
+                        row.sides.each_ref().map(Option::as_deref),
+                    ))
                 });
                 let first = first.map_or(String::new(), |text| format!(". {text}"));
-                let (rows, differ) =
-                    (count_with_noun(self.differing, "row"), singular_or_plural(self.differing, "differs", "differ"));
+                let (rows, differ) = (
+                    count_with_noun(self.differing, "row"),
+                    singular_or_plural(self.differing, "differs", "differ"),
+                );
                 let least = if self.more { "at least " } else { "" };
                 let tables = match self.differing_tables.as_slice() {
                     [] | [_] => String::new(),
@@ -190,8 +200,13 @@ impl DiffResult {
             }
             [true, true] => match self.changing {
                 0 if self.more => unknown("not all rows were read in time. Stop the writers, then `diff` again"),
-                0 => format!("{a} and {b} have converged: {} identical", count_with_noun(self.identical, "row")),
-                n => unknown(&format!("rows still change ({n}). `pause by {a}` and `pause by {b}`, then `diff` again")),
+                0 => format!(
+                    "{a} and {b} have converged: {} identical",
+                    count_with_noun(self.identical, "row")
+                ),
+                n => unknown(&format!(
+                    "rows still change ({n}). `pause by {a}` and `pause by {b}`, then `diff` again"
+                )),
             },
             [false, false] => unknown("neither has what the other wrote"),
             [false, true] => unknown(&format!("some changes from {a} have not reached {b}")),
@@ -209,7 +224,9 @@ fn describe_row(key: impl Display, [a, b]: [&GroupName; 2], sides: [Option<&str>
 impl RowDifference {
     /// Both values, their writers, and whether one had seen the other.
     pub fn describe(&self, groups: [&GroupName; 2]) -> String {
-        let value = |SharedRow { value, writer, added, .. }: &SharedRow| match added {
+        let value = |SharedRow {
+                         value, writer, added, ..
+                     }: &SharedRow| match added {
             Some(added) => format!("\"{value}\" and {added} from {writer}"),
             None => format!("\"{value}\" from {writer}"),
         };
@@ -268,10 +285,19 @@ impl ConflictOutcome {
     /// What PostgreSQL did, and what became of both writes.
     pub fn describe(&self, kind: ConflictKind, [a, b]: [&GroupName; 2]) -> String {
         if let Some(why) = &self.refused {
-            return format!("{b} refused its client: {why}. There is no conflict. {}", self.copies.describe([a, b]));
+            return format!(
+                "{b} refused its client: {why}. There is no conflict. {}",
+                self.copies.describe([a, b])
+            );
         }
-        let counted = [a, b].into_iter().zip(&self.counted).filter(|(_, kinds)| !kinds.is_empty());
-        let counted = joined(counted.map(|(group, kinds)| format!("{} on {group}", kinds.join(" and "))), ", ");
+        let counted = [a, b]
+            .into_iter()
+            .zip(&self.counted)
+            .filter(|(_, kinds)| !kinds.is_empty());
+        let counted = joined(
+            counted.map(|(group, kinds)| format!("{} on {group}", kinds.join(" and "))),
+            ", ",
+        );
         let counters = match counted.as_str() {
             _ if !self.counts => "PostgreSQL before 18 counts no conflicts".to_owned(),
             "" => "PostgreSQL counted no conflict".to_owned(),
@@ -286,7 +312,10 @@ impl ConflictOutcome {
             [true, false] => format!("{a} can't apply what {b} wrote, and receives no further changes from it"),
             [false, true] => format!("{b} can't apply what {a} wrote, and receives no further changes from it"),
             [false, false] => {
-                format!("replication continues, and no client got an error. {}", self.describe_survivor(kind, [a, b]))
+                format!(
+                    "replication continues, and no client got an error. {}",
+                    self.describe_survivor(kind, [a, b])
+                )
             }
         };
         format!("{done}. {counters}")

@@ -40,23 +40,40 @@ const CONNECTION_ERRORS: [&str; 5] = [
 
 /// Updates all subscriptions, reports what has changed, and repoints them to the current primaries.
 pub fn refresh_subscriptions(lab: &mut Lab) -> Vec<Effect> {
-    lab.shared.primaries = lab.iter().filter_map(|group| group.group_name.clone().zip(group.primary.clone())).collect();
+    lab.shared.primaries = lab
+        .iter()
+        .filter_map(|group| group.group_name.clone().zip(group.primary.clone()))
+        .collect();
     lab.shared.unplanned_status = subscribers::unplanned_status(lab);
     if lab.shared.subscriptions.is_empty() || lab.shared.is_resetting() {
         return Vec::new();
     }
-    let mut all: Vec<_> = lab.shared.subscriptions.iter().filter_map(|plan| status_of(lab, plan)).collect();
+    let mut all: Vec<_> = lab
+        .shared
+        .subscriptions
+        .iter()
+        .filter_map(|plan| status_of(lab, plan))
+        .collect();
     if lab.shared.stage == LabStage::Live {
         for status in &mut all {
             report_changes(lab, status);
         }
     }
     lab.shared.subscription_status = all;
-    lab.for_each_group(|group| if needs_repointing(group.view()) { repoint_subscriptions(group) } else { Vec::new() })
+    lab.for_each_group(|group| {
+        if needs_repointing(group.view()) {
+            repoint_subscriptions(group)
+        } else {
+            Vec::new()
+        }
+    })
 }
 
 fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a SubscriptionStatus> {
-    lab.shared.subscription_status.iter().find(|status| status.from == *from && status.to == *to)
+    lab.shared
+        .subscription_status
+        .iter()
+        .find(|status| status.from == *from && status.to == *to)
 }
 
 fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
@@ -65,7 +82,11 @@ fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
     let moves = source.is_some_and(|group| group.primary_may_change() || group.is_comparing_rules());
     let is_primary = |group: &GroupName, node| lab.shared.primaries.get(group) == Some(node);
     let is_stable = !moves && is_primary(&status.from, &status.publisher) && is_primary(&status.to, &status.subscriber);
-    let news = if is_stable || status.state == State::Failing { state_message(lab, status) } else { None };
+    let news = if is_stable || status.state == State::Failing {
+        state_message(lab, status)
+    } else {
+        None
+    };
     let missing = last_status(lab, &status.from, &status.to).and_then(|old| missing_writes_message(old, status));
     for (tone, text) in news.into_iter().chain(missing) {
         lab.log(Actor::Lab, tone, text);
@@ -74,16 +95,23 @@ fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
 
 /// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it yet.
 fn needs_repointing(group: Model) -> bool {
-    let Some(node) = group.primary_node().filter(|node| node.accepts_writes()) else { return false };
+    let Some(node) = group.primary_node().filter(|node| node.accepts_writes()) else {
+        return false;
+    };
     let own = group.group_name.as_ref();
     let elsewhere = |status: &SubscriptionStatus| {
         let ends = [
             (&status.from, &status.publisher, &status.repointed_to[0]),
             (&status.to, &status.subscriber, &status.repointed_to[1]),
         ];
-        ends.into_iter().any(|(of, now, led)| Some(of) == own && *now != node.name && led.as_ref() != Some(&node.name))
+        ends.into_iter()
+            .any(|(of, now, led)| Some(of) == own && *now != node.name && led.as_ref() != Some(&node.name))
     };
-    let busy = |op: &Op| op.command.as_ref().is_some_and(|command| command.facts().uses_subscriptions);
+    let busy = |op: &Op| {
+        op.command
+            .as_ref()
+            .is_some_and(|command| command.facts().uses_subscriptions)
+    };
     group.shared.stage == LabStage::Live
         && !group.primary_may_change()
         && !group.shared.ops.values().any(busy)
@@ -105,13 +133,19 @@ fn repoint_subscriptions(group: &mut ModelMut) -> Vec<Effect> {
 
 fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let (now, old) = (lab.shared.now, last_status(lab, &plan.from, &plan.to));
-    let first = (lab.shared.primaries.get(&plan.from)?, lab.shared.primaries.get(&plan.to)?);
+    let first = (
+        lab.shared.primaries.get(&plan.from)?,
+        lab.shared.primaries.get(&plan.to)?,
+    );
     let (publisher, subscriber) = old.map_or(first, |old| (&old.publisher, &old.subscriber));
     let source = lab.group_at(lab.group_index_by_name(&plan.from)?);
     let target = lab.group_at(lab.group_index_of_node(subscriber)?);
     let node = target.node(subscriber)?;
     // A sample from before the node went away, or before replab was stalled, says nothing about now.
-    let seen = node.subscribed.as_ref().filter(|(at, _)| node.is_responding() && now.us_since(*at) < LATE_US);
+    let seen = node
+        .subscribed
+        .as_ref()
+        .filter(|(at, _)| node.is_responding() && now.us_since(*at) < LATE_US);
     let warm = now.ms_since(source.heartbeat_since) > HEARTBEAT_WARMUP_MS;
     let row = seen.and_then(|(_, found)| found.rows.iter().find(|row| row.name == plan.name()));
     let age_us = seen.and_then(|(at, found)| Some(found.beats_us.get(&source.number)? + now.us_since(*at)));
@@ -123,8 +157,12 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let sent = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
     let errors_logged = failed_at.map(|at| logged_worker_errors(node, at)).unwrap_or_default();
     let origin = row.map(|row| row.origin.as_str()).filter(|origin| !origin.is_empty());
-    let own = errors_logged.iter().find(|error| error.origin.is_some() && error.origin == origin);
-    let unattributed = errors_logged.iter().find(|error| error.origin.is_none() || origin.is_none());
+    let own = errors_logged
+        .iter()
+        .find(|error| error.origin.is_some() && error.origin == origin);
+    let unattributed = errors_logged
+        .iter()
+        .find(|error| error.origin.is_none() || origin.is_none());
     // An error without an origin is this subscription's only if the server has no other.
     let failure = own.or(unattributed.filter(|_| seen.is_some_and(|(_, found)| found.rows.len() == 1)));
     // PostgreSQL counts an unreachable publisher as an error, too.
@@ -157,7 +195,9 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         no_row: counted.map(|row| row.conflict_count(&NO_ROW)),
         origin_differs: counted.map(|row| row.conflict_count(&ORIGIN_DIFFERS)),
         missing: count_unreplicated_writes(source, target, old.and_then(|old| old.missing)),
-        last_error: failure.filter(|_| state == State::Failing).map(|error| error.text.to_owned()),
+        last_error: failure
+            .filter(|_| state == State::Failing)
+            .map(|error| error.text.to_owned()),
         since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
         stuck_at: failure.and_then(|error| error.end),
         repointed_to: old.map(|old| old.repointed_to.clone()).unwrap_or_default(),
@@ -168,9 +208,16 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
 /// How many acknowledged writes had not arrived at the last reading. They are counted again only after another reading.
 fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
     let sent = from.verification.as_ref()?;
-    let came = to.verification.as_ref().filter(|v| v.evaluated && v.asked == sent.asked)?;
+    let came = to
+        .verification
+        .as_ref()
+        .filter(|v| v.evaluated && v.asked == sent.asked)?;
     let counted = || (sent.asked, count(&ids_difference(&sent.acked, &came.foreign)));
-    Some(last_count.filter(|(asked, _)| *asked == sent.asked).unwrap_or_else(counted))
+    Some(
+        last_count
+            .filter(|(asked, _)| *asked == sent.asked)
+            .unwrap_or_else(counted),
+    )
 }
 
 /// An error that a background worker has logged.
@@ -200,13 +247,19 @@ pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<WorkerError<'_
             details.push(line);
             continue;
         }
-        let context = details.iter().find_map(|detail| Some(detail.text.split_once("replication origin \"")?.1));
+        let context = details
+            .iter()
+            .find_map(|detail| Some(detail.text.split_once("replication origin \"")?.1));
         // A client's error has a STATEMENT line after it; a worker's has none.
         let is_from_worker = context.is_some() || details.iter().all(|detail| detail.severity != "STATEMENT");
         if line.severity == "ERROR" && is_from_worker {
             let origin = context.and_then(|text| text.split('"').next());
             let end = context.and_then(|text| text.rsplit_once(", finished at ")?.1.trim().parse().ok());
-            errors.push(WorkerError { text: &line.text, origin, end });
+            errors.push(WorkerError {
+                text: &line.text,
+                origin,
+                end,
+            });
         }
         details.clear();
     }
@@ -226,7 +279,9 @@ fn describe_forwarding_loop(subscriptions: &[Subscription], status: &Subscriptio
         }
         next += 1;
     }
-    let SubscriptionStatus { from, to, subscriber, .. } = status;
+    let SubscriptionStatus {
+        from, to, subscriber, ..
+    } = status;
     reached.contains(&from).then(|| {
         format!(
             "what {from} writes is forwarded back to {from} in an endless loop, so {to} is late. Subscriptions with `origin = none` send only what was \
@@ -241,13 +296,19 @@ fn forwarding_subscriptions<'a>(
     subscriptions: &'a [Subscription],
     from: &'a GroupName,
 ) -> impl Iterator<Item = &'a Subscription> {
-    subscriptions.iter().filter(move |plan| plan.forwards && plan.from == *from)
+    subscriptions
+        .iter()
+        .filter(move |plan| plan.forwards && plan.from == *from)
 }
 
 /// The sentence about a state that the journal hasn't reported yet, once it is worth one.
 fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, String)> {
     let (now, before) = (lab.shared.now, status.reported);
-    let state = if status.waits_for_publisher() { State::Idle } else { status.state };
+    let state = if status.waits_for_publisher() {
+        State::Idle
+    } else {
+        status.state
+    };
     let awaits_log = status.last_error.is_none() && status.failed_at.is_some_and(|at| now.ms_since(at) < EXPLAINED_MS);
     let is_brief = now.ms_since(status.since) < RESTART_MS;
     let is_too_early = match state {
@@ -267,18 +328,25 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
         State::Streaming | State::Connected if before.is_healthy() || before == State::Unseen => return None,
         State::Streaming | State::Connected => (Tone::Good, format!("{to} receives the changes from {from} again")),
         State::Failing => {
-            let why = status.last_error.as_ref().map_or(String::new(), |why| format!(" ({why})"));
+            let why = status
+                .last_error
+                .as_ref()
+                .map_or(String::new(), |why| format!(" ({why})"));
             let then = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
             (Tone::Bad, format!("{to} can't apply a change of {from}{why}: {then}"))
         }
-        State::Idle if status.publisher_is_down => {
-            (Tone::Warn, format!("{to} receives nothing from {from}: {} is down", status.publisher))
-        }
+        State::Idle if status.publisher_is_down => (
+            Tone::Warn,
+            format!("{to} receives nothing from {from}: {} is down", status.publisher),
+        ),
         State::Silent if let Some(why) = describe_forwarding_loop(&lab.shared.subscriptions, status) => {
             (Tone::Warn, why)
         }
         State::Silent => (Tone::Warn, format!("nothing that {from} writes reaches {to} any more")),
-        State::Idle => (Tone::Warn, format!("{to} has no worker for the changes from {from}: its log says why")),
+        State::Idle => (
+            Tone::Warn,
+            format!("{to} has no worker for the changes from {from}: its log says why"),
+        ),
         State::Disabled => (Tone::Warn, format!("{to} has disabled its subscription to {from}")),
         State::Missing => (Tone::Warn, format!("{to} has no subscription to {from}")),
         State::Unseen | State::Copying => return None,
@@ -289,5 +357,10 @@ fn missing_writes_message(old: &SubscriptionStatus, new: &SubscriptionStatus) ->
     let (_, missing) = new.missing.filter(|read| *read != old.missing.unwrap_or_default())?;
     let (from, to) = (&new.from, &new.to);
     let writes = count_with_noun(missing, "acknowledged write");
-    (missing > 0).then(|| (Tone::Warn, format!("{writes} of {from} had not reached {to} when {to} was read")))
+    (missing > 0).then(|| {
+        (
+            Tone::Warn,
+            format!("{writes} of {from} had not reached {to} when {to} was read"),
+        )
+    })
 }

@@ -94,7 +94,12 @@ pub struct SubscriptionStatus {
 impl SubscriptionStatus {
     /// The subscription's name in PostgreSQL.
     pub fn name(&self) -> String {
-        Subscription { from: self.from.clone(), to: self.to.clone(), forwards: false }.name()
+        Subscription {
+            from: self.from.clone(),
+            to: self.to.clone(),
+            forwards: false,
+        }
+        .name()
     }
 
     /// Whether nothing arrives because the publisher is down. Its worker then keeps starting and ending, so `state` alternates.
@@ -124,14 +129,20 @@ impl Shared {
 impl<'a> Model<'a> {
     /// The subscriptions of this group to others.
     pub fn incoming_subscriptions(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
-        self.shared.subscription_status.iter().filter(move |status| Some(&status.to) == self.group_name.as_ref())
+        self.shared
+            .subscription_status
+            .iter()
+            .filter(move |status| Some(&status.to) == self.group_name.as_ref())
     }
 
     /// The nodes that this group's nodes have links with, its own first.
     pub fn linked_nodes(self) -> Vec<&'a NodeName> {
         let mut all: Vec<&NodeName> = self.group.node_names().collect();
         for status in &self.shared.subscription_status {
-            for (one, other) in [(&status.publisher, &status.subscriber), (&status.subscriber, &status.publisher)] {
+            for (one, other) in [
+                (&status.publisher, &status.subscriber),
+                (&status.subscriber, &status.publisher),
+            ] {
                 if self.node(one).is_some() && !all.contains(&other) {
                     all.push(other);
                 }

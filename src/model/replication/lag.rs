@@ -22,14 +22,22 @@ impl StandbyStatus {
 impl Model<'_> {
     /// [`Self::lag_of`] every node that has an upstream and isn't a primary.
     pub fn lags(self) -> Vec<StandbyStatus> {
-        self.nodes.iter().filter(|n| n.upstream.is_some() && !n.is_primary()).map(|n| self.lag_of(n)).collect()
+        self.nodes
+            .iter()
+            .filter(|n| n.upstream.is_some() && !n.is_primary())
+            .map(|n| self.lag_of(n))
+            .collect()
     }
 
     /// A standby's status, with `wal`, `behind`, `lag_us` and `idle` relative to the primary. One that follows a second primary is compared with that.
     pub fn lag_of(self, node: &Node) -> StandbyStatus {
         let (mut status, streams) = self.status_against_primary(node, self.nodes.len());
         let is_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
-        let allowed = if self.heartbeat && !is_paused { HEARTBEATS_IN_TRANSIT_BYTES } else { 0 };
+        let allowed = if self.heartbeat && !is_paused {
+            HEARTBEATS_IN_TRANSIT_BYTES
+        } else {
+            0
+        };
         status.idle = streams
             && status.behind.is_some_and(|bytes| bytes <= allowed)
             && self.only_heartbeat_is_written(self.upstream_of(node));
@@ -44,21 +52,39 @@ impl Model<'_> {
         let mut status = self.standby_status(node);
         let is_connected = matches!(status.link, LinkStatus::Connected(_));
         let is_source = |up: &Node| self.primary.as_ref() == Some(&up.name) || up.accepts_writes();
-        let Some(upstream) = self.upstream_of(node).filter(|up| !is_source(up)) else { return (status, is_connected) };
+        let Some(upstream) = self.upstream_of(node).filter(|up| !is_source(up)) else {
+            return (status, is_connected);
+        };
         let above = (is_connected && hops > 0).then(|| self.status_against_primary(upstream, hops - 1));
         let above = above.and_then(|(above, streams)| streams.then_some(above));
         if let Some(above) = &above {
             // Servers are sampled at different moments, so the gaps of the links are added up: each is from one sample.
-            status.wal = status.wal.zip(above.unreceived_bytes()).map(|(wal, bytes)| Lsn(wal.0.saturating_add(bytes)));
-            status.lag_us = status.lag_us.map(|own| own.saturating_add(above.lags_us[1].unwrap_or(0)));
+            status.wal = status
+                .wal
+                .zip(above.unreceived_bytes())
+                .map(|(wal, bytes)| Lsn(wal.0.saturating_add(bytes)));
+            status.lag_us = status
+                .lag_us
+                .map(|own| own.saturating_add(above.lags_us[1].unwrap_or(0)));
         } else {
             // Nothing of the primary arrives here: the node is never shown as up to date.
-            let primary = self.primary_node().filter(|p| p.is_responding() && self.can_follow(node, p));
-            status.wal = primary.and_then(|p| p.sample.as_ref()).map(|s| s.wal).filter(|w| Some(*w) > status.stages[3]);
-            let own = node.sample.as_ref().filter(|_| node.is_responding() && status.wal.is_some());
+            let primary = self
+                .primary_node()
+                .filter(|p| p.is_responding() && self.can_follow(node, p));
+            status.wal = primary
+                .and_then(|p| p.sample.as_ref())
+                .map(|s| s.wal)
+                .filter(|w| Some(*w) > status.stages[3]);
+            let own = node
+                .sample
+                .as_ref()
+                .filter(|_| node.is_responding() && status.wal.is_some());
             (status.lag_us, status.lags_us) = (own.and_then(|s| s.replay_age_us), [None; 2]);
         }
-        status.behind = status.wal.zip(status.stages[3]).map(|(wal, replay)| wal.bytes_ahead_of(replay));
+        status.behind = status
+            .wal
+            .zip(status.stages[3])
+            .map(|(wal, replay)| wal.bytes_ahead_of(replay));
         (status, above.is_some())
     }
 
@@ -68,17 +94,24 @@ impl Model<'_> {
             return false;
         }
         let history = self.history_of(source);
-        let fork = history.iter().skip_while(|entry| Some(entry.index) != node.history).nth(1).and_then(|e| e.fork);
+        let fork = history
+            .iter()
+            .skip_while(|entry| Some(entry.index) != node.history)
+            .nth(1)
+            .and_then(|e| e.fork);
         fork.is_none_or(|fork| node.sample.as_ref().is_none_or(|s| s.replayed.unwrap_or(s.wal) <= fork))
     }
 
     /// While no primary runs: each standby against the one that has received the most WAL, by what each reports itself. `behind` is what it
     /// hasn't received, because a promotion replays the rest.
     pub fn lags_without_primary(self) -> Option<Vec<StandbyStatus>> {
-        self.primary_node().filter(|p| p.is_down() && self.rival_primaries().next().is_none())?;
+        self.primary_node()
+            .filter(|p| p.is_down() && self.rival_primaries().next().is_none())?;
         let sample_of = |status: &StandbyStatus| {
-            let node =
-                self.group.node(&status.name).filter(|n| !n.reported.forked && !self.has_diverged_from_primary(n));
+            let node = self
+                .group
+                .node(&status.name)
+                .filter(|n| !n.reported.forked && !self.has_diverged_from_primary(n));
             node?.sample.as_ref()
         };
         let mut standbys = self.replication_status();

@@ -8,7 +8,9 @@ impl Model<'_> {
     /// What a commit waits for now where the clients write; if several primaries run, that comes first.
     pub fn describe_commit_wait(self) -> String {
         let rule = self.describe_rule();
-        let (Some(split), Some(serving)) = (self.describe_split_brain(), self.write_target_name()) else { return rule };
+        let (Some(split), Some(serving)) = (self.describe_split_brain(), self.write_target_name()) else {
+            return rule;
+        };
         match rule.strip_prefix("A commit") {
             Some(rest) if self.writer.plan.paused => format!("{split} On {serving}, a commit{rest}"),
             Some(rest) => format!("{split} There, a commit{rest}"),
@@ -23,15 +25,23 @@ impl Model<'_> {
             Some(node) if !self.writer.plan.paused => format!("The writer writes to {node}."),
             _ => "The writer is paused.".to_owned(),
         };
-        let count = if primaries.len() == 2 { "Two".to_owned() } else { primaries.len().to_string() };
+        let count = if primaries.len() == 2 {
+            "Two".to_owned()
+        } else {
+            primaries.len().to_string()
+        };
         Some(format!("{count} primaries: {}. {writer}", joined(primaries, " and ")))
     }
 
     /// The rule there and what it means now, in plain words.
     pub fn describe_rule(self) -> String {
-        let Some(server) = self.write_target_node() else { return "There is no primary.".to_owned() };
+        let Some(server) = self.write_target_node() else {
+            return "There is no primary.".to_owned();
+        };
         let name = &server.name;
-        let Some(rule) = server.sync_rule_text() else { return format!("Nothing is known of {name} yet.") };
+        let Some(rule) = server.sync_rule_text() else {
+            return format!("Nothing is known of {name} yet.");
+        };
         let others = if self.primary.as_ref() == Some(name) {
             "or a standby is promoted"
         } else {
@@ -48,7 +58,10 @@ impl Model<'_> {
             };
             format!("{name} does not answer, so it is not known what a commit waits for now. {seen}")
         } else if let Some(rule) = SyncRule::from_setting(rule) {
-            joined(std::iter::once(self.explain_rule(&rule)).chain(self.describe_foreign_senders()), " ")
+            joined(
+                std::iter::once(self.explain_rule(&rule)).chain(self.describe_foreign_senders()),
+                " ",
+            )
         } else {
             "The lab can't explain this rule.".to_owned()
         }
@@ -58,10 +71,23 @@ impl Model<'_> {
     pub fn explain_rule(self, rule: &SyncRule) -> String {
         let server = self.write_target_name().map_or("", NodeName::as_str);
         let (effective, sync_candidates) = (self.effective_rule(rule), self.sync_candidates(rule));
-        let outflows = self.shared.subscription_status.iter().filter(|out| Some(&out.from) == self.group_name.as_ref());
-        let others: Vec<&str> = outflows.filter(|out| out.state.is_healthy()).map(|out| out.to.as_str()).collect();
+        let outflows = self
+            .shared
+            .subscription_status
+            .iter()
+            .filter(|out| Some(&out.from) == self.group_name.as_ref());
+        let others: Vec<&str> = outflows
+            .filter(|out| out.state.is_healthy())
+            .map(|out| out.to.as_str())
+            .collect();
         let (level, followed) = (self.writer.plan.level, self.has_connected_standby());
-        let context = RuleContext { server, level, sync_candidates: &sync_candidates, followed, others: &others };
+        let context = RuleContext {
+            server,
+            level,
+            sync_candidates: &sync_candidates,
+            followed,
+            others: &others,
+        };
         let mut text = sync_rule::explain(&effective, &context);
         if effective.names().len() < rule.names().len() {
             text +=

@@ -73,7 +73,12 @@ impl Model<'_> {
     /// The same for some nodes only.
     pub(in crate::model) fn replication_status_of(self, wanted: impl Fn(&Node) -> bool) -> Vec<StandbyStatus> {
         let is_standby = |n: &&Node| (n.upstream.is_some() && !n.is_primary()) || n.source().is_some();
-        self.nodes.iter().filter(is_standby).filter(|n| wanted(n)).map(|n| self.standby_status(n)).collect()
+        self.nodes
+            .iter()
+            .filter(is_standby)
+            .filter(|n| wanted(n))
+            .map(|n| self.standby_status(n))
+            .collect()
     }
 
     /// The status of one standby.
@@ -95,7 +100,10 @@ impl Model<'_> {
         let wal = compared.and_then(|up| up.sample.as_ref()).map(|s| s.wal);
         let listed = row.filter(|_| matches!(link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. }));
         // A standby that isn't connected has no row upstream: what it reports itself is the best there is.
-        let own = node.sample.as_ref().map_or([None; 4], |s| [None, None, s.flushed, s.replayed]);
+        let own = node
+            .sample
+            .as_ref()
+            .map_or([None; 4], |s| [None, None, s.flushed, s.replayed]);
         let stages = listed.map_or(own, |r| [r.sent, r.write, r.flush, r.replay]);
         let behind = wal.zip(stages[3]).map(|(w, replay)| w.bytes_ahead_of(replay));
         let fresh = matches!(link, LinkStatus::Connected(_));
@@ -106,9 +114,18 @@ impl Model<'_> {
             wal,
             stages,
             lag_us: replay_lag_us(behind, row, fresh, node),
-            lags_us: [(1, row.and_then(|r| r.write_lag_us)), (2, row.and_then(|r| r.flush_lag_us))].map(
-                |(stage, lag)| if wal.is_some() && wal == stages[stage] { Some(0) } else { lag }.filter(|_| fresh),
-            ),
+            lags_us: [
+                (1, row.and_then(|r| r.write_lag_us)),
+                (2, row.and_then(|r| r.flush_lag_us)),
+            ]
+            .map(|(stage, lag)| {
+                if wal.is_some() && wal == stages[stage] {
+                    Some(0)
+                } else {
+                    lag
+                }
+                .filter(|_| fresh)
+            }),
             idle: fresh && behind == Some(0) && self.only_heartbeat_is_written(upstream),
             from_archive: link == LinkStatus::Disconnected && self.is_fetching_from_archive(node),
             behind,
@@ -128,9 +145,15 @@ impl Model<'_> {
             let streams = node.source().is_some()
                 && node.is_responding()
                 && node.receiver().is_some_and(|r| r.status == Stream::Streaming);
-            return if streams { LinkStatus::Unseen } else { LinkStatus::Disconnected };
+            return if streams {
+                LinkStatus::Unseen
+            } else {
+                LinkStatus::Disconnected
+            };
         };
-        let Some(seen) = upstream.seen else { return LinkStatus::Unseen };
+        let Some(seen) = upstream.seen else {
+            return LinkStatus::Unseen;
+        };
         let last_known = |row: &SenderRow, ms: u64| LinkStatus::LastKnown { state: row.state, ms };
         match row {
             _ if node.reported.forked && node.is_running() => LinkStatus::Forked,
@@ -158,9 +181,15 @@ impl Model<'_> {
         }
         // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most silent one.
         let [down, back] = self.link_faults(upstream, node);
-        let unheard =
-            upstream.senders().filter(|row| has_name(row, node.application_name())).filter_map(|r| r.reply_age_us);
-        let silent_us = own.last_msg_age_us.filter(|_| down.cut).max(unheard.max().filter(|_| back.cut)).unwrap_or(0);
+        let unheard = upstream
+            .senders()
+            .filter(|row| has_name(row, node.application_name()))
+            .filter_map(|r| r.reply_age_us);
+        let silent_us = own
+            .last_msg_age_us
+            .filter(|_| down.cut)
+            .max(unheard.max().filter(|_| back.cut))
+            .unwrap_or(0);
         if silent_us > self.silence_threshold_us(upstream, node) {
             last_known(silent_us.unsigned_abs() / 1_000)
         } else {
@@ -176,7 +205,9 @@ impl Model<'_> {
         let standby = self.node_of_sender(upstream, row);
         let [down, back] = standby.map(|node| self.link_faults(upstream, node)).unwrap_or_default();
         // A reply is in transit for this long: slow isn't silent, and neither is far.
-        let apart = standby.map_or(0, |node| self.shared.regions.node_round_trip_us(&upstream.name, &node.name));
+        let apart = standby.map_or(0, |node| {
+            self.shared.regions.node_round_trip_us(&upstream.name, &node.name)
+        });
         let delay = |lane: DirectionFaults| lane.slow.map_or(0, |slow| slow.delay_us + slow.jitter_us);
         let age = age.saturating_sub((apart + delay(down) + delay(back)) as i64);
         // Behind a cut silence means something without a heartbeat, too: no reply arrives, or no WAL to confirm.
@@ -189,14 +220,18 @@ impl Model<'_> {
 
     /// The part of a silence reported by this node that came after replab itself was last stalled.
     pub(in crate::model) fn silence_us(self, age_us: i64, reported_by: &Node) -> i64 {
-        let Some(stalled_at) = self.shared.stall_ended_at else { return age_us };
+        let Some(stalled_at) = self.shared.stall_ended_at else {
+            return age_us;
+        };
         let since = reported_by.seen.unwrap_or(self.shared.now).us_since(stalled_at);
         age_us.min(i64::try_from(since).unwrap_or(i64::MAX))
     }
 
     /// Whether replab was stalled a moment ago: what broke meanwhile has had no time to recover.
     pub fn replab_recently_stalled(self) -> bool {
-        self.shared.stall_ended_at.is_some_and(|stalled_at| self.shared.now.ms_since(stalled_at) < STALL_GRACE_MS)
+        self.shared
+            .stall_ended_at
+            .is_some_and(|stalled_at| self.shared.now.ms_since(stalled_at) < STALL_GRACE_MS)
     }
 
     /// How old the last message between two nodes may be before that means something: `SILENT_US` and the round trip.
@@ -206,7 +241,9 @@ impl Model<'_> {
 
     /// The faults of a standby's link: down from its upstream, and back.
     pub(in crate::model) fn link_faults(self, upstream: &Node, standby: &Node) -> [DirectionFaults; 2] {
-        self.shared.links.faults_in_both_directions(&upstream.name.clone().into(), &standby.name.clone().into())
+        self.shared
+            .links
+            .faults_in_both_directions(&upstream.name.clone().into(), &standby.name.clone().into())
     }
 
     /// Whether the heartbeat has reached a node for long enough that silence behind it means something.
@@ -228,11 +265,15 @@ impl Model<'_> {
             if self.primary.as_ref() == Some(&at.name) {
                 return true;
             }
-            let Some(up) = self.upstream_of(at).filter(|_| !at.is_primary()) else { return false };
+            let Some(up) = self.upstream_of(at).filter(|_| !at.is_primary()) else {
+                return false;
+            };
             let row = self.sender_of(up, at).row();
             // By age alone: `is_silent` would recurse forever in a cycle of nodes.
-            let carries =
-                row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silence_threshold_us(up, at)));
+            let carries = row.is_some_and(|r| {
+                r.reply_age_us
+                    .is_none_or(|age| age <= self.silence_threshold_us(up, at))
+            });
             if !carries || self.shared.links.faults_between_nodes(&up.name, &at.name).cut {
                 return false;
             }
@@ -249,8 +290,15 @@ impl Model<'_> {
 
 /// When a standby's regular reply is overdue: it comes at least every wal_receiver_status_interval; 0 turns that off.
 pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
-    let interval = upstream.sample.as_ref().map_or(10_000, |s| s.settings.wal_receiver_status_interval_ms);
-    if interval == 0 { i64::MAX } else { (interval as i64 + 1_000) * 1_000 }
+    let interval = upstream
+        .sample
+        .as_ref()
+        .map_or(10_000, |s| s.settings.wal_receiver_status_interval_ms);
+    if interval == 0 {
+        i64::MAX
+    } else {
+        (interval as i64 + 1_000) * 1_000
+    }
 }
 
 /// Whether a standby's position and the last known one of its upstream are equally old. How far a server got before it ended isn't known.
@@ -273,7 +321,12 @@ fn has_lost_upstream(node: &Node, upstream: &Node) -> bool {
 /// `replay_lag` keeps its last value once idle (`docs/facts.md`), so it counts only while bytes are behind. If the standby
 /// doesn't answer its upstream, the lag in time isn't known; if it isn't connected, the age of its last replayed commit counts.
 fn replay_lag_us(bytes_behind: Option<u64>, row: Option<&SenderRow>, fresh: bool, node: &Node) -> Option<i64> {
-    let own = || node.sample.as_ref().filter(|_| node.is_responding()).and_then(|s| s.replay_age_us);
+    let own = || {
+        node.sample
+            .as_ref()
+            .filter(|_| node.is_responding())
+            .and_then(|s| s.replay_age_us)
+    };
     match (bytes_behind?, row) {
         (0, Some(_)) if fresh => Some(0),
         (_, Some(row)) if fresh => row.replay_lag_us.or_else(own),

@@ -11,32 +11,51 @@ use crate::model::{Group, Model, Node, NodeName};
 impl Group {
     /// The rule as it works there: the server's own name matches nothing, unless another connection has it.
     pub fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
-        let Some(server) = self.write_target_node() else { return rule.clone() };
+        let Some(server) = self.write_target_node() else {
+            return rule.clone();
+        };
         let own = server.name.as_str();
-        let is_taken = self.nodes.iter().any(|node| node.name != server.name && node.connects_as(own));
-        if is_taken || server.senders().any(|row| has_name(row, own)) { rule.clone() } else { rule.effective_on(own) }
+        let is_taken = self
+            .nodes
+            .iter()
+            .any(|node| node.name != server.name && node.connects_as(own));
+        if is_taken || server.senders().any(|row| has_name(row, own)) {
+            rule.clone()
+        } else {
+            rule.effective_on(own)
+        }
     }
 }
 
 impl Model<'_> {
     /// The rule's sync candidates there, in its order. Of one name the node comes first; under FIRST, those that PostgreSQL counts as sync.
     pub fn sync_candidates(self, rule: &SyncRule) -> Vec<SyncCandidate> {
-        let Some(server) = self.write_target_node() else { return Vec::new() };
+        let Some(server) = self.write_target_node() else {
+            return Vec::new();
+        };
         let rule = self.effective_rule(rule);
         let mut listed: Vec<&str> = rule.names().iter().map(String::as_str).collect();
         if listed.contains(&"*") {
             let standbys = self.nodes.iter().filter(|n| n.follows(&server.name));
-            let others = server.senders().filter(|row| streams(row.state)).map(|row| row.name.as_str());
+            let others = server
+                .senders()
+                .filter(|row| streams(row.state))
+                .map(|row| row.name.as_str());
             listed.extend(standbys.map(Node::application_name).chain(others));
         }
         let names = unique_names(listed.into_iter().filter(|n| *n != "*"));
         let first = matches!(rule, SyncRule::First(..));
-        names.into_iter().flat_map(|name| self.candidates_named(server, name, first)).collect()
+        names
+            .into_iter()
+            .flat_map(|name| self.candidates_named(server, name, first))
+            .collect()
     }
 
     /// All connections with one name. A FIRST rule takes some of them and leaves the others, as `sync_state` says.
     fn candidates_named(self, server: &Node, name: &str, is_first_rule: bool) -> Vec<SyncCandidate> {
-        let node = self.node_by_application_name(server, name).filter(|n| n.name != server.name);
+        let node = self
+            .node_by_application_name(server, name)
+            .filter(|n| n.name != server.name);
         let standing = node.map(|node| self.candidate_state_for_commits(server, node));
         let namesakes = || server.senders().filter(|row| has_name(row, name));
         let own = node.and_then(|node| match self.sender_of(server, node) {
@@ -56,16 +75,41 @@ impl Model<'_> {
         if let Some(node) = node {
             let follows = upstream_other_than(server, node).filter(|_| standing == Some(CandidateState::Disconnected));
             let (counts, follows) = (own.is_some_and(may_count), follows.map(ToString::to_string));
-            found.push((own, SyncCandidate { name: name.to_owned(), state: standing, counts, follows }));
+            found.push((
+                own,
+                SyncCandidate {
+                    name: name.to_owned(),
+                    state: standing,
+                    counts,
+                    follows,
+                },
+            ));
         }
         for row in others {
             let alone = found.is_empty() && !server.name.as_str().eq_ignore_ascii_case(name);
-            let name = if alone { name.to_owned() } else { format!("another {name}") };
+            let name = if alone {
+                name.to_owned()
+            } else {
+                format!("another {name}")
+            };
             let standing = Some(self.sender_state(server, row));
-            found.push((Some(row), SyncCandidate { name, state: standing, counts: may_count(row), follows: None }));
+            found.push((
+                Some(row),
+                SyncCandidate {
+                    name,
+                    state: standing,
+                    counts: may_count(row),
+                    follows: None,
+                },
+            ));
         }
         if found.is_empty() {
-            return vec![SyncCandidate { name: name.to_owned(), state: None, counts: false, follows: None }];
+            return vec![SyncCandidate {
+                name: name.to_owned(),
+                state: None,
+                counts: false,
+                follows: None,
+            }];
         }
         if is_first_rule {
             found.sort_by_key(|(row, _)| row.is_none_or(|row| row.sync_state != SyncState::Sync));
@@ -78,8 +122,17 @@ impl Model<'_> {
         if !node.follows(&server.name) {
             // It may stream from there all the same: repointed outside the lab, or not disconnected yet.
             let cut = self.is_link_cut(&server.name, &node.name);
-            let by_row = |row| if cut { CandidateState::Silent } else { self.sender_state(server, row) };
-            return self.sender_of(server, node).row().map_or(CandidateState::Disconnected, by_row);
+            let by_row = |row| {
+                if cut {
+                    CandidateState::Silent
+                } else {
+                    self.sender_state(server, row)
+                }
+            };
+            return self
+                .sender_of(server, node)
+                .row()
+                .map_or(CandidateState::Disconnected, by_row);
         }
         match self.standby_status(node).link {
             LinkStatus::Connected(state) if !streams(state) => CandidateState::CatchingUp,
@@ -93,7 +146,9 @@ impl Model<'_> {
 
     /// Whether any standby is connected to the server that the clients write to.
     pub fn has_connected_standby(self) -> bool {
-        let Some(server) = self.write_target_node() else { return false };
+        let Some(server) = self.write_target_node() else {
+            return false;
+        };
         let mut others = self.nodes.iter().filter(|n| n.name != server.name);
         others.any(|n| self.candidate_state(server, n) != CandidateState::Disconnected)
     }
@@ -140,5 +195,7 @@ pub(in crate::model) fn unique_names<'a>(names: impl Iterator<Item = &'a str>) -
 
 /// The upstream of a running standby that follows another server, so that this one never sees it.
 fn upstream_other_than<'a>(server: &Node, node: &'a Node) -> Option<&'a NodeName> {
-    node.upstream.as_ref().filter(|up| node.is_standby() && node.is_running() && **up != server.name)
+    node.upstream
+        .as_ref()
+        .filter(|up| node.is_standby() && node.is_running() && **up != server.name)
 }

@@ -66,7 +66,13 @@ impl SyncRule {
     /// The rule as it works on one server. A server is not its own standby, so its name matches nothing; how many standbys are needed stays.
     #[must_use]
     pub fn effective_on(&self, server: &str) -> Self {
-        let others = |names: &[String]| names.iter().filter(|n| !n.eq_ignore_ascii_case(server)).cloned().collect();
+        let others = |names: &[String]| {
+            names
+                .iter()
+                .filter(|n| !n.eq_ignore_ascii_case(server))
+                .cloned()
+                .collect()
+        };
         match self {
             Self::Off => Self::Off,
             Self::First(k, names) => Self::First(*k, others(names)),
@@ -81,12 +87,23 @@ impl SyncRule {
             Self::First(k, names) => ("FIRST", k, names),
             Self::Any(k, names) => ("ANY", k, names),
         };
-        format!("{word} {k} ({})", names.iter().map(|n| quote_name_if_needed(n)).collect::<Vec<_>>().join(", "))
+        format!(
+            "{word} {k} ({})",
+            names
+                .iter()
+                .map(|n| quote_name_if_needed(n))
+                .collect::<Vec<_>>()
+                .join(", ")
+        )
     }
 
     /// Reads what `SHOW synchronous_standby_names` printed; None if the lab doesn't understand it.
     pub fn from_setting(text: &str) -> Option<Self> {
-        if text.trim().is_empty() { Some(Self::Off) } else { text.parse().ok() }
+        if text.trim().is_empty() {
+            Some(Self::Off)
+        } else {
+            text.parse().ok()
+        }
     }
 }
 
@@ -106,7 +123,12 @@ impl fmt::Display for SyncRule {
         if *self == Self::Off {
             return f.write_str("off");
         }
-        f.write_str(&self.to_setting_value().replacen("FIRST", "first", 1).replacen("ANY", "any", 1))
+        f.write_str(
+            &self
+                .to_setting_value()
+                .replacen("FIRST", "first", 1)
+                .replacen("ANY", "any", 1),
+        )
     }
 }
 
@@ -172,7 +194,15 @@ mod tests {
             assert_eq!(rule.to_setting_value().parse::<SyncRule>(), Ok(rule.clone()), "{text}");
             assert_eq!(rule.to_string().parse::<SyncRule>(), Ok(rule), "{text}");
         }
-        for text in ["first (s1)", "first 0 (s1)", "any 1 ()", "first 1 (s1", "some 1 (s1)", "s1; drop", "any x (s1)"] {
+        for text in [
+            "first (s1)",
+            "first 0 (s1)",
+            "any 1 ()",
+            "first 1 (s1",
+            "some 1 (s1)",
+            "s1; drop",
+            "any x (s1)",
+        ] {
             assert!(text.parse::<SyncRule>().is_err(), "{text}");
         }
     }
@@ -185,7 +215,11 @@ mod tests {
             ("first 2 (s1, P)", "first 2 (s1)"),
             ("first 1 (*)", "first 1 (*)"),
         ] {
-            assert_eq!(rule.parse::<SyncRule>().unwrap().effective_on("p").to_string(), works, "{rule}");
+            assert_eq!(
+                rule.parse::<SyncRule>().unwrap().effective_on("p").to_string(),
+                works,
+                "{rule}"
+            );
         }
         let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().effective_on("p");
         assert!(empty_rule.is_on() && empty_rule.names().is_empty());

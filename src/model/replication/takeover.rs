@@ -33,7 +33,9 @@ impl Model<'_> {
             let own = node.sample.as_ref().filter(|_| node.is_responding())?;
             // The primary's sample has both positions of one moment.
             let lag = primary.is_responding().then(|| self.lag_of(node));
-            let gap = lag.filter(|lag| matches!(lag.link, LinkStatus::Connected(_))).and_then(|l| l.unreceived_bytes());
+            let gap = lag
+                .filter(|lag| matches!(lag.link, LinkStatus::Connected(_)))
+                .and_then(|l| l.unreceived_bytes());
             let wal = gap.map_or(own.wal, |bytes| Lsn(end.0.saturating_sub(bytes)));
             Some(PollAnswer {
                 node: node.name.clone(),
@@ -60,7 +62,12 @@ impl Model<'_> {
                 let is_counted = self.ledger.acked_wal.covers(has) && !self.shared.has_external_clients;
                 let missing_writes = self.ledger.acked_wal.writes_after(has, has_guaranteed);
                 let may_lack_more = !is_counted && has < end;
-                Some(Takeover::By { node, missing_writes, may_lack_more, missing_bytes: end.bytes_ahead_of(has) })
+                Some(Takeover::By {
+                    node,
+                    missing_writes,
+                    may_lack_more,
+                    missing_bytes: end.bytes_ahead_of(has),
+                })
             }
         }
     }

@@ -46,9 +46,17 @@ impl RequiredStandbys {
         if missing > 0 && missing >= any_of.len() {
             let more = missing - any_of.len();
             all_of.extend(any_of);
-            return Self { each: all_of, any: (more > 0).then(|| (more, Vec::new())), blocked: held };
+            return Self {
+                each: all_of,
+                any: (more > 0).then(|| (more, Vec::new())),
+                blocked: held,
+            };
         }
-        Self { each: all_of, any: (missing > 0).then_some((missing, any_of)), blocked: held }
+        Self {
+            each: all_of,
+            any: (missing > 0).then_some((missing, any_of)),
+            blocked: held,
+        }
     }
 }
 
@@ -71,7 +79,12 @@ impl Group {
     /// The server that the clients write to: the primary, or another server that accepts writes, if `target` keeps them there.
     pub fn write_target_name(&self) -> Option<&NodeName> {
         let takes_writes = |n: &&NodeName| self.node(n).is_some_and(|n| !n.is_standby());
-        self.writer.plan.target.as_ref().filter(takes_writes).or(self.primary.as_ref())
+        self.writer
+            .plan
+            .target
+            .as_ref()
+            .filter(takes_writes)
+            .or(self.primary.as_ref())
     }
 
     /// The same, as a node.
@@ -96,7 +109,9 @@ impl Group {
 
     /// Commits that wait for a synchronous standby there, as the server last listed them: also those that wait only for a moment.
     pub fn commits_awaiting_standby(&self) -> &[WaitingCommit] {
-        self.write_target_node().and_then(|n| n.sample.as_ref()).map_or(&[], |s| &s.waiting)
+        self.write_target_node()
+            .and_then(|n| n.sample.as_ref())
+            .map_or(&[], |s| &s.waiting)
     }
 }
 
@@ -104,7 +119,9 @@ impl Model<'_> {
     /// The standbys that must confirm a commit there now: of those that count, the ones that hold it
     /// up (if none does, all that are needed); and if too few count, those that would have to connect.
     pub fn required_standbys(self) -> RequiredStandbys {
-        let Some(rule) = self.write_target_rule().filter(SyncRule::is_on) else { return RequiredStandbys::default() };
+        let Some(rule) = self.write_target_rule().filter(SyncRule::is_on) else {
+            return RequiredStandbys::default();
+        };
         let (k, asked) = (rule.required_confirmations() as usize, self.sync_candidates(&rule));
         let answers = |c: &&SyncCandidate| c.state == Some(CandidateState::Healthy);
         let names = |all: Vec<&SyncCandidate>| all.into_iter().map(|c| c.name.clone()).collect();
@@ -120,13 +137,20 @@ impl Model<'_> {
         let missing = k - counting.len();
         let silent: Vec<_> = counting.iter().copied().filter(|c| !answers(c)).collect();
         let held = missing > 0 || !silent.is_empty();
-        RequiredStandbys::of(names(if held { silent } else { counting }), missing, names(others), held)
+        RequiredStandbys::of(
+            names(if held { silent } else { counting }),
+            missing,
+            names(others),
+            held,
+        )
     }
 
     /// The commits that have waited for long or that a fault holds, the longest wait first: those that the server lists, and those that
     /// the writer has no answer to. Whether a wait is long goes by its last known age: what has become of the commit since isn't known.
     pub fn blocked_commits(self) -> Vec<BlockedCommit> {
-        let Some(server) = self.write_target_node() else { return Vec::new() };
+        let Some(server) = self.write_target_node() else {
+            return Vec::new();
+        };
         let held = self.required_standbys().blocked || !server.is_responding();
         // The round trips to the standbys and to the client take time, too.
         let long_us = BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name);
@@ -147,7 +171,10 @@ impl Model<'_> {
             };
             all.push((wait, held || age_us > long_us));
         }
-        let (blocked, since_us) = (self.clients_are_blocked(server), self.shared.now.us_since(self.writer.pulse_at));
+        let (blocked, since_us) = (
+            self.clients_are_blocked(server),
+            self.shared.now.us_since(self.writer.pulse_at),
+        );
         for flight in &self.writer.pulse.waiting {
             let who = format!("client {}", flight.client);
             let is_shown = blocked || flight.age_us > long_us;
@@ -156,21 +183,37 @@ impl Model<'_> {
                 *known_is_shown |= is_shown;
             } else {
                 let (age_us, seq) = (flight.age_us + since_us, Some(flight.seq));
-                all.push((BlockedCommit { client: who, age_us, listed: false, seq, query: String::new() }, is_shown));
+                all.push((
+                    BlockedCommit {
+                        client: who,
+                        age_us,
+                        listed: false,
+                        seq,
+                        query: String::new(),
+                    },
+                    is_shown,
+                ));
             }
         }
-        let mut waits: Vec<BlockedCommit> =
-            all.into_iter().filter(|(_, is_shown)| *is_shown).map(|(wait, _)| wait).collect();
+        let mut waits: Vec<BlockedCommit> = all
+            .into_iter()
+            .filter(|(_, is_shown)| *is_shown)
+            .map(|(wait, _)| wait)
+            .collect();
         waits.sort_by_key(|w| std::cmp::Reverse(w.age_us));
         waits
     }
 
     /// Whether `waits` finds any, at less cost for callers that ask often.
     pub fn has_blocked_commits(self) -> bool {
-        let Some(server) = self.write_target_node() else { return false };
+        let Some(server) = self.write_target_node() else {
+            return false;
+        };
         let listed = commits_still_waiting(server);
-        let (flights, long_us) =
-            (&self.writer.pulse.waiting, BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name));
+        let (flights, long_us) = (
+            &self.writer.pulse.waiting,
+            BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name),
+        );
         listed.iter().any(|commit| commit.age_us.unsigned_abs() > long_us)
             || flights.iter().any(|flight| flight.age_us > long_us)
             || (!flights.is_empty() && self.clients_are_blocked(server))
@@ -184,7 +227,11 @@ impl Model<'_> {
 
 /// The commits that a server lists as waiting. One that is down has lost its sessions: no commit waits there any more.
 fn commits_still_waiting(server: &Node) -> &[WaitingCommit] {
-    server.sample.as_ref().filter(|_| !server.is_down()).map_or(&[], |sample| &sample.waiting)
+    server
+        .sample
+        .as_ref()
+        .filter(|_| !server.is_down())
+        .map_or(&[], |sample| &sample.waiting)
 }
 
 impl ModelMut<'_> {
@@ -194,10 +241,15 @@ impl ModelMut<'_> {
             return;
         }
         let reported = std::mem::take(&mut self.reported_waiting);
-        let Some(old) = before.and_then(|n| self.node(n)).filter(|n| n.is_responding()) else { return };
+        let Some(old) = before.and_then(|n| self.node(n)).filter(|n| n.is_responding()) else {
+            return;
+        };
         let (name, waiting) = (&old.name, commits_still_waiting(old).len() as u64);
         if reported > 0 && waiting > 0 {
-            let (commits, wait) = (count_with_noun(waiting, "commit"), singular_or_plural(waiting, "waits", "wait"));
+            let (commits, wait) = (
+                count_with_noun(waiting, "commit"),
+                singular_or_plural(waiting, "waits", "wait"),
+            );
             let them = singular_or_plural(waiting, "it", "them");
             let text =
                 format!("{commits} still {wait} on {name}; the writer moved on and won't learn what becomes of {them}");

@@ -37,7 +37,9 @@ impl<'a> SenderMatch<'a> {
 impl<'a> Model<'a> {
     /// The WAL sender that `upstream` has for `node`.
     pub fn sender_of(self, upstream: &'a Node, node: &Node) -> SenderMatch<'a> {
-        let Some(sample) = upstream.sample.as_ref() else { return SenderMatch::None };
+        let Some(sample) = upstream.sample.as_ref() else {
+            return SenderMatch::None;
+        };
         // While a node is being created, the connection with its name is the base backup.
         let connected = node.is_responding() && node.receiver().is_some();
         if node.name == upstream.name || (self.is_being_created(node) && !connected) {
@@ -64,13 +66,18 @@ impl<'a> Model<'a> {
         if !upstream.is_responding() || self.is_link_cut(&upstream.name, &node.name) {
             return false;
         }
-        let other = self.upstream_of(node).filter(|other| other.name != upstream.name && other.is_responding());
+        let other = self
+            .upstream_of(node)
+            .filter(|other| other.name != upstream.name && other.is_responding());
         let slots = other.and_then(|o| o.sample.as_ref()).map_or(&[][..], |s| &s.slots);
-        slots.iter().any(|s| Some(s.name.as_str()) == node.slot_name() && s.pid.is_some())
+        slots
+            .iter()
+            .any(|s| Some(s.name.as_str()) == node.slot_name() && s.pid.is_some())
     }
 
     fn is_being_created(self, node: &Node) -> bool {
-        self.active_commands().any(|command| command.facts().effect_on(&node.name) == Some(ProcessEffect::IsCopied))
+        self.active_commands()
+            .any(|command| command.facts().effect_on(&node.name) == Some(ProcessEffect::IsCopied))
     }
 
     /// The node that a row of the server's sample surely belongs to.
@@ -81,7 +88,9 @@ impl<'a> Model<'a> {
 
     /// Other WAL senders with a node's name on its upstream.
     pub fn other_senders_with_same_name(self, node: &Node) -> Vec<&'a SenderRow> {
-        let Some(upstream) = self.group.upstream_of(node) else { return Vec::new() };
+        let Some(upstream) = self.group.upstream_of(node) else {
+            return Vec::new();
+        };
         upstream
             .senders()
             .filter(|row| {
@@ -93,7 +102,9 @@ impl<'a> Model<'a> {
     /// WAL senders that the server's rule counts, but that no election can ask: those with a node's name
     /// that aren't its own, and for `*` those of no node. What they confirm need not be on any standby.
     pub fn foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
-        let Some(rule) = server.sync_rule_text().and_then(SyncRule::from_setting) else { return Vec::new() };
+        let Some(rule) = server.sync_rule_text().and_then(SyncRule::from_setting) else {
+            return Vec::new();
+        };
         let by_name = |r: &SenderRow| rule.names().iter().any(|n| n.eq_ignore_ascii_case(&r.name));
         let is_foreign = |r: &&SenderRow| match self.node_by_application_name(server, &r.name) {
             Some(_) => self.node_of_sender(server, r).is_none(),
@@ -101,27 +112,46 @@ impl<'a> Model<'a> {
             None => !by_name(r),
         };
         // A connection that PostgreSQL passes over confirms nothing.
-        server.senders().filter(|r| rule.matches_standby(&r.name) && is_candidate(r)).filter(is_foreign).collect()
+        server
+            .senders()
+            .filter(|r| rule.matches_standby(&r.name) && is_candidate(r))
+            .filter(is_foreign)
+            .collect()
     }
 
     /// Those of them that PostgreSQL counts now. Another may be next at any moment, so a durability guarantee requires that there are no `impostors`.
     pub fn counted_foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
-        self.foreign_senders(server).into_iter().filter(|r| may_count(r)).collect()
+        self.foreign_senders(server)
+            .into_iter()
+            .filter(|r| may_count(r))
+            .collect()
     }
 
     /// A sentence or two for each name that counts on the server that the clients write to; none while that server doesn't answer.
     pub fn describe_foreign_senders(self) -> Vec<String> {
-        let Some(server) = self.write_target_node().filter(|n| n.is_responding()) else { return Vec::new() };
-        let mut names: Vec<&str> = self.counted_foreign_senders(server).iter().map(|r| r.name.as_str()).collect();
+        let Some(server) = self.write_target_node().filter(|n| n.is_responding()) else {
+            return Vec::new();
+        };
+        let mut names: Vec<&str> = self
+            .counted_foreign_senders(server)
+            .iter()
+            .map(|r| r.name.as_str())
+            .collect();
         names.sort_unstable();
         names.dedup();
-        let sentences = names.into_iter().filter_map(|name| self.describe_foreign_sender(server, name));
-        sentences.map(|text| format!("{text} The rule doesn't guarantee such commits.")).collect()
+        let sentences = names
+            .into_iter()
+            .filter_map(|name| self.describe_foreign_sender(server, name));
+        sentences
+            .map(|text| format!("{text} The rule doesn't guarantee such commits."))
+            .collect()
     }
 
     fn describe_foreign_sender(self, on: &Node, name: &str) -> Option<String> {
         let server = &on.name;
-        let node = self.node_by_application_name(on, name).filter(|node| node.name != *server);
+        let node = self
+            .node_by_application_name(on, name)
+            .filter(|node| node.name != *server);
         if node.is_none() && server.as_str().eq_ignore_ascii_case(name) {
             return Some(format!(
                 "A connection to {server} is called {name}, and PostgreSQL counts it: a commit may be on no standby when it has \
@@ -177,7 +207,10 @@ pub(in crate::model) fn may_count(row: &SenderRow) -> bool {
 fn match_node_sender<'a>(sample: &'a Sample, node: &Node) -> SenderMatch<'a> {
     let name = node.application_name();
     let named = || sample.senders.iter().filter(move |r| has_name(r, name));
-    let slot = sample.slots.iter().find(|s| Some(s.name.as_str()) == node.slot_name() && !s.logical);
+    let slot = sample
+        .slots
+        .iter()
+        .find(|s| Some(s.name.as_str()) == node.slot_name() && !s.logical);
     if let Some(row) = slot.and_then(|s| s.pid).and_then(|pid| named().find(|r| r.pid == pid)) {
         return SenderMatch::Own(row);
     }

@@ -38,12 +38,19 @@ pub fn begin(model: &mut ModelMut, name: &NodeName, by_hand: bool) {
 /// Follows a node's new sample; None unless the node is a restored copy. `before`: the sample that it replaced.
 pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) -> Option<Vec<Effect>> {
     let node = model.node(name)?;
-    let (Some(sample), Some(setup)) = (&node.sample, node.setup()) else { return node.is_restored.then(Vec::new) };
+    let (Some(sample), Some(setup)) = (&node.sample, node.setup()) else {
+        return node.is_restored.then(Vec::new);
+    };
     if !node.is_restored && !setup.is_restored {
         return None;
     }
     // `restore` reports the rest itself.
-    if node.is_restored && model.view().active_commands().any(|c| c.facts().creates.as_ref() == Some(name)) {
+    if node.is_restored
+        && model
+            .view()
+            .active_commands()
+            .any(|c| c.facts().creates.as_ref() == Some(name))
+    {
         return Some(Vec::new());
     }
     let has_new_data = match before.and_then(|before| Some((before, before.setup.as_ref()?))) {
@@ -68,7 +75,10 @@ pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Samp
         return None;
     }
     if follow_recovery(model, name) == Some(true) {
-        effects.extend(requests::run_lab_issued_command(model, RestoreCommand::Count(name.clone()).into()));
+        effects.extend(requests::run_lab_issued_command(
+            model,
+            RestoreCommand::Count(name.clone()).into(),
+        ));
     }
     Some(effects)
 }
@@ -78,9 +88,20 @@ fn recognise(model: &mut ModelMut, name: &NodeName) {
     begin(model, name, true);
     roles::set_upstream(model, name, None);
     let Some(node) = model.node(name) else { return };
-    let label = node.setup().and_then(|setup| setup.copy.as_ref()).map_or("", |copy| copy.started.as_str());
-    let start = label.rsplit(' ').next().and_then(|lsn| lsn.parse::<Lsn>().ok()).map(Segment::number_at);
-    let backup = model.recovery.backups.iter().rfind(|backup| Some(Segment::number_at(backup.contents.start)) == start);
+    let label = node
+        .setup()
+        .and_then(|setup| setup.copy.as_ref())
+        .map_or("", |copy| copy.started.as_str());
+    let start = label
+        .rsplit(' ')
+        .next()
+        .and_then(|lsn| lsn.parse::<Lsn>().ok())
+        .map(Segment::number_at);
+    let backup = model
+        .recovery
+        .backups
+        .iter()
+        .rfind(|backup| Some(Segment::number_at(backup.contents.start)) == start);
     let backup = backup.map(|backup| backup.name.clone());
     let (tone, text) = words::describe_restore_by_hand(node, backup.as_ref());
     if let Some(restore) = model.restore_mut(name) {
@@ -92,7 +113,10 @@ fn recognise(model: &mut ModelMut, name: &NodeName) {
 /// Records what the node's last sample shows. Returns whether its writes are to be counted now: recovery has stopped at a new position.
 pub fn follow_recovery(model: &mut ModelMut, name: &NodeName) -> Option<bool> {
     let (now, sample) = (model.shared.now, model.node(name)?.sample.clone()?);
-    let is_commanded = model.view().active_commands().any(|c| c.promoted_standby() == Some(name));
+    let is_commanded = model
+        .view()
+        .active_commands()
+        .any(|c| c.promoted_standby() == Some(name));
     let restore = model.restore_mut(name)?;
     let is_promoted = sample.role == Role::Primary;
     if is_commanded || restore.promoted_to.is_some() {
@@ -111,7 +135,11 @@ pub fn follow_recovery(model: &mut ModelMut, name: &NodeName) -> Option<bool> {
     (restore.promoted_to, restore.locked) = (Some(sample.timeline), Vec::new());
     let needs_count = !was_counted || restore.writes.is_none();
     if was_paused {
-        model.log(Actor::Lab, Tone::Plain, words::describe_promotion(name, sample.timeline));
+        model.log(
+            Actor::Lab,
+            Tone::Plain,
+            words::describe_promotion(name, sample.timeline),
+        );
     }
     Some(needs_count)
 }
@@ -120,13 +148,24 @@ pub fn follow_recovery(model: &mut ModelMut, name: &NodeName) -> Option<bool> {
 pub fn record_reading(model: &mut ModelMut, name: &NodeName, since: Stamp, reading: &CopyReading) {
     model.recovery.set_clock(since, reading.clock_us);
     let group = &*model.group;
-    let Some(restore) = group.node(name).and_then(|node| group.restore_of(node)) else { return };
-    let point = restore.target.as_ref().filter(|target| target.setting == "recovery_target_name");
-    let point = point.and_then(|target| group.recovery.point(&target.value)).map(|point| point.at);
+    let Some(restore) = group.node(name).and_then(|node| group.restore_of(node)) else {
+        return;
+    };
+    let point = restore
+        .target
+        .as_ref()
+        .filter(|target| target.setting == "recovery_target_name");
+    let point = point
+        .and_then(|target| group.recovery.point(&target.value))
+        .map(|point| point.at);
     let reached = reading.reached_us.and_then(|us| group.recovery.to_lab_time(us));
     // A server that was restarted after its promotion has forgotten what it replayed.
     let restored_to = reached.max(point).max(restore.restored_to);
-    let writes = reading.rows.as_ref().ok().map(|rows| classify_writes(group, restore, restored_to, rows));
+    let writes = reading
+        .rows
+        .as_ref()
+        .ok()
+        .map(|rows| classify_writes(group, restore, restored_to, rows));
     if let Some(restore) = model.restore_mut(name) {
         (restore.restored_to, restore.end) = (restored_to, reading.end.or(restore.end));
         restore.locked.clone_from(&reading.locked);

@@ -59,7 +59,11 @@ impl Model<'_> {
         let (log, now) = (&self.recovery, self.shared.now);
         let at = self.time_of_target(&request.target, now);
         let is_timestamp = matches!(request.target, Target::Timestamp(_));
-        let zone = if is_timestamp { ". A timestamp without an offset is in GMT" } else { "" };
+        let zone = if is_timestamp {
+            ". A timestamp without an offset is in GMT"
+        } else {
+            ""
+        };
         if let Some(at) = at.filter(|at| *at > now) {
             return Err(format!(
                 "the target {} is in the future: it is {} now{zone}",
@@ -96,10 +100,18 @@ impl Model<'_> {
                     .to_owned(),
             );
         }
-        let absolute = at.filter(|_| is_relative).map(|at| Target::Timestamp(log.to_server_time(at)));
+        let absolute = at
+            .filter(|_| is_relative)
+            .map(|at| Target::Timestamp(log.to_server_time(at)));
         Ok(RestorePlan {
-            request: RestoreRequest { target: absolute.unwrap_or_else(|| request.target.clone()), ..request.clone() },
-            backups: backups.iter().map(|backup| (backup.name.clone(), backup.contents.end)).collect(),
+            request: RestoreRequest {
+                target: absolute.unwrap_or_else(|| request.target.clone()),
+                ..request.clone()
+            },
+            backups: backups
+                .iter()
+                .map(|backup| (backup.name.clone(), backup.contents.end))
+                .collect(),
             limits: self.raised_limits(),
         })
     }
@@ -121,16 +133,21 @@ impl Model<'_> {
             Target::Latest | Target::BeforeDrop => true,
             Target::Ago(_) | Target::LabTime(_) | Target::Timestamp(_) => at.is_none_or(|at| backup.finished <= at),
             Target::Lsn(lsn) => backup.contents.end <= *lsn,
-            Target::Point(name) => {
-                self.recovery.point(name.as_str()).is_none_or(|point| backup.contents.end <= point.lsn)
-            }
+            Target::Point(name) => self
+                .recovery
+                .point(name.as_str())
+                .is_none_or(|point| backup.contents.end <= point.lsn),
             Target::BeforeXid(xid) => backup.contents.xmin <= u64::from(*xid),
         }
     }
 
     /// With a lower value recovery would pause where the WAL has the change (manual, "Hot Standby").
     fn raised_limits(self) -> Vec<(&'static str, u64)> {
-        let all: Vec<[u64; 5]> = self.nodes.iter().filter_map(|node| node.sample.as_ref()?.limits).collect();
+        let all: Vec<[u64; 5]> = self
+            .nodes
+            .iter()
+            .filter_map(|node| node.sample.as_ref()?.limits)
+            .collect();
         let is_changed = |name: &str| self.nodes.iter().any(|node| node.changed.contains_key(name));
         let raised = |(at, name): (usize, &'static str)| {
             let values = all.iter().map(|limits| limits[at]);
@@ -142,7 +159,9 @@ impl Model<'_> {
 }
 
 fn describe_newer_backup(backup: &Backup, older: Option<&Backup>) -> String {
-    let next = older.map_or("There is no older backup".to_owned(), |older| format!("Use `from {}`", older.name));
+    let next = older.map_or("There is no older backup".to_owned(), |older| {
+        format!("Use `from {}`", older.name)
+    });
     format!(
         "the backup {} is newer than the target: it ends at {} ({}), and recovery only goes forward. {next}",
         backup.name,

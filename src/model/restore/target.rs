@@ -82,7 +82,10 @@ impl FromStr for PointName {
         } else {
             return Ok(Self(text.to_owned()));
         };
-        Err(format!("{} can't be the name of a restore point: {rule}", quote_input(text)))
+        Err(format!(
+            "{} can't be the name of a restore point: {rule}",
+            quote_input(text)
+        ))
     }
 }
 
@@ -109,7 +112,11 @@ impl FromStr for RestoreRequest {
         let mut timeline = None;
         let mut archives = None;
         while let Some((keyword, after)) = rest.split_first() {
-            let length = after.iter().skip(1).position(|word| KEYWORDS.contains(word)).map_or(after.len(), |at| at + 1);
+            let length = after
+                .iter()
+                .skip(1)
+                .position(|word| KEYWORDS.contains(word))
+                .map_or(after.len(), |at| at + 1);
             let is_repeated = match (*keyword, &after[..length]) {
                 (other, _) if !KEYWORDS.contains(&other) => {
                     return Err(format!(
@@ -127,8 +134,11 @@ impl FromStr for RestoreRequest {
                 (_, [mode]) => return Err(format!("expected `on` or `off`, not {}", quote_input(mode))),
             };
             if is_repeated {
-                let what =
-                    if ["to", "before"].contains(keyword) { "the target".to_owned() } else { format!("`{keyword}`") };
+                let what = if ["to", "before"].contains(keyword) {
+                    "the target".to_owned()
+                } else {
+                    format!("`{keyword}`")
+                };
                 return Err(format!("{what} is given twice"));
             }
             rest = &after[length..];
@@ -152,7 +162,10 @@ fn parse_timeline(word: &str) -> Result<TargetTimeline, String> {
         ("latest", _) => Ok(TargetTimeline::Latest),
         ("current", _) => Ok(TargetTimeline::Current),
         (_, Ok(number @ 1..)) => Ok(TargetTimeline::Number(number)),
-        _ => Err(format!("{} is not a timeline: write latest, current or a number from 1", quote_input(word))),
+        _ => Err(format!(
+            "{} is not a timeline: write latest, current or a number from 1",
+            quote_input(word)
+        )),
     }
 }
 
@@ -202,7 +215,9 @@ fn parse_moment(text: &str) -> Result<Target, String> {
         return text.parse().map(Target::Point);
     }
 
-    let has_zone_name = text.rsplit_once(' ').is_some_and(|(time, _)| parse_timestamp(time).is_some());
+    let has_zone_name = text
+        .rsplit_once(' ')
+        .is_some_and(|(time, _)| parse_timestamp(time).is_some());
     let problem = if has_zone_name {
         "must end with the time or its offset, such as +01: names of time zones aren't accepted"
     } else if text.contains(['-', '/']) || text.matches('.').count() > 1 {
@@ -219,7 +234,10 @@ fn parse_moment(text: &str) -> Result<Target, String> {
 fn parse_lab_time(text: &str) -> Option<Stamp> {
     let (larger, seconds) = text.rsplit_once(':')?;
     let (hours, minutes) = larger.split_once(':').unwrap_or(("0", larger));
-    let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok().filter(|n| *n < 60)?);
+    let (hours, minutes) = (
+        hours.parse::<u8>().ok()?,
+        minutes.parse::<u8>().ok().filter(|n| *n < 60)?,
+    );
     let us = units::parse_quantity(&format!("{seconds}s"), TIMES).filter(|us| *us < 60_000_000)?;
     let is_plain = text.bytes().all(|b| b.is_ascii_digit() || b":.".contains(&b));
     is_plain.then_some(Stamp((u64::from(hours) * 60 + u64::from(minutes)) * 60_000_000 + us))
@@ -229,12 +247,19 @@ fn parse_lab_time(text: &str) -> Option<Stamp> {
 fn parse_timestamp(text: &str) -> Option<i64> {
     let text = text.trim_end_matches(" GMT").trim_end_matches(" UTC");
     let in_gmt = || Offset::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
-    text.parse::<Timestamp>().ok().or_else(in_gmt).map(Timestamp::as_microsecond).filter(|us| *us >= 0)
+    text.parse::<Timestamp>()
+        .ok()
+        .or_else(in_gmt)
+        .map(Timestamp::as_microsecond)
+        .filter(|us| *us >= 0)
 }
 
 /// Microseconds since 1970, as PostgreSQL prints a `timestamptz` in GMT.
 pub fn format_timestamp(us: i64) -> String {
-    Timestamp::from_microsecond(us).unwrap_or(Timestamp::UNIX_EPOCH).strftime("%Y-%m-%d %H:%M:%S%.f+00").to_string()
+    Timestamp::from_microsecond(us)
+        .unwrap_or(Timestamp::UNIX_EPOCH)
+        .strftime("%Y-%m-%d %H:%M:%S%.f+00")
+        .to_string()
 }
 
 /// A time of the journal with its tenths of a second: `00:41.5`.
@@ -250,7 +275,12 @@ impl fmt::Display for Target {
             Self::Ago(us) => write!(f, "{} ago", units::format_exact(*us, TIMES)),
             Self::LabTime(at) => {
                 let fraction = format!(".{:06}", at.0 % 1_000_000);
-                write!(f, "{}{}", at.format_elapsed(), fraction.trim_end_matches('0').trim_end_matches('.'))
+                write!(
+                    f,
+                    "{}{}",
+                    at.format_elapsed(),
+                    fraction.trim_end_matches('0').trim_end_matches('.')
+                )
             }
             Self::Timestamp(us) => f.write_str(&format_timestamp(*us)),
             Self::Lsn(lsn) => write!(f, "{lsn}"),

@@ -11,8 +11,10 @@ use crate::model::{Lsn, Model, Node, NodeName};
 
 pub fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (Tone, String) {
     let from = backup.map_or("a base backup".to_owned(), |name| format!("the backup {name}"));
-    let text =
-        format!("{} is a restored copy: it runs archive recovery from {from}, apart from the cluster", node.name);
+    let text = format!(
+        "{} is a restored copy: it runs archive recovery from {from}, apart from the cluster",
+        node.name
+    );
     match node.sync_rule_text().filter(|rule| !rule.trim().is_empty()) {
         Some(rule) => {
             let trap =
@@ -36,13 +38,25 @@ pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> 
         (Some(writes), _) if writes.missing > 0 => {
             let (missing, are) = (writes.missing, singular_or_plural(writes.missing, "is", "are"));
             let (missing, present) = (count_with_noun(missing, "acknowledged write"), writes.present);
-            let rest =
-                if writes.left_out > 0 { format!(", {} left out on purpose", writes.left_out) } else { String::new() };
-            (Tone::Bad, format!("{missing} {are} missing on {name}: it has {present}{rest}"))
+            let rest = if writes.left_out > 0 {
+                format!(", {} left out on purpose", writes.left_out)
+            } else {
+                String::new()
+            };
+            (
+                Tone::Bad,
+                format!("{missing} {are} missing on {name}: it has {present}{rest}"),
+            )
         }
         (Some(writes), _) => {
             let present = count_with_noun(writes.present, "acknowledged write");
-            (Tone::Good, format!("{name} has {present}; {} left out on purpose, 0 missing", writes.left_out))
+            (
+                Tone::Good,
+                format!(
+                    "{name} has {present}; {} left out on purpose, 0 missing",
+                    writes.left_out
+                ),
+            )
         }
         (None, rows) => {
             let why = rows.as_ref().err().map_or("", String::as_str);
@@ -54,10 +68,13 @@ pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> 
         sentences.extend(explain_missing_writes(model, restore));
     }
     if !restore.locked.is_empty() {
-        let (tables, them) =
-            (joined(&restore.locked, ", "), singular_or_plural(restore.locked.len() as u64, "it", "them"));
-        sentences
-            .push(format!("{tables} can be read only after `promote {name}`: an open transaction has locked {them}"));
+        let (tables, them) = (
+            joined(&restore.locked, ", "),
+            singular_or_plural(restore.locked.len() as u64, "it", "them"),
+        );
+        sentences.push(format!(
+            "{tables} can be read only after `promote {name}`: an open transaction has locked {them}"
+        ));
         tone = if tone == Tone::Good { Tone::Warn } else { tone };
     } else if restore.promoted_to.is_none() {
         sentences.push(format!("It can be read now; `promote {name}` ends recovery"));
@@ -66,9 +83,16 @@ pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> 
 }
 
 fn describe_stop(restore: &Restore) -> String {
-    let from = restore.backup.as_ref().map_or(String::new(), |backup| format!(" from {backup}"));
-    let time = restore.restored_to.map_or(String::new(), |at| format!(" to {}", format_lab_time(at)));
-    let end = restore.end.map_or(String::new(), |(timeline, lsn)| format!(" ({lsn}, timeline {timeline})"));
+    let from = restore
+        .backup
+        .as_ref()
+        .map_or(String::new(), |backup| format!(" from {backup}"));
+    let time = restore
+        .restored_to
+        .map_or(String::new(), |at| format!(" to {}", format_lab_time(at)));
+    let end = restore.end.map_or(String::new(), |(timeline, lsn)| {
+        format!(" ({lsn}, timeline {timeline})")
+    });
     let state = match (&restore.target, restore.promoted_to) {
         (Some(target), None) => format!("paused at {target}"),
         (Some(target), Some(_)) => format!("promoted at {target}"),
@@ -88,8 +112,12 @@ fn explain_missing_writes(model: Model, restore: &Restore) -> Option<String> {
     let cluster = (lost > 0).then(|| format!("The primary lacks {lost} of them, too"));
     // With all WAL replayed, they are in no history that the archive could give.
     let is_complete = model.unarchived_writes() == Some(0)
-        && model.restorable().is_some_and(|r| r.end.number <= Segment::number_at(lsn));
-    let end = (restore.target.is_none() && !is_complete).then(|| explain_end_of_wal(model, timeline, lsn)).flatten();
+        && model
+            .restorable()
+            .is_some_and(|r| r.end.number <= Segment::number_at(lsn));
+    let end = (restore.target.is_none() && !is_complete)
+        .then(|| explain_end_of_wal(model, timeline, lsn))
+        .flatten();
     let failover =
         (model.timelines.len() > 1 && end.is_none()).then(|| "`verify` shows whether a failover lost them".to_owned());
     let causes: Vec<String> = explain_timeline(model, timeline)
@@ -108,8 +136,14 @@ fn explain_timeline(model: Model, timeline: u32) -> Option<String> {
     if history.iter().any(|entry| entry.id == timeline) {
         return None;
     }
-    let copy = model.recovery.restores.iter().find(|restore| restore.promoted_to == Some(timeline) && restore.archives);
-    let whose = copy.map_or(String::new(), |copy| format!(", which the restored copy {} archived", copy.node));
+    let copy = model
+        .recovery
+        .restores
+        .iter()
+        .find(|restore| restore.promoted_to == Some(timeline) && restore.archives);
+    let whose = copy.map_or(String::new(), |copy| {
+        format!(", which the restored copy {} archived", copy.node)
+    });
     Some(format!(
         "Recovery followed timeline {timeline}{whose}; the cluster is on {own}, and `timeline {own}` follows that"
     ))
@@ -124,11 +158,19 @@ fn explain_end_of_wal(model: Model, timeline: u32, lsn: Lsn) -> Option<String> {
         .into_iter()
         .find(|hole| hole.first.number <= number + 1 && hole.first.number + hole.count > number);
     let primary = model.primary_node();
-    let own = primary.and_then(|node| node.sample.as_ref()).map_or(timeline, |sample| sample.timeline);
+    let own = primary
+        .and_then(|node| node.sample.as_ref())
+        .map_or(timeline, |sample| sample.timeline);
     Some(if let Some(hole) = hole {
-        format!("The archive has a hole: it lacks segment {}, and recovery stops there", hole.first)
+        format!(
+            "The archive has a hole: it lacks segment {}, and recovery stops there",
+            hole.first
+        )
     } else if store.ranges().next().is_some_and(|(first, _)| first.number > number)
-        && !store.contains(Segment { timeline, number: number + 1 })
+        && !store.contains(Segment {
+            timeline,
+            number: number + 1,
+        })
     {
         "The archive begins after this backup's WAL ends; take a new `backup`".to_owned()
     } else if timeline < own {
@@ -155,9 +197,13 @@ pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String>
     let why = if fatal.starts_with("recovery ended before configured recovery target") {
         let last = |prefix: &str| logs.iter().rev().find_map(|entry| entry.line.text.strip_prefix(prefix));
         let lsn = last("redo done at ").and_then(|rest| rest.split(' ').next()?.parse::<Lsn>().ok());
-        let segments = logs.iter().filter_map(|entry| entry.line.text.strip_prefix("restored log file \""));
+        let segments = logs
+            .iter()
+            .filter_map(|entry| entry.line.text.strip_prefix("restored log file \""));
         let segments = segments.filter(|rest| !rest.contains(".history"));
-        let timeline = segments.filter_map(|rest| u32::from_str_radix(rest.get(..8)?, 16).ok()).max();
+        let timeline = segments
+            .filter_map(|rest| u32::from_str_radix(rest.get(..8)?, 16).ok())
+            .max();
         describe_unreached_target(model, request, timeline, lsn)
     } else if fatal.starts_with("requested recovery stop point is before consistent") {
         "the backup is newer than the target, and recovery only goes forward; choose a later target or an older backup"
@@ -177,7 +223,10 @@ pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String>
     } else {
         node.is_down().then(|| "the server ended during recovery".to_owned())?
     };
-    Some(format!("{why}. PostgreSQL: \"{fatal}\". {} was not created", request.node))
+    Some(format!(
+        "{why}. PostgreSQL: \"{fatal}\". {} was not created",
+        request.node
+    ))
 }
 
 fn describe_unreached_target(

@@ -56,7 +56,12 @@ impl AckedWal {
         let (start, acked) = (self.end.replace(end).unwrap_or(end), std::mem::take(&mut self.unplaced));
         self.start.get_or_insert(end);
         if acked > 0 {
-            self.spans.push_back(WalSpan { start, end, acked, guaranteed: guaranteed.min(acked) });
+            self.spans.push_back(WalSpan {
+                start,
+                end,
+                acked,
+                guaranteed: guaranteed.min(acked),
+            });
         }
         while self.spans.front().is_some_and(|span| span.end <= replicated) {
             self.spans.pop_front();
@@ -83,6 +88,12 @@ impl AckedWal {
             let share = span.end.bytes_ahead_of(position) as f64 / span.end.bytes_ahead_of(span.start).max(1) as f64;
             writes as f64 * share.min(1.0)
         };
-        self.spans.iter().rev().take_while(|span| span.end > position).map(missing).sum::<f64>().round() as u64
+        self.spans
+            .iter()
+            .rev()
+            .take_while(|span| span.end > position)
+            .map(missing)
+            .sum::<f64>()
+            .round() as u64
     }
 }

@@ -20,7 +20,11 @@ pub fn writer_plan_in_effect(effect: &mut Effect) -> Option<(usize, &mut WriterP
     if let Effect::Of(group, effect) = effect {
         return writer_plan_in_effect(effect).map(|(_, plan)| (*group, plan));
     }
-    if let Effect::Writer(plan) = effect { Some((0, plan)) } else { None }
+    if let Effect::Writer(plan) = effect {
+        Some((0, plan))
+    } else {
+        None
+    }
 }
 
 /// Notifies the writer if the number of clients without a connection has changed, and reports it.

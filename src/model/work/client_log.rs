@@ -58,12 +58,38 @@ mod tests {
     #[test]
     fn only_the_lowest_client_is_logged() {
         let mut log = ClientLog::default();
-        for (client, answer) in [(2, None), (1, None), (2, Some(Ack::Acked)), (1, Some(Ack::AckedWithWarning))] {
-            log.record(Stamp(1), IdRange { client, first: 1, last: 1 }, answer);
+        for (client, answer) in [
+            (2, None),
+            (1, None),
+            (2, Some(Ack::Acked)),
+            (1, Some(Ack::AckedWithWarning)),
+        ] {
+            log.record(
+                Stamp(1),
+                IdRange {
+                    client,
+                    first: 1,
+                    last: 1,
+                },
+                answer,
+            );
         }
         let kept: Vec<_> = log.exchanges().map(|e| (e.writes.client, e.answer)).collect();
-        assert_eq!((log.client(), kept), (Some(1), vec![(1, None), (1, Some(Ack::AckedWithWarning))]));
-        (0..1_000).for_each(|n| log.record(Stamp(n), IdRange { client: 1, first: n, last: n }, None));
+        assert_eq!(
+            (log.client(), kept),
+            (Some(1), vec![(1, None), (1, Some(Ack::AckedWithWarning))])
+        );
+        (0..1_000).for_each(|n| {
+            log.record(
+                Stamp(n),
+                IdRange {
+                    client: 1,
+                    first: n,
+                    last: n,
+                },
+                None,
+            )
+        });
         assert_eq!(log.exchanges().len(), EXCHANGES);
     }
 }

@@ -77,32 +77,70 @@ use Dimension::{Bytes, Count, Time};
 /// Each column with its short name, its long name and its unit: milliseconds, bytes, or a count.
 const COLUMNS: [(ComparisonColumn, &str, &str, Dimension); 22] = [
     (ComparisonColumn::Far, "80 ms", "Time with a round trip of 80 ms", Time),
-    (ComparisonColumn::Expected, "expected", "Expected: round trips × 80 ms + near", Time),
+    (
+        ComparisonColumn::Expected,
+        "expected",
+        "Expected: round trips × 80 ms + near",
+        Time,
+    ),
     (ComparisonColumn::Mid, "10 ms", "Time with a round trip of 10 ms", Time),
     (ComparisonColumn::Near, "near", "Time on the server's own machine", Time),
     (ComparisonColumn::Trips, "trips", "Round trips", Count),
     (ComparisonColumn::Messages, "messages", "Messages", Count),
     (ComparisonColumn::Bytes, "bytes", "Bytes", Bytes),
     (ComparisonColumn::Rate, "per s", "Reads or commits per second", Count),
-    (ComparisonColumn::Times, "times", "Times as many as with one server", Count),
+    (
+        ComparisonColumn::Times,
+        "times",
+        "Times as many as with one server",
+        Count,
+    ),
     (ComparisonColumn::Median, "median", "Median latency", Time),
     (ComparisonColumn::Slowest, "p99", "99 of 100 are quicker than", Time),
     (ComparisonColumn::Writes, "writes/s", "Writes per second", Count),
-    (ComparisonColumn::Lost, "lost", "Acknowledged writes that no other server had", Count),
-    (ComparisonColumn::WithoutOne, "1 down", "Commits per second with one standby down", Count),
-    (ComparisonColumn::Unseen, "unseen", "Of 100 own writes, not yet seen on a standby", Count),
+    (
+        ComparisonColumn::Lost,
+        "lost",
+        "Acknowledged writes that no other server had",
+        Count,
+    ),
+    (
+        ComparisonColumn::WithoutOne,
+        "1 down",
+        "Commits per second with one standby down",
+        Count,
+    ),
+    (
+        ComparisonColumn::Unseen,
+        "unseen",
+        "Of 100 own writes, not yet seen on a standby",
+        Count,
+    ),
     (ComparisonColumn::PerRow, "per row", "Bytes for each changed row", Bytes),
     (ComparisonColumn::Sent, "sent", "Bytes sent", Bytes),
     (ComparisonColumn::Write, "write", "Time of a write", Time),
     (ComparisonColumn::Read, "read", "Time of a read", Time),
-    (ComparisonColumn::Abroad, "abroad", "Time of a read in another region", Time),
+    (
+        ComparisonColumn::Abroad,
+        "abroad",
+        "Time of a read in another region",
+        Time,
+    ),
     (ComparisonColumn::Behind, "behind", "Behind the other regions", Time),
-    (ComparisonColumn::AtRisk, "at risk", "Writes in no other region are younger than", Time),
+    (
+        ComparisonColumn::AtRisk,
+        "at risk",
+        "Writes in no other region are younger than",
+        Time,
+    ),
 ];
 
 impl ComparisonColumn {
     fn definition(self) -> &'static (Self, &'static str, &'static str, Dimension) {
-        COLUMNS.iter().find(|(column, ..)| *column == self).unwrap_or(&COLUMNS[0])
+        COLUMNS
+            .iter()
+            .find(|(column, ..)| *column == self)
+            .unwrap_or(&COLUMNS[0])
     }
 
     /// The short name, for a narrow column.
@@ -143,12 +181,16 @@ pub struct ComparisonCase {
 impl ComparisonCase {
     /// The value in this column.
     pub fn get(&self, column: ComparisonColumn) -> Option<f64> {
-        self.values.iter().find(|(other, _)| *other == column).map(|(_, value)| *value)
+        self.values
+            .iter()
+            .find(|(other, _)| *other == column)
+            .map(|(_, value)| *value)
     }
 
     /// The same with its unit; a dash if there is none.
     pub fn format_value(&self, column: ComparisonColumn) -> String {
-        self.get(column).map_or_else(|| "–".to_owned(), |value| column.format_value(value))
+        self.get(column)
+            .map_or_else(|| "–".to_owned(), |value| column.format_value(value))
     }
 }
 
@@ -215,13 +257,19 @@ impl ComparisonTable {
         let columns = self.columns();
         let heads = once(String::new()).chain(columns.iter().map(|column| column.short_heading().to_owned()));
         let row = |case: &ComparisonCase| {
-            once(case.label.clone()).chain(columns.iter().map(|c| case.format_value(*c))).collect()
+            once(case.label.clone())
+                .chain(columns.iter().map(|c| case.format_value(*c)))
+                .collect()
         };
         let rows: Vec<Vec<String>> = once(heads.collect()).chain(self.cases.iter().map(row)).collect();
         let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
         let widths: Vec<usize> = (0..=columns.len()).map(width).collect();
         let line = |row: &Vec<String>| {
-            let cells = row.iter().zip(&widths).skip(1).map(|(cell, width)| format!("  {cell:>width$}"));
+            let cells = row
+                .iter()
+                .zip(&widths)
+                .skip(1)
+                .map(|(cell, width)| format!("  {cell:>width$}"));
             format!("{:<width$}{}", row[0], cells.collect::<String>(), width = widths[0])
         };
         rows.iter().map(line).chain(self.notes.iter().cloned()).collect()
@@ -230,7 +278,11 @@ impl ComparisonTable {
 
 /// The value of a case, from the newest table that has it.
 pub fn find_value(all: &[ComparisonTable], case: &NodeName, column: ComparisonColumn) -> Option<f64> {
-    all.iter().rev().flat_map(|table| &table.cases).find(|found| found.name == *case)?.get(column)
+    all.iter()
+        .rev()
+        .flat_map(|table| &table.cases)
+        .find(|found| found.name == *case)?
+        .get(column)
 }
 
 /// Adds a table in place of the one with the same subject.
@@ -249,14 +301,25 @@ mod tests {
             label: label.to_owned(),
             values: vec![(ComparisonColumn::Far, far), (ComparisonColumn::Trips, trips)],
         };
-        let cases = vec![case("single", "one by one", 8_012.0, 100.0), case("copy", "COPY", 243.0, 3.0)];
-        ComparisonTable { subject: ComparisonSubject::Statements, cases, notes: vec!["Near and far.".to_owned()] }
+        let cases = vec![
+            case("single", "one by one", 8_012.0, 100.0),
+            case("copy", "COPY", 243.0, 3.0),
+        ];
+        ComparisonTable {
+            subject: ComparisonSubject::Statements,
+            cases,
+            notes: vec!["Near and far.".to_owned()],
+        }
     }
 
     #[test]
     fn table_renders_as_text() {
-        let lines =
-            ["             80 ms  trips", "one by one   8.0 s    100", "COPY        243 ms      3", "Near and far."];
+        let lines = [
+            "             80 ms  trips",
+            "one by one   8.0 s    100",
+            "COPY        243 ms      3",
+            "Near and far.",
+        ];
         assert_eq!(table().lines(), lines);
     }
 
@@ -276,7 +339,10 @@ mod tests {
         assert_eq!(all.len(), 1);
         let copy: NodeName = "copy".parse().unwrap();
         assert_eq!(
-            (find_value(&all, &copy, ComparisonColumn::Trips), find_value(&all, &copy, ComparisonColumn::Lost)),
+            (
+                find_value(&all, &copy, ComparisonColumn::Trips),
+                find_value(&all, &copy, ComparisonColumn::Lost)
+            ),
             (Some(4.0), None)
         );
         for (subject, word) in ComparisonSubject::ALL.map(|subject| (subject, subject.word())) {

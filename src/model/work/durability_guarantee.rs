@@ -67,10 +67,16 @@ mod tests {
         assert!(rule_coverage.take_election_coverage(), "the first election is covered");
         assert!(!rule_coverage.take_election_coverage(), "one right after it isn't");
         rule_coverage.record_sample("ANY 1 (s2)", Lsn(20), false, |_| true);
-        assert!(!rule_coverage.take_election_coverage(), "the target LSN is known only now");
+        assert!(
+            !rule_coverage.take_election_coverage(),
+            "the target LSN is known only now"
+        );
         rule_coverage.record_sample("ANY 1 (s2)", Lsn(30), false, |_| false);
         rule_coverage.record_sample("ANY 1 (s2)", Lsn(40), false, |at| at == Lsn(30));
-        assert!(rule_coverage.take_election_coverage(), "every standby had all there was");
+        assert!(
+            rule_coverage.take_election_coverage(),
+            "every standby had all there was"
+        );
         rule_coverage.record_sample("", Lsn(50), false, |_| true);
         rule_coverage.record_sample("FIRST 1 (s1)", Lsn(60), true, |_| false);
         assert!(

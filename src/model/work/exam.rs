@@ -26,15 +26,35 @@ pub enum Trial {
 
 /// Each trial with its name and what happens, in the order of [`Trial`].
 pub const TRIALS: [(Trial, &str, &str); 9] = [
-    (Trial::Crash, "crash", "the primary crashes before it has answered a commit"),
-    (Trial::Frozen, "frozen", "the primary freezes, and stays frozen after the failover"),
-    (Trial::Switchover, "switchover", "the old primary continues as a standby"),
+    (
+        Trial::Crash,
+        "crash",
+        "the primary crashes before it has answered a commit",
+    ),
+    (
+        Trial::Frozen,
+        "frozen",
+        "the primary freezes, and stays frozen after the failover",
+    ),
+    (
+        Trial::Switchover,
+        "switchover",
+        "the old primary continues as a standby",
+    ),
     (Trial::Cut, "cut", "the network drops all packets to the primary"),
     (Trial::Outage, "outage", "the failover takes long"),
     (Trial::Full, "full", "the server has no free connection"),
-    (Trial::Promotion, "promotion", "the standby that the application reads from is promoted"),
+    (
+        Trial::Promotion,
+        "promotion",
+        "the standby that the application reads from is promoted",
+    ),
     (Trial::Restart, "restart", "the primary restarts during a transaction"),
-    (Trial::Disconnect, "disconnect", "a connection breaks before the answer to a commit; the server stays up"),
+    (
+        Trial::Disconnect,
+        "disconnect",
+        "a connection breaks before the answer to a commit; the server stays up",
+    ),
 ];
 
 /// So many of [`TRIALS`] run by default. The others run only when they are named.
@@ -57,7 +77,10 @@ impl FromStr for Trial {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let found = TRIALS.iter().find(|(_, name, _)| *name == text).map(|(trial, ..)| *trial);
+        let found = TRIALS
+            .iter()
+            .find(|(_, name, _)| *name == text)
+            .map(|(trial, ..)| *trial);
         found.ok_or_else(|| {
             format!(
                 "there is no trial {}: the trials are {}",

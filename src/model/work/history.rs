@@ -25,8 +25,16 @@ pub struct StandbyLag {
 impl From<StandbyStatus> for StandbyLag {
     fn from(status: StandbyStatus) -> Self {
         let is_listed = matches!(status.link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. });
-        let (bytes, us) = if is_listed || status.from_archive { (status.behind, status.lag_us) } else { (None, None) };
-        Self { standby: status.name, bytes, us: us.and_then(|us| u64::try_from(us).ok()) }
+        let (bytes, us) = if is_listed || status.from_archive {
+            (status.behind, status.lag_us)
+        } else {
+            (None, None)
+        };
+        Self {
+            standby: status.name,
+            bytes,
+            us: us.and_then(|us| u64::try_from(us).ok()),
+        }
     }
 }
 
@@ -108,7 +116,13 @@ impl ChartHistory {
         }
         self.whole.push(sum);
         if self.whole.len() == MAX_RUN_POINTS {
-            self.whole = self.whole.as_chunks().0.iter().map(|[a, b]| a.clone().merged(1, b)).collect();
+            self.whole = self
+                .whole
+                .as_chunks()
+                .0
+                .iter()
+                .map(|[a, b]| a.clone().merged(1, b))
+                .collect();
             self.halvings += 1;
         }
     }
@@ -126,7 +140,11 @@ mod tests {
             p50_us: None,
             p99_us: Some(lag),
             oldest_us: 0,
-            lags: vec![StandbyLag { standby: "s1".parse().unwrap(), bytes: Some(lag), us: None }],
+            lags: vec![StandbyLag {
+                standby: "s1".parse().unwrap(),
+                bytes: Some(lag),
+                us: None,
+            }],
             stale: None,
         }
     }

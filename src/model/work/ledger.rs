@@ -50,23 +50,38 @@ pub fn count(ids: &WriteIds) -> u64 {
 
 /// `a` without `b`, per client.
 pub fn ids_difference(a: &WriteIds, b: &WriteIds) -> WriteIds {
-    map_ranges(a, |client, set| b.get(client).map_or_else(|| set.clone(), |other| set.difference(other)))
+    map_ranges(a, |client, set| {
+        b.get(client).map_or_else(|| set.clone(), |other| set.difference(other))
+    })
 }
 
 /// The ids in both.
 pub fn ids_intersection(a: &WriteIds, b: &WriteIds) -> WriteIds {
-    map_ranges(a, |client, set| b.get(client).map_or_else(Ranges::default, |other| set.intersection(other)))
+    map_ranges(a, |client, set| {
+        b.get(client)
+            .map_or_else(Ranges::default, |other| set.intersection(other))
+    })
 }
 
 /// The first few ids as ranges: `1: 5-9`.
 pub fn format_first_ids(ids: &WriteIds) -> String {
     const SHOWN: usize = 4;
     let one = |client: &u32, (first, last): &(u64, u64)| {
-        if first == last { format!("{client}: {first}") } else { format!("{client}: {first}-{last}") }
+        if first == last {
+            format!("{client}: {first}")
+        } else {
+            format!("{client}: {first}-{last}")
+        }
     };
-    let mut ranges = ids.iter().flat_map(|(client, set)| set.as_slice().iter().map(move |range| one(client, range)));
+    let mut ranges = ids
+        .iter()
+        .flat_map(|(client, set)| set.as_slice().iter().map(move |range| one(client, range)));
     let shown = joined(ranges.by_ref().take(SHOWN), ", ");
-    if ranges.next().is_some() { format!("{shown}, ...") } else { shown }
+    if ranges.next().is_some() {
+        format!("{shown}, ...")
+    } else {
+        shown
+    }
 }
 
 /// The ids in either.
@@ -83,7 +98,10 @@ fn add_all(ids: &mut WriteIds, more: &WriteIds) {
 }
 
 fn map_ranges(a: &WriteIds, f: impl Fn(&u32, &Ranges) -> Ranges) -> WriteIds {
-    a.iter().map(|(client, set)| (*client, f(client, set))).filter(|(_, set)| !set.is_empty()).collect()
+    a.iter()
+        .map(|(client, set)| (*client, f(client, set)))
+        .filter(|(_, set)| !set.is_empty())
+        .collect()
 }
 
 fn add_range(ids: &mut WriteIds, range: IdRange) {
@@ -201,7 +219,10 @@ impl Ledger {
 
     pub fn counts(&self) -> LedgerCounts {
         let c = self.counts;
-        LedgerCounts { pending: c.tried - (c.acked + c.acked_with_warning + c.failed + c.unknown).min(c.tried), ..c }
+        LedgerCounts {
+            pending: c.tried - (c.acked + c.acked_with_warning + c.failed + c.unknown).min(c.tried),
+            ..c
+        }
     }
 
     /// Whether every answer belongs to a write that was tried, and no write has two answers.
@@ -224,7 +245,11 @@ mod tests {
     use std::collections::HashMap;
 
     fn one(client: u32, seq: u64) -> IdRange {
-        IdRange { client, first: seq, last: seq }
+        IdRange {
+            client,
+            first: seq,
+            last: seq,
+        }
     }
 
     proptest! {
@@ -279,8 +304,15 @@ mod tests {
         );
         ledger.record_primary_change();
         ledger.void_guarantees("s2 was ahead");
-        assert_eq!((count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())), (0, 0));
-        let ended: Vec<(&str, u64)> = ledger.voided.iter().map(|(why, ids)| (why.as_str(), count(ids))).collect();
+        assert_eq!(
+            (count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())),
+            (0, 0)
+        );
+        let ended: Vec<(&str, u64)> = ledger
+            .voided
+            .iter()
+            .map(|(why, ids)| (why.as_str(), count(ids)))
+            .collect();
         assert_eq!(ended, [("s2 was ahead", 1), ("the rule had changed", 1)]);
     }
 

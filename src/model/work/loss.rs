@@ -24,11 +24,16 @@ impl Verification {
             return vec![(LossSeverity::Info, "it is unknown whether writes are lost".to_owned())];
         };
         let mut parts = Vec::new();
-        parts.extend(self.describe_split_brain_costs().map(|text| (LossSeverity::Missing, text)));
+        parts.extend(
+            self.describe_split_brain_costs()
+                .map(|text| (LossSeverity::Missing, text)),
+        );
         let (stranded, rest) = (self.stranded, self.lost.saturating_sub(self.stranded));
         if self.lost == 0 {
-            parts
-                .push((LossSeverity::Intact, format!("every acknowledged write of the lab's clients is on {primary}")));
+            parts.push((
+                LossSeverity::Intact,
+                format!("every acknowledged write of the lab's clients is on {primary}"),
+            ));
         }
         let reports_stranded = stranded > 0 && !self.split_brain_explains_stranded(primary);
         // Only with the stranded ones it is the number that is missing on the primary.
@@ -37,8 +42,15 @@ impl Verification {
             parts.push(self.describe_missing_writes(primary, if together { self.lost } else { rest }));
         }
         if reports_stranded {
-            let many = if rest > 0 { stranded.to_string() } else { format_acked_write_count(stranded) };
-            let (are, on) = (singular_or_plural(stranded, "is", "are"), joined(self.held.keys(), " and "));
+            let many = if rest > 0 {
+                stranded.to_string()
+            } else {
+                format_acked_write_count(stranded)
+            };
+            let (are, on) = (
+                singular_or_plural(stranded, "is", "are"),
+                joined(self.held.keys(), " and "),
+            );
             let text = if together {
                 format!("{many} of them {are} on {on}")
             } else {
@@ -48,19 +60,31 @@ impl Verification {
         }
         if self.lost_warned > 0 {
             let were = singular_or_plural(self.lost_warned, "was", "were");
-            parts
-                .push((LossSeverity::Info, format!("{} of them {were} acknowledged with a warning", self.lost_warned)));
+            parts.push((
+                LossSeverity::Info,
+                format!("{} of them {were} acknowledged with a warning", self.lost_warned),
+            ));
         }
-        parts.extend(self.missing_wal.as_ref().map(|wal| (LossSeverity::Missing, wal.describe(primary))));
+        parts.extend(
+            self.missing_wal
+                .as_ref()
+                .map(|wal| (LossSeverity::Missing, wal.describe(primary))),
+        );
         parts.extend(self.describe_unknown_outcomes().map(|text| (LossSeverity::Info, text)));
         if self.pending > 0 {
-            parts.push((LossSeverity::Info, format!("{} still in progress and not checked", self.pending)));
+            parts.push((
+                LossSeverity::Info,
+                format!("{} still in progress and not checked", self.pending),
+            ));
         }
         parts
     }
 
     fn describe_unknown_outcomes(&self) -> Option<String> {
-        let (there, are) = (self.unknown_present, singular_or_plural(self.unknown_present, "is", "are"));
+        let (there, are) = (
+            self.unknown_present,
+            singular_or_plural(self.unknown_present, "is", "are"),
+        );
         Some(match there + self.unknown_absent {
             0 => return None,
             1 if there == 0 => "1 write has an unknown outcome: it is not there".to_owned(),
@@ -79,7 +103,10 @@ impl Verification {
             "" => ", nor on any other node".to_owned(),
             unread => format!("; {unread} could not be read and may still hold them"),
         };
-        (LossSeverity::Missing, format!("{writes} {are} not on {primary}{elsewhere}"))
+        (
+            LossSeverity::Missing,
+            format!("{writes} {are} not on {primary}{elsewhere}"),
+        )
     }
 
     /// Acknowledged writes that no node has any more; None if a node wasn't read or writes were in progress meanwhile.
@@ -96,7 +123,10 @@ impl Verification {
             (false, true) => "asynchronous commits are not guaranteed",
             (false, false) => "no rule guaranteed the missing writes",
         };
-        is_allowed_loss.then(|| self.unsafe_election_reason("the rule").unwrap_or_else(|| without_rule().to_owned()))
+        is_allowed_loss.then(|| {
+            self.unsafe_election_reason("the rule")
+                .unwrap_or_else(|| without_rule().to_owned())
+        })
     }
 
     /// Whether the durability guarantees held, and the reason. Shown after the losses.
@@ -153,11 +183,19 @@ impl Verification {
             [] | [_] => None,
             [(a, of_a), (b, of_b)] => {
                 let (writes, are) = (format_acked_write_count(of_b), singular_or_plural(of_b, "is", "are"));
-                Some(format!("two primaries. Keep {a}: {writes} of {b} {are} lost. Keep {b}: {of_a} of {a}"))
+                Some(format!(
+                    "two primaries. Keep {a}: {writes} of {b} {are} lost. Keep {b}: {of_a} of {a}"
+                ))
             }
             _ => {
-                let each = sides.iter().map(|(name, n)| format!("only {name} has {}", format_acked_write_count(*n)));
-                Some(format!("{} primaries, and only one can keep its writes: {}", sides.len(), joined(each, ", ")))
+                let each = sides
+                    .iter()
+                    .map(|(name, n)| format!("only {name} has {}", format_acked_write_count(*n)));
+                Some(format!(
+                    "{} primaries, and only one can keep its writes: {}",
+                    sides.len(),
+                    joined(each, ", ")
+                ))
             }
         }
     }
@@ -171,11 +209,19 @@ impl Verification {
 
     /// What each node has and lacks of the acknowledged writes.
     pub fn describe_writes_per_node(&self) -> impl Iterator<Item = (LossSeverity, String)> {
-        self.nodes.iter().map(|(name, tally)| match (&tally.unreadable, tally.missing) {
-            (Some(_), _) => (LossSeverity::Missing, format!("{name} not read")),
-            (None, 0) => (LossSeverity::Info, format!("{name} {} present, 0 missing", tally.present)),
-            (None, missing) => (LossSeverity::Missing, format!("{name} {} present, {missing} missing", tally.present)),
-        })
+        self.nodes
+            .iter()
+            .map(|(name, tally)| match (&tally.unreadable, tally.missing) {
+                (Some(_), _) => (LossSeverity::Missing, format!("{name} not read")),
+                (None, 0) => (
+                    LossSeverity::Info,
+                    format!("{name} {} present, 0 missing", tally.present),
+                ),
+                (None, missing) => (
+                    LossSeverity::Missing,
+                    format!("{name} {} present, {missing} missing", tally.present),
+                ),
+            })
     }
 
     /// All parts, joined by semicolons; once a part has full stops, as sentences.

@@ -41,10 +41,17 @@ impl Group {
             None => {
                 let node = self.node(by)?;
                 // Its position says how much it wrote only while it is on its own history.
-                let is_still_there = self.history_of(node).last().is_some_and(|era| era.index == before.index);
+                let is_still_there = self
+                    .history_of(node)
+                    .last()
+                    .is_some_and(|era| era.index == before.index);
                 (node.sample.as_ref().filter(|_| is_still_there)?.wal, false)
             }
         };
-        (end > fork).then(|| MissingWal { by: by.clone(), bytes: end.bytes_ahead_of(fork), is_exact })
+        (end > fork).then(|| MissingWal {
+            by: by.clone(),
+            bytes: end.bytes_ahead_of(fork),
+            is_exact,
+        })
     }
 }

@@ -27,7 +27,11 @@ pub enum NodeReading {
 impl NodeReading {
     /// The ids of its rows, if they were read.
     pub fn rows(&self) -> Option<&WriteIds> {
-        if let Self::Rows { present, .. } = self { Some(present) } else { None }
+        if let Self::Rows { present, .. } = self {
+            Some(present)
+        } else {
+            None
+        }
     }
 }
 
@@ -45,9 +49,12 @@ impl ClusterReading {
     pub fn take_other_groups_rows(&mut self, own_clients: &RangeInclusive<u32>, node: Option<&NodeName>) -> WriteIds {
         let mut foreign = WriteIds::new();
         for (name, reading) in &mut self.nodes {
-            let NodeReading::Rows { present, .. } = reading else { continue };
-            let (ours, theirs) =
-                std::mem::take(present).into_iter().partition(|(client, _)| own_clients.contains(client));
+            let NodeReading::Rows { present, .. } = reading else {
+                continue;
+            };
+            let (ours, theirs) = std::mem::take(present)
+                .into_iter()
+                .partition(|(client, _)| own_clients.contains(client));
             *present = ours;
             if Some(name) == node {
                 foreign = theirs;

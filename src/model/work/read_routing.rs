@@ -38,23 +38,40 @@ fn read_targets(model: Model, plan: &ReaderPlan) -> ReadTargets {
 }
 
 fn writable_primary(model: Model<'_>) -> Option<&NodeName> {
-    model.group.primary_node().filter(|node| node.accepts_writes()).map(|node| &node.name)
+    model
+        .group
+        .primary_node()
+        .filter(|node| node.accepts_writes())
+        .map(|node| &node.name)
 }
 
 fn servers_to_read_from(model: Model, plan: &ReaderPlan) -> Vec<NodeName> {
-    let standbys: Vec<&Node> = model.nodes.iter().filter(|node| node.is_responding() && node.is_standby()).collect();
+    let standbys: Vec<&Node> = model
+        .nodes
+        .iter()
+        .filter(|node| node.is_responding() && node.is_standby())
+        .collect();
     let name = |node: &Node| node.name.clone();
     let found = match &plan.route {
         ReadRoute::Primary => Vec::new(),
         ReadRoute::Node(node) => {
-            return model.node(node).filter(|node| node.is_responding()).map(name).into_iter().collect();
+            return model
+                .node(node)
+                .filter(|node| node.is_responding())
+                .map(name)
+                .into_iter()
+                .collect();
         }
         ReadRoute::Standbys | ReadRoute::Sticky | ReadRoute::Token => standbys.into_iter().map(name).collect(),
         ReadRoute::Nearest => nearest_standbys(model, &standbys, plan.region.as_ref()),
         ReadRoute::Freshest => least_lagging_standby(model, &standbys).into_iter().collect(),
     };
     // Without a standby the primary serves the reads, as with `target_session_attrs=prefer-standby` (manual, libpq, "Parameter Key Words").
-    if found.is_empty() { writable_primary(model).cloned().into_iter().collect() } else { found }
+    if found.is_empty() {
+        writable_primary(model).cloned().into_iter().collect()
+    } else {
+        found
+    }
 }
 
 /// All standbys that are as near as the nearest server; none if the primary is nearer.
@@ -71,7 +88,9 @@ fn nearest_standbys(model: Model, standbys: &[&Node], from: Option<&RegionName>)
 fn least_lagging_standby(model: Model, standbys: &[&Node]) -> Option<NodeName> {
     let behind = |node: &&&Node| model.standby_status(node).behind.unwrap_or(u64::MAX);
     let best = standbys.iter().min_by_key(behind)?;
-    let now = standbys.iter().find(|node| model.readers.targets.nodes == [node.name.clone()]);
+    let now = standbys
+        .iter()
+        .find(|node| model.readers.targets.nodes == [node.name.clone()]);
     let stays = now.filter(|node| behind(node) <= behind(&best).saturating_add(FRESHNESS_MARGIN_BYTES));
     Some(stays.unwrap_or(best).name.clone())
 }

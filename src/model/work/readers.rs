@@ -12,8 +12,9 @@ use crate::model::nodes::topology::RegionName;
 use crate::model::{NodeName, Stamp};
 
 /// Upper bounds, in microseconds, of the intervals in which stale reads are counted, by the age of the oldest write that they lack.
-const AFTER_US: [u64; 12] =
-    [1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000];
+const AFTER_US: [u64; 12] = [
+    1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000,
+];
 /// Fewer reads say nothing about percentages.
 const MIN_READS: u64 = 20;
 /// What the chart shows, in microseconds.
@@ -117,16 +118,29 @@ impl FromStr for ReaderPlan {
         let words: Vec<&str> = text.split_whitespace().collect();
         let (count, rest) = words.split_first().unwrap_or((&"", &[]));
         let clients = count.parse().ok().filter(|n| (1..=MAX_CLIENTS).contains(n));
-        let clients = clients
-            .ok_or_else(|| format!("{} is not a number of readers from 1 to {MAX_CLIENTS}", quote_input(count)))?;
+        let clients = clients.ok_or_else(|| {
+            format!(
+                "{} is not a number of readers from 1 to {MAX_CLIENTS}",
+                quote_input(count)
+            )
+        })?;
 
-        let mut plan = Self { clients, per_second: Some(DEFAULT_RATE), route: ReadRoute::Standbys, region: None };
+        let mut plan = Self {
+            clients,
+            per_second: Some(DEFAULT_RATE),
+            route: ReadRoute::Standbys,
+            region: None,
+        };
         for pair in rest.chunks(2) {
             match pair {
                 ["at", "max"] => plan.per_second = None,
                 ["at", rate] => {
-                    let number =
-                        rate.strip_suffix("/s").unwrap_or(rate).parse().ok().filter(|n| (1..=1_000_000).contains(n));
+                    let number = rate
+                        .strip_suffix("/s")
+                        .unwrap_or(rate)
+                        .parse()
+                        .ok()
+                        .filter(|n| (1..=1_000_000).contains(n));
                     let not_a_rate = || format!("{} is not a rate from 1/s to 1000000/s, or max", quote_input(rate));
                     plan.per_second = Some(number.ok_or_else(not_a_rate)?);
                 }
@@ -202,7 +216,10 @@ impl ReadStats {
 
     /// A read that lacked a write which the primary may lack, too: the write's client has not reconnected to a primary yet.
     pub fn from_unevaluated_read() -> Self {
-        Self { reads: 1, ..Self::default() }
+        Self {
+            reads: 1,
+            ..Self::default()
+        }
     }
 
     /// How many reads could be evaluated.
@@ -219,7 +236,10 @@ impl ReadStats {
         self.most = self.most.max(later.most);
         self.oldest_us = self.oldest_us.max(later.oldest_us);
         self.by_age.resize(self.by_age.len().max(later.by_age.len()), 0);
-        self.by_age.iter_mut().zip(&later.by_age).for_each(|(sum, one)| *sum += one);
+        self.by_age
+            .iter_mut()
+            .zip(&later.by_age)
+            .for_each(|(sum, one)| *sum += one);
     }
 
     /// After how many microseconds this percentage of reads showed every acknowledged write, 0 for at
@@ -307,7 +327,11 @@ impl Readers {
             all.add(tally);
         }
         self.recent.push_back((now, all.evaluated_read_count(), all.stale));
-        while self.recent.front().is_some_and(|(at, ..)| now.us_since(*at) > RECENT_US) {
+        while self
+            .recent
+            .front()
+            .is_some_and(|(at, ..)| now.us_since(*at) > RECENT_US)
+        {
             self.recent.pop_front();
         }
         self.pulse = pulse;
@@ -329,7 +353,11 @@ impl Readers {
     /// Reads a second, by the latest metrics.
     pub fn reads_per_second(&self) -> f64 {
         let reads: u64 = self.pulse.nodes.iter().map(|(_, tally)| tally.reads).sum();
-        if self.pulse.interval_us == 0 { 0.0 } else { reads as f64 * 1e6 / self.pulse.interval_us as f64 }
+        if self.pulse.interval_us == 0 {
+            0.0
+        } else {
+            reads as f64 * 1e6 / self.pulse.interval_us as f64
+        }
     }
 }
 
@@ -339,11 +367,18 @@ mod tests {
 
     #[test]
     fn plan_round_trips() {
-        for text in ["4 at 100/s from standbys", "1 at max from primary", "64 at 5/s from s1", "2 at 100/s from token"]
-        {
+        for text in [
+            "4 at 100/s from standbys",
+            "1 at max from primary",
+            "64 at 5/s from s1",
+            "2 at 100/s from token",
+        ] {
             assert_eq!(text.parse::<ReaderPlan>().unwrap().to_string(), text);
         }
-        assert_eq!("4".parse::<ReaderPlan>().unwrap().to_string(), "4 at 100/s from standbys");
+        assert_eq!(
+            "4".parse::<ReaderPlan>().unwrap().to_string(),
+            "4 at 100/s from standbys"
+        );
         for text in ["", "0", "65", "4 at", "4 at 0/s", "4 from S1", "4 standbys", "four"] {
             assert!(text.parse::<ReaderPlan>().is_err(), "{text}");
         }
@@ -360,6 +395,9 @@ mod tests {
         assert_eq!(read(41, 0, 0), [Some(0); 2]);
         assert_eq!(read(40, 2, 7_000), [Some(0), Some(10_000)]);
         assert_eq!(read(100, 3, 9_000_000), [Some(10_000), None], "for half of them");
-        assert_eq!((tally.reads, tally.stale, tally.most, tally.oldest_us), (200, 140, 3, 9_000_000));
+        assert_eq!(
+            (tally.reads, tally.stale, tally.most, tally.oldest_us),
+            (200, 140, 3, 9_000_000)
+        );
     }
 }

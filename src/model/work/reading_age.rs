@@ -9,7 +9,11 @@ impl Model<'_> {
         let read = self.verification.as_ref()?;
         let mut changes = Vec::new();
         let has_new_timeline = self.timelines.iter().any(|timeline| timeline.at > read.at);
-        if let Some(primary) = self.primary.as_ref().filter(|_| has_new_timeline || self.primary != read.primary) {
+        if let Some(primary) = self
+            .primary
+            .as_ref()
+            .filter(|_| has_new_timeline || self.primary != read.primary)
+        {
             changes.push(format!("{primary} became the primary"));
         }
         let counts = self.ledger.counts();
@@ -25,7 +29,11 @@ impl Model<'_> {
                 .map(|fault| format!("a fault began ({})", fault.what)),
         );
         (!changes.is_empty()).then(|| {
-            format!("the nodes were last read at {}, before {}", read.at.format_elapsed(), joined(changes, " and "))
+            format!(
+                "the nodes were last read at {}, before {}",
+                read.at.format_elapsed(),
+                joined(changes, " and ")
+            )
         })
     }
 }

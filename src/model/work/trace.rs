@@ -77,7 +77,11 @@ pub struct TraceEvent {
 impl TraceEvent {
     /// The time that orders the diagram: when a reply arrived, and when any other message was sent.
     pub fn at_us(&self) -> u64 {
-        if self.message.is_reply() { self.arrived_us } else { self.sent_us }
+        if self.message.is_reply() {
+            self.arrived_us
+        } else {
+            self.sent_us
+        }
     }
 
     /// Microseconds that it spent on its link.
@@ -209,8 +213,13 @@ impl CommitTrace {
 
     /// Microseconds that the client waited, or has waited by `now`.
     pub fn wait_us(&self, now: Stamp) -> u64 {
-        let since_report = if self.outcome == TraceOutcome::Waiting { now.us_since(self.reported_at) } else { 0 };
-        self.answer().map_or(self.elapsed_us + since_report, |answer| answer.arrived_us)
+        let since_report = if self.outcome == TraceOutcome::Waiting {
+            now.us_since(self.reported_at)
+        } else {
+            0
+        };
+        self.answer()
+            .map_or(self.elapsed_us + since_report, |answer| answer.arrived_us)
     }
 
     /// The stage that the synchronous standbys must report; None if the commit waits for no standby.
@@ -226,13 +235,17 @@ impl CommitTrace {
 
     /// The first reply in which a standby reports this stage or a later one.
     pub fn first_reply(&self, standby: &NodeName, stage: TraceMessage) -> Option<&TraceEvent> {
-        self.events.iter().find(|e| e.message.is_reply() && e.message >= stage && e.standby() == Some(standby))
+        self.events
+            .iter()
+            .find(|e| e.message.is_reply() && e.message >= stage && e.standby() == Some(standby))
     }
 
     /// The replies that count under a rule, in the order of their arrival.
     fn confirmations(&self, rule: &SyncSnapshot) -> Vec<&TraceEvent> {
         let counted = self.plan.standbys.iter().filter(|standby| rule.counts(&standby.node));
-        let mut replies: Vec<_> = counted.filter_map(|s| self.first_reply(&s.node, self.required_stage()?)).collect();
+        let mut replies: Vec<_> = counted
+            .filter_map(|s| self.first_reply(&s.node, self.required_stage()?))
+            .collect();
         replies.sort_by_key(|reply| reply.arrived_us);
         replies
     }
@@ -244,7 +257,10 @@ impl CommitTrace {
             return Some(Release::NoReplyRequired);
         }
         let last_required = |rule: &SyncSnapshot| {
-            let reply = self.confirmations(rule).get(rule.required_replies().checked_sub(1)?).copied();
+            let reply = self
+                .confirmations(rule)
+                .get(rule.required_replies().checked_sub(1)?)
+                .copied();
             reply.filter(|reply| reply.arrived_us <= answer.sent_us)
         };
         let was_potential = |reply: &&TraceEvent| {
@@ -273,7 +289,9 @@ impl CommitTrace {
     /// How many more replies a waiting commit needs, and the standbys that could send them. None if that can't be observed.
     pub fn missing_replies(&self) -> Option<(usize, Vec<&NodeName>)> {
         let is_observable = self.clock != TraceClock::ClientRelay && self.answer().is_none();
-        let stage = self.required_stage().filter(|_| is_observable && self.outcome == TraceOutcome::Waiting)?;
+        let stage = self
+            .required_stage()
+            .filter(|_| is_observable && self.outcome == TraceOutcome::Waiting)?;
         let (now, rule) = (&self.at_answer, SyncRule::from_setting(&self.at_answer.rule)?);
         let count = now.required_replies().saturating_sub(self.confirmations(now).len());
         // Under FIRST no other standby counts while enough synchronous ones are connected.
@@ -284,6 +302,11 @@ impl CommitTrace {
                 && (now.counts(&standby.node) || !is_full)
                 && self.first_reply(&standby.node, stage).is_none()
         };
-        (count > 0).then(|| (count, self.plan.standbys.iter().filter(could_reply).map(|s| &s.node).collect()))
+        (count > 0).then(|| {
+            (
+                count,
+                self.plan.standbys.iter().filter(could_reply).map(|s| &s.node).collect(),
+            )
+        })
     }
 }

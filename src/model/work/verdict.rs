@@ -152,20 +152,35 @@ pub struct VerificationInput<'a> {
 
 /// Evaluates a reading of the nodes.
 pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
-    let (acked, nodes) = (ids_union(&input.ledger.acked, &input.ledger.warned), &input.reading.nodes);
+    let (acked, nodes) = (
+        ids_union(&input.ledger.acked, &input.ledger.warned),
+        &input.reading.nodes,
+    );
     let tally = |reading: &NodeReading| match reading {
         NodeReading::Rows { present, .. } => {
             let missing = count(&ids_difference(&acked, present));
-            NodeTally { rows: count(present), present: count(&acked) - missing, missing, ..NodeTally::default() }
+            NodeTally {
+                rows: count(present),
+                present: count(&acked) - missing,
+                missing,
+                ..NodeTally::default()
+            }
         }
-        NodeReading::Unreadable(why) => NodeTally { unreadable: Some(why.clone()), ..NodeTally::default() },
+        NodeReading::Unreadable(why) => NodeTally {
+            unreadable: Some(why.clone()),
+            ..NodeTally::default()
+        },
     };
     let mut result = Verification {
         at: input.at,
         primary: input.primary.cloned(),
         acked_count: count(&acked),
         nodes: nodes.iter().map(|(name, r)| (name.clone(), tally(r))).collect(),
-        unread: nodes.iter().filter(|(_, r)| r.rows().is_none()).map(|(name, _)| name.clone()).collect(),
+        unread: nodes
+            .iter()
+            .filter(|(_, r)| r.rows().is_none())
+            .map(|(name, _)| name.clone())
+            .collect(),
         pending: input.ledger.counts().pending,
         sides: split_brain_sides(input, &acked),
         written: input.primary.and_then(|name| input.reading.written.get(name)).cloned(),
@@ -189,14 +204,24 @@ fn split_brain_sides(input: &VerificationInput<'_>, acked: &WriteIds) -> BTreeMa
         let own = rows(name)?;
         let others = names.iter().filter(|n| n != &name).filter_map(|n| rows(n));
         let only = others.fold(own.clone(), |left, other| ids_difference(&left, other));
-        Some(((*name).clone(), SplitBrainSide { acked_only: count(&ids_intersection(&only, acked)), only }))
+        Some((
+            (*name).clone(),
+            SplitBrainSide {
+                acked_only: count(&ids_intersection(&only, acked)),
+                only,
+            },
+        ))
     };
     names.iter().filter_map(side).collect()
 }
 
 fn primary_rows<'a>(input: &VerificationInput<'a>) -> Result<&'a WriteIds, String> {
     let name = input.primary.ok_or("there is no primary to read")?;
-    let reading = input.reading.nodes.get(name).ok_or_else(|| format!("the primary {name} was not read"))?;
+    let reading = input
+        .reading
+        .nodes
+        .get(name)
+        .ok_or_else(|| format!("the primary {name} was not read"))?;
     rows_if_from_this_lab(input, reading).map_err(|why| format!("the primary {name} {why}"))
 }
 
@@ -204,7 +229,9 @@ fn primary_rows<'a>(input: &VerificationInput<'a>) -> Result<&'a WriteIds, Strin
 fn rows_if_from_this_lab<'a>(input: &VerificationInput<'_>, reading: &'a NodeReading) -> Result<&'a WriteIds, String> {
     match reading {
         NodeReading::Unreadable(why) => Err(format!("could not be read: {why}")),
-        NodeReading::Rows { system_identifier: id, .. } if input.system_identifier.is_some_and(|own| own != *id) => {
+        NodeReading::Rows {
+            system_identifier: id, ..
+        } if input.system_identifier.is_some_and(|own| own != *id) => {
             Err("has another system identifier: it is not this lab's database any more".to_owned())
         }
         NodeReading::Rows { present, marker, .. } if marker.as_deref() == Some(input.marker) => Ok(present),
@@ -218,19 +245,28 @@ fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &Write
     result.lost_warned = count(&ids_intersection(&lost, &input.ledger.warned));
     result.unknown_present = count(&ids_intersection(&input.ledger.unknown, present));
     result.unknown_absent = count(&input.ledger.unknown) - result.unknown_present;
-    result.strays = count(&ids_difference(present, &ids_union(&input.ledger.tried, &input.now.tried)));
+    result.strays = count(&ids_difference(
+        present,
+        &ids_union(&input.ledger.tried, &input.now.tried),
+    ));
     for (name, reading) in &input.reading.nodes {
         if let (Some(own), Some(tally)) = (reading.rows(), result.nodes.get_mut(name)) {
             tally.differing = count(&ids_difference(own, present)) + count(&ids_difference(present, own));
         }
-        let held = rows_if_from_this_lab(input, reading).map(|own| ids_intersection(&lost, own)).unwrap_or_default();
+        let held = rows_if_from_this_lab(input, reading)
+            .map(|own| ids_intersection(&lost, own))
+            .unwrap_or_default();
         if !held.is_empty() {
             result.held.insert(name.clone(), held);
         }
     }
     result.recount_stranded_writes();
     result.evaluated = true;
-    let ended = input.now.voided.iter().filter(|(_, ids)| count(&ids_intersection(&lost, ids)) > 0);
+    let ended = input
+        .now
+        .voided
+        .iter()
+        .filter(|(_, ids)| count(&ids_intersection(&lost, ids)) > 0);
     result.uncovered = ended.map(|(why, _)| why.clone()).collect();
     result.lost_guaranteed = count(&ids_intersection(&lost, &input.now.guaranteed));
     result.asynchronous = !input.now.had_sync_rule;
@@ -259,7 +295,10 @@ impl Verification {
     }
 
     fn recount_stranded_writes(&mut self) {
-        self.stranded_ids = self.held.values().fold(WriteIds::new(), |all, held| ids_union(&all, held));
+        self.stranded_ids = self
+            .held
+            .values()
+            .fold(WriteIds::new(), |all, held| ids_union(&all, held));
         self.stranded = count(&self.stranded_ids);
     }
 }
@@ -271,11 +310,15 @@ fn decide_verdict(input: &VerificationInput<'_>, present: &WriteIds, lost: &Writ
     let mut findings = Vec::new();
     if broken > 0 {
         let (writes, were) = (pluralize(broken, "write"), singular_or_plural(broken, "was", "were"));
-        findings.push(format!("{broken} lost {writes} {were} guaranteed by the synchronous rule"));
+        findings.push(format!(
+            "{broken} lost {writes} {were} guaranteed by the synchronous rule"
+        ));
     }
     if failed_but_present > 0 {
-        let (writes, are) =
-            (count_with_noun(failed_but_present, "write"), singular_or_plural(failed_but_present, "is", "are"));
+        let (writes, are) = (
+            count_with_noun(failed_but_present, "write"),
+            singular_or_plural(failed_but_present, "is", "are"),
+        );
         findings.push(format!("{writes} that failed {are} present anyway"));
     }
     if !input.ledger.is_consistent() {
@@ -300,7 +343,11 @@ mod tests {
 
     fn ledger_of(acked: (u64, u64), guaranteed: bool) -> Ledger {
         let mut ledger = Ledger::default();
-        let range = IdRange { client: 1, first: acked.0, last: acked.1 };
+        let range = IdRange {
+            client: 1,
+            first: acked.0,
+            last: acked.1,
+        };
         ledger.record_attempts(&[range]);
         ledger.record_acks(&[(range, Ack::Acked)]);
         ledger.resolve_guarantee(guaranteed);
@@ -309,7 +356,11 @@ mod tests {
 
     fn rows(first: u64, last: u64) -> NodeReading {
         let present = WriteIds::from([(1, [(first, last)].into_iter().collect())]);
-        NodeReading::Rows { present, system_identifier: 7, marker: Some("lab".into()) }
+        NodeReading::Rows {
+            present,
+            system_identifier: 7,
+            marker: Some("lab".into()),
+        }
     }
 
     fn verdict_of(ledger: &Ledger, nodes: &[(&str, NodeReading)]) -> Verification {
@@ -339,7 +390,10 @@ mod tests {
     fn unguaranteed_loss_is_sound() {
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("p", rows(1, 9))]);
         assert_eq!((v.lost, v.stranded, v.verdict.clone()), (3, 2, Verdict::Sound));
-        assert_eq!(v.describe_losses(), "1 acknowledged write is lost; 2 are stranded: on p, not on s1");
+        assert_eq!(
+            v.describe_losses(),
+            "1 acknowledged write is lost; 2 are stranded: on p, not on s1"
+        );
     }
 
     #[test]
@@ -347,7 +401,11 @@ mod tests {
         let present = WriteIds::from([(1, [(1, 9)].into_iter().collect())]);
         for (system_identifier, marker) in [(8, Some("lab")), (7, Some("another")), (7, None)] {
             let marker = marker.map(str::to_owned);
-            let other = NodeReading::Rows { present: present.clone(), system_identifier, marker };
+            let other = NodeReading::Rows {
+                present: present.clone(),
+                system_identifier,
+                marker,
+            };
             let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("p", other)]);
             assert_eq!((v.lost, v.stranded, v.held.len()), (3, 0, 0));
         }
@@ -358,21 +416,42 @@ mod tests {
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("p", dead)]);
         let words = "3 acknowledged writes are not on s1; p could not be read and may still hold them";
-        assert_eq!((v.describe_losses().as_str(), v.loss_phrases()[0].0), (words, LossSeverity::Missing));
+        assert_eq!(
+            (v.describe_losses().as_str(), v.loss_phrases()[0].0),
+            (words, LossSeverity::Missing)
+        );
         let dead = NodeReading::Unreadable("connection refused".into());
-        let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("s2", rows(1, 8)), ("p", dead)]);
-        assert_eq!(v.describe_losses(), format!("{words}; 1 of them is on s2"), "as many as are missing on s1");
+        let v = verdict_of(
+            &ledger_of((1, 10), false),
+            &[("s1", rows(1, 7)), ("s2", rows(1, 8)), ("p", dead)],
+        );
+        assert_eq!(
+            v.describe_losses(),
+            format!("{words}; 1 of them is on s2"),
+            "as many as are missing on s1"
+        );
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", dead)]);
-        assert_eq!(v.describe_losses(), "it is unknown whether writes are lost", "the primary was not read");
+        assert_eq!(
+            v.describe_losses(),
+            "it is unknown whether writes are lost",
+            "the primary was not read"
+        );
     }
 
     #[test]
     fn loss_is_not_certain_while_writes_are_pending() {
         let mut ledger = ledger_of((1, 10), false);
         let parts = |ledger: &Ledger| verdict_of(ledger, &[("s1", rows(1, 9)), ("p", rows(1, 9))]).loss_phrases();
-        assert_eq!(parts(&ledger), [(LossSeverity::Lost, "1 acknowledged write is lost".to_owned())]);
-        ledger.record_attempts(&[IdRange { client: 2, first: 1, last: 1 }]);
+        assert_eq!(
+            parts(&ledger),
+            [(LossSeverity::Lost, "1 acknowledged write is lost".to_owned())]
+        );
+        ledger.record_attempts(&[IdRange {
+            client: 2,
+            first: 1,
+            last: 1,
+        }]);
         let words = "1 acknowledged write is not on s1, nor on any other node";
         assert_eq!(parts(&ledger)[0], (LossSeverity::Missing, words.to_owned()));
     }
@@ -380,8 +459,19 @@ mod tests {
     #[test]
     fn unknown_writes_are_counted_separately() {
         let mut ledger = ledger_of((1, 6), false);
-        let range = IdRange { client: 1, first: 7, last: 10 };
-        ledger.record_attempts(&[range, IdRange { client: 2, first: 1, last: 1 }]);
+        let range = IdRange {
+            client: 1,
+            first: 7,
+            last: 10,
+        };
+        ledger.record_attempts(&[
+            range,
+            IdRange {
+                client: 2,
+                first: 1,
+                last: 1,
+            },
+        ]);
         ledger.record_acks(&[(range, Ack::Unknown)]);
         let v = verdict_of(&ledger, &[("s1", rows(1, 8))]);
         assert_eq!((v.lost, v.unknown_present, v.unknown_absent, v.pending), (0, 2, 2, 1));
@@ -397,12 +487,19 @@ mod tests {
         ended.void_guarantees("s2 was ahead");
         let v = verdict_of(&ended, &[("s1", rows(1, 7))]);
         assert_eq!((v.lost, v.verdict.word()), (3, "sound"));
-        assert_eq!(v.findings(), ["the rule didn't guarantee the missing writes, because s2 was ahead"]);
+        assert_eq!(
+            v.findings(),
+            ["the rule didn't guarantee the missing writes, because s2 was ahead"]
+        );
         // Where nothing is lost there is nothing to explain.
         let v = verdict_of(&ended, &[("s1", rows(1, 10))]);
         assert_eq!((v.findings(), v.why_not_guaranteed()), (vec![], None));
         // Each write is evaluated by its own guarantee: a later one still counts.
-        let range = IdRange { client: 2, first: 1, last: 1 };
+        let range = IdRange {
+            client: 2,
+            first: 1,
+            last: 1,
+        };
         ended.record_attempts(&[range]);
         ended.record_acks(&[(range, Ack::Acked)]);
         ended.resolve_guarantee(true);
@@ -438,10 +535,21 @@ mod tests {
     fn unreadable_primary_gives_unknown() {
         for reading in [
             NodeReading::Unreadable("timed out".into()),
-            NodeReading::Rows { present: WriteIds::new(), system_identifier: 8, marker: Some("lab".into()) },
-            NodeReading::Rows { present: WriteIds::new(), system_identifier: 7, marker: None },
+            NodeReading::Rows {
+                present: WriteIds::new(),
+                system_identifier: 8,
+                marker: Some("lab".into()),
+            },
+            NodeReading::Rows {
+                present: WriteIds::new(),
+                system_identifier: 7,
+                marker: None,
+            },
         ] {
-            assert_eq!(verdict_of(&ledger_of((1, 10), true), &[("s1", reading)]).verdict.word(), "unknown");
+            assert_eq!(
+                verdict_of(&ledger_of((1, 10), true), &[("s1", reading)]).verdict.word(),
+                "unknown"
+            );
         }
         assert_eq!(verdict_of(&ledger_of((1, 10), true), &[]).verdict.word(), "unknown");
     }
@@ -449,7 +557,11 @@ mod tests {
     #[test]
     fn present_failed_write_gives_broken() {
         let mut ledger = Ledger::default();
-        let range = IdRange { client: 1, first: 1, last: 2 };
+        let range = IdRange {
+            client: 1,
+            first: 1,
+            last: 2,
+        };
         ledger.record_attempts(&[range]);
         ledger.record_acks(&[(range, Ack::Failed)]);
         let v = verdict_of(&ledger, &[("s1", rows(1, 2))]);

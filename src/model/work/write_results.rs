@@ -18,7 +18,10 @@ pub fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
 /// Adds answers to the ledger.
 pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
     model.ledger.record_acks(answers);
-    model.group.incidents.record_answers(model.shared.now, answers, model.group.writer.plan.target.as_ref());
+    model
+        .group
+        .incidents
+        .record_answers(model.shared.now, answers, model.group.writer.plan.target.as_ref());
     for (writes, ack) in answers {
         model.group.writer.log.record(model.shared.now, *writes, Some(*ack));
     }
@@ -34,7 +37,11 @@ pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Ef
     let lags = model.view().lags().into_iter().map(StandbyLag::from).collect();
     model.group.history.push(ChartPoint {
         at: model.shared.now,
-        commits_per_s: if seconds > 0.0 { pulse.commits as f64 / seconds } else { 0.0 },
+        commits_per_s: if seconds > 0.0 {
+            pulse.commits as f64 / seconds
+        } else {
+            0.0
+        },
         p50_us: pulse.p50_us,
         p99_us: pulse.p99_us,
         oldest_us: pulse.waiting.iter().map(|w| w.age_us).max().unwrap_or(0),
@@ -48,14 +55,18 @@ pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Ef
 
 /// Writes acknowledged since the last sample count as guaranteed only if this one shows the same rule, and nothing was changing it in between.
 pub fn resolve_guarantee(model: &mut ModelMut) {
-    let Some(sample) = model.primary_node().and_then(|n| n.sample.as_ref()) else { return };
+    let Some(sample) = model.primary_node().and_then(|n| n.sample.as_ref()) else {
+        return;
+    };
     let seen = sample.settings.synchronous_standby_names.clone();
     let is_primary = sample.role == Role::Primary;
     let changing = model.view().active_commands().any(|c| c.facts().configures);
     let same = model.sampled_rule.as_ref() == Some(&seen);
     let end = sample.wal;
     // If it isn't known which standby confirms, nothing is guaranteed.
-    let clear = model.primary_node().is_some_and(|p| model.view().foreign_senders(p).is_empty());
+    let clear = model
+        .primary_node()
+        .is_some_and(|p| model.view().foreign_senders(p).is_empty());
     let counts = same && is_primary && !changing && clear && commits_wait_for_sync_rule(model.view());
     place_acked_writes(model, end, counts, same);
     let guaranteed = model.ledger.resolve_guarantee(counts);
@@ -69,9 +80,16 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
 
 /// Records that the writes acknowledged since the primary's last sample are in its WAL before `end`.
 fn place_acked_writes(model: &mut ModelMut, end: Lsn, are_guaranteed: bool, is_same_rule: bool) {
-    let guaranteed = if are_guaranteed { model.ledger.undecided_count() } else { 0 };
+    let guaranteed = if are_guaranteed {
+        model.ledger.undecided_count()
+    } else {
+        0
+    };
     let standbys = model.nodes.iter().filter(|n| n.is_standby());
-    let replicated = standbys.filter_map(|n| Some(n.sample.as_ref()?.wal)).min().unwrap_or(end);
+    let replicated = standbys
+        .filter_map(|n| Some(n.sample.as_ref()?.wal))
+        .min()
+        .unwrap_or(end);
     let writes_here = model.writer.plan.target == model.primary;
     let acked_wal = &mut model.group.ledger.acked_wal;
     if !writes_here {
@@ -93,7 +111,14 @@ fn commits_wait_for_sync_rule(model: Model) -> bool {
 
 /// Whether every other node of the lab has flushed the primary's WAL up to here, as the primary reports it.
 fn all_have_flushed(model: Model, at: Lsn) -> bool {
-    let Some(primary) = model.primary_node() else { return false };
-    let has = |n: &Node| model.sender_of(primary, n).row().is_some_and(|row| row.flush >= Some(at));
+    let Some(primary) = model.primary_node() else {
+        return false;
+    };
+    let has = |n: &Node| {
+        model
+            .sender_of(primary, n)
+            .row()
+            .is_some_and(|row| row.flush >= Some(at))
+    };
     model.members().filter(|n| n.name != primary.name).all(has)
 }

@@ -23,7 +23,10 @@ pub(super) async fn sample_archiver(
     if mode.is_off() {
         return Ok(None);
     }
-    let row = session.client.query_one(session.archiver_statement().await?, &[]).await?;
+    let row = session
+        .client
+        .query_one(session.archiver_statement().await?, &[])
+        .await?;
     let count = |column| column_value::<i64>(&row, column).map(i64::cast_unsigned);
     Ok(Some(ArchiverSample {
         mode,
@@ -56,15 +59,23 @@ impl Control {
     /// Reads the size of every file of a base backup: that takes some milliseconds.
     pub async fn measure_backup(&self, store: &str, name: &str) -> Result<StoredBackup, ControlError> {
         let rows = self.query_rows(&archive::measure_backup(store, name)).await?;
-        let Some(row) = rows.first() else { return Ok(StoredBackup::default()) };
+        let Some(row) = rows.first() else {
+            return Ok(StoredBackup::default());
+        };
         let label = String::from_utf8_lossy(column_value::<Option<&[u8]>>(row, 1)?.unwrap_or_default());
         // START WAL LOCATION: 0/200028 (file 000000010000000000000002)
-        let start = label.split_once("(file ").and_then(|(_, rest)| rest.split(')').next()?.parse().ok());
-        Ok(StoredBackup { bytes: column_value::<i64>(row, 0)?.cast_unsigned(), start })
+        let start = label
+            .split_once("(file ")
+            .and_then(|(_, rest)| rest.split(')').next()?.parse().ok());
+        Ok(StoredBackup {
+            bytes: column_value::<i64>(row, 0)?.cast_unsigned(),
+            start,
+        })
     }
 
     async fn query_rows(&self, query: &str) -> Result<Vec<Row>, ControlError> {
-        self.with_shared_session(async |session| Ok(session.client.query(query, &[]).await?)).await
+        self.with_shared_session(async |session| Ok(session.client.query(query, &[]).await?))
+            .await
     }
 }
 
@@ -77,9 +88,14 @@ fn add_archived_file(listing: &mut StoreListing, name: &str, row: &Row) -> Resul
     if !name.starts_with('.') {
         listing.wal_bytes += bytes;
     }
-    let timeline = name.strip_suffix(".history").and_then(|digits| u32::from_str_radix(digits, 16).ok());
+    let timeline = name
+        .strip_suffix(".history")
+        .and_then(|digits| u32::from_str_radix(digits, 16).ok());
     if let Some((timeline, text)) = timeline.zip(column_value::<Option<&[u8]>>(row, 3)?) {
-        let history = String::from_utf8_lossy(text).lines().filter_map(parse_history_line).collect();
+        let history = String::from_utf8_lossy(text)
+            .lines()
+            .filter_map(parse_history_line)
+            .collect();
         listing.timelines.entry(timeline).or_default().history = history;
     }
     Ok(())

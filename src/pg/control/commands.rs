@@ -31,12 +31,17 @@ impl Control {
 
     /// The first column of each row of a query, safe for a terminal. NULLs are left out.
     pub async fn query_column(&self, query: &str) -> Result<Vec<String>, ControlError> {
-        self.with_shared_session(async |session| session.query_first_column(query).await).await
+        self.with_shared_session(async |session| session.query_first_column(query).await)
+            .await
     }
 
     /// The only value of a query.
     pub async fn query_value<T: FromStr>(&self, query: &str) -> Result<T, ControlError> {
-        let value = self.query_column(query).await?.first().and_then(|text| text.parse().ok());
+        let value = self
+            .query_column(query)
+            .await?
+            .first()
+            .and_then(|text| text.parse().ok());
         value.ok_or_else(|| ControlError::Malformed(format!("no such value: {query}")))
     }
 
@@ -54,7 +59,12 @@ impl Control {
         lab: &str,
         slots: &[&str],
     ) -> Result<(), ControlError> {
-        self.execute(&format!("{statements}\n{};\n{}", sql::store_lab_identity(lab), sql::create_slots(slots))).await?;
+        self.execute(&format!(
+            "{statements}\n{};\n{}",
+            sql::store_lab_identity(lab),
+            sql::create_slots(slots)
+        ))
+        .await?;
         self.prefer_password(&passwords.control);
         Ok(())
     }
@@ -65,7 +75,11 @@ impl Control {
         self.with_shared_session(async |session| {
             let tables = session.prepared_statements().await?.tables.as_ref();
             let tables = tables.ok_or_else(|| ControlError::Malformed("this server has no lab tables".to_owned()))?;
-            Ok(session.client.execute(&tables.beat, &[&write_heartbeat, &id]).await.map(drop)?)
+            Ok(session
+                .client
+                .execute(&tables.beat, &[&write_heartbeat, &id])
+                .await
+                .map(drop)?)
         })
         .await
     }
@@ -74,7 +88,10 @@ impl Control {
     /// one message are one, so each is a message of its own.
     pub async fn alter_system(&self, name: &str, value: Option<&str>) -> Result<(), ControlError> {
         if !is_setting_name(name) {
-            return Err(ControlError::Malformed(format!("`{}` can't be a setting's name", escape_control_chars(name))));
+            return Err(ControlError::Malformed(format!(
+                "`{}` can't be a setting's name",
+                escape_control_chars(name)
+            )));
         }
         let alter = sql::alter_system(name, value);
         self.with_shared_session(async |session| {
@@ -109,7 +126,11 @@ impl Control {
 
     /// How far a standby has received WAL; None: it doesn't stream.
     pub async fn streamed_lsn(&self) -> Result<Option<Lsn>, ControlError> {
-        Ok(self.query_column(sql::STREAM).await?.first().map(|at| at.parse().unwrap_or_default()))
+        Ok(self
+            .query_column(sql::STREAM)
+            .await?
+            .first()
+            .map(|at| at.parse().unwrap_or_default()))
     }
 
     /// Whether WAL senders of all these names stream.
@@ -138,7 +159,9 @@ impl Control {
     pub async fn unlogged_tables(&self) -> Result<Vec<String>, ControlError> {
         let mut tables = self.query_column(sql::UNLOGGED_TABLES).await?;
         // The password that has just worked comes first.
-        let Some(password) = self.passwords().into_iter().next() else { return Ok(tables) };
+        let Some(password) = self.passwords().into_iter().next() else {
+            return Ok(tables);
+        };
         for database in self.query_column(sql::OTHER_DATABASES).await? {
             let read = async {
                 let session = ControlSession::log_in(self.address(), &password, &database).await?;
@@ -161,13 +184,24 @@ impl Control {
     /// All writes that are visible here, and whose server this is. Both are read on one connection, so they come from the same server.
     pub async fn read_visible_writes(&self) -> Result<NodeReading, ControlError> {
         self.with_dedicated_session(SLOW_OPERATION_TIMEOUT, async |session| {
-            let ServerIdentity { system_identifier, marker, .. } = query_server_identity(session).await?;
+            let ServerIdentity {
+                system_identifier,
+                marker,
+                ..
+            } = query_server_identity(session).await?;
             let mut present = WriteIds::new();
             for row in session.client.query(sql::LEDGER, &[]).await? {
                 let (client, first, last): (i32, i64, i64) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
-                present.entry(client.cast_unsigned()).or_default().insert(first.cast_unsigned(), last.cast_unsigned());
+                present
+                    .entry(client.cast_unsigned())
+                    .or_default()
+                    .insert(first.cast_unsigned(), last.cast_unsigned());
             }
-            Ok(NodeReading::Rows { present, system_identifier, marker })
+            Ok(NodeReading::Rows {
+                present,
+                system_identifier,
+                marker,
+            })
         })
         .await
     }

@@ -77,7 +77,11 @@ impl ControlError {
 
     /// Reclassifies a lost connection as a connect error, for failures during login.
     pub(in crate::pg) fn while_connecting(self, address: SocketAddr) -> Self {
-        if let Self::Lost(why) = self { Self::Connect(address, why) } else { self }
+        if let Self::Lost(why) = self {
+            Self::Connect(address, why)
+        } else {
+            self
+        }
     }
 
     /// The SQLSTATE, if the server gave one.

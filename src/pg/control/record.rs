@@ -13,7 +13,9 @@ pub(super) struct RecordFields {
 impl RecordFields {
     pub(super) fn parse(text: &str) -> Result<Self, ControlError> {
         split_record_fields(text)
-            .map(|fields| Self { fields: fields.into_iter() })
+            .map(|fields| Self {
+                fields: fields.into_iter(),
+            })
             .ok_or_else(|| malformed_row_error(text))
     }
 
@@ -39,7 +41,9 @@ impl RecordFields {
 
     /// The next field, parsed; None is NULL.
     pub(super) fn parse_next<T: FromStr>(&mut self) -> Result<Option<T>, ControlError> {
-        self.next_text()?.map(|text| text.parse().map_err(|_| malformed_row_error(&text))).transpose()
+        self.next_text()?
+            .map(|text| text.parse().map_err(|_| malformed_row_error(&text)))
+            .transpose()
     }
 
     pub(super) fn parse_next_non_null<T: FromStr>(&mut self) -> Result<T, ControlError> {
@@ -81,9 +85,16 @@ mod tests {
     fn written(fields: &[Option<String>]) -> String {
         let quote = |text: &String| {
             let plain = !text.is_empty() && !text.contains(|c: char| "\"\\(),".contains(c) || c.is_whitespace());
-            if plain { text.clone() } else { format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\"")) }
+            if plain {
+                text.clone()
+            } else {
+                format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\""))
+            }
         };
-        let fields: Vec<String> = fields.iter().map(|f| f.as_ref().map_or_else(String::new, quote)).collect();
+        let fields: Vec<String> = fields
+            .iter()
+            .map(|f| f.as_ref().map_or_else(String::new, quote))
+            .collect();
         format!("({})", fields.join(","))
     }
 
@@ -106,7 +117,10 @@ mod tests {
             assert!(RecordFields::parse(text).is_err(), "{text}");
         }
         assert!(
-            RecordFields::parse("(x)").unwrap().parse_next_non_null::<i32>().is_err()
+            RecordFields::parse("(x)")
+                .unwrap()
+                .parse_next_non_null::<i32>()
+                .is_err()
                 && RecordFields::parse("(x,)").unwrap().parse_next::<i32>().is_err()
         );
     }

@@ -58,7 +58,13 @@ fn parse_lock_wait(row: &Row) -> Result<LockWait, tokio_postgres::Error> {
 
 /// The archiver is read first, so that role and position are as fresh as without one. Its mode is known from a session's first sample on.
 async fn take_sample(session: &ControlSession) -> Result<Sample, ControlError> {
-    let known_mode = || session.cache().loaded.as_ref().map(|(_, settings)| settings.archive_mode);
+    let known_mode = || {
+        session
+            .cache()
+            .loaded
+            .as_ref()
+            .map(|(_, settings)| settings.archive_mode)
+    };
     loop {
         let mode = known_mode().unwrap_or_default();
         let archiver = archive::sample_archiver(session, mode).await?;
@@ -76,7 +82,9 @@ async fn sample_without_archiver(session: &ControlSession) -> Result<Sample, Con
         known.samples = turn.wrapping_add(1);
         (known.identity.clone(), known.timeline_is_inferred, turn)
     };
-    let row = session.client.query_one(&session.prepared_statements().await?.sample, &[]);
+    let row = session
+        .client
+        .query_one(&session.prepared_statements().await?.sample, &[]);
     let Some(identity) = identity.filter(|_| !guessed || !turn.is_multiple_of(IDENTITY_REFRESH_SAMPLES)) else {
         let (row, identity) = tokio::join!(row, refresh_identity(session));
         return complete_sample(session, &row?, &identity?).await;
@@ -108,7 +116,10 @@ async fn complete_sample(
     let settings = match known {
         Some((when, settings)) if when == loaded => settings,
         _ => {
-            let found = session.client.query_one(&session.prepared_statements().await?.default_level, &[]).await?;
+            let found = session
+                .client
+                .query_one(&session.prepared_statements().await?.default_level, &[])
+                .await?;
             let settings = LoadedSettings {
                 level: sanitized_column(&found, 0)?,
                 source: setup::read_source(&found)?,
@@ -127,13 +138,19 @@ async fn complete_sample(
     let is_primary = sample.role == Role::Primary;
     sample.setup = Some(Setup {
         source: (!is_primary).then_some(settings.source),
-        fork: if is_primary { setup::fork_point(session, sample.timeline).await? } else { None },
+        fork: if is_primary {
+            setup::fork_point(session, sample.timeline).await?
+        } else {
+            None
+        },
         copy: identity.copy.clone(),
         subscriptions: parse_array_column(row, 17, setup::parse_subscription)?,
         apply_delay_ms: settings.apply_delay_ms,
         recovery_target: settings.recovery_target,
         has_restore_command: settings.has_restore_command,
-        is_restored: identity.restored_timeline.is_some_and(|start| !is_primary || sample.timeline > start),
+        is_restored: identity
+            .restored_timeline
+            .is_some_and(|start| !is_primary || sample.timeline > start),
     });
     Ok(sample)
 }
@@ -168,12 +185,16 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
     };
     let row = async { session.client.query_one(&statements.identity, &[&&AT_LEAST[..]]).await };
     let (row, marker) = tokio::try_join!(row, marker)?;
-    let received = column_value::<Option<String>>(&row, 3)?.and_then(|file| timeline_of(&file)).unwrap_or(0);
+    let received = column_value::<Option<String>>(&row, 3)?
+        .and_then(|file| timeline_of(&file))
+        .unwrap_or(0);
     let (label, restores) = (column_value::<Option<&str>>(&row, 5)?, column_value::<bool>(&row, 6)?);
     Ok(ServerIdentity {
         system_identifier: column_value::<i64>(&row, 0)?.cast_unsigned(),
         start_epoch_us: column_value(&row, 1)?,
-        timeline: column_value::<Option<i32>>(&row, 2)?.map_or(0, i32::cast_unsigned).max(received),
+        timeline: column_value::<Option<i32>>(&row, 2)?
+            .map_or(0, i32::cast_unsigned)
+            .max(received),
         limits: column_value::<Vec<i64>>(&row, 4)?
             .try_into()
             .ok()
@@ -186,7 +207,10 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
 
 pub(super) fn column_value<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
     row.try_get(column).map_err(|error| {
-        ControlError::Malformed(format!("column {column} of a sample: {}", escape_control_chars(&error.to_string())))
+        ControlError::Malformed(format!(
+            "column {column} of a sample: {}",
+            escape_control_chars(&error.to_string())
+        ))
     })
 }
 
@@ -204,7 +228,10 @@ fn parse_array_column<T>(
     column: usize,
     read: impl Fn(&str) -> Result<T, ControlError>,
 ) -> Result<Vec<T>, ControlError> {
-    column_value::<Vec<String>>(row, column)?.iter().map(|text| read(text)).collect()
+    column_value::<Vec<String>>(row, column)?
+        .iter()
+        .map(|text| read(text))
+        .collect()
 }
 
 /// The sample, and whether its timeline is only that of the [`ServerIdentity`].
@@ -214,12 +241,22 @@ fn read_sample(
     synchronous_commit: String,
     names: &SenderNames,
 ) -> Result<(Sample, bool), ControlError> {
-    let role = if column_value(row, 0)? { Role::Standby } else { Role::Primary };
-    let receiver = column_value::<Option<String>>(row, 8)?.map(|text| parse_receiver_row(&text)).transpose()?;
-    let mut senders: Vec<SenderRow> =
-        parse_array_column(row, 7, |text| parse_sender_row(text, names))?.into_iter().flatten().collect();
-    let (mut slots, mut waiting) =
-        (parse_array_column(row, 9, parse_slot_row)?, parse_array_column(row, 10, parse_waiting_commit)?);
+    let role = if column_value(row, 0)? {
+        Role::Standby
+    } else {
+        Role::Primary
+    };
+    let receiver = column_value::<Option<String>>(row, 8)?
+        .map(|text| parse_receiver_row(&text))
+        .transpose()?;
+    let mut senders: Vec<SenderRow> = parse_array_column(row, 7, |text| parse_sender_row(text, names))?
+        .into_iter()
+        .flatten()
+        .collect();
+    let (mut slots, mut waiting) = (
+        parse_array_column(row, 9, parse_slot_row)?,
+        parse_array_column(row, 10, parse_waiting_commit)?,
+    );
     senders.sort_by_key(|s| s.pid);
     slots.sort_by(|a, b| a.name.cmp(&b.name));
     waiting.sort_by_key(|w| Reverse(w.age_us));
@@ -259,14 +296,23 @@ fn read_sample(
 
 /// The timeline in a WAL file's name: its first eight hexadecimal digits (manual, "WAL Internals").
 fn timeline_of(wal_file: &str) -> Option<u32> {
-    wal_file.get(..8).and_then(|digits| u32::from_str_radix(digits, 16).ok())
+    wal_file
+        .get(..8)
+        .and_then(|digits| u32::from_str_radix(digits, 16).ok())
 }
 
 /// A setting as `current_setting` prints it (`1min`, `64MB`, `0`), in microseconds or bytes.
 fn parse_setting_with_unit(text: &str, units: &Units) -> Result<u64, ControlError> {
-    let number = if text == "0" { Some(0) } else { units::parse_quantity(text, units) };
+    let number = if text == "0" {
+        Some(0)
+    } else {
+        units::parse_quantity(text, units)
+    };
     number.ok_or_else(|| {
-        ControlError::Malformed(format!("`{}` is not a setting value with a unit", escape_control_chars(text)))
+        ControlError::Malformed(format!(
+            "`{}` is not a setting value with a unit",
+            escape_control_chars(text)
+        ))
     })
 }
 
@@ -276,7 +322,11 @@ fn parse_milliseconds(text: &str) -> Result<u64, ControlError> {
 
 /// None for -1, which means no limit.
 fn parse_byte_limit(text: &str) -> Result<Option<u64>, ControlError> {
-    if text == "-1" { Ok(None) } else { parse_setting_with_unit(text, units::SIZES).map(Some) }
+    if text == "-1" {
+        Ok(None)
+    } else {
+        parse_setting_with_unit(text, units::SIZES).map(Some)
+    }
 }
 
 fn parse_sender_row(text: &str, names: &SenderNames) -> Result<Option<SenderRow>, ControlError> {
@@ -301,7 +351,11 @@ fn parse_sender_row(text: &str, names: &SenderNames) -> Result<Option<SenderRow>
 
 fn parse_receiver_row(text: &str) -> Result<ReceiverRow, ControlError> {
     let mut row = RecordFields::parse(text)?;
-    let (status, host, port) = (row.next_keyword()?, row.next_sanitized_text()?, row.parse_next::<i32>()?);
+    let (status, host, port) = (
+        row.next_keyword()?,
+        row.next_sanitized_text()?,
+        row.parse_next::<i32>()?,
+    );
     Ok(ReceiverRow {
         status,
         sender: port.map_or_else(|| host.clone(), |port| format!("{host}:{port}")),
@@ -343,7 +397,13 @@ mod tests {
 
     #[test]
     fn times_read_as_postgres_prints_them() {
-        for (text, ms) in [("0", 0), ("1min", 60_000), ("2300ms", 2_300), ("10s", 10_000), ("1d", 86_400_000)] {
+        for (text, ms) in [
+            ("0", 0),
+            ("1min", 60_000),
+            ("2300ms", 2_300),
+            ("10s", 10_000),
+            ("1d", 86_400_000),
+        ] {
             assert_eq!(parse_milliseconds(text), Ok(ms), "{text}");
         }
         for text in ["", "s", "-1", "1y"] {
@@ -353,7 +413,12 @@ mod tests {
 
     #[test]
     fn sizes_read_as_postgres_prints_them() {
-        for (text, size) in [("-1", None), ("0", Some(0)), ("64MB", Some(64 << 20)), ("1TB", Some(1 << 40))] {
+        for (text, size) in [
+            ("-1", None),
+            ("0", Some(0)),
+            ("64MB", Some(64 << 20)),
+            ("1TB", Some(1 << 40)),
+        ] {
             assert_eq!(parse_byte_limit(text), Ok(size), "{text}");
         }
         for text in ["", "MB", "64", "64MiB"] {

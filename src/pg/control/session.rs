@@ -77,7 +77,10 @@ impl ControlSession {
             }
         };
         tokio::time::timeout(limit, work).await.unwrap_or_else(|_| {
-            Err(ControlError::Connect(address, format!("no answer within {} ms", limit.as_millis())))
+            Err(ControlError::Connect(
+                address,
+                format!("no answer within {} ms", limit.as_millis()),
+            ))
         })
     }
 
@@ -113,7 +116,13 @@ impl ControlSession {
         query: &(impl ToStatement + ?Sized),
         read: fn(&Row) -> Result<T, Error>,
     ) -> Result<Vec<T>, ControlError> {
-        Ok(self.client.query(query, &[]).await?.iter().map(read).collect::<Result<_, _>>()?)
+        Ok(self
+            .client
+            .query(query, &[])
+            .await?
+            .iter()
+            .map(read)
+            .collect::<Result<_, _>>()?)
     }
 
     pub(super) fn cache(&self) -> MutexGuard<'_, SampleCache> {
@@ -121,7 +130,10 @@ impl ControlSession {
     }
 
     pub(super) async fn prepared_statements(&self) -> Result<&PreparedStatements, ControlError> {
-        Ok(self.prepared.get_or_try_init(|| PreparedStatements::new(&self.client)).await?)
+        Ok(self
+            .prepared
+            .get_or_try_init(|| PreparedStatements::new(&self.client))
+            .await?)
     }
 
     pub(super) async fn subscription_statements(&self) -> Result<&(Statement, Statement), ControlError> {
@@ -131,7 +143,10 @@ impl ControlSession {
     }
 
     pub(super) async fn archiver_statement(&self) -> Result<&Statement, ControlError> {
-        Ok(self.archiver.get_or_try_init(|| self.client.prepare(sql::archive::ARCHIVER)).await?)
+        Ok(self
+            .archiver
+            .get_or_try_init(|| self.client.prepare(sql::archive::ARCHIVER))
+            .await?)
     }
 
     pub(super) fn is_alive(&self) -> bool {
@@ -174,7 +189,13 @@ impl PreparedStatements {
         } else {
             None
         };
-        Ok(Self { sample, identity, default_level, sender_names, tables })
+        Ok(Self {
+            sample,
+            identity,
+            default_level,
+            sender_names,
+            tables,
+        })
     }
 }
 

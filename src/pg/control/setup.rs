@@ -19,8 +19,14 @@ const DEFAULT_NAME: &str = "walreceiver";
 pub(super) fn read_source(row: &Row) -> Result<Source, ControlError> {
     let setting = |column| sanitized_column(row, column).map(|text| Some(text).filter(|text| !text.is_empty()));
     let Conninfo { peer, application_name } = Conninfo::parse(column_value(row, 1)?);
-    let application_name = application_name.or(setting(3)?).unwrap_or_else(|| DEFAULT_NAME.to_owned());
-    Ok(Source { peer, application_name, slot: setting(2)? })
+    let application_name = application_name
+        .or(setting(3)?)
+        .unwrap_or_else(|| DEFAULT_NAME.to_owned());
+    Ok(Source {
+        peer,
+        application_name,
+        slot: setting(2)?,
+    })
 }
 
 /// From the same row.
@@ -36,7 +42,9 @@ pub(super) async fn fork_point(session: &ControlSession, timeline: u32) -> Resul
     if known.is_some() || timeline == 1 {
         return Ok(known.and_then(|(_, fork)| fork));
     }
-    let lines = session.query_first_column(&sql::read_timeline_history(timeline)).await?;
+    let lines = session
+        .query_first_column(&sql::read_timeline_history(timeline))
+        .await?;
     let fork = lines.last().and_then(|line| parse_history_line(line)).map(|(_, at)| at);
     session.cache().fork = Some((timeline, fork));
     Ok(fork)
@@ -49,15 +57,28 @@ pub(super) fn parse_history_line(line: &str) -> Option<(u32, Lsn)> {
 }
 
 pub(super) fn parse_backup_label(text: &str) -> DataCopy {
-    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
+    let field = |name: &str| {
+        text.lines()
+            .find_map(|line| line.strip_prefix(name))
+            .unwrap_or_default()
+            .trim()
+    };
     let location = field("START WAL LOCATION:").split(' ').next().unwrap_or_default();
     let started = escape_control_chars(&format!("{} {location}", field("START TIME:")));
-    DataCopy { rewound: field("BACKUP METHOD:") == "pg_rewind", started }
+    DataCopy {
+        rewound: field("BACKUP METHOD:") == "pg_rewind",
+        started,
+    }
 }
 
 /// The timeline in the label of a base backup; `pg_rewind` writes none.
 pub(super) fn parse_backup_timeline(label: &str) -> Option<u32> {
-    label.lines().find_map(|line| line.strip_prefix("START TIMELINE:"))?.trim().parse().ok()
+    label
+        .lines()
+        .find_map(|line| line.strip_prefix("START TIMELINE:"))?
+        .trim()
+        .parse()
+        .ok()
 }
 
 pub(super) fn parse_subscription(text: &str) -> Result<SampledSubscription, ControlError> {

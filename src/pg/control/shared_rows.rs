@@ -54,7 +54,9 @@ impl Control {
     /// How many changes of each server have arrived here, and how many of them are lost.
     pub async fn changes_per_writer(&self) -> Result<Vec<WriterChanges>, ControlError> {
         self.with_dedicated_session(QUERY_TIMEOUT, async |session| {
-            session.query_mapped_rows(shared_rows::WRITTEN, parse_writer_changes).await
+            session
+                .query_mapped_rows(shared_rows::WRITTEN, parse_writer_changes)
+                .await
         })
         .await
     }
@@ -72,5 +74,9 @@ impl Control {
 
 fn parse_writer_changes(row: &Row) -> Result<WriterChanges, Error> {
     let number = |column| row.try_get(column).map(i64::unsigned_abs);
-    Ok(WriterChanges { writer: escape_control_chars(row.try_get(0)?), changes: number(1)?, lost: number(2)? })
+    Ok(WriterChanges {
+        writer: escape_control_chars(row.try_get(0)?),
+        changes: number(1)?,
+        lost: number(2)?,
+    })
 }

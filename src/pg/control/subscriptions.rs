@@ -13,8 +13,10 @@ impl Control {
     pub async fn sample_subscriptions(&self) -> Result<SubscriberSample, ControlError> {
         self.with_shared_session(async |session| {
             let (subscriptions, beats) = session.subscription_statements().await?;
-            let (rows, beats) =
-                tokio::try_join!(session.client.query(subscriptions, &[]), session.client.query(beats, &[]))?;
+            let (rows, beats) = tokio::try_join!(
+                session.client.query(subscriptions, &[]),
+                session.client.query(beats, &[])
+            )?;
             let beat = |row: &Row| {
                 let (id, age) = (row.try_get::<_, i32>(0)?, row.try_get::<_, i64>(1)?);
                 Ok((usize::try_from(id - 1).unwrap_or(0), age.cast_unsigned()))
@@ -31,8 +33,10 @@ impl Control {
 }
 
 fn parse_subscription_row(row: &Row) -> Result<SubscriptionRow, Error> {
-    let counters: BTreeMap<String, serde_json::Value> =
-        row.try_get::<_, Option<String>>(3)?.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let counters: BTreeMap<String, serde_json::Value> = row
+        .try_get::<_, Option<String>>(3)?
+        .and_then(|text| serde_json::from_str(&text).ok())
+        .unwrap_or_default();
     let count = |name: &str| counters.get(name).and_then(serde_json::Value::as_u64).unwrap_or(0);
     let conflicts = counters.iter().filter_map(|(name, value)| {
         let number = value.as_u64().filter(|number| *number > 0)?;

@@ -36,7 +36,9 @@ impl Statement {
     pub(super) fn from_sql(text: &[u8]) -> Self {
         let code = strip_comments_and_strings(&String::from_utf8_lossy(text));
         let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
-        let words: Vec<&str> = words.filter(|word| word.starts_with(|c: char| !c.is_numeric())).collect();
+        let words: Vec<&str> = words
+            .filter(|word| word.starts_with(|c: char| !c.is_numeric()))
+            .collect();
         let mut content = DefaultHasher::new();
         content.write(text);
         let first = words.first().copied().unwrap_or_default();
@@ -54,7 +56,9 @@ impl Statement {
 
     /// What it has done if it succeeded.
     pub(super) fn success_events(self) -> impl Iterator<Item = WireEvent> {
-        self.channel_events.into_iter().chain(self.reads.then_some(WireEvent::Read(self.shape, self.text)))
+        self.channel_events
+            .into_iter()
+            .chain(self.reads.then_some(WireEvent::Read(self.shape, self.text)))
     }
 }
 
@@ -62,7 +66,9 @@ fn reads_a_table(words: &[&str]) -> bool {
     match words.first().copied().unwrap_or_default() {
         "table" => true,
         "create" | "alter" | "revoke" => false,
-        _ => words.windows(2).any(|pair| pair[0] == "from" && !pair[1].starts_with("pg_")),
+        _ => words
+            .windows(2)
+            .any(|pair| pair[0] == "from" && !pair[1].starts_with("pg_")),
     }
 }
 
@@ -81,7 +87,11 @@ fn without_numbers(code: &str) -> String {
     let is_part_of_word = |c: char| c.is_alphanumeric() || "_$.".contains(c);
     let replace = |piece: &str| {
         let word = piece.trim_end_matches(|c| !is_part_of_word(c));
-        if word.starts_with(|c: char| c.is_ascii_digit()) { piece.replacen(word, "?", 1) } else { piece.to_owned() }
+        if word.starts_with(|c: char| c.is_ascii_digit()) {
+            piece.replacen(word, "?", 1)
+        } else {
+            piece.to_owned()
+        }
     };
     code.split_inclusive(|c| !is_part_of_word(c)).map(replace).collect()
 }
@@ -114,7 +124,9 @@ fn channel_event(command: &str) -> Option<WireEvent> {
 fn strip_comments_and_strings(mut text: &str) -> String {
     let mut code = String::new();
     while let Some(first) = text.chars().next() {
-        let left_out = [("'", "'"), ("--", "\n"), ("/*", "*/")].into_iter().find(|(open, _)| text.starts_with(open));
+        let left_out = [("'", "'"), ("--", "\n"), ("/*", "*/")]
+            .into_iter()
+            .find(|(open, _)| text.starts_with(open));
         code.push(match left_out {
             Some(("'", _)) => '?',
             Some(_) => ' ',

@@ -52,7 +52,10 @@ pub const LOAD_OPTIONS: &str =
 
 /// Creates a role without privileges, unless it exists.
 pub fn ensure_role(name: &str) -> String {
-    let body = format!("BEGIN CREATE ROLE {}; EXCEPTION WHEN duplicate_object THEN NULL; END", ident(name));
+    let body = format!(
+        "BEGIN CREATE ROLE {}; EXCEPTION WHEN duplicate_object THEN NULL; END",
+        ident(name)
+    );
     format!("DO {};\n", literal(&body))
 }
 

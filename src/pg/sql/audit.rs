@@ -33,7 +33,9 @@ const OBJECTS: [&str; 9] = [
 pub(in crate::pg) const IS_INSTALLED: &str = "SELECT FROM pg_namespace WHERE nspname = 'replab_exam'";
 
 fn alter_extension(action: &str) -> String {
-    OBJECTS.map(|object| format!("ALTER EXTENSION plpgsql {action} {object};")).concat()
+    OBJECTS
+        .map(|object| format!("ALTER EXTENSION plpgsql {action} {object};"))
+        .concat()
 }
 
 /// Removes the audit table and all triggers.

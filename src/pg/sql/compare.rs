@@ -71,7 +71,10 @@ pub const PUBLISH: &str = "CREATE PUBLICATION compared FOR TABLE public.compared
 
 /// A slot for that, which ends with the session. The transaction must not have written anything.
 pub fn create_temp_logical_slot(name: &str) -> String {
-    format!("SELECT pg_create_logical_replication_slot({}, 'pgoutput', true)", literal(name))
+    format!(
+        "SELECT pg_create_logical_replication_slot({}, 'pgoutput', true)",
+        literal(name)
+    )
 }
 
 /// How many bytes a subscriber would get from that slot.

@@ -37,7 +37,10 @@ pub fn publish(table: &str) -> String {
 
 /// Makes a subscription apply changes to newly published tables. The rows that are in them aren't copied.
 pub fn refresh_publication(subscription: &str) -> String {
-    format!("ALTER SUBSCRIPTION {} REFRESH PUBLICATION WITH (copy_data = false)", ident(subscription))
+    format!(
+        "ALTER SUBSCRIPTION {} REFRESH PUBLICATION WITH (copy_data = false)",
+        ident(subscription)
+    )
 }
 
 /// Fails if PostgreSQL couldn't replicate an update or delete in this published table. Planning a DELETE checks the replica identity against the
@@ -70,7 +73,14 @@ pub fn parse_definitions(rows: TextRows) -> Definitions {
     let parse = |row: Vec<Option<String>>| {
         let [id, name, table, text] = row.try_into().ok()?;
         let table = table.and_then(|oid| oid.parse().ok());
-        Some((id?, Definition { name: name?, table, text: text.unwrap_or_default() }))
+        Some((
+            id?,
+            Definition {
+                name: name?,
+                table,
+                text: text.unwrap_or_default(),
+            },
+        ))
     };
     rows.into_iter().filter_map(parse).collect()
 }
@@ -134,7 +144,9 @@ pub struct ColumnChecksum {
 pub fn checksums(table: &Table) -> String {
     let (mut sums, mut hashes) = (String::new(), String::new());
     for (n, column) in table.columns.iter().enumerate() {
-        sums.push_str(&format!(", concat_ws(' ', sum(c{n}), CASE WHEN min(c{n}) = max(c{n}) THEN min(c{n}) END)"));
+        sums.push_str(&format!(
+            ", concat_ws(' ', sum(c{n}), CASE WHEN min(c{n}) = max(c{n}) THEN min(c{n}) END)"
+        ));
         hashes.push_str(&format!(", hashtextextended(ROW({})::text, 0) AS c{n}", column.name));
     }
     let (row, name) = (table.column_names().join(", "), &table.name);
@@ -145,11 +157,25 @@ pub fn checksums(table: &Table) -> String {
 
 /// None if these aren't the rows of [`checksums`].
 pub fn parse_checksums(table: &Table, rows: &TextRows) -> Option<Checksums> {
-    let [count, sum, columns @ ..] = rows.first()?.as_slice() else { return None };
+    let [count, sum, columns @ ..] = rows.first()?.as_slice() else {
+        return None;
+    };
     let column = |text: &Option<String>| {
         let mut words = text.iter().flat_map(|text| text.split(' ')).map(str::to_owned);
-        ColumnChecksum { sum: words.next().unwrap_or_default(), only_value: words.next() }
+        ColumnChecksum {
+            sum: words.next().unwrap_or_default(),
+            only_value: words.next(),
+        }
     };
-    let columns = table.columns.iter().map(|column| column.number).zip(columns.iter().map(column)).collect();
-    Some(Checksums { rows: count.as_ref()?.parse().ok()?, sum: sum.clone(), columns })
+    let columns = table
+        .columns
+        .iter()
+        .map(|column| column.number)
+        .zip(columns.iter().map(column))
+        .collect();
+    Some(Checksums {
+        rows: count.as_ref()?.parse().ok()?,
+        sum: sum.clone(),
+        columns,
+    })
 }

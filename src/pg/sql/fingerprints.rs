@@ -46,8 +46,11 @@ impl Fingerprint {
     pub fn new(table: &Table) -> Self {
         let row = format!("ROW({})::text", table.column_names().join(", "));
         let first = table.key.first();
-        let kind =
-            table.columns.iter().find(|column| Some(&column.name) == first).and_then(|key| key.builtin_type.clone());
+        let kind = table
+            .columns
+            .iter()
+            .find(|column| Some(&column.name) == first)
+            .and_then(|key| key.builtin_type.clone());
         let has_key = kind.is_some();
         // The sessions find only PostgreSQL's own operators, so any other type is sorted by its text.
         let (by, kind) = match (first, kind) {
@@ -55,14 +58,30 @@ impl Fingerprint {
             (Some(column), None) => (format!("({column}::text COLLATE \"C\")"), "text".to_owned()),
             (None, _) => (format!("hashtextextended({row}, 0)"), "bigint".to_owned()),
         };
-        let name = if first.is_some() { format!("ROW({})::text", table.key.join(", ")) } else { row.clone() };
-        Self { table: format!("ONLY {}", table.name), row, name, by, kind, pages: table.pages, has_key }
+        let name = if first.is_some() {
+            format!("ROW({})::text", table.key.join(", "))
+        } else {
+            row.clone()
+        };
+        Self {
+            table: format!("ONLY {}", table.name),
+            row,
+            name,
+            by,
+            kind,
+            pages: table.pages,
+            has_key,
+        }
     }
 
     /// Where each part but the first begins, for [`decode_selected_rows`](super::rows::decode_selected_rows).
     pub fn part_bounds_query(&self) -> String {
         let Self { table, by, pages, .. } = self;
-        let sample = if *pages > FEW_PAGES { " TABLESAMPLE SYSTEM (10)" } else { "" };
+        let sample = if *pages > FEW_PAGES {
+            " TABLESAMPLE SYSTEM (10)"
+        } else {
+            ""
+        };
         format!(
             "SELECT {} FROM (SELECT k, row_number() OVER (ORDER BY k) AS n, count(*) OVER () AS all_of_them \
              FROM (SELECT DISTINCT {by} AS k FROM {table}{sample}) keys) numbered \
@@ -73,13 +92,25 @@ impl Fingerprint {
 
     /// The parts in batches of this size; a single batch if each batch would read the whole table.
     pub fn part_batches(&self, bounds: &[String], parts_per_batch: usize) -> Vec<Range<usize>> {
-        let (all, each) = (bounds.len() + 1, if self.has_key { parts_per_batch.max(1) } else { usize::MAX });
-        (0..all).step_by(each).map(|first| first..all.min(first.saturating_add(each))).collect()
+        let (all, each) = (
+            bounds.len() + 1,
+            if self.has_key {
+                parts_per_batch.max(1)
+            } else {
+                usize::MAX
+            },
+        );
+        (0..all)
+            .step_by(each)
+            .map(|first| first..all.min(first.saturating_add(each)))
+            .collect()
     }
 
     /// Of each of these parts: its number, how many rows it has, and the sum of their hashes. Empty parts are missing.
     pub fn part_checksums_query(&self, bounds: &[String], parts: &Range<usize>) -> String {
-        let Self { table, row, by, kind, .. } = self;
+        let Self {
+            table, row, by, kind, ..
+        } = self;
         let within = self.part_range_condition(bounds, parts);
         let bounds: Vec<String> = bounds.iter().map(|bound| literal(bound)).collect();
         let part = if bounds.is_empty() {
@@ -95,7 +126,10 @@ impl Fingerprint {
         let Self { table, row, name, .. } = self;
         let mut within = self.part_range_condition(bounds, &(part..part + 1));
         if slice.count > 1 {
-            within.push_str(&format!(" AND abs(hashtextextended({name}, 0) % {}) = {}", slice.count, slice.number));
+            within.push_str(&format!(
+                " AND abs(hashtextextended({name}, 0) % {}) = {}",
+                slice.count, slice.number
+            ));
         }
         format!(
             "SELECT hashtextextended({name}, 0), hashtextextended({row}, 0), count(*) FROM {table} WHERE {within} GROUP BY 1, 2"
@@ -118,15 +152,29 @@ impl Fingerprint {
     pub fn key_hash_condition(&self, bounds: &[String], part: usize, key_hashes: &[i64]) -> String {
         let within = self.part_range_condition(bounds, &(part..part + 1));
         let keys: Vec<String> = key_hashes.iter().map(ToString::to_string).collect();
-        format!("{within} AND hashtextextended({}, 0) = ANY ('{{{}}}')", self.name, keys.join(","))
+        format!(
+            "{within} AND hashtextextended({}, 0) = ANY ('{{{}}}')",
+            self.name,
+            keys.join(",")
+        )
     }
 
     fn part_range_condition(&self, bounds: &[String], parts: &Range<usize>) -> String {
         let Self { by, kind, .. } = self;
         let bound = |part: usize, operator| {
-            Some(format!("{by} {operator} {}::{kind}", literal(bounds.get(part.checked_sub(1)?)?)))
+            Some(format!(
+                "{by} {operator} {}::{kind}",
+                literal(bounds.get(part.checked_sub(1)?)?)
+            ))
         };
-        let both: Vec<String> = bound(parts.start, ">=").into_iter().chain(bound(parts.end, "<")).collect();
-        if both.is_empty() { "true".to_owned() } else { both.join(" AND ") }
+        let both: Vec<String> = bound(parts.start, ">=")
+            .into_iter()
+            .chain(bound(parts.end, "<"))
+            .collect();
+        if both.is_empty() {
+            "true".to_owned()
+        } else {
+            both.join(" AND ")
+        }
     }
 }

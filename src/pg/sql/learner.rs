@@ -73,7 +73,9 @@ pub fn is_safe_for_superuser(text: &str) -> bool {
         ["create", "role" | "user", _, ref options @ ..] => {
             let is_password =
                 |word: &str| word.matches('\'').count() == 2 && word.starts_with('\'') && word.ends_with('\'');
-            options.iter().all(|word| ROLE_OPTIONS.contains(word) || is_password(word))
+            options
+                .iter()
+                .all(|word| ROLE_OPTIONS.contains(word) || is_password(word))
         }
         _ => false,
     }

@@ -24,7 +24,12 @@ impl RowSelection {
     /// Reads the rows, for [`decode_selected_rows`].
     pub fn select_sql(&self) -> String {
         let texts: Vec<String> = self.columns.iter().map(|column| encoded(column)).collect();
-        format!("SELECT {} FROM ONLY {} WHERE {}", texts.join(", "), self.table, self.condition)
+        format!(
+            "SELECT {} FROM ONLY {} WHERE {}",
+            texts.join(", "),
+            self.table,
+            self.condition
+        )
     }
 
     pub fn delete_sql(&self) -> String {
@@ -40,7 +45,11 @@ impl RowSelection {
         let value = |value: &Option<String>| value.as_deref().map_or("NULL".to_owned(), literal);
         let row = |row: &Vec<Option<String>>| format!("({})", row.iter().map(value).collect::<Vec<_>>().join(", "));
         let rows: Vec<String> = rows.iter().map(row).collect();
-        format!("INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE VALUES {}", columns.join(", "), rows.join(", "))
+        format!(
+            "INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE VALUES {}",
+            columns.join(", "),
+            rows.join(", ")
+        )
     }
 }
 
@@ -65,8 +74,11 @@ mod tests {
 
     #[test]
     fn values_round_trip() {
-        let rows =
-            RowSelection { table: "t".into(), columns: vec!["id".into(), "\"Ä\"".into()], condition: "id = 1".into() };
+        let rows = RowSelection {
+            table: "t".into(),
+            columns: vec!["id".into(), "\"Ä\"".into()],
+            condition: "id = 1".into(),
+        };
         assert!(
             rows.select_sql().contains("('%s', \"Ä\")") && rows.select_sql().ends_with(" FROM ONLY t WHERE id = 1")
         );
@@ -76,7 +88,10 @@ mod tests {
         );
         assert_eq!(decode_selected_rows(&vec![vec![Some("cut o…".into())]]), None);
         assert_eq!(rows.insert_sql(&Vec::new()), "");
-        let replace = rows.insert_sql(&vec![vec![Some("1".into()), None], vec![Some("2".into()), Some("it's".into())]]);
+        let replace = rows.insert_sql(&vec![
+            vec![Some("1".into()), None],
+            vec![Some("2".into()), Some("it's".into())],
+        ]);
         assert!(
             replace.ends_with("INSERT INTO t (id, \"Ä\") OVERRIDING SYSTEM VALUE VALUES ('1', NULL), ('2', 'it''s')"),
             "{replace}"

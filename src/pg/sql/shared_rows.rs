@@ -87,7 +87,10 @@ pub(in crate::pg) fn counted(ids: &[i32]) -> String {
     )
 }
 pub(in crate::pg) fn lost(ids: &[i32]) -> String {
-    format!("SELECT version FROM replab.lost WHERE item = ANY ({})", id_array_literal(ids))
+    format!(
+        "SELECT version FROM replab.lost WHERE item = ANY ({})",
+        id_array_literal(ids)
+    )
 }
 /// Makes a new primary skip keys that the old one may have issued and that other servers already have.
 pub const SKIP_ISSUED_KEYS: &str = "SELECT setval('replab.keys', nextval('replab.keys') + 1000)";
@@ -95,7 +98,9 @@ pub const SKIP_ISSUED_KEYS: &str = "SELECT setval('replab.keys', nextval('replab
 /// The writers' statement: always a new row in `replab.writes`, and in the same transaction the changes that `mix` wants. A changed row's value
 /// names the write. A client's number shows its group (`CLIENTS_PER_GROUP`), and each group has its own keys.
 pub fn writer_statement(mix: Option<WriteMix>) -> String {
-    let Some(WriteMix { updates, deletes, rows }) = mix else { return super::INSERT.to_owned() };
+    let Some(WriteMix { updates, deletes, rows }) = mix else {
+        return super::INSERT.to_owned();
+    };
     let changes = updates + deletes;
     format!(
         "\
@@ -128,7 +133,19 @@ FROM replab.items i, later ORDER BY id";
 
 /// None if this isn't a row of [`ALL`].
 pub fn parse_shared_row(row: Vec<Option<String>>) -> Option<SharedRow> {
-    let [id, value, writer, version, made_from, code, gone, at, changed, home, added] = row.try_into().ok()?;
+    let [
+        id,
+        value,
+        writer,
+        version,
+        made_from,
+        code,
+        gone,
+        at,
+        changed,
+        home,
+        added,
+    ] = row.try_into().ok()?;
     Some(SharedRow {
         id: id?.parse().ok()?,
         value: value?,
@@ -152,7 +169,11 @@ pub(in crate::pg) fn write_marker(sender: &str) -> String {
     )
 }
 pub(in crate::pg) fn has_marker(sender: &str, mark: &str) -> String {
-    format!("SELECT 1 FROM replab.passed WHERE sender = {} AND mark = {}", literal(sender), literal(mark))
+    format!(
+        "SELECT 1 FROM replab.passed WHERE sender = {} AND mark = {}",
+        literal(sender),
+        literal(mark)
+    )
 }
 
 pub fn insert(id: i32, writer: &NodeName, code: Option<&str>) -> String {

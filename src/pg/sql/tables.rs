@@ -85,7 +85,10 @@ pub fn parse_tables(rows: &TextRows) -> Result<Tables, serde_json::Error> {
 pub fn tables_holding_rows_of<'a>(all: &'a Tables, table: &'a Table) -> BTreeSet<&'a str> {
     let children = all.values().filter(|child| child.parents.contains(&table.oid));
     let own = table.holds_rows.then_some(table.name.as_str());
-    children.flat_map(|child| tables_holding_rows_of(all, child)).chain(own).collect()
+    children
+        .flat_map(|child| tables_holding_rows_of(all, child))
+        .chain(own)
+        .collect()
 }
 
 /// Each [`Table`] of this database as JSON, except the heartbeat and the markers, which the lab itself writes all the time. It reads only catalogs

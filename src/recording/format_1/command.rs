@@ -74,8 +74,16 @@ impl fmt::Display for Command {
         match self {
             Self::Sync(rule) => write!(f, "sync {rule}"),
             Self::Commit(level) => write!(f, "commit {level}"),
-            Self::Set { name, value, node: Some(node) } => write!(f, "set {name} '{value}' on {node}"),
-            Self::Set { name, value, node: None } => write!(f, "set {name} '{value}'"),
+            Self::Set {
+                name,
+                value,
+                node: Some(node),
+            } => write!(f, "set {name} '{value}' on {node}"),
+            Self::Set {
+                name,
+                value,
+                node: None,
+            } => write!(f, "set {name} '{value}'"),
             Self::Clients(n) => write!(f, "clients {n}"),
             Self::Rate(Rate::Max) => f.write_str("rate max"),
             Self::Rate(Rate::PerSecond(n)) => write!(f, "rate {n}"),
@@ -101,8 +109,14 @@ impl fmt::Display for Command {
             Self::AutoFailover(Some(auto)) => write!(f, "auto-failover on {auto}"),
             Self::Fence(node) => write!(f, "fence {node}"),
             Self::Rejoin { node, method: None } => write!(f, "rejoin {node}"),
-            Self::Rejoin { node, method: Some(RejoinMethod::Rewind) } => write!(f, "rejoin {node} rewind"),
-            Self::Rejoin { node, method: Some(RejoinMethod::Rebuild) } => write!(f, "rejoin {node} rebuild"),
+            Self::Rejoin {
+                node,
+                method: Some(RejoinMethod::Rewind),
+            } => write!(f, "rejoin {node} rewind"),
+            Self::Rejoin {
+                node,
+                method: Some(RejoinMethod::Rebuild),
+            } => write!(f, "rejoin {node} rebuild"),
             Self::Add { name, from: None } => write!(f, "add {name}"),
             Self::Add { name, from: Some(from) } => write!(f, "add {name} from {from}"),
             Self::AddFresh(name) => write!(f, "add {name} fresh"),
@@ -114,7 +128,12 @@ impl fmt::Display for Command {
                 write!(f, "{} {which}", fault_kind.command_verb())
             }
             Self::Link(fault_kind, which) => {
-                write!(f, "{} {which} {}", fault_kind.command_verb(), fault_kind.format_amount())
+                write!(
+                    f,
+                    "{} {which} {}",
+                    fault_kind.command_verb(),
+                    fault_kind.format_amount()
+                )
             }
             Self::Heal(None) => f.write_str("heal"),
             Self::Heal(Some(which)) => write!(f, "heal {which}"),
@@ -122,8 +141,16 @@ impl fmt::Display for Command {
             Self::Heartbeat(false) => f.write_str("heartbeat off"),
             Self::Verify => f.write_str("verify"),
             Self::Reset => f.write_str("reset"),
-            Self::Sql { node, session: None, text } => write!(f, "sql {node} {text}"),
-            Self::Sql { node, session: Some(session), text } => write!(f, "sql {node}:{session} {text}"),
+            Self::Sql {
+                node,
+                session: None,
+                text,
+            } => write!(f, "sql {node} {text}"),
+            Self::Sql {
+                node,
+                session: Some(session),
+                text,
+            } => write!(f, "sql {node}:{session} {text}"),
         }
     }
 }

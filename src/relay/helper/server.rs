@@ -34,7 +34,10 @@ pub fn main() -> io::Result<()> {
 /// Standard input and output are pipes: engines give them to a container that is attached.
 fn stdio() -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
     let input = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
-    Ok(join(input, pipe::Sender::from_owned_fd(io::stdout().as_fd().try_clone_to_owned()?)?))
+    Ok(join(
+        input,
+        pipe::Sender::from_owned_fd(io::stdout().as_fd().try_clone_to_owned()?)?,
+    ))
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
@@ -78,17 +81,24 @@ impl HostedRelay {
         let (dial, upstream) = watch::channel(None);
         let relay = Relay::listen_at(ListenAddress::of_container(port), upstream)?;
         let (applied, reported, reported_trace) = Default::default();
-        Ok(Self { relay, dial, applied, reported, reported_trace })
+        Ok(Self {
+            relay,
+            dial,
+            applied,
+            reported,
+            reported_trace,
+        })
     }
 
     fn apply(&mut self, desired: DesiredRelayState) {
         self.relay.set_faults(desired.faults);
         self.relay.set_trace(desired.trace);
         if desired.upstream != self.applied.upstream {
-            self.dial.send_replace(desired.upstream.as_ref().map(|upstream| match upstream {
-                RelayUpstream::At(address) => DialTarget::Tcp(*address),
-                RelayUpstream::Down => DialTarget::Down,
-            }));
+            self.dial
+                .send_replace(desired.upstream.as_ref().map(|upstream| match upstream {
+                    RelayUpstream::At(address) => DialTarget::Tcp(*address),
+                    RelayUpstream::Down => DialTarget::Down,
+                }));
         }
         if desired.hung_up > self.applied.hung_up {
             self.relay.close_all_connections();
@@ -145,7 +155,11 @@ async fn send_changed_counters(
         }
     }
     reports.extend(sync_number.map(HelperReport::Counted));
-    if reports.is_empty() { Ok(()) } else { send_json_lines(to, &reports).await }
+    if reports.is_empty() {
+        Ok(())
+    } else {
+        send_json_lines(to, &reports).await
+    }
 }
 
 /// Connects to the address that comes first, confirms that by one byte, and then copies both ways.

@@ -47,7 +47,10 @@ pub(super) fn path_in_container(node_path: &NodePath) -> String {
 /// The path in the container. Fails if the name escapes its directory.
 fn checked_path(node_path: &NodePath) -> Result<String> {
     if !node_path.stays_inside_its_dir() || node_path.name().contains('\0') {
-        return Err(runtime_error("write a file", format!("`{}` leaves the node's directory", node_path.name())));
+        return Err(runtime_error(
+            "write a file",
+            format!("`{}` leaves the node's directory", node_path.name()),
+        ));
     }
     Ok(path_in_container(node_path))
 }
@@ -61,8 +64,14 @@ pub(super) struct TarArchive {
 
 impl TarArchive {
     pub(super) fn new(account: Account) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        Self { tar: tar::Builder::new(Vec::new()), account, now }
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since| since.as_secs());
+        Self {
+            tar: tar::Builder::new(Vec::new()),
+            account,
+            now,
+        }
     }
 
     pub(super) fn add_dir(self, path: &str) -> Result<Self> {
@@ -91,8 +100,17 @@ impl TarArchive {
 
     /// The directories of a node without data, and the script of its first process.
     pub(super) fn add_dirs_and_entrypoint(self) -> Result<Self> {
-        let dirs = self.add_dir("/replab")?.add_dir(DATA)?.add_dir(PRIVATE)?.add_dir(STORE)?;
-        dirs.add_entry("/replab/node.sh", 0o500, tar::EntryType::Regular, include_str!("node.sh"))
+        let dirs = self
+            .add_dir("/replab")?
+            .add_dir(DATA)?
+            .add_dir(PRIVATE)?
+            .add_dir(STORE)?;
+        dirs.add_entry(
+            "/replab/node.sh",
+            0o500,
+            tar::EntryType::Regular,
+            include_str!("node.sh"),
+        )
     }
 
     pub(super) fn add_keep_container_flag(self, kept: bool) -> Result<Self> {
@@ -122,7 +140,10 @@ impl TarArchive {
         let Container { docker, id, what } = container;
         let bytes = Bytes::from(self.tar.into_inner().failed(what)?);
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
-        docker.upload_to_container(id, Some(options), bollard::body_full(bytes)).await.failed(what)
+        docker
+            .upload_to_container(id, Some(options), bollard::body_full(bytes))
+            .await
+            .failed(what)
     }
 }
 
@@ -153,12 +174,18 @@ pub(super) async fn read_container_file(container: &Container, path: &str) -> Re
             return container.inspect().await.map(|_| None);
         };
         if packed.len() > MAX_READ_BYTES {
-            return Err(runtime_error(what, format!("{path} has more than {MAX_READ_BYTES} bytes")));
+            return Err(runtime_error(
+                what,
+                format!("{path} has more than {MAX_READ_BYTES} bytes"),
+            ));
         }
         match unpack_single_file(&packed) {
             Ok(text) => return Ok(Some(text)),
             Err(why) if left == 0 => {
-                return Err(runtime_error(what, format!("the engine's answer can't be understood: {why}")));
+                return Err(runtime_error(
+                    what,
+                    format!("the engine's answer can't be understood: {why}"),
+                ));
             }
             Err(why) => tracing::debug!(what, path, %why, "the engine's answer can't be understood"),
         }
@@ -202,13 +229,21 @@ mod tests {
     use super::*;
 
     fn file(node_path: NodePath) -> NodeFile {
-        NodeFile { path: node_path, text: "x".into() }
+        NodeFile {
+            path: node_path,
+            text: "x".into(),
+        }
     }
 
     #[test]
     fn files_are_private_to_server_account() {
-        let files = [file(NodePath::Data("conf.d/a.conf".into())), file(NodePath::Private("passfile".into()))];
-        let pack = TarArchive::new(Account { uid: 70, gid: 71 }).add_node_files(&files).expect("good names");
+        let files = [
+            file(NodePath::Data("conf.d/a.conf".into())),
+            file(NodePath::Private("passfile".into())),
+        ];
+        let pack = TarArchive::new(Account { uid: 70, gid: 71 })
+            .add_node_files(&files)
+            .expect("good names");
         let bytes = pack.tar.into_inner().expect("in memory");
         let mut archive = tar::Archive::new(bytes.as_slice());
         let listed = archive.entries().expect("entries").map(|entry| {
@@ -216,18 +251,27 @@ mod tests {
             let header = entry.header();
             let ids = (header.uid().expect("uid"), header.gid().expect("gid"));
             assert_eq!(ids, (70, 71));
-            (entry.path().expect("a path").display().to_string(), header.mode().expect("a mode"))
+            (
+                entry.path().expect("a path").display().to_string(),
+                header.mode().expect("a mode"),
+            )
         });
         let listed: Vec<_> = listed.collect();
-        let want =
-            [("replab/data/conf.d", 0o700), ("replab/data/conf.d/a.conf", 0o600), ("replab/private/passfile", 0o600)];
+        let want = [
+            ("replab/data/conf.d", 0o700),
+            ("replab/data/conf.d/a.conf", 0o600),
+            ("replab/private/passfile", 0o600),
+        ];
         assert_eq!(listed, want.map(|(path, mode)| (path.to_owned(), mode)));
     }
 
     #[test]
     fn script_writes_marker_last() {
         let text = "it's $HOME\nand `more`\n".to_owned();
-        let file = NodeFile { path: NodePath::Data("conf.d/a.conf".into()), text };
+        let file = NodeFile {
+            path: NodePath::Data("conf.d/a.conf".into()),
+            text,
+        };
         let generated = file_writing_script(&[file]).expect("a script");
         assert!(
             generated
@@ -237,13 +281,17 @@ mod tests {
     }
 
     fn packed(text: &str) -> Vec<u8> {
-        let pack = TarArchive::new(Account { uid: 1, gid: 1 }).add_file("/replab/x", text).expect("a file");
+        let pack = TarArchive::new(Account { uid: 1, gid: 1 })
+            .add_file("/replab/x", text)
+            .expect("a file");
         pack.tar.into_inner().expect("in memory")
     }
 
     async fn read_of(answers: Vec<(u16, Vec<u8>)>, container: u16) -> Result<Option<String>> {
-        let mut all: Vec<_> =
-            answers.into_iter().map(|(status, body)| ("GET", "/containers/c1/archive", status, body)).collect();
+        let mut all: Vec<_> = answers
+            .into_iter()
+            .map(|(status, body)| ("GET", "/containers/c1/archive", status, body))
+            .collect();
         all.push(("GET", "/containers/c1/json", container, br#"{"Id":"c1"}"#.to_vec()));
         read_container_file(&ScriptedEngine::new(all).container(), "/replab/x").await
     }
@@ -251,13 +299,22 @@ mod tests {
     #[tokio::test]
     async fn only_not_found_means_that_a_file_is_missing() {
         let missing = || (404, br#"{"message":"whatever"}"#.to_vec());
-        assert_eq!(read_of(vec![(200, packed("a"))], 200).await.unwrap().as_deref(), Some("a"));
+        assert_eq!(
+            read_of(vec![(200, packed("a"))], 200).await.unwrap().as_deref(),
+            Some("a")
+        );
         assert_eq!(read_of(vec![missing()], 200).await.unwrap(), None);
         assert!(read_of(vec![missing()], 404).await.is_err(), "the container is missing");
         assert!(read_of(vec![(500, b"{}".to_vec())], 200).await.is_err());
         // Nothing at all, no file, half a file: the first may succeed on retry, otherwise it is an error.
         let empty = (200, Vec::new());
-        assert_eq!(read_of(vec![empty.clone(), (200, packed("b"))], 200).await.unwrap().as_deref(), Some("b"));
+        assert_eq!(
+            read_of(vec![empty.clone(), (200, packed("b"))], 200)
+                .await
+                .unwrap()
+                .as_deref(),
+            Some("b")
+        );
         let why = read_of(vec![empty], 200).await.unwrap_err();
         assert!(why.why.contains("there is no file in it"), "{why}");
         let short = packed(&"x".repeat(2000))[..1024].to_vec();

@@ -44,7 +44,9 @@ struct Channel {
 
 impl fmt::Debug for Attendant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Attendant").field("state", &self.state()).finish_non_exhaustive()
+        f.debug_struct("Attendant")
+            .field("state", &self.state())
+            .finish_non_exhaustive()
     }
 }
 
@@ -69,9 +71,15 @@ impl Attendant {
         {
             let mut channel = self.channel.lock().await;
             started.await?;
-            let command = ["/bin/sh", "-c", "exec /bin/sh -s 2>/dev/null"].map(str::to_owned).to_vec();
+            let command = ["/bin/sh", "-c", "exec /bin/sh -s 2>/dev/null"]
+                .map(str::to_owned)
+                .to_vec();
             let exec = Exec::start(container, command, Vec::new(), false).await?;
-            *channel = Some(Channel { exec, unread: String::new(), number: 0 });
+            *channel = Some(Channel {
+                exec,
+                unread: String::new(),
+                number: 0,
+            });
         }
         self.ask(include_str!("attendant.sh"), &container.what).await?;
         let attendant = Arc::downgrade(self);
@@ -118,7 +126,8 @@ impl Attendant {
     pub(super) async fn stop_server(&self, limit: Duration, operation: &str) -> Result<()> {
         self.refuse_if_frozen(operation)?;
         self.ask("", operation).await?;
-        self.repeat_until_down(r#"[ -z "$pid" ] || kill -s INT "$pid""#, limit, operation).await
+        self.repeat_until_down(r#"[ -z "$pid" ] || kill -s INT "$pid""#, limit, operation)
+            .await
     }
 
     pub(super) async fn kill_server(&self, operation: &str) -> Result<()> {
@@ -127,11 +136,24 @@ impl Attendant {
 
     /// Freezes or thaws the server's processes, but not the shells.
     pub(super) async fn set_frozen(&self, frozen: bool, operation: &str) -> Result<()> {
-        self.ask(if frozen { "signal_servers STOP" } else { "signal_servers CONT" }, operation).await?;
+        self.ask(
+            if frozen {
+                "signal_servers STOP"
+            } else {
+                "signal_servers CONT"
+            },
+            operation,
+        )
+        .await?;
         if !self.is_server_up() {
-            return Err(error_with_hint(operation, "it isn't running", format!("start {}", self.node)));
+            return Err(error_with_hint(
+                operation,
+                "it isn't running",
+                format!("start {}", self.node),
+            ));
         }
-        self.set_state(if frozen { NodeState::Frozen } else { NodeState::Running }).await;
+        self.set_state(if frozen { NodeState::Frozen } else { NodeState::Running })
+            .await;
         Ok(())
     }
 
@@ -143,7 +165,9 @@ impl Attendant {
     pub(super) async fn ask_within(&self, script: &str, limit: Duration, operation: &str) -> Result<String> {
         let asked = async {
             let mut channel = self.channel.lock().await;
-            let channel = channel.as_mut().ok_or_else(|| runtime_error(operation, "its container isn't up yet"))?;
+            let channel = channel
+                .as_mut()
+                .ok_or_else(|| runtime_error(operation, "its container isn't up yet"))?;
             let Some((printed, state)) = channel.exchange(script).await else {
                 self.is_gone.store(true, Ordering::Relaxed);
                 return Err(runtime_error(operation, "its container went down meanwhile"));
@@ -155,7 +179,9 @@ impl Attendant {
             }
             Ok(printed)
         };
-        timeout(limit, asked).await.map_err(|_| timeout_error(operation, limit))?
+        timeout(limit, asked)
+            .await
+            .map_err(|_| timeout_error(operation, limit))?
     }
 
     async fn repeat_until_down(&self, script: &str, limit: Duration, operation: &str) -> Result<()> {
@@ -196,7 +222,11 @@ impl Channel {
     async fn exchange(&mut self, script: &str) -> Option<(String, String)> {
         self.number += 1;
         let (tag, mut printed) = (format!("{} ", self.number), String::new());
-        self.exec.input.write_all(format!("{script}\ncheck {tag}\n").as_bytes()).await.ok()?;
+        self.exec
+            .input
+            .write_all(format!("{script}\ncheck {tag}\n").as_bytes())
+            .await
+            .ok()?;
         self.exec.input.flush().await.ok()?;
         loop {
             while let Some(end) = self.unread.find('\n') {

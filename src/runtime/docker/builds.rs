@@ -21,11 +21,21 @@ const DEFAULT_TMPDIR: &str = "/var/tmp";
 /// The directories of this user's builds that no longer run.
 pub fn abandoned_builds() -> Vec<Leftover> {
     let mut named = vec![PathBuf::from(DEFAULT_TMPDIR)];
-    named.extend(std::env::var_os("TMPDIR").map(PathBuf::from).filter(|parent| parent.is_absolute()));
-    let mut parents: Vec<PathBuf> = named.iter().filter_map(|parent| fs::canonicalize(parent).ok()).collect();
+    named.extend(
+        std::env::var_os("TMPDIR")
+            .map(PathBuf::from)
+            .filter(|parent| parent.is_absolute()),
+    );
+    let mut parents: Vec<PathBuf> = named
+        .iter()
+        .filter_map(|parent| fs::canonicalize(parent).ok())
+        .collect();
     parents.sort();
     parents.dedup();
-    let dirs = parents.iter().flat_map(|parent| dir_entry_paths(parent)).filter(|dir| is_own_build_dir(dir));
+    let dirs = parents
+        .iter()
+        .flat_map(|parent| dir_entry_paths(parent))
+        .filter(|dir| is_own_build_dir(dir));
     let finished = dirs.filter(|dir| matches!(try_lock_build(Path::new(LOCKS), dir), Ok(BuildLock::Free(_))));
     finished.map(|dir| Leftover::abandoned_dir(BUILD, &dir)).collect()
 }
@@ -37,7 +47,10 @@ pub fn remove_build(leftover: &Leftover) -> Result<()> {
         return Ok(());
     }
     if !is_own_build_dir(dir) {
-        return Err(runtime_error(what, "it isn't an image build's directory, or not this user's"));
+        return Err(runtime_error(
+            what,
+            "it isn't an image build's directory, or not this user's",
+        ));
     }
     let BuildLock::Free(lock) = try_lock_build(Path::new(LOCKS), dir).failed(&what)? else {
         return Err(runtime_error(what, "a build of this image is in progress"));
@@ -82,14 +95,21 @@ fn unmount_below(dir: &Path) -> io::Result<()> {
         Command::new("umount").arg("-l").arg(mounted).status()?;
     }
     let left = mount_points_under(dir);
-    if left.is_empty() { Ok(()) } else { Err(io::Error::other(format!("{} is still mounted", left.join(", ")))) }
+    if left.is_empty() {
+        Ok(())
+    } else {
+        Err(io::Error::other(format!("{} is still mounted", left.join(", "))))
+    }
 }
 
 /// The innermost mount comes first.
 fn mount_points_under(dir: &Path) -> Vec<String> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let points = mounts.lines().rev().filter_map(|line| line.split(' ').nth(1));
-    points.filter(|point| Path::new(point).starts_with(dir)).map(str::to_owned).collect()
+    points
+        .filter(|point| Path::new(point).starts_with(dir))
+        .map(str::to_owned)
+        .collect()
 }
 
 #[cfg(test)]
@@ -99,10 +119,17 @@ mod tests {
     #[test]
     fn only_recipe_directory_names_match() {
         let image = |name: &str| image_name_of_build_dir(&Path::new("/var/tmp").join(name)).map(str::to_owned);
-        assert_eq!(image("replab-image.replab_postgres_18.a1B2c3D4").as_deref(), Some("replab_postgres_18"));
-        for name in
-            ["replab-image.x", "replab-image..a1B2c3D4", "replab-image.x.short", "replab-image.a b.a1B2c3D4", "x"]
-        {
+        assert_eq!(
+            image("replab-image.replab_postgres_18.a1B2c3D4").as_deref(),
+            Some("replab_postgres_18")
+        );
+        for name in [
+            "replab-image.x",
+            "replab-image..a1B2c3D4",
+            "replab-image.x.short",
+            "replab-image.a b.a1B2c3D4",
+            "x",
+        ] {
             assert_eq!(image(name), None, "{name}");
         }
     }
@@ -111,10 +138,19 @@ mod tests {
     fn running_build_holds_its_lock() {
         let locks = tempfile::tempdir().expect("a directory");
         let dir = Path::new("/var/tmp/replab-image.x_1.a1B2c3D4");
-        assert!(matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Free(None))), "there never was a build");
+        assert!(
+            matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Free(None))),
+            "there never was a build"
+        );
         let file = File::create(locks.path().join("x_1.lock")).expect("a lock");
-        assert!(matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Free(Some(_)))), "the lock is free");
+        assert!(
+            matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Free(Some(_)))),
+            "the lock is free"
+        );
         file.lock().expect("locked");
-        assert!(matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Held)), "a build has it");
+        assert!(
+            matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Held)),
+            "a build has it"
+        );
     }
 }

@@ -17,7 +17,11 @@ pub(super) const PORT: u16 = 5432;
 /// The same, as engines name it.
 pub(super) const TCP_PORT: &str = "5432/tcp";
 /// Limits of every container with PostgreSQL.
-pub(super) const SERVER_LIMITS: ContainerLimits = ContainerLimits { memory_mb: 512, processes: 512, shared_mb: 128 };
+pub(super) const SERVER_LIMITS: ContainerLimits = ContainerLimits {
+    memory_mb: 512,
+    processes: 512,
+    shared_mb: 128,
+};
 const MEGABYTE: i64 = 1024 * 1024;
 
 #[derive(Clone, Copy, Debug)]
@@ -37,8 +41,14 @@ pub(super) fn restricted_host_config(limits: ContainerLimits) -> HostConfig {
         memory: Some(i64::from(limits.memory_mb) * MEGABYTE),
         pids_limit: Some(i64::from(limits.processes)),
         shm_size: Some(i64::from(limits.shared_mb) * MEGABYTE),
-        log_config: Some(HostConfigLogConfig { typ: Some("json-file".to_owned()), config: Some(log.into()) }),
-        restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None }),
+        log_config: Some(HostConfigLogConfig {
+            typ: Some("json-file".to_owned()),
+            config: Some(log.into()),
+        }),
+        restart_policy: Some(RestartPolicy {
+            name: Some(RestartPolicyNameEnum::NO),
+            maximum_retry_count: None,
+        }),
         auto_remove: Some(false),
         ..HostConfig::default()
     }
@@ -58,7 +68,10 @@ fn postgres_container_body(
         user: Some(USER.to_owned()),
         entrypoint: Some(entrypoint.iter().map(|word| (*word).to_owned()).collect()),
         cmd: Some(Vec::new()),
-        host_config: Some(HostConfig { tmpfs: Some(tmpfs), ..host }),
+        host_config: Some(HostConfig {
+            tmpfs: Some(tmpfs),
+            ..host
+        }),
         ..ContainerCreateBody::default()
     }
 }
@@ -70,7 +83,10 @@ pub(super) fn offline_container_body(
     entrypoint: &[&str],
     creator: &Owner,
 ) -> ContainerCreateBody {
-    let host = HostConfig { network_mode: Some("none".to_owned()), ..restricted_host_config(SERVER_LIMITS) };
+    let host = HostConfig {
+        network_mode: Some("none".to_owned()),
+        ..restricted_host_config(SERVER_LIMITS)
+    };
     ContainerCreateBody {
         labels: Some(labels::creator_labels(creator)),
         ..postgres_container_body(image, volumes, entrypoint, host)
@@ -85,12 +101,22 @@ pub(super) fn networked_container_body(
     network: String,
     host_port: Option<String>,
 ) -> ContainerCreateBody {
-    let binding = |port| PortBinding { host_ip: Some(Ipv4Addr::LOCALHOST.to_string()), host_port: Some(port) };
+    let binding = |port| PortBinding {
+        host_ip: Some(Ipv4Addr::LOCALHOST.to_string()),
+        host_port: Some(port),
+    };
     let port_bindings = host_port.map(|port| HashMap::from([(TCP_PORT.to_owned(), Some(vec![binding(port)]))]));
-    let host = HostConfig { network_mode: Some(network), port_bindings, ..restricted_host_config(SERVER_LIMITS) };
+    let host = HostConfig {
+        network_mode: Some(network),
+        port_bindings,
+        ..restricted_host_config(SERVER_LIMITS)
+    };
     ContainerCreateBody {
         exposed_ports: Some(vec![TCP_PORT.to_owned()]),
-        healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() }),
+        healthcheck: Some(HealthConfig {
+            test: Some(vec!["NONE".to_owned()]),
+            ..HealthConfig::default()
+        }),
         ..postgres_container_body(image, volumes, entrypoint, host)
     }
 }

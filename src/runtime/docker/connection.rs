@@ -43,7 +43,11 @@ impl Engine {
 
     /// Like `connect`, but None if there is no Docker.
     pub async fn connect_if_any() -> Result<Option<Self>> {
-        if Self::is_absent() { Ok(None) } else { Self::connect().await.map(Some) }
+        if Self::is_absent() {
+            Ok(None)
+        } else {
+            Self::connect().await.map(Some)
+        }
     }
 
     /// Connects to the engine behind this socket.
@@ -71,10 +75,18 @@ impl Engine {
             .map_err(|err| connect_error(&host, &err))?;
         let api = docker.client_version();
         if (api.major_version, api.minor_version) < MIN_API_VERSION {
-            let why = format!("its API is {api}, and {}.{} is needed", MIN_API_VERSION.0, MIN_API_VERSION.1);
+            let why = format!(
+                "its API is {api}, and {}.{} is needed",
+                MIN_API_VERSION.0, MIN_API_VERSION.1
+            );
             return Err(error_with_hint(OPERATION, why, "install Docker 20.10 or newer"));
         }
-        Ok(Self { docker, host, socket, _forward: forward })
+        Ok(Self {
+            docker,
+            host,
+            socket,
+            _forward: forward,
+        })
     }
 
     /// A new connection that shares nothing with the existing ones, for the calling thread.
@@ -106,7 +118,9 @@ impl Engine {
 
     /// Whether it listens at the usual socket and its networks are on this host: then the ports of its containers are too.
     pub(super) async fn is_local(&self) -> bool {
-        let usual = [DEFAULT_SOCKET, "/run/docker.sock"].iter().any(|usual| self.socket == Path::new(usual));
+        let usual = [DEFAULT_SOCKET, "/run/docker.sock"]
+            .iter()
+            .any(|usual| self.socket == Path::new(usual));
         usual && network::is_default_network_local(&self.docker).await
     }
 
@@ -154,11 +168,17 @@ fn with_certificates(address: &str, dir: &Path, limit: u64, version: &ClientVers
     let [key, certificate, authority] = ["key.pem", "cert.pem", "ca.pem"].map(|name| dir.join(name));
     // An engine may not ask for a client certificate: then there is neither a key nor a certificate.
     let has_own = key.exists() || certificate.exists();
-    let needed = [&authority, &key, &certificate].into_iter().take(if has_own { 3 } else { 1 });
+    let needed = [&authority, &key, &certificate]
+        .into_iter()
+        .take(if has_own { 3 } else { 1 });
     if let Some(missing) = needed.into_iter().find(|file| !file.exists()) {
         let hint =
             "set DOCKER_CERT_PATH=DIR to the directory with ca.pem, and cert.pem and key.pem if the engine needs them";
-        return Err(error_with_hint(OPERATION, format!("there is no certificate {}", missing.display()), hint));
+        return Err(error_with_hint(
+            OPERATION,
+            format!("there is no certificate {}", missing.display()),
+            hint,
+        ));
     }
     Docker::connect_with_ssl(address, &key, &certificate, &authority, limit, version).failed(OPERATION)
 }
@@ -166,7 +186,11 @@ fn with_certificates(address: &str, dir: &Path, limit: u64, version: &ClientVers
 #[cfg(not(feature = "tls"))]
 fn with_certificates(address: &str, _dir: &Path, _limit: u64, _version: &ClientVersion) -> Result<Docker> {
     let why = format!("tcp://{address} needs certificates, but this replab was built without TLS");
-    Err(error_with_hint(OPERATION, why, "install it again with its default features; or use ssh://USER@HOST"))
+    Err(error_with_hint(
+        OPERATION,
+        why,
+        "install it again with its default features; or use ssh://USER@HOST",
+    ))
 }
 
 fn connect_error(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeError {
@@ -174,8 +198,11 @@ fn connect_error(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeErro
     match host {
         EngineHost::Socket(_) => engine_error,
         EngineHost::Ssh(login) => {
-            let why =
-                format!("ssh reached {}, but the engine's socket {} did not answer", login.to, login.socket.display());
+            let why = format!(
+                "ssh reached {}, but the engine's socket {} did not answer",
+                login.to,
+                login.socket.display()
+            );
             let hint = "log in there and try `docker ps`; if that works, its ssh server must allow AllowStreamLocalForwarding. \
                         To use another socket: ssh://USER@HOST/run/user/1000/docker.sock";
             error_with_hint(OPERATION, why, hint)
@@ -198,16 +225,30 @@ fn image_storage_dir(info: &SystemInfo) -> Option<PathBuf> {
     if !driver.any(|word| word.starts_with("io.containerd.snapshotter")) {
         return Some(root);
     }
-    let socket = info.containerd.as_ref().and_then(|containerd| containerd.address.as_deref()).unwrap_or_default();
-    Some(if socket.contains("/docker/") { root.join("containerd/daemon") } else { "/var/lib/containerd".into() })
+    let socket = info
+        .containerd
+        .as_ref()
+        .and_then(|containerd| containerd.address.as_deref())
+        .unwrap_or_default();
+    Some(if socket.contains("/docker/") {
+        root.join("containerd/daemon")
+    } else {
+        "/var/lib/containerd".into()
+    })
 }
 
 fn cpu_limit_problem_and_hint(info: &SystemInfo, podman: Option<&str>) -> Option<(&'static str, &'static str)> {
-    let mut numbers = podman.unwrap_or_default().split('.').map_while(|part| part.parse::<u32>().ok());
+    let mut numbers = podman
+        .unwrap_or_default()
+        .split('.')
+        .map_while(|part| part.parse::<u32>().ok());
     if let (Some(major), Some(minor)) = (numbers.next(), numbers.next())
         && (major, minor) < (5, 1)
     {
-        return Some(("Podman can do that from version 5.1 on", "use Podman 5.1 or newer, or Docker"));
+        return Some((
+            "Podman can do that from version 5.1 on",
+            "use Podman 5.1 or newer, or Docker",
+        ));
     }
     let hint = "an engine without root needs the cpu controller: see \"Limiting resources\" in Docker's manual of the rootless mode";
     (info.cpu_cfs_quota == Some(false)).then_some(("it has no cpu controller", hint))
@@ -216,11 +257,17 @@ fn cpu_limit_problem_and_hint(info: &SystemInfo, podman: Option<&str>) -> Option
 /// None if the engine isn't Podman.
 pub(super) async fn podman_version(docker: &Docker) -> Option<String> {
     let parts = docker.version().await.ok()?.components?;
-    parts.into_iter().find(|part| part.name.contains("Podman")).map(|part| part.version)
+    parts
+        .into_iter()
+        .find(|part| part.name.contains("Podman"))
+        .map(|part| part.version)
 }
 
 fn is_rootless(info: &SystemInfo) -> bool {
-    info.security_options.iter().flatten().any(|option| option.contains("rootless"))
+    info.security_options
+        .iter()
+        .flatten()
+        .any(|option| option.contains("rootless"))
 }
 
 /// Whether a refusal to freeze is final: for a rootless engine with cgroup v1, and for one without cgroups.
@@ -245,7 +292,10 @@ mod tests {
         };
         let containerd = "io.containerd.snapshotter.v1";
         assert_eq!(store_for("xfs", "/run/containerd/containerd.sock"), Path::new("/d"));
-        assert_eq!(store_for(containerd, "/run/containerd/containerd.sock"), Path::new("/var/lib/containerd"));
+        assert_eq!(
+            store_for(containerd, "/run/containerd/containerd.sock"),
+            Path::new("/var/lib/containerd")
+        );
         assert_eq!(
             store_for(containerd, "/var/run/docker/containerd/containerd.sock"),
             Path::new("/d/containerd/daemon")
@@ -254,7 +304,10 @@ mod tests {
 
     #[test]
     fn cpu_limit_support_is_detected() {
-        let info_with = |cpu_cfs_quota| SystemInfo { cpu_cfs_quota, ..SystemInfo::default() };
+        let info_with = |cpu_cfs_quota| SystemInfo {
+            cpu_cfs_quota,
+            ..SystemInfo::default()
+        };
         for (quota, podman, can) in [
             (Some(true), None, true),
             (None, None, true),
@@ -263,13 +316,19 @@ mod tests {
             (Some(true), Some("5.0.3"), false),
             (Some(true), Some("5.4.2"), true),
         ] {
-            assert_eq!(cpu_limit_problem_and_hint(&info_with(quota), podman).is_none(), can, "{quota:?} {podman:?}");
+            assert_eq!(
+                cpu_limit_problem_and_hint(&info_with(quota), podman).is_none(),
+                can,
+                "{quota:?} {podman:?}"
+            );
         }
     }
 
     #[tokio::test]
     async fn missing_socket_hints_at_starting_engine() {
-        let err = Engine::connect_to_socket(Path::new("/nowhere/docker.sock")).await.expect_err("no engine");
+        let err = Engine::connect_to_socket(Path::new("/nowhere/docker.sock"))
+            .await
+            .expect_err("no engine");
         assert_eq!(err.hint.as_deref(), Some(START_HINT));
     }
 }

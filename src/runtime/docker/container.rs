@@ -45,12 +45,19 @@ pub(super) struct Container {
 
 impl Container {
     pub(super) fn new(docker: &Docker, id: &str, what: &str) -> Self {
-        Self { docker: docker.clone(), id: id.to_owned(), what: what.to_owned() }
+        Self {
+            docker: docker.clone(),
+            id: id.to_owned(),
+            what: what.to_owned(),
+        }
     }
 
     /// Creates a container without a name.
     pub(super) async fn create(docker: &Docker, body: ContainerCreateBody, operation: &str) -> Result<Self> {
-        let created = docker.create_container(None::<CreateContainerOptions>, body).await.failed(operation)?;
+        let created = docker
+            .create_container(None::<CreateContainerOptions>, body)
+            .await
+            .failed(operation)?;
         Ok(Self::new(docker, &created.id, operation))
     }
 
@@ -65,7 +72,12 @@ impl Container {
     /// Its exact id and its labels; None if it doesn't exist.
     pub(super) async fn inspect_id_and_labels(&self) -> Result<Option<(Option<String>, Labels)>> {
         let found = none_if_not_found(self.docker.inspect_container(&self.id, None).await, &self.what)?;
-        Ok(found.map(|found| (found.id, found.config.and_then(|config| config.labels).unwrap_or_default())))
+        Ok(found.map(|found| {
+            (
+                found.id,
+                found.config.and_then(|config| config.labels).unwrap_or_default(),
+            )
+        }))
     }
 
     pub(super) async fn state(&self) -> Result<ContainerState> {
@@ -83,7 +95,11 @@ impl Container {
 
     /// Its address in the network with this id; with None, in its only network.
     pub(super) async fn address(&self, network_id: Option<&str>) -> Result<IpAddr> {
-        let endpoints = self.inspect().await?.network_settings.and_then(|settings| settings.networks);
+        let endpoints = self
+            .inspect()
+            .await?
+            .network_settings
+            .and_then(|settings| settings.networks);
         let endpoints = endpoints.unwrap_or_default().into_values();
         let mut wanted =
             endpoints.filter(|endpoint| network_id.is_none() || endpoint.network_id.as_deref() == network_id);
@@ -108,7 +124,9 @@ impl Container {
             return Err(error_with_hint(&self.what, "it is frozen", "thaw it first, or kill it"));
         }
         if state.running == Some(true) {
-            self.request_stop(limit, || self.wait_for_exit_code()).await?.transpose()?;
+            self.request_stop(limit, || self.wait_for_exit_code())
+                .await?
+                .transpose()?;
         }
         Ok(())
     }
@@ -148,7 +166,11 @@ impl Container {
     /// Freezes or thaws the container; succeeds if it is already in that state.
     pub(super) async fn set_frozen(&self, frozen: bool) -> Result<()> {
         let Self { docker, id, what } = self;
-        let asked = if frozen { docker.pause_container(id).await } else { docker.unpause_container(id).await };
+        let asked = if frozen {
+            docker.pause_container(id).await
+        } else {
+            docker.unpause_container(id).await
+        };
         match asked {
             Err(err) if is_refusal(&err) && self.state().await?.paused == Some(frozen) => Ok(()),
             asked => asked.failed(what),
@@ -159,7 +181,11 @@ impl Container {
     /// without a cpu controller some engines refuse, and others report success but change nothing.
     pub(super) async fn try_limit_cpu(&self, millicores: Option<u32>) -> Result<bool> {
         let quota = millicores.map_or(-1, |share| CPU_PERIOD * i64::from(share) / 1_000);
-        let limits = ContainerUpdateBody { cpu_period: Some(CPU_PERIOD), cpu_quota: Some(quota), ..Default::default() };
+        let limits = ContainerUpdateBody {
+            cpu_period: Some(CPU_PERIOD),
+            cpu_quota: Some(quota),
+            ..Default::default()
+        };
         match self.docker.update_container(&self.id, limits).await {
             Err(err) if is_refusal(&err) => {
                 tracing::info!(id = self.id, why = engine_error_message(&err), "CPU limit refused");
@@ -181,13 +207,17 @@ impl Container {
     }
 
     pub(super) async fn wait_for_exit_code_within(&self, limit: Duration) -> Result<i64> {
-        timeout(limit, self.wait_for_exit_code()).await.map_err(|_| timeout_error(&self.what, limit))?
+        timeout(limit, self.wait_for_exit_code())
+            .await
+            .map_err(|_| timeout_error(&self.what, limit))?
     }
 
     /// Waits until the container is removed, or was before; false after `limit`.
     pub(super) async fn wait_until_removed(&self, limit: Duration) -> bool {
         let options = WaitContainerOptionsBuilder::new().condition("removed").build();
-        timeout(limit, pin!(self.docker.wait_container(&self.id, Some(options))).next()).await.is_ok()
+        timeout(limit, pin!(self.docker.wait_container(&self.id, Some(options))).next())
+            .await
+            .is_ok()
     }
 
     /// Removes the container, running or not, with its anonymous volumes; succeeds if it is gone.
@@ -208,7 +238,9 @@ impl Container {
     pub(super) async fn remove_if_labels_match(&self, labels_match: impl Fn(&Labels) -> bool) -> Result<bool> {
         let found = self.inspect().await?;
         let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
-        let Some(id) = found.id.filter(|_| labels_match(&labels)) else { return Ok(false) };
+        let Some(id) = found.id.filter(|_| labels_match(&labels)) else {
+            return Ok(false);
+        };
         Self::new(&self.docker, &id, &self.what).remove().await.map(|()| true)
     }
 }
@@ -257,7 +289,11 @@ mod tests {
                 ("POST", "/containers/c1/update", status, body.to_vec()),
                 ("GET", "/containers/c1/json", 200, container),
             ]);
-            assert_eq!(engine.container().try_limit_cpu(Some(100)).await.expect("an answer"), has, "{status} {quota}");
+            assert_eq!(
+                engine.container().try_limit_cpu(Some(100)).await.expect("an answer"),
+                has,
+                "{status} {quota}"
+            );
         }
     }
 
@@ -268,12 +304,26 @@ mod tests {
             assert!(kill(DOWN).await.is_ok(), "what is down needs no signal: {status}");
             assert!(kill(RUNNING).await.is_err() && kill(FROZEN).await.is_err(), "{status}");
             let stop = async |state| {
-                refusing_engine(status, state).container().request_stop(LIMIT, std::future::pending::<()>).await
+                refusing_engine(status, state)
+                    .container()
+                    .request_stop(LIMIT, std::future::pending::<()>)
+                    .await
             };
-            assert!(matches!(stop(DOWN).await, Ok(None)) && stop(RUNNING).await.is_err(), "{status}");
-            let pause =
-                async |state, frozen| refusing_engine(status, state).container().set_frozen(frozen).await.is_ok();
-            assert!(pause(FROZEN, true).await && pause(RUNNING, false).await, "it is so already: {status}");
+            assert!(
+                matches!(stop(DOWN).await, Ok(None)) && stop(RUNNING).await.is_err(),
+                "{status}"
+            );
+            let pause = async |state, frozen| {
+                refusing_engine(status, state)
+                    .container()
+                    .set_frozen(frozen)
+                    .await
+                    .is_ok()
+            };
+            assert!(
+                pause(FROZEN, true).await && pause(RUNNING, false).await,
+                "it is so already: {status}"
+            );
             assert!(!pause(RUNNING, true).await && !pause(FROZEN, false).await, "{status}");
         }
     }

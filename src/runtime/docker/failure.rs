@@ -67,7 +67,10 @@ impl Cause for RecvError {}
 impl Cause for Error {
     fn to_runtime_error(&self, what: &str) -> RuntimeError {
         let why = engine_error_message(self);
-        RuntimeError { hint: hint_for_error(&why), ..runtime_error(what, why) }
+        RuntimeError {
+            hint: hint_for_error(&why),
+            ..runtime_error(what, why)
+        }
     }
 }
 
@@ -109,15 +112,27 @@ fn hint_for_error(error_text: &str) -> Option<String> {
         return install.or_else(|| Some(START_HINT.to_owned()));
     }
     let table = [
-        ("Permission denied", "let your user use the engine: sudo usermod -aG docker $USER, then log in again"),
+        (
+            "Permission denied",
+            "let your user use the engine: sudo usermod -aG docker $USER, then log in again",
+        ),
         ("Connection refused", START_HINT),
         ("address already in use", PORT_HINT),
         ("port is already allocated", PORT_HINT),
-        ("no space left on device", "free some disk space: replab clean, or docker system prune"),
-        ("is already in use by container", "remove what an earlier lab left: replab clean"),
+        (
+            "no space left on device",
+            "free some disk space: replab clean, or docker system prune",
+        ),
+        (
+            "is already in use by container",
+            "remove what an earlier lab left: replab clean",
+        ),
         ("has active endpoints", ENDPOINTS_HINT),
     ];
-    table.into_iter().find(|(pattern, _)| error_text.contains(pattern)).map(|(_, hint)| hint.to_owned())
+    table
+        .into_iter()
+        .find(|(pattern, _)| error_text.contains(pattern))
+        .map(|(_, hint)| hint.to_owned())
 }
 
 pub(super) fn http_status(err: &Error) -> Option<u16> {
@@ -151,22 +166,42 @@ mod tests {
     #[test]
     fn engine_error_has_message_and_hint() {
         let message = "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use\n".to_owned();
-        let err = Error::DockerResponseServerError { status_code: 500, message }.to_runtime_error("start p");
-        assert_eq!(err.why, "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use");
+        let err = Error::DockerResponseServerError {
+            status_code: 500,
+            message,
+        }
+        .to_runtime_error("start p");
+        assert_eq!(
+            err.why,
+            "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use"
+        );
         assert!(err.hint.is_some_and(|hint| hint.contains("port")));
     }
 
     #[test]
     fn stale_endpoints_error_hints_at_restart() {
         let message = "error while removing network: network replab-0011aabb id 5f has active endpoints\n".to_owned();
-        let err = Error::DockerResponseServerError { status_code: 403, message }.to_runtime_error("remove network 5f");
+        let err = Error::DockerResponseServerError {
+            status_code: 403,
+            message,
+        }
+        .to_runtime_error("remove network 5f");
         let hint = err.hint.expect("a hint");
-        assert!(hint.contains("only a restart of the engine helps") && hint.contains("replab clean"), "{hint}");
+        assert!(
+            hint.contains("only a restart of the engine helps") && hint.contains("replab clean"),
+            "{hint}"
+        );
     }
 
     #[test]
     fn the_innermost_cause_is_shown() {
-        let err = Error::IOError { err: std::io::Error::from(std::io::ErrorKind::ConnectionRefused) };
-        assert!(engine_error_message(&err).contains("connection refused"), "{}", engine_error_message(&err));
+        let err = Error::IOError {
+            err: std::io::Error::from(std::io::ErrorKind::ConnectionRefused),
+        };
+        assert!(
+            engine_error_message(&err).contains("connection refused"),
+            "{}",
+            engine_error_message(&err)
+        );
     }
 }

@@ -14,7 +14,9 @@ pub(super) async fn query_free_bytes(docker: &Docker, container_id: &str) -> Opt
     };
     let exec = docker.create_exec(container_id, options).await.ok()?;
     let started = docker.start_exec(&exec.id, None::<StartExecOptions>).await.ok()?;
-    let StartExecResults::Attached { mut output, .. } = started else { return None };
+    let StartExecResults::Attached { mut output, .. } = started else {
+        return None;
+    };
     let mut text = String::new();
     while let Some(Ok(part)) = output.next().await {
         text.push_str(&part.to_string());

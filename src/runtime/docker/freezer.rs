@@ -77,7 +77,9 @@ pub async fn probe_freeze_refusal(engine: &Engine, image: &Image) -> Result<Opti
         container.start().await?;
         freeze_refusal_reason(&engine.docker, &container.id).await
     });
-    let tried = tried.await.unwrap_or_else(|_| Err(failure::timeout_error(OPERATION, TIMEOUT)));
+    let tried = tried
+        .await
+        .unwrap_or_else(|_| Err(failure::timeout_error(OPERATION, TIMEOUT)));
     container.remove().await?;
     tried
 }
@@ -105,9 +107,15 @@ mod tests {
     #[tokio::test]
     async fn transient_refusal_is_not_stored() {
         for (info, kept) in [
-            (r#"{"CgroupVersion":"1","CgroupDriver":"cgroupfs","SecurityOptions":[]}"#, "?"),
+            (
+                r#"{"CgroupVersion":"1","CgroupDriver":"cgroupfs","SecurityOptions":[]}"#,
+                "?",
+            ),
             (r#"{"CgroupVersion":"2","SecurityOptions":["name=rootless"]}"#, "?"),
-            (r#"{"CgroupVersion":"1","SecurityOptions":["name=seccomp","name=rootless"]}"#, "nie ma  jak"),
+            (
+                r#"{"CgroupVersion":"1","SecurityOptions":["name=seccomp","name=rootless"]}"#,
+                "nie ma  jak",
+            ),
             (r#"{"CgroupDriver":"none"}"#, "nie ma  jak"),
         ] {
             let engine = ScriptedEngine::new(vec![("GET", "/info", 200, info.as_bytes().to_vec())]);
@@ -116,8 +124,14 @@ mod tests {
             assert_eq!(Freezer::from_image_label(Some(kept)).to_image_label(), kept);
         }
         let silent = ScriptedEngine::new(Vec::new());
-        assert_eq!(Freezer::from_probe_result(&silent.docker, Some("x".to_owned())).await, Freezer::Unknown);
-        assert_eq!(Freezer::from_probe_result(&silent.docker, None).await.to_image_label(), "");
+        assert_eq!(
+            Freezer::from_probe_result(&silent.docker, Some("x".to_owned())).await,
+            Freezer::Unknown
+        );
+        assert_eq!(
+            Freezer::from_probe_result(&silent.docker, None).await.to_image_label(),
+            ""
+        );
         assert_eq!(Freezer::from_image_label(None), Freezer::Works);
     }
 
@@ -135,9 +149,19 @@ mod tests {
     #[tokio::test]
     async fn container_still_running_means_no_freezer() {
         assert_eq!(refusal_for(204, r#"{"Running":true,"Paused":true}"#).await, None);
-        assert_eq!(refusal_for(500, r#"{"Running":true,"Paused":false}"#).await.as_deref(), Some("nie ma jak"));
-        assert_eq!(refusal_for(409, r#"{"Running":true,"Paused":false}"#).await.as_deref(), Some("nie ma jak"));
+        assert_eq!(
+            refusal_for(500, r#"{"Running":true,"Paused":false}"#).await.as_deref(),
+            Some("nie ma jak")
+        );
+        assert_eq!(
+            refusal_for(409, r#"{"Running":true,"Paused":false}"#).await.as_deref(),
+            Some("nie ma jak")
+        );
         assert!(refusal_for(204, r#"{"Running":true,"Paused":false}"#).await.is_some());
-        assert_eq!(refusal_for(409, r#"{"Running":false,"Paused":false}"#).await, None, "it ended meanwhile");
+        assert_eq!(
+            refusal_for(409, r#"{"Running":false,"Paused":false}"#).await,
+            None,
+            "it ended meanwhile"
+        );
     }
 }

@@ -56,7 +56,10 @@ impl fmt::Display for EngineHost {
 pub(super) fn configured_engine_host() -> Result<EngineHost> {
     let usual = || etcetera::home_dir().ok().map(|home| home.join(".docker"));
     let dir = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual);
-    resolve_engine_host(|name| env::var(name).ok().filter(|value| !value.is_empty()), dir.as_deref())
+    resolve_engine_host(
+        |name| env::var(name).ok().filter(|value| !value.is_empty()),
+        dir.as_deref(),
+    )
 }
 
 fn resolve_engine_host(
@@ -64,7 +67,9 @@ fn resolve_engine_host(
     docker_config_dir: Option<&Path>,
 ) -> Result<EngineHost> {
     if let Some(host) = env_var("DOCKER_HOST") {
-        let named = env_var("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| docker_config_dir.map(Path::to_owned));
+        let named = env_var("DOCKER_CERT_PATH")
+            .map(PathBuf::from)
+            .or_else(|| docker_config_dir.map(Path::to_owned));
         let certificates = named.filter(|_| env_var("DOCKER_TLS_VERIFY").is_some());
         let is_unchecked = certificates.is_none() && env_var("DOCKER_TLS").is_some();
         return reject_unverified_tls(parse(&host, "DOCKER_HOST", certificates)?, is_unchecked, "DOCKER_TLS");
@@ -89,9 +94,15 @@ fn reject_unverified_tls(host: EngineHost, skips_tls_verify: bool, setting_name:
 fn parse(host: &str, setting_name: &str, certificates: Option<PathBuf>) -> Result<EngineHost> {
     let text = host.trim();
     let is_path = ["/", "./", "../"].iter().any(|prefix| text.starts_with(prefix));
-    let (kind, rest) = text.split_once("://").unwrap_or((if is_path { "unix" } else { "tcp" }, text));
+    let (kind, rest) = text
+        .split_once("://")
+        .unwrap_or((if is_path { "unix" } else { "tcp" }, text));
     let found = match kind {
-        "unix" => Some(EngineHost::Socket(PathBuf::from(if rest.is_empty() { DEFAULT_SOCKET } else { rest }))),
+        "unix" => Some(EngineHost::Socket(PathBuf::from(if rest.is_empty() {
+            DEFAULT_SOCKET
+        } else {
+            rest
+        }))),
         "ssh" => parse_ssh_login(rest).map(EngineHost::Ssh),
         "tcp" => parse_tcp_address(rest).map(|address| EngineHost::Tcp(address, certificates)),
         "http" | "https" if !rest.is_empty() => {
@@ -111,8 +122,10 @@ fn parse(host: &str, setting_name: &str, certificates: Option<PathBuf>) -> Resul
 /// Parses `[HOST][:PORT][/PATH]`, with docker's defaults for missing parts.
 fn parse_tcp_address(text: &str) -> Option<String> {
     let (host, port, path) = split_host_port_path(text);
-    let (host, port) =
-        (if host.is_empty() { "localhost" } else { host }, port.filter(|port| !port.is_empty()).unwrap_or("2375"));
+    let (host, port) = (
+        if host.is_empty() { "localhost" } else { host },
+        port.filter(|port| !port.is_empty()).unwrap_or("2375"),
+    );
     let is_name = !host.contains(char::is_whitespace) && (host.starts_with('[') || !host.contains(':'));
     (is_name && port.parse::<u16>().is_ok()).then(|| format!("{host}:{port}{}", path.trim_end_matches('/')))
 }
@@ -125,7 +138,11 @@ fn parse_ssh_login(text: &str) -> Option<SshLogin> {
     // ssh would take a name that starts with `-` for an option.
     let named = !to.is_empty() && !to.starts_with('-') && !to.ends_with('@') && !to.contains(char::is_whitespace);
     let socket = if path.len() > 1 { path } else { DEFAULT_SOCKET };
-    named.then(|| SshLogin { to, port, socket: PathBuf::from(socket) })
+    named.then(|| SshLogin {
+        to,
+        port,
+        socket: PathBuf::from(socket),
+    })
 }
 
 /// Splits `HOST[:PORT][/PATH]`.
@@ -144,7 +161,10 @@ fn read_json(file: &Path) -> Option<Value> {
 
 fn current_context(dir: &Path) -> Option<String> {
     let config = read_json(&dir.join("config.json"))?;
-    config["currentContext"].as_str().filter(|name| !name.is_empty()).map(str::to_owned)
+    config["currentContext"]
+        .as_str()
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
 }
 
 /// The engine of a context. The contexts' directories have hashes as names; each `meta.json` has the name of its context.
@@ -166,7 +186,14 @@ mod tests {
     use super::*;
 
     fn chosen(vars: &[(&str, &str)], dir: Option<&Path>) -> Result<EngineHost> {
-        resolve_engine_host(|name| vars.iter().find(|(one, _)| *one == name).map(|(_, value)| (*value).to_owned()), dir)
+        resolve_engine_host(
+            |name| {
+                vars.iter()
+                    .find(|(one, _)| *one == name)
+                    .map(|(_, value)| (*value).to_owned())
+            },
+            dir,
+        )
     }
 
     fn socket(path: &str) -> EngineHost {
@@ -175,7 +202,10 @@ mod tests {
 
     #[test]
     fn docker_host_overrides_context() {
-        let host = chosen(&[("DOCKER_HOST", "unix:///run/x.sock"), ("DOCKER_CONTEXT", "other")], None);
+        let host = chosen(
+            &[("DOCKER_HOST", "unix:///run/x.sock"), ("DOCKER_CONTEXT", "other")],
+            None,
+        );
         assert_eq!(host.expect("a socket"), socket("/run/x.sock"));
     }
 
@@ -188,15 +218,25 @@ mod tests {
         let login = |to: &str, port, socket: &str| Some((to.to_owned(), port, socket.to_owned()));
         assert_eq!(ssh("ssh://me@there"), login("me@there", None, DEFAULT_SOCKET));
         assert_eq!(ssh("ssh://there:2222/"), login("there", Some(2222), DEFAULT_SOCKET));
-        assert_eq!(ssh("ssh://me@[fd00::1]:22/run/x.sock"), login("me@fd00::1", Some(22), "/run/x.sock"));
+        assert_eq!(
+            ssh("ssh://me@[fd00::1]:22/run/x.sock"),
+            login("me@fd00::1", Some(22), "/run/x.sock")
+        );
         assert_eq!(ssh("ssh://[fd00::1]"), login("fd00::1", None, DEFAULT_SOCKET));
         let tcp = |more: &[(&str, &str)]| {
-            chosen(&[&[("DOCKER_HOST", "tcp://10.0.0.1:2376")], more].concat(), Some(Path::new("/d"))).expect("a host")
+            chosen(
+                &[&[("DOCKER_HOST", "tcp://10.0.0.1:2376")], more].concat(),
+                Some(Path::new("/d")),
+            )
+            .expect("a host")
         };
         let at = |dir: Option<&str>| EngineHost::Tcp("10.0.0.1:2376".to_owned(), dir.map(Into::into));
         assert_eq!(tcp(&[]), at(None));
         assert_eq!(tcp(&[("DOCKER_TLS_VERIFY", "1")]), at(Some("/d")));
-        assert_eq!(tcp(&[("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", "/c")]), at(Some("/c")));
+        assert_eq!(
+            tcp(&[("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", "/c")]),
+            at(Some("/c"))
+        );
     }
 
     /// How `docker` parses each form (docker/cli, opts/hosts.go).
@@ -218,7 +258,11 @@ mod tests {
             ("there", "tcp://there:2375"),
             ("ssh://me@there:2222", "ssh://me@there:2222"),
         ] {
-            assert_eq!(chosen(&[("DOCKER_HOST", given)], None).expect(given).to_string(), meant, "{given}");
+            assert_eq!(
+                chosen(&[("DOCKER_HOST", given)], None).expect(given).to_string(),
+                meant,
+                "{given}"
+            );
         }
     }
 
@@ -243,7 +287,12 @@ mod tests {
     #[test]
     fn unverified_tls_is_refused() {
         let of = |host, more: &[_]| chosen(&[&[("DOCKER_HOST", host), ("DOCKER_TLS", "1")], more].concat(), None);
-        assert!(of("tcp://there", &[]).expect_err("unchecked").why.contains("DOCKER_TLS asks"));
+        assert!(
+            of("tcp://there", &[])
+                .expect_err("unchecked")
+                .why
+                .contains("DOCKER_TLS asks")
+        );
         assert!(of("unix://", &[]).is_ok(), "a socket has no TLS");
         assert!(of("tcp://there", &[("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", "/c")]).is_ok());
     }
@@ -255,16 +304,28 @@ mod tests {
         std::fs::create_dir_all(&meta).expect("directories");
         let text = r#"{"Name":"mine","Metadata":{},"Endpoints":{"docker":{"Host":"tcp://there:2376"}}}"#;
         std::fs::write(meta.join("meta.json"), text).expect("a file");
-        std::fs::write(dir.path().join("config.json"), r#"{"currentContext":"mine","auths":{}}"#).expect("a file");
+        std::fs::write(
+            dir.path().join("config.json"),
+            r#"{"currentContext":"mine","auths":{}}"#,
+        )
+        .expect("a file");
         let there = |keys| EngineHost::Tcp("there:2376".to_owned(), keys);
         assert_eq!(chosen(&[], Some(dir.path())).expect("a host"), there(None));
         // Docker names the directory after the SHA-256 of the context's name.
         let keys = "contexts/tls/3fd30542fe3f61b14bd4a4b2dc0b6fb30fa6f63ebce52dd1778aaa8c4dc02cff/docker";
         std::fs::create_dir_all(dir.path().join(keys)).expect("directories");
-        assert_eq!(chosen(&[], Some(dir.path())).expect("a host"), there(Some(dir.path().join(keys))));
+        assert_eq!(
+            chosen(&[], Some(dir.path())).expect("a host"),
+            there(Some(dir.path().join(keys)))
+        );
         let text = text.replace(r#"2376""#, r#"2376","SkipTLSVerify":true"#);
         std::fs::write(meta.join("meta.json"), text).expect("a file");
-        assert!(chosen(&[], Some(dir.path())).expect_err("unchecked").why.contains("context mine asks"));
+        assert!(
+            chosen(&[], Some(dir.path()))
+                .expect_err("unchecked")
+                .why
+                .contains("context mine asks")
+        );
         let of = |name| chosen(&[("DOCKER_CONTEXT", name)], Some(dir.path()));
         assert_eq!(of("default").expect("one"), socket(DEFAULT_SOCKET));
         assert!(of("gone").expect_err("unknown").why.contains("gone"));

@@ -26,7 +26,10 @@ pub struct ImageChoice {
 
 impl Default for ImageChoice {
     fn default() -> Self {
-        Self { explicit: None, major: POSTGRES }
+        Self {
+            explicit: None,
+            major: POSTGRES,
+        }
     }
 }
 
@@ -37,7 +40,9 @@ impl ImageChoice {
     }
 
     pub(super) fn registry_image_name(&self) -> String {
-        self.explicit.clone().unwrap_or_else(|| format!("postgres:{}", self.major))
+        self.explicit
+            .clone()
+            .unwrap_or_else(|| format!("postgres:{}", self.major))
     }
 
     /// What to build if the named image is one that only the recipe builds, and no registry has.
@@ -77,17 +82,29 @@ pub async fn find_image(engine: &Engine, choice: &ImageChoice) -> Result<Option<
 
 async fn validate_postgres_image(docker: &Docker, name: String, found: ImageInspect) -> Result<Image> {
     let what = format!("use image {name}");
-    let id = found.id.ok_or_else(|| runtime_error(&what, "the engine returned no id"))?;
+    let id = found
+        .id
+        .ok_or_else(|| runtime_error(&what, "the engine returned no id"))?;
     let config = found.config.unwrap_or_default();
     let volumes = config.volumes.unwrap_or_default();
-    let declared = config.env.iter().flatten().find_map(|pair| pair.strip_prefix("PG_MAJOR="));
+    let declared = config
+        .env
+        .iter()
+        .flatten()
+        .find_map(|pair| pair.strip_prefix("PG_MAJOR="));
     let major = match declared.and_then(|major| major.parse().ok()) {
         Some(major) => major,
         None => query_postgres_major(docker, &id, &volumes, &what).await?,
     };
     let warning = versions::check_major_with_warning(major)
         .map_err(|why| error_with_hint(&what, why, "choose another version: --postgres 18"))?;
-    Ok(Image { name, id, major, warning, volumes })
+    Ok(Image {
+        name,
+        id,
+        major,
+        warning,
+        volumes,
+    })
 }
 
 /// Runs `postgres --version` in a container of that image. There is no lab yet, so this process alone is the container's owner.
@@ -98,7 +115,10 @@ async fn query_postgres_major(docker: &Docker, image: &str, volumes: &[String], 
         &["postgres"],
         &owner::this_process_as_owner(owner::new_lab_id()),
     );
-    let body = ContainerCreateBody { cmd: Some(vec!["--version".to_owned()]), ..body };
+    let body = ContainerCreateBody {
+        cmd: Some(vec!["--version".to_owned()]),
+        ..body
+    };
     let container = Container::create(docker, body, operation).await?;
     let output = run_and_capture_output(&container).await;
     container.remove().await?;
@@ -112,8 +132,16 @@ async fn run_and_capture_output(container: &Container) -> Result<String> {
     container.start().await?;
     container.wait_for_exit_code_within(VERSION_TIMEOUT).await?;
     let options = LogsOptionsBuilder::new().stdout(true).stderr(true).build();
-    let parts = container.docker.logs(&container.id, Some(options)).filter_map(async |part| part.ok());
-    Ok(parts.map(|part| part.to_string()).collect::<String>().await.trim().to_owned())
+    let parts = container
+        .docker
+        .logs(&container.id, Some(options))
+        .filter_map(async |part| part.ok());
+    Ok(parts
+        .map(|part| part.to_string())
+        .collect::<String>()
+        .await
+        .trim()
+        .to_owned())
 }
 
 #[cfg(test)]
@@ -122,17 +150,41 @@ mod tests {
 
     #[test]
     fn official_image_is_preferred() {
-        assert_eq!(ImageChoice::default().candidate_image_names(), ["postgres:18", "replab/postgres:18"]);
-        let named = ImageChoice { explicit: Some("my/pg".into()), major: 17 };
-        assert_eq!((named.candidate_image_names(), named.as_local_build()), (vec!["my/pg".to_owned()], None));
-        let ours = ImageChoice { explicit: Some("replab/postgres:16".into()), major: 18 };
-        assert_eq!(ours.as_local_build(), Some(ImageChoice { explicit: None, major: 16 }));
+        assert_eq!(
+            ImageChoice::default().candidate_image_names(),
+            ["postgres:18", "replab/postgres:18"]
+        );
+        let named = ImageChoice {
+            explicit: Some("my/pg".into()),
+            major: 17,
+        };
+        assert_eq!(
+            (named.candidate_image_names(), named.as_local_build()),
+            (vec!["my/pg".to_owned()], None)
+        );
+        let ours = ImageChoice {
+            explicit: Some("replab/postgres:16".into()),
+            major: 18,
+        };
+        assert_eq!(
+            ours.as_local_build(),
+            Some(ImageChoice {
+                explicit: None,
+                major: 16
+            })
+        );
     }
 
     #[test]
     fn parses_version() {
-        assert_eq!(versions::parse_version("postgres (PostgreSQL) 17.11 (Debian 17.11-1)"), Some(("17.11", 17)));
-        assert_eq!(versions::parse_version("postgres (PostgreSQL) 19beta1"), Some(("19beta1", 19)));
+        assert_eq!(
+            versions::parse_version("postgres (PostgreSQL) 17.11 (Debian 17.11-1)"),
+            Some(("17.11", 17))
+        );
+        assert_eq!(
+            versions::parse_version("postgres (PostgreSQL) 19beta1"),
+            Some(("19beta1", 19))
+        );
         assert_eq!(versions::parse_version("sh: postgres: not found"), None);
     }
 }

@@ -34,10 +34,18 @@ impl DockerRuntime {
             (None, None) => self.run_job_in_stopped_container(node, container, job).await?,
         };
         if code == 0 && job.silent {
-            return Ok(JobOutput { code: Some(0), output: String::new() });
+            return Ok(JobOutput {
+                code: Some(0),
+                output: String::new(),
+            });
         }
-        let output = archive::read_container_file(container, OUTPUT).await?.unwrap_or_default();
-        Ok(JobOutput { code: (code <= SIGNAL_BASE).then_some(code), output: sanitize_multiline(output_tail(&output)) })
+        let output = archive::read_container_file(container, OUTPUT)
+            .await?
+            .unwrap_or_default();
+        Ok(JobOutput {
+            code: (code <= SIGNAL_BASE).then_some(code),
+            output: sanitize_multiline(output_tail(&output)),
+        })
     }
 
     /// Returns the job's exit code. If the job is cut short, the container is killed with its shells.
@@ -51,12 +59,21 @@ impl DockerRuntime {
         let what = &container.what;
         attendant.ask("mkdir -p /replab/data", what).await?;
         if attendant.is_server_up() {
-            return Err(error_with_hint(what, "the server is running", format!("stop it first: stop {node}")));
+            return Err(error_with_hint(
+                what,
+                "the server is running",
+                format!("stop it first: stop {node}"),
+            ));
         }
         if !job.before.is_empty() {
-            self.new_server_owned_archive(what)?.add_node_files(&job.before)?.upload(container).await?;
+            self.new_server_owned_archive(what)?
+                .add_node_files(&job.before)?
+                .upload(container)
+                .await?;
         }
-        let ended = attendant.ask_within(&script_for_kept_container(job)?, job.limit, what).await;
+        let ended = attendant
+            .ask_within(&script_for_kept_container(job)?, job.limit, what)
+            .await;
         if ended.is_err() {
             container.kill().await?;
         }
@@ -74,9 +91,13 @@ impl DockerRuntime {
     ) -> Result<i64> {
         let run = async {
             if !job.before.is_empty() {
-                self.new_server_owned_archive(&container.what)?.add_node_files(&job.before)?.upload(container).await?;
+                self.new_server_owned_archive(&container.what)?
+                    .add_node_files(&job.before)?
+                    .upload(container)
+                    .await?;
             }
-            kept.run_script_to_exit_code(&script_for_kept_container(job)?, job.limit, &container.what).await
+            kept.run_script_to_exit_code(&script_for_kept_container(job)?, job.limit, &container.what)
+                .await
         };
         let code = run.await;
         if code.is_err() {
@@ -91,10 +112,16 @@ impl DockerRuntime {
         let what = &container.what;
         self.clear_keep_container_flag(node, container).await?;
         if container.is_running().await? {
-            return Err(error_with_hint(what, "the server is running", format!("stop it first: stop {node}")));
+            return Err(error_with_hint(
+                what,
+                "the server is running",
+                format!("stop it first: stop {node}"),
+            ));
         }
-        let pack =
-            self.new_server_owned_archive(what)?.add_file(FILE, &job_shell_script(job)?)?.add_file(OUTPUT, "")?;
+        let pack = self
+            .new_server_owned_archive(what)?
+            .add_file(FILE, &job_shell_script(job)?)?
+            .add_file(OUTPUT, "")?;
         pack.add_node_files(&job.before)?.upload(container).await?;
         // An empty file means that there is no job.
         let withdrawal = self.new_server_owned_archive(what)?.add_file(FILE, "")?;
@@ -146,21 +173,35 @@ fn job_shell_commands(job: &NodeJob) -> String {
 /// The script for a kept container, whose first process keeps running and reports the end.
 fn script_for_kept_container(job: &NodeJob) -> Result<String> {
     let (work, after) = (job_shell_commands(job), archive::file_writing_script(&job.after)?);
-    Ok(format!("(\nrm -f {DATA}/postmaster.pid\n{work}{after}) >{OUTPUT} 2>&1 </dev/null\necho \"ended $?\"\n"))
+    Ok(format!(
+        "(\nrm -f {DATA}/postmaster.pid\n{work}{after}) >{OUTPUT} 2>&1 </dev/null\necho \"ended $?\"\n"
+    ))
 }
 
 fn job_command_line(job: &NodeJob) -> String {
     let mut words = vec!["env".to_owned()];
     let data = if job.replaces_data { NEW_DATA } else { DATA };
-    let filled_in = |text: &str| text.replace("{data}", data).replace("{private}", PRIVATE).replace("{store}", STORE);
-    words.extend(job.env.iter().map(|(name, value)| shell_quote(&format!("{name}={}", filled_in(value)))));
+    let filled_in = |text: &str| {
+        text.replace("{data}", data)
+            .replace("{private}", PRIVATE)
+            .replace("{store}", STORE)
+    };
+    words.extend(
+        job.env
+            .iter()
+            .map(|(name, value)| shell_quote(&format!("{name}={}", filled_in(value)))),
+    );
     words.push(shell_quote(&job.program));
     words.extend(job.args.iter().map(|arg| shell_quote(&filled_in(arg))));
     words.join(" ")
 }
 
 fn output_tail(output_text: &str) -> &str {
-    let from = output_text.char_indices().rev().nth(OUTPUT_CHARS - 1).map_or(0, |(at, _)| at);
+    let from = output_text
+        .char_indices()
+        .rev()
+        .nth(OUTPUT_CHARS - 1)
+        .map_or(0, |(at, _)| at);
     &output_text[from..]
 }
 
@@ -184,8 +225,15 @@ mod tests {
 
     #[test]
     fn after_files_are_written_only_on_success() {
-        let file = NodeFile { path: NodePath::Data("standby.signal".into()), text: String::new() };
-        let job = NodeJob { program: "pg_rewind".into(), after: vec![file], ..NodeJob::default() };
+        let file = NodeFile {
+            path: NodePath::Data("standby.signal".into()),
+            text: String::new(),
+        };
+        let job = NodeJob {
+            program: "pg_rewind".into(),
+            after: vec![file],
+            ..NodeJob::default()
+        };
         let script = job_shell_script(&job).unwrap();
         let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
         assert!(at("rm -f /replab/job.taken") < at("env 'pg_rewind' || exit $?"));
@@ -201,10 +249,15 @@ mod tests {
             replaces_data: true,
             ..NodeJob::default()
         };
-        for script in [job_shell_script(&job).unwrap(), script_for_kept_container(&job).unwrap()] {
+        for script in [
+            job_shell_script(&job).unwrap(),
+            script_for_kept_container(&job).unwrap(),
+        ] {
             let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
-            let (call, gone) =
-                (at("'pg_basebackup' '-D/replab/data.new'"), at("find /replab/data -mindepth 1 -delete"));
+            let (call, gone) = (
+                at("'pg_basebackup' '-D/replab/data.new'"),
+                at("find /replab/data -mindepth 1 -delete"),
+            );
             assert!(
                 call < at("exit $code") && at("exit $code") < gone && gone < at("mv /replab/data.new/*"),
                 "{script}"

@@ -59,7 +59,9 @@ pub(super) struct KeptContainer {
 
 impl fmt::Debug for KeptContainer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeptContainer").field("phase", &*self.phase.borrow()).finish_non_exhaustive()
+        f.debug_struct("KeptContainer")
+            .field("phase", &*self.phase.borrow())
+            .finish_non_exhaustive()
     }
 }
 
@@ -67,7 +69,11 @@ impl KeptContainer {
     /// Starts a container that is marked to be kept, and its server. The engine doesn't see that server's states, so they go to `events`.
     pub(super) async fn start(container: &Container, node: &NodeName, events: &EventSender) -> Result<Self> {
         let Container { docker, id, what } = container;
-        let options = AttachContainerOptionsBuilder::new().stdin(true).stdout(true).stream(true).build();
+        let options = AttachContainerOptionsBuilder::new()
+            .stdin(true)
+            .stdout(true)
+            .stream(true)
+            .build();
         let AttachContainerResults { input, output } = docker.attach_container(id, Some(options)).await.failed(what)?;
         container.start().await?;
         let phase = watch::Sender::new(ContainerPhase::Serving);
@@ -77,7 +83,13 @@ impl KeptContainer {
             node.clone(),
             events.clone(),
         )));
-        Ok(Self { node: node.clone(), events: events.clone(), input: Mutex::new(input), phase, _listener: listener })
+        Ok(Self {
+            node: node.clone(),
+            events: events.clone(),
+            input: Mutex::new(input),
+            phase,
+            _listener: listener,
+        })
     }
 
     pub(super) async fn report_running(&self) {
@@ -103,7 +115,9 @@ impl KeptContainer {
     /// Stops the server; succeeds if the container is idle.
     pub(super) async fn stop_server(&self, container: &Container, limit: Duration) -> Result<()> {
         if self.exit_code().is_none() {
-            container.request_stop(limit, || self.wait_for_phase_after(ContainerPhase::Serving)).await?;
+            container
+                .request_stop(limit, || self.wait_for_phase_after(ContainerPhase::Serving))
+                .await?;
         }
         Ok(())
     }
@@ -129,28 +143,41 @@ impl KeptContainer {
     /// Starts the server as any other start does, and releases the container. After success no command is still in flight.
     pub(super) async fn release_with_server(&self, operation: &str) -> Result<()> {
         self.phase.send_replace(ContainerPhase::Releasing);
-        self.send_script(&format!("trap - INT\necho '{FREE}'\nrun_node \"$@\"\n"), operation).await?;
+        self.send_script(&format!("trap - INT\necho '{FREE}'\nrun_node \"$@\"\n"), operation)
+            .await?;
         match timeout(RELEASE_TIMEOUT, self.wait_for_phase_after(ContainerPhase::Releasing)).await {
             Ok(ContainerPhase::Released) => Ok(()),
-            Ok(_) => Err(runtime_error(operation, "its container stopped before it received the start command")),
-            Err(_) => Err(runtime_error(operation, "its container did not confirm the start command")),
+            Ok(_) => Err(runtime_error(
+                operation,
+                "its container stopped before it received the start command",
+            )),
+            Err(_) => Err(runtime_error(
+                operation,
+                "its container did not confirm the start command",
+            )),
         }
     }
 
     async fn send_script(&self, script: &str, operation: &str) -> Result<()> {
         let mut input = self.input.lock().await;
         let sent = async {
-            input.write_all(format!("{script}{END_OF_COMMAND}\n").as_bytes()).await?;
+            input
+                .write_all(format!("{script}{END_OF_COMMAND}\n").as_bytes())
+                .await?;
             input.flush().await
         };
-        sent.await.map_err(|err| runtime_error(operation, format!("can't send a command to its container: {err}")))
+        sent.await
+            .map_err(|err| runtime_error(operation, format!("can't send a command to its container: {err}")))
     }
 
     /// Waits until this phase is over, and returns the next one.
     async fn wait_for_phase_after(&self, phase: ContainerPhase) -> ContainerPhase {
         let mut phases = self.phase.subscribe();
         // The sender lives as long as `self`.
-        phases.wait_for(|now| *now != phase).await.map_or(ContainerPhase::Gone, |now| *now)
+        phases
+            .wait_for(|now| *now != phase)
+            .await
+            .map_or(ContainerPhase::Gone, |now| *now)
     }
 }
 
@@ -200,7 +227,12 @@ mod tests {
         let phases = [(); 4].map(|()| take_next_reported_phase(&mut buffer));
         assert_eq!(
             phases,
-            [Some(ContainerPhase::Idle(137)), Some(ContainerPhase::Idle(0)), Some(ContainerPhase::Released), None]
+            [
+                Some(ContainerPhase::Idle(137)),
+                Some(ContainerPhase::Idle(0)),
+                Some(ContainerPhase::Released),
+                None
+            ]
         );
         assert_eq!(buffer, "ended");
     }

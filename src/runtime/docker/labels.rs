@@ -27,7 +27,10 @@ pub(super) fn node_labels(owner: &Owner, node: &NodeName) -> Labels {
 }
 
 pub(super) fn creator_labels(owner: &Owner) -> Labels {
-    HashMap::from([(MAKER.to_owned(), serde_json::to_string(owner).expect("an owner is plain data"))])
+    HashMap::from([(
+        MAKER.to_owned(),
+        serde_json::to_string(owner).expect("an owner is plain data"),
+    )])
 }
 
 pub(super) fn owner_of(labels: &Labels) -> Option<Owner> {
@@ -61,7 +64,15 @@ mod tests {
 
     fn sample_owner() -> Owner {
         let (lab, boot_id, pid_ns) = ("0011aabb".into(), "boot".into(), "pid:[1]".into());
-        Owner { lab, pid: 7, pid_start: 99, boot_id, pid_ns, machine: "m".into(), uid: 1000 }
+        Owner {
+            lab,
+            pid: 7,
+            pid_start: 99,
+            boot_id,
+            pid_ns,
+            machine: "m".into(),
+            uid: 1000,
+        }
     }
 
     #[test]

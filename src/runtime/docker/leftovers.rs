@@ -33,7 +33,9 @@ pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> 
         labels: volume.labels,
     });
     // Nodes have a blank `MAKER` label and are in the first list already.
-    let makers = makers.into_iter().filter(|found| labels::non_empty_value(&found.labels, labels::MAKER).is_some());
+    let makers = makers
+        .into_iter()
+        .filter(|found| labels::non_empty_value(&found.labels, labels::MAKER).is_some());
     let ours = nodes
         .into_iter()
         .chain(makers)
@@ -42,7 +44,13 @@ pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> 
         .filter(|found| labels::has_replab_label(&found.labels));
     let leftover = |DockerResource { kind, id, name, labels }| {
         let owner = labels::owner_of(&labels);
-        Leftover { kind: kind.to_owned(), id, name, alive: owner.as_ref().is_some_and(&is_owner_alive), owner }
+        Leftover {
+            kind: kind.to_owned(),
+            id,
+            name,
+            alive: owner.as_ref().is_some_and(&is_owner_alive),
+            owner,
+        }
     };
     Ok(ours.map(leftover).collect())
 }
@@ -50,16 +58,26 @@ pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> 
 /// Whether a container of this lab is running or frozen.
 pub async fn has_running_containers(engine: &Engine, lab: &str) -> Result<bool> {
     let label = format!("{}={lab}", labels::LAB);
-    let found = listing::list_containers(&engine.docker, &label).await.failed("list containers")?;
-    Ok(found.iter().any(|container| matches!(container.state, Some(State::RUNNING | State::PAUSED))))
+    let found = listing::list_containers(&engine.docker, &label)
+        .await
+        .failed("list containers")?;
+    Ok(found
+        .iter()
+        .any(|container| matches!(container.state, Some(State::RUNNING | State::PAUSED))))
 }
 
 /// The template images and relay images, a cache that all labs share.
 pub async fn list_cached_images(engine: &Engine) -> Result<Vec<Leftover>> {
-    let options = ListImagesOptionsBuilder::new().filters(&labels::label_filter(labels::TEMPLATE)).build();
+    let options = ListImagesOptionsBuilder::new()
+        .filters(&labels::label_filter(labels::TEMPLATE))
+        .build();
     let found = engine.docker.list_images(Some(options)).await.failed("list images")?;
     let listed = found.into_iter().map(|image| {
-        let name = image.repo_tags.first().cloned().unwrap_or_else(|| "(without a name)".to_owned());
+        let name = image
+            .repo_tags
+            .first()
+            .cloned()
+            .unwrap_or_else(|| "(without a name)".to_owned());
         Leftover::shared_cache_entry(TEMPLATE_IMAGE, image.id, name)
     });
     Ok(listed.collect())
@@ -73,7 +91,10 @@ pub async fn remove(engine: &Engine, leftover: &Leftover) -> Result<()> {
         NETWORK => network::remove(docker, &leftover.id, labels::has_replab_label).await,
         VOLUME => store::remove(docker, &leftover.id, labels::has_replab_label).await,
         TEMPLATE_IMAGE => remove_template(docker, &leftover.id).await,
-        kind => Err(runtime_error(format!("remove {}", leftover.name), format!("a {kind} is not a Docker resource"))),
+        kind => Err(runtime_error(
+            format!("remove {}", leftover.name),
+            format!("a {kind} is not a Docker resource"),
+        )),
     }
 }
 
@@ -81,7 +102,12 @@ pub(super) async fn remove_lab(docker: &Docker, lab_id: &str) -> Result<()> {
     let ours = |labels: &Labels| labels::non_empty_value(labels, labels::LAB) == Some(lab_id);
     let label = labels::lab_label_selector(lab_id);
     let found = list_labelled_containers(docker, &label).await?;
-    let removed = join_all(found.iter().map(|container| remove_container(docker, &container.id, ours))).await;
+    let removed = join_all(
+        found
+            .iter()
+            .map(|container| remove_container(docker, &container.id, ours)),
+    )
+    .await;
     for found in list_labelled_networks(docker, &label).await? {
         network::remove(docker, &found.id, ours).await?;
     }
@@ -101,11 +127,26 @@ struct DockerResource {
 }
 
 async fn list_labelled_containers(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
-    let listed = listing::list_containers(docker, label).await.failed("list containers")?;
+    let listed = listing::list_containers(docker, label)
+        .await
+        .failed("list containers")?;
     let found = listed.into_iter().filter_map(|container| {
-        let name = container.names.unwrap_or_default().into_iter().next().unwrap_or_default();
-        let (name, labels) = (name.trim_start_matches('/').to_owned(), container.labels.unwrap_or_default());
-        Some(DockerResource { kind: CONTAINER, id: container.id?, name, labels })
+        let name = container
+            .names
+            .unwrap_or_default()
+            .into_iter()
+            .next()
+            .unwrap_or_default();
+        let (name, labels) = (
+            name.trim_start_matches('/').to_owned(),
+            container.labels.unwrap_or_default(),
+        );
+        Some(DockerResource {
+            kind: CONTAINER,
+            id: container.id?,
+            name,
+            labels,
+        })
     });
     Ok(found.collect())
 }
@@ -113,14 +154,21 @@ async fn list_labelled_containers(docker: &Docker, label: &str) -> Result<Vec<Do
 async fn list_labelled_networks(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
     let found = network::list(docker, label).await?.into_iter().filter_map(|network| {
         let (name, labels) = (network.name.unwrap_or_default(), network.labels.unwrap_or_default());
-        Some(DockerResource { kind: NETWORK, id: network.id?, name, labels })
+        Some(DockerResource {
+            kind: NETWORK,
+            id: network.id?,
+            name,
+            labels,
+        })
     });
     Ok(found.collect())
 }
 
 async fn remove_container(docker: &Docker, id: &str, labels_match: impl Fn(&Labels) -> bool) -> Result<()> {
     let container = Container::new(docker, id, &format!("remove container {id}"));
-    let Some((exact_id, labels)) = container.inspect_id_and_labels().await? else { return Ok(()) };
+    let Some((exact_id, labels)) = container.inspect_id_and_labels().await? else {
+        return Ok(());
+    };
     if exact_id.as_deref() != Some(id) {
         return Err(runtime_error(container.what, "that is not its exact id"));
     }
@@ -132,7 +180,9 @@ async fn remove_container(docker: &Docker, id: &str, labels_match: impl Fn(&Labe
 
 async fn remove_template(docker: &Docker, id: &str) -> Result<()> {
     let what = format!("remove template image {id}");
-    let Some(found) = none_if_not_found(docker.inspect_image(id).await, &what)? else { return Ok(()) };
+    let Some(found) = none_if_not_found(docker.inspect_image(id).await, &what)? else {
+        return Ok(());
+    };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
     if found.id.as_deref() != Some(id) || labels::non_empty_value(&labels, labels::TEMPLATE).is_none() {
         return Err(runtime_error(what, "it doesn't carry replab's label"));

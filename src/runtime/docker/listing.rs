@@ -10,11 +10,20 @@ use super::labels;
 
 /// All containers with this label, running or not.
 pub(super) async fn list_containers(docker: &Docker, label: &str) -> Result<Vec<ContainerSummary>, Error> {
-    let which = ListContainersOptionsBuilder::new().all(true).filters(&labels::label_filter(label)).build();
+    let which = ListContainersOptionsBuilder::new()
+        .all(true)
+        .filters(&labels::label_filter(label))
+        .build();
     match docker.list_containers(Some(which)).await {
-        Err(Error::JsonDataError { message, contents, column }) => {
-            parse_container_list(&contents).ok_or(Error::JsonDataError { message, contents, column })
-        }
+        Err(Error::JsonDataError {
+            message,
+            contents,
+            column,
+        }) => parse_container_list(&contents).ok_or(Error::JsonDataError {
+            message,
+            contents,
+            column,
+        }),
         listed => listed,
     }
 }
@@ -25,7 +34,11 @@ fn parse_container_list(contents: &str) -> Option<Vec<ContainerSummary>> {
     let one = |mut container: Value| {
         serde_json::from_value(container.clone()).ok().or_else(|| {
             let state = container.get_mut("State")?;
-            *state = if *state == "stopped" { "exited".into() } else { Value::Null };
+            *state = if *state == "stopped" {
+                "exited".into()
+            } else {
+                Value::Null
+            };
             serde_json::from_value(container).ok()
         })
     };

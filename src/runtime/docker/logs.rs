@@ -41,7 +41,10 @@ impl LogFollower {
                 forward_container_log(&container, &node, &events, &mut cursor).await;
             }
         });
-        Self { started, _task: AbortOnDropHandle::new(task) }
+        Self {
+            started,
+            _task: AbortOnDropHandle::new(task),
+        }
     }
 
     /// The container was started: resumes where the last log ended.
@@ -124,7 +127,9 @@ impl LogBatch {
 
     /// Adds a line, which starts with the engine's timestamp, unless it was read before.
     fn add_if_unseen(&mut self, cursor: &mut LogCursor, timestamped_line: &str) {
-        let (stamp, line) = timestamped_line.split_once(' ').unwrap_or((timestamped_line.trim_end(), ""));
+        let (stamp, line) = timestamped_line
+            .split_once(' ')
+            .unwrap_or((timestamped_line.trim_end(), ""));
         // A line without a timestamp counts as new.
         if stamp.parse().is_ok_and(|stamp| !cursor.advance_if_unseen(stamp)) {
             return;
@@ -142,7 +147,10 @@ impl LogBatch {
         let mut lines = batch.lines;
         if batch.omitted > 0 {
             let text = format!("… {} more lines omitted", batch.omitted);
-            lines.push(LogLine { severity: String::new(), text });
+            lines.push(LogLine {
+                severity: String::new(),
+                text,
+            });
         }
         lines
     }

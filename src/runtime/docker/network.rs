@@ -34,7 +34,10 @@ impl LabNetwork {
     /// A listen address at the network's gateway, for its containers and this host, and the gateway's address as text.
     pub(super) fn gateway_listen_address(&self) -> Option<(ListenAddress, String)> {
         let (gateway, subnet) = self.gateway?;
-        Some((ListenAddress::for_subnet(SocketAddr::new(gateway, 0), subnet), gateway.to_string()))
+        Some((
+            ListenAddress::for_subnet(SocketAddr::new(gateway, 0), subnet),
+            gateway.to_string(),
+        ))
     }
 }
 
@@ -47,14 +50,21 @@ pub(super) fn lab_network_name(owner: &Owner) -> String {
 
 /// Gives a container this host name in the lab's network.
 pub(super) fn config_with_host_alias(owner: &Owner, alias: &str) -> NetworkingConfig {
-    let endpoint = EndpointSettings { aliases: Some(vec![alias.to_owned()]), ..EndpointSettings::default() };
-    NetworkingConfig { endpoints_config: Some(HashMap::from([(lab_network_name(owner), endpoint)])) }
+    let endpoint = EndpointSettings {
+        aliases: Some(vec![alias.to_owned()]),
+        ..EndpointSettings::default()
+    };
+    NetworkingConfig {
+        endpoints_config: Some(HashMap::from([(lab_network_name(owner), endpoint)])),
+    }
 }
 
 /// Finds or creates the lab's network in the background, tracked by `tasks`.
 pub(super) fn spawn_find_or_create(docker: &Docker, owner: &Owner, tasks: &TaskTracker) -> PendingNetwork {
     let task = tasks.spawn(find_or_create_network(docker.clone(), owner.clone()));
-    async { task.await.failed("create the lab's network")? }.boxed().shared()
+    async { task.await.failed("create the lab's network")? }
+        .boxed()
+        .shared()
 }
 
 async fn find_or_create_network(docker: Docker, owner: Owner) -> Result<LabNetwork> {
@@ -68,26 +78,48 @@ async fn find_or_create_network(docker: Docker, owner: Owner) -> Result<LabNetwo
         None => create_lab_network(&docker, &owner, &what).await?,
     };
     let found = docker.inspect_network(&id, None).await.failed(&what)?;
-    Ok(LabNetwork { id, gateway: gateway_and_subnet(&found), shared: is_on_this_host(&found) })
+    Ok(LabNetwork {
+        id,
+        gateway: gateway_and_subnet(&found),
+        shared: is_on_this_host(&found),
+    })
 }
 
 /// Whether the engine's default network is on this host: then its other networks are too.
 pub(super) async fn is_default_network_local(docker: &Docker) -> bool {
-    docker.inspect_network("bridge", None).await.is_ok_and(|found| is_on_this_host(&found))
+    docker
+        .inspect_network("bridge", None)
+        .await
+        .is_ok_and(|found| is_on_this_host(&found))
 }
 
 /// Whether a network's bridge and gateway address are on this host. The address alone proves nothing: two engines may use the same.
 fn is_on_this_host(found: &NetworkInspect) -> bool {
-    let named = found.options.as_ref().and_then(|options| options.get("com.docker.network.bridge.name")).cloned();
-    let default_name = || found.id.as_ref().and_then(|id| id.get(..12)).map(|id| format!("br-{id}"));
+    let named = found
+        .options
+        .as_ref()
+        .and_then(|options| options.get("com.docker.network.bridge.name"))
+        .cloned();
+    let default_name = || {
+        found
+            .id
+            .as_ref()
+            .and_then(|id| id.get(..12))
+            .map(|id| format!("br-{id}"))
+    };
     let interfaces = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap_or_default();
-    named.or_else(default_name).is_some_and(|bridge| has_interface(&interfaces, &bridge))
+    named
+        .or_else(default_name)
+        .is_some_and(|bridge| has_interface(&interfaces, &bridge))
         && gateway_and_subnet(found).is_some_and(|(gateway, _)| is_own_address(gateway))
 }
 
 /// Parses /proc/net/dev: after two header lines, each line starts with a name and a colon.
 fn has_interface(proc_net_dev: &str, name: &str) -> bool {
-    proc_net_dev.lines().filter_map(|line| line.split(':').next()).any(|one| one.trim() == name)
+    proc_net_dev
+        .lines()
+        .filter_map(|line| line.split(':').next())
+        .any(|one| one.trim() == name)
 }
 
 /// Whether this host has the address: only then can a program listen on it.
@@ -121,32 +153,47 @@ async fn create_lab_network(docker: &Docker, owner: &Owner, operation: &str) -> 
     Err(error_with_hint(
         operation,
         why,
-        refused.hint.as_deref().unwrap_or("remove networks that nothing uses: docker network prune"),
+        refused
+            .hint
+            .as_deref()
+            .unwrap_or("remove networks that nothing uses: docker network prune"),
     ))
 }
 
 fn network_create_request(owner: &Owner, subnet: Option<String>) -> NetworkCreateRequest {
-    let config = |subnet| IpamConfig { subnet: Some(subnet), ..IpamConfig::default() };
+    let config = |subnet| IpamConfig {
+        subnet: Some(subnet),
+        ..IpamConfig::default()
+    };
     NetworkCreateRequest {
         name: lab_network_name(owner),
         driver: Some("bridge".to_owned()),
         internal: Some(false),
         attachable: Some(false),
         labels: Some(labels::lab_labels(owner)),
-        ipam: subnet.map(|subnet| Ipam { config: Some(vec![config(subnet)]), ..Ipam::default() }),
+        ipam: subnet.map(|subnet| Ipam {
+            config: Some(vec![config(subnet)]),
+            ..Ipam::default()
+        }),
         ..NetworkCreateRequest::default()
     }
 }
 
 /// The networks with this label.
 pub(super) async fn list(docker: &Docker, label: &str) -> Result<Vec<Network>> {
-    let options = ListNetworksOptionsBuilder::new().filters(&labels::label_filter(label)).build();
+    let options = ListNetworksOptionsBuilder::new()
+        .filters(&labels::label_filter(label))
+        .build();
     docker.list_networks(Some(options)).await.failed("list networks")
 }
 
 /// Waits until the engine reports that the container has joined the network, or until its events end.
 pub(super) async fn wait_until_container_joins(docker: &Docker, network: &str, container: &str) {
-    let filters = HashMap::from([("type", vec!["network"]), ("event", vec!["connect"]), ("network", vec![network])]);
+    let filters = HashMap::from([
+        ("type", vec!["network"]),
+        ("event", vec!["connect"]),
+        ("network", vec![network]),
+    ]);
     let mut events = pin!(docker.events(Some(EventsOptionsBuilder::new().filters(&filters).build())));
     while let Some(Ok(event)) = events.next().await {
         let attributes = event.actor.and_then(|actor| actor.attributes).unwrap_or_default();
@@ -158,7 +205,9 @@ pub(super) async fn wait_until_container_joins(docker: &Docker, network: &str, c
 
 pub(super) async fn remove(docker: &Docker, id: &str, labels_match: impl Fn(&labels::Labels) -> bool) -> Result<()> {
     let what = format!("remove network {id}");
-    let Some(found) = none_if_not_found(docker.inspect_network(id, None).await, &what)? else { return Ok(()) };
+    let Some(found) = none_if_not_found(docker.inspect_network(id, None).await, &what)? else {
+        return Ok(());
+    };
     if !labels_match(&found.labels.unwrap_or_default()) {
         return Err(runtime_error(what, "it doesn't carry replab's label"));
     }
@@ -173,17 +222,32 @@ mod tests {
 
     #[tokio::test]
     async fn retries_with_explicit_subnet_when_pool_is_exhausted() {
-        let refusal = |status| ("POST", "/networks/create", status, br#"{"message":"nie ma wolnych"}"#.to_vec());
+        let refusal = |status| {
+            (
+                "POST",
+                "/networks/create",
+                status,
+                br#"{"message":"nie ma wolnych"}"#.to_vec(),
+            )
+        };
         let owner = owner::this_process_as_owner("0011aabb".to_owned());
         for status in [400, 403, 409, 500] {
             let created = ("POST", "/networks/create", 201, br#"{"Id":"n1","Warning":""}"#.to_vec());
             let engine = ScriptedEngine::new(vec![refusal(status), created]);
-            assert_eq!(create_lab_network(&engine.docker, &owner, "make n").await.unwrap(), "n1");
-            let subnets: Vec<bool> = engine.received_requests().iter().map(|body| body.contains("Subnet")).collect();
+            assert_eq!(
+                create_lab_network(&engine.docker, &owner, "make n").await.unwrap(),
+                "n1"
+            );
+            let subnets: Vec<bool> = engine
+                .received_requests()
+                .iter()
+                .map(|body| body.contains("Subnet"))
+                .collect();
             assert_eq!(subnets, [false, true], "{status}");
         }
-        let why =
-            create_lab_network(&ScriptedEngine::new(vec![refusal(500)]).docker, &owner, "make n").await.unwrap_err();
+        let why = create_lab_network(&ScriptedEngine::new(vec![refusal(500)]).docker, &owner, "make n")
+            .await
+            .unwrap_err();
         assert!(why.why.contains("nie ma wolnych") && why.hint.is_some(), "{why}");
     }
 
@@ -198,13 +262,32 @@ mod tests {
     #[test]
     fn gateway_address_alone_does_not_imply_local_network() {
         let [gateway_text, subnet] = ["127.0.0.1", "127.0.0.0/8"].map(|text| Some(text.to_owned()));
-        let config = IpamConfig { gateway: gateway_text, subnet, ..IpamConfig::default() };
-        let ipam = Some(Ipam { config: Some(vec![config]), ..Ipam::default() });
+        let config = IpamConfig {
+            gateway: gateway_text,
+            subnet,
+            ..IpamConfig::default()
+        };
+        let ipam = Some(Ipam {
+            config: Some(vec![config]),
+            ..Ipam::default()
+        });
         let id = Some("0011aabbccddeeff".to_owned());
-        let other = NetworkInspect { id: id.clone(), ipam: ipam.clone(), ..NetworkInspect::default() };
+        let other = NetworkInspect {
+            id: id.clone(),
+            ipam: ipam.clone(),
+            ..NetworkInspect::default()
+        };
         assert!(is_own_address(gateway_and_subnet(&other).expect("a gateway").0) && !is_on_this_host(&other));
-        let options = Some(HashMap::from([("com.docker.network.bridge.name".to_owned(), "lo".to_owned())]));
-        let here = NetworkInspect { id, ipam, options, ..NetworkInspect::default() };
+        let options = Some(HashMap::from([(
+            "com.docker.network.bridge.name".to_owned(),
+            "lo".to_owned(),
+        )]));
+        let here = NetworkInspect {
+            id,
+            ipam,
+            options,
+            ..NetworkInspect::default()
+        };
         assert_eq!(is_on_this_host(&here), cfg!(target_os = "linux"));
     }
 }

@@ -40,14 +40,23 @@ impl DockerRuntime {
             .map(|helper| TunnelListener::new(helper).map(Arc::new))
             .transpose()
             .failed(operation)?;
-        let port = tunnel.as_ref().map_or_else(|| self.nodes.claim_port(), |tunnel| Ok(tunnel.port()))?;
+        let port = tunnel
+            .as_ref()
+            .map_or_else(|| self.nodes.claim_port(), |tunnel| Ok(tunnel.port()))?;
         let image = match origin {
             DataOrigin::Template(number) => prepared.images.get(number).unwrap_or(&prepared.template.id),
             DataOrigin::Empty => &self.image.id,
         };
         let body = self.node_container_body(name, image, tunnel.is_none().then_some(port));
         let created = self.create_container(prepared, name, body, operation).await;
-        created.map(|id| ContainerNode { id, port, tunnel, origin }).inspect_err(|_| self.nodes.release_port(port))
+        created
+            .map(|id| ContainerNode {
+                id,
+                port,
+                tunnel,
+                origin,
+            })
+            .inspect_err(|_| self.nodes.release_port(port))
     }
 
     /// Returns the container's id. Replaces a container of that name that a cancelled attempt of this lab left.
@@ -68,7 +77,9 @@ impl DockerRuntime {
         match request().await.failed(operation)? {
             Err(err)
                 if failure::http_status(&err) == Some(409)
-                    && Container::new(docker, &name, operation).remove_if_labels_match(is_own).await? => {}
+                    && Container::new(docker, &name, operation)
+                        .remove_if_labels_match(is_own)
+                        .await? => {}
             // Some engines look for the network already when a container is created.
             Err(err) if early && failure::is_refusal(&err) => drop(prepared.network.clone().await?),
             created => return created.failed(operation),
@@ -113,7 +124,9 @@ impl DockerRuntime {
         let mut left = PORT_TRIES;
         loop {
             let (node, container) = self.node_and_container(name, operation)?;
-            let Err(refused) = self.start_with_script(&container, &script, &network).await else { return Ok(()) };
+            let Err(refused) = self.start_with_script(&container, &script, &network).await else {
+                return Ok(());
+            };
             left -= 1;
             // Engines word this differently, so try whether the port is free. If the container runs, the port is in use by the container itself.
             let down = matches!(container.is_running().await, Ok(false));
@@ -134,7 +147,11 @@ impl DockerRuntime {
     /// the network, one container after the other. So the first container gets ahead: the others wait until it has
     /// joined the network. It loses that lead if it must be recreated on another port.
     async fn start_with_script(&self, container: &Container, script: &str, network: &str) -> Result<()> {
-        let Container { docker, id, what: operation } = container;
+        let Container {
+            docker,
+            id,
+            what: operation,
+        } = container;
         let options = AttachContainerOptionsBuilder::new().stdin(true).stream(true).build();
         let mut any_started = self.any_started.lock().await;
         let AttachContainerResults { mut input, output } =

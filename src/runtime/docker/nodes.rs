@@ -14,14 +14,21 @@ use crate::runtime::{self, NodePath, Nodes, Result, RuntimeEvent, lock_ignoring_
 
 impl Nodes for DockerRuntime {
     fn postgres_version(&self) -> String {
-        let version = lock_ignoring_poison(&self.prepared).as_ref().map(|prepared| prepared.template.version.clone());
-        version.filter(|version| !version.is_empty()).unwrap_or_else(|| self.image.major.to_string())
+        let version = lock_ignoring_poison(&self.prepared)
+            .as_ref()
+            .map(|prepared| prepared.template.version.clone());
+        version
+            .filter(|version| !version.is_empty())
+            .unwrap_or_else(|| self.image.major.to_string())
     }
 
     async fn is_up(&self, node: &NodeName) -> Result<bool> {
         let container = self.container(node, &format!("inspect {node}"))?;
         let has_no_server = self.nodes.idle_kept_container(node).is_some()
-            || self.nodes.attendant(node).is_some_and(|attendant| !attendant.is_server_up());
+            || self
+                .nodes
+                .attendant(node)
+                .is_some_and(|attendant| !attendant.is_server_up());
         Ok(!has_no_server && container.is_running().await?)
     }
 
@@ -38,22 +45,32 @@ impl Nodes for DockerRuntime {
     fn psql_command(&self, node: &NodeName) -> Option<String> {
         self.nodes.get(node)?.tunnel?;
         let (program, names) = self.engine_cli_and_name_prefix()?;
-        Some(format!("{program} exec -it {names}{node} psql -h {} -U postgres", archive::PRIVATE))
+        Some(format!(
+            "{program} exec -it {names}{node} psql -h {} -U postgres",
+            archive::PRIVATE
+        ))
     }
 
     async fn relay_dial_target(&self, node: &NodeName) -> Result<DialTarget> {
         let what = format!("find {node}'s address");
-        let (network, (found, container)) =
-            (self.require_prepared(&what)?.network.await?, self.node_and_container(node, &what)?);
+        let (network, (found, container)) = (
+            self.require_prepared(&what)?.network.await?,
+            self.node_and_container(node, &what)?,
+        );
         if self.nodes.is_running_job(&found.id) {
             return Err(runtime_error(what, "a program runs in its place"));
         }
-        if self.nodes.attendant(node).is_some_and(|attendant| !attendant.is_server_up()) {
+        if self
+            .nodes
+            .attendant(node)
+            .is_some_and(|attendant| !attendant.is_server_up())
+        {
             return Err(runtime_error(what, "it is down"));
         }
         // If this host reaches the nodes itself, clients needn't go through the relay container.
-        let helper =
-            self.sidecar_for_all_connections().or_else(|| self.sidecar_for_links().filter(|_| !network.shared));
+        let helper = self
+            .sidecar_for_all_connections()
+            .or_else(|| self.sidecar_for_links().filter(|_| !network.shared));
         if helper.is_none() && !network.shared {
             return Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, found.port)).into());
         }
@@ -83,11 +100,15 @@ impl Nodes for DockerRuntime {
 
     async fn move_relays_to_sidecar(&self, why: &str) -> Result<()> {
         self.use_relay_container(SidecarScope::Links, why).await?;
-        self.wait_for_relay_container().await.inspect_err(|_| *lock_ignoring_poison(&self.relay_container) = None)
+        self.wait_for_relay_container()
+            .await
+            .inspect_err(|_| *lock_ignoring_poison(&self.relay_container) = None)
     }
 
     fn sidecar_reason(&self) -> Option<String> {
-        lock_ignoring_poison(&self.relay_container).as_ref().map(|container| container.why.clone())
+        lock_ignoring_poison(&self.relay_container)
+            .as_ref()
+            .map(|container| container.why.clone())
     }
 
     fn firewall_allow_command(&self) -> Option<&'static str> {
@@ -95,9 +116,12 @@ impl Nodes for DockerRuntime {
             return None;
         }
         // Before the network exists, no firewall can have blocked it.
-        let network =
-            lock_ignoring_poison(&self.prepared).as_ref().and_then(|prepared| prepared.network.peek()?.clone().ok());
-        Some(reachability::firewall_allow_command(network.is_none_or(|network| network.shared)))
+        let network = lock_ignoring_poison(&self.prepared)
+            .as_ref()
+            .and_then(|prepared| prepared.network.peek()?.clone().ok());
+        Some(reachability::firewall_allow_command(
+            network.is_none_or(|network| network.shared),
+        ))
     }
 
     fn server_side_path(&self, _node: &NodeName, node_path: &NodePath) -> String {

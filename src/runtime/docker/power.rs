@@ -12,12 +12,20 @@ use crate::runtime::{Power, Result, lock_ignoring_poison};
 
 impl Power for DockerRuntime {
     async fn start(&self, node: &NodeName) -> Result<()> {
-        let Err(why) = self.start_server(node).await else { return Ok(()) };
-        let Ok(container) = self.container(node, &why.what) else { return Err(why) };
+        let Err(why) = self.start_server(node).await else {
+            return Ok(());
+        };
+        let Ok(container) = self.container(node, &why.what) else {
+            return Err(why);
+        };
         // As after `docker container prune`.
         if matches!(container.inspect_id_and_labels().await, Ok(None)) {
             let hint = format!("`remove {node}`, then `add {node}`; promote a standby first if it is the primary");
-            return Err(error_with_hint(why.what, "its container was removed, and its data with it", hint));
+            return Err(error_with_hint(
+                why.what,
+                "its container was removed, and its data with it",
+                hint,
+            ));
         }
         Err(why)
     }
@@ -42,7 +50,8 @@ impl Power for DockerRuntime {
         {
             return Ok(());
         }
-        self.nodes.with_entry(node, |entry| (entry.kept, entry.attendant) = (None, None));
+        self.nodes
+            .with_entry(node, |entry| (entry.kept, entry.attendant) = (None, None));
         container.kill().await
     }
 
@@ -71,7 +80,9 @@ impl Power for DockerRuntime {
     }
 
     async fn try_limit_cpu(&self, node: &NodeName, thousandths: Option<u32>) -> Result<bool> {
-        self.container(node, &format!("set {node}'s CPU limit"))?.try_limit_cpu(thousandths).await
+        self.container(node, &format!("set {node}'s CPU limit"))?
+            .try_limit_cpu(thousandths)
+            .await
     }
 }
 
@@ -105,9 +116,13 @@ impl DockerRuntime {
                 container.start().await
             }
         };
-        let Err(err) = started else { return self.connect_tunnel(name, &what).await };
+        let Err(err) = started else {
+            return self.connect_tunnel(name, &what).await;
+        };
         // Engines word errors differently, but the container's state can be checked if the engine answers.
-        let Ok(state) = container.state().await else { return Err(err) };
+        let Ok(state) = container.state().await else {
+            return Err(err);
+        };
         if state.paused == Some(true) {
             Err(error_with_hint(what, "it is frozen", format!("thaw {name}")))
         } else if err.hint.is_none() && state.running != Some(true) && !node.published_host_port().is_none_or(is_free) {
@@ -119,11 +134,18 @@ impl DockerRuntime {
 
     /// Removes the mark that keeps the container at its next start. The mark may still be there if the first process was killed before it read it.
     pub(super) async fn clear_keep_container_flag(&self, node: &NodeName, container: &Container) -> Result<()> {
-        if self.nodes.with_entry(node, |entry| std::mem::take(&mut entry.is_marked)) != Some(true) {
+        if self
+            .nodes
+            .with_entry(node, |entry| std::mem::take(&mut entry.is_marked))
+            != Some(true)
+        {
             return Ok(());
         }
-        let removed =
-            self.new_server_owned_archive(&container.what)?.add_keep_container_flag(false)?.upload(container).await;
+        let removed = self
+            .new_server_owned_archive(&container.what)?
+            .add_keep_container_flag(false)?
+            .upload(container)
+            .await;
         if removed.is_err() {
             self.nodes.with_entry(node, |entry| entry.is_marked = true);
         }

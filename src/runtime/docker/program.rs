@@ -25,8 +25,12 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_mins(5);
 /// The variable that names a program for the engine's machine, if that differs from this one.
 const RELAY_VAR: &str = "REPLAB_RELAY";
 /// The engines' names of architectures, and Rust's.
-const ARCHITECTURES: [(&str, &str); 4] =
-    [("amd64", "x86_64"), ("arm64", "aarch64"), ("386", "x86"), ("ppc64le", "powerpc64")];
+const ARCHITECTURES: [(&str, &str); 4] = [
+    ("amd64", "x86_64"),
+    ("arm64", "aarch64"),
+    ("386", "x86"),
+    ("ppc64le", "powerpc64"),
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RelayProgram {
@@ -44,16 +48,32 @@ pub(super) async fn find_or_build_relay_image(
     engine: &Engine,
     program_override: Option<&Path>,
 ) -> Result<RelayProgram> {
-    let arch = engine.docker.version().await.failed(OPERATION)?.arch.unwrap_or_default();
+    let arch = engine
+        .docker
+        .version()
+        .await
+        .failed(OPERATION)?
+        .arch
+        .unwrap_or_default();
     let parts = relay_image_contents(&arch, program_override)?;
     let (machine, entrypoint) = (owner::hashed_machine_id(), parts.entrypoint.clone());
     let name = format!("{machine}-{}", hash_file_metadata(&parts).failed(OPERATION)?);
     let tagged = format!("{REPOSITORY}:{name}");
-    let id_of = |found: ImageInspect| found.id.ok_or_else(|| runtime_error(OPERATION, "the engine returned no id"));
+    let id_of = |found: ImageInspect| {
+        found
+            .id
+            .ok_or_else(|| runtime_error(OPERATION, "the engine returned no id"))
+    };
     if let Some(found) = none_if_not_found(engine.docker.inspect_image(&tagged).await, OPERATION)? {
-        return Ok(RelayProgram { image: id_of(found)?, entrypoint });
+        return Ok(RelayProgram {
+            image: id_of(found)?,
+            entrypoint,
+        });
     }
-    let packed = tokio::task::spawn_blocking(move || pack_as_tar(&parts)).await.failed(OPERATION)?.failed(OPERATION)?;
+    let packed = tokio::task::spawn_blocking(move || pack_as_tar(&parts))
+        .await
+        .failed(OPERATION)?
+        .failed(OPERATION)?;
     let options = CreateImageOptionsBuilder::new()
         .from_src("-")
         .repo(REPOSITORY)
@@ -71,7 +91,10 @@ pub(super) async fn find_or_build_relay_image(
 
 async fn remove_older_images(engine: &Engine, name_prefix: &str, current_image_id: &str) {
     let all = leftovers::list_cached_images(engine).await.unwrap_or_default();
-    for old in all.into_iter().filter(|old| old.name.starts_with(name_prefix) && old.id != current_image_id) {
+    for old in all
+        .into_iter()
+        .filter(|old| old.name.starts_with(name_prefix) && old.id != current_image_id)
+    {
         let options = RemoveImageOptionsBuilder::new().force(false).build();
         // An image in use stays until the next one is built.
         if let Err(error) = engine.docker.remove_image(&old.id, Some(options), None).await {
@@ -82,7 +105,10 @@ async fn remove_older_images(engine: &Engine, name_prefix: &str, current_image_i
 
 /// The program that the variable names, else this one if it fits the engine's machine, else one next to it.
 fn relay_image_contents(arch: &str, program_override: Option<&Path>) -> Result<ImageContents> {
-    let arch = ARCHITECTURES.iter().find(|(theirs, _)| *theirs == arch).map_or(arch, |(_, ours)| ours);
+    let arch = ARCHITECTURES
+        .iter()
+        .find(|(theirs, _)| *theirs == arch)
+        .map_or(arch, |(_, ours)| ours);
     // Other programs are next to the file itself, not next to a link to it.
     let own = env::current_exe().and_then(fs::canonicalize).failed(OPERATION)?;
     let alone = |file: PathBuf| ImageContents {
@@ -92,15 +118,20 @@ fn relay_image_contents(arch: &str, program_override: Option<&Path>) -> Result<I
     // Release archives have them in the directory `relays`.
     let name = format!("replab-linux-{arch}");
     let candidates = [own.with_file_name(&name), own.with_file_name("relays").join(&name)];
-    match env::var_os(RELAY_VAR).filter(|file| !file.is_empty()).map(PathBuf::from) {
+    match env::var_os(RELAY_VAR)
+        .filter(|file| !file.is_empty())
+        .map(PathBuf::from)
+    {
         Some(named) => Ok(alone(named)),
         None if cfg!(target_os = "linux") && arch == env::consts::ARCH => {
             running_program_contents(program_override.unwrap_or(Path::new("/proc/self/exe")))
                 .map_err(|err| runtime_error(OPERATION, format!("this program can't be read: {err}")))
         }
-        None => {
-            candidates.into_iter().find(|file| file.exists()).map(alone).ok_or_else(|| no_matching_binary_error(arch))
-        }
+        None => candidates
+            .into_iter()
+            .find(|file| file.exists())
+            .map(alone)
+            .ok_or_else(|| no_matching_binary_error(arch)),
     }
 }
 
@@ -126,7 +157,9 @@ fn running_program_contents(program_path: &Path) -> std::io::Result<ImageContent
     for library in mapped.into_iter().map(Path::new).filter(|path| *path != program) {
         for name in library_file_and_link_names(library)? {
             if name.starts_with("ld-") || name.starts_with("ld64") || name.starts_with("ld.") {
-                entrypoint = [&format!("/lib/{name}"), "--library-path", "/lib", "/replab"].map(str::to_owned).to_vec();
+                entrypoint = [&format!("/lib/{name}"), "--library-path", "/lib", "/replab"]
+                    .map(str::to_owned)
+                    .to_vec();
             }
             files.push((format!("lib/{name}"), library.to_owned()));
         }
@@ -138,16 +171,26 @@ fn running_program_contents(program_path: &Path) -> std::io::Result<ImageContent
 fn executable_path_in_maps_line(line: &str) -> Option<&str> {
     let mut words = line.splitn(6, ' ');
     let code = words.nth(1)?.contains('x');
-    words.nth(3).map(str::trim).filter(|path| code && path.starts_with('/') && !path.ends_with(" (deleted)"))
+    words
+        .nth(3)
+        .map(str::trim)
+        .filter(|path| code && path.starts_with('/') && !path.ends_with(" (deleted)"))
 }
 
 /// The library's own name and those of links next to it: a program may load it by any of them.
 fn library_file_and_link_names(library: &Path) -> std::io::Result<Vec<String>> {
-    let Some(dir) = library.parent() else { return Ok(Vec::new()) };
+    let Some(dir) = library.parent() else {
+        return Ok(Vec::new());
+    };
     let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
-    let links = fs::read_dir(dir)?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()));
+    let links = fs::read_dir(dir)?
+        .flatten()
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()));
     let same = links.filter(|entry| fs::canonicalize(entry.path()).is_ok_and(|path| path == library));
-    Ok(name(library).into_iter().chain(same.filter_map(|entry| name(&entry.path()))).collect())
+    Ok(name(library)
+        .into_iter()
+        .chain(same.filter_map(|entry| name(&entry.path())))
+        .collect())
 }
 
 /// A hash of the files' paths, inodes, sizes and times.
@@ -155,14 +198,22 @@ fn hash_file_metadata(parts: &ImageContents) -> std::io::Result<String> {
     let mut sum = Sha256::new();
     for (path, file) in &parts.files {
         let meta = fs::metadata(file)?;
-        sum.update(format!("{path} {} {} {}.{}\n", meta.ino(), meta.len(), meta.mtime(), meta.mtime_nsec()));
+        sum.update(format!(
+            "{path} {} {} {}.{}\n",
+            meta.ino(),
+            meta.len(),
+            meta.mtime(),
+            meta.mtime_nsec()
+        ));
     }
     Ok(hex(&sum.finalize()[..12]))
 }
 
 fn pack_as_tar(parts: &ImageContents) -> std::io::Result<Vec<u8>> {
     let mut tar = tar::Builder::new(Vec::new());
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs());
     for (path, file) in &parts.files {
         let bytes = fs::read(file)?;
         let mut header = tar::Header::new_gnu();
@@ -196,7 +247,11 @@ mod tests {
 
     #[test]
     fn other_architecture_error_names_required_binary() {
-        let here = ARCHITECTURES.iter().find(|(_, ours)| *ours == env::consts::ARCH).expect("a known one").0;
+        let here = ARCHITECTURES
+            .iter()
+            .find(|(_, ours)| *ours == env::consts::ARCH)
+            .expect("a known one")
+            .0;
         assert!(relay_image_contents(here, None).is_ok());
         let err = relay_image_contents("riscv64", None).err().expect("nothing fits");
         assert!(err.why.contains("Linux on riscv64") && err.hint.is_some_and(|hint| hint.contains(RELAY_VAR)));
@@ -209,6 +264,9 @@ mod tests {
         assert!(parts.files.iter().all(|(_, file)| file.exists()));
         let libraries = parts.files.len() - 1;
         assert_eq!(libraries > 0, parts.entrypoint.len() > 1, "{:?}", parts.entrypoint);
-        assert_eq!(hash_file_metadata(&parts).expect("named"), hash_file_metadata(&parts).expect("named"));
+        assert_eq!(
+            hash_file_metadata(&parts).expect("named"),
+            hash_file_metadata(&parts).expect("named")
+        );
     }
 }

@@ -29,11 +29,17 @@ impl Provision for DockerRuntime {
             all.push(Box::pin(template::ensure_template_image(self, template, progress)).await?);
         }
         let images = all.iter().map(|template| template.id.clone()).collect();
-        let template =
-            all.into_iter().next().ok_or_else(|| runtime_error("prepare the lab", "no template was asked for"))?;
+        let template = all
+            .into_iter()
+            .next()
+            .ok_or_else(|| runtime_error("prepare the lab", "no template was asked for"))?;
         *self.any_started.lock().await = false;
         if lock_ignoring_poison(&self.prepared)
-            .replace(Prepared { template, images, network: network.clone() })
+            .replace(Prepared {
+                template,
+                images,
+                network: network.clone(),
+            })
             .is_some()
         {
             *self.reachability.lock().await = None;
@@ -79,18 +85,27 @@ impl Provision for DockerRuntime {
         if self.nodes.try_add_initial_files(node, files) {
             return Ok(());
         }
-        let (_, container) = self.ensure_initial_files_written(node, &format!("put files into {node}")).await?;
-        self.new_server_owned_archive(&container.what)?.add_node_files(files)?.upload(&container).await
+        let (_, container) = self
+            .ensure_initial_files_written(node, &format!("put files into {node}"))
+            .await?;
+        self.new_server_owned_archive(&container.what)?
+            .add_node_files(files)?
+            .upload(&container)
+            .await
     }
 
     async fn read(&self, node: &NodeName, node_path: &NodePath) -> Result<Option<String>> {
         let path = archive::path_in_container(node_path);
-        let (_, container) = self.ensure_initial_files_written(node, &format!("read {path} of {node}")).await?;
+        let (_, container) = self
+            .ensure_initial_files_written(node, &format!("read {path} of {node}"))
+            .await?;
         archive::read_container_file(&container, &path).await
     }
 
     async fn run(&self, node: &NodeName, job: &NodeJob) -> Result<JobOutput> {
-        let (_, container) = self.ensure_initial_files_written(node, &format!("run {} on {node}", job.program)).await?;
+        let (_, container) = self
+            .ensure_initial_files_written(node, &format!("run {} on {node}", job.program))
+            .await?;
         self.run_job(node, &container, job).await
     }
 
@@ -127,9 +142,14 @@ impl Provision for DockerRuntime {
     }
 
     async fn destroy(&self, name: &NodeName) -> Result<()> {
-        let Some(node) = self.nodes.remove(name) else { return Ok(()) };
+        let Some(node) = self.nodes.remove(name) else {
+            return Ok(());
+        };
         let container = Container::new(&self.engine.docker, &node.id, &format!("destroy {name}"));
-        container.remove().await.inspect_err(|_| self.nodes.insert(name, node, None))
+        container
+            .remove()
+            .await
+            .inspect_err(|_| self.nodes.insert(name, node, None))
     }
 
     async fn empty_store(&self) -> Result<()> {
@@ -160,8 +180,10 @@ impl DockerRuntime {
         name: &NodeName,
         operation: &str,
     ) -> Result<(ContainerNode, Container)> {
-        let (pack, (node, container)) =
-            (self.new_server_owned_archive(operation)?, self.node_and_container(name, operation)?);
+        let (pack, (node, container)) = (
+            self.new_server_owned_archive(operation)?,
+            self.node_and_container(name, operation)?,
+        );
         if let Some(files) = self.nodes.take_initial_files(name) {
             let written = async { pack.add_initial_files(&files)?.upload(&container).await }.await;
             written.inspect_err(|_| self.nodes.set_initial_files(name, files))?;

@@ -30,10 +30,16 @@ pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &ProgressSend
     let ended = forward_pull_progress(messages, |line| drop(progress.send(format!("pulling {name}: {line}")))).await;
     match (find_image(engine, choice).await?, ended) {
         (Some(image), _) => Ok(image),
-        (None, Err(why)) => Err(error_with_hint(format!("pull {name}"), &why, pull_failure_hint(&name, &why))),
-        (None, Ok(())) => {
-            Err(error_with_hint(format!("pull {name}"), "it was pulled, but isn't here", pull_failure_hint(&name, "")))
-        }
+        (None, Err(why)) => Err(error_with_hint(
+            format!("pull {name}"),
+            &why,
+            pull_failure_hint(&name, &why),
+        )),
+        (None, Ok(())) => Err(error_with_hint(
+            format!("pull {name}"),
+            "it was pulled, but isn't here",
+            pull_failure_hint(&name, ""),
+        )),
     }
 }
 
@@ -45,7 +51,11 @@ async fn forward_pull_progress(
     let mut messages = std::pin::pin!(messages);
     let mut layers = Layers::default();
     loop {
-        let idle_timeout = if layers.are_downloaded() { UNPACK_TIMEOUT } else { IDLE_TIMEOUT };
+        let idle_timeout = if layers.are_downloaded() {
+            UNPACK_TIMEOUT
+        } else {
+            IDLE_TIMEOUT
+        };
         match timeout(idle_timeout, messages.next()).await {
             Err(_) => return Err(format!("the engine sent no progress for {} s", idle_timeout.as_secs())),
             Ok(None) => return Ok(()),
@@ -58,9 +68,15 @@ async fn forward_pull_progress(
 /// The next step for the user. `docker pull` uses the user's log-in, which this program doesn't know.
 fn pull_failure_hint(image_name: &str, why: &str) -> String {
     let why = why.to_lowercase();
-    let is_refused = ["toomanyrequests", "rate limit", "unauthorized", "denied"].iter().any(|word| why.contains(word));
+    let is_refused = ["toomanyrequests", "rate limit", "unauthorized", "denied"]
+        .iter()
+        .any(|word| why.contains(word));
     if is_refused {
-        let check = if why.contains("does not exist") { "check the name; if it is right: " } else { "" };
+        let check = if why.contains("does not exist") {
+            "check the name; if it is right: "
+        } else {
+            ""
+        };
         format!("{check}`docker login`, then `docker pull {image_name}`: that uses your log-in")
     } else {
         format!(
@@ -94,8 +110,14 @@ impl Layers {
     /// Records the message, and returns a progress line if it is new.
     fn update_progress_line(&mut self, info: CreateImageInfo) -> Option<String> {
         let (id, status) = (info.id.unwrap_or_default(), info.status?);
-        let (current, total) = info.progress_detail.map_or((0, 0), |d| (d.current.unwrap_or(0), d.total.unwrap_or(0)));
-        let layer = Layer { status: status.clone(), current, total };
+        let (current, total) = info
+            .progress_detail
+            .map_or((0, 0), |d| (d.current.unwrap_or(0), d.total.unwrap_or(0)));
+        let layer = Layer {
+            status: status.clone(),
+            current,
+            total,
+        };
         if self.0.insert(id, layer.clone()) == Some(layer) || status == "Waiting" {
             return None;
         }
@@ -103,7 +125,11 @@ impl Layers {
         let all: i64 = loading().map(|layer| layer.total).sum();
         Some(match all {
             0 => escape_control_chars(&status),
-            _ => format!("{} of {} MB", loading().map(|layer| layer.current).sum::<i64>() / 1_000_000, all / 1_000_000),
+            _ => format!(
+                "{} of {} MB",
+                loading().map(|layer| layer.current).sum::<i64>() / 1_000_000,
+                all / 1_000_000
+            ),
         })
     }
 
@@ -132,7 +158,10 @@ mod tests {
         CreateImageInfo {
             id: Some(id.to_owned()).filter(|id| !id.is_empty()),
             status: Some(status.into()),
-            progress_detail: Some(ProgressDetail { current: Some(current), total: Some(9_000_000) }),
+            progress_detail: Some(ProgressDetail {
+                current: Some(current),
+                total: Some(9_000_000),
+            }),
             ..CreateImageInfo::default()
         }
     }
@@ -161,11 +190,19 @@ mod tests {
             (250, "a", "Pull complete"),
         ];
         let (ended, reported) = follow_lines(&good).await;
-        assert_eq!((ended, reported.len()), (Ok(()), 5), "repeated lines are reported once: {reported:?}");
+        assert_eq!(
+            (ended, reported.len()),
+            (Ok(()), 5),
+            "repeated lines are reported once: {reported:?}"
+        );
         let (ended, _) = follow_lines(&[(70, "18", "Pulling from library/postgres")]).await;
         assert_eq!(ended, Err("the engine sent no progress for 60 s".to_owned()));
-        let (ended, _) =
-            follow_lines(&[(1, "a", "Download complete"), (1, "b", "Downloading"), (70, "b", "Downloading")]).await;
+        let (ended, _) = follow_lines(&[
+            (1, "a", "Download complete"),
+            (1, "b", "Downloading"),
+            (70, "b", "Downloading"),
+        ])
+        .await;
         assert!(ended.is_err(), "one layer is still to be loaded");
     }
 
@@ -195,8 +232,18 @@ mod tests {
     #[test]
     fn progress_sums_all_layers() {
         let mut layers = Layers::default();
-        assert_eq!(layers.update_progress_line(info("a", "Downloading", 2_000_000)).as_deref(), Some("2 of 9 MB"));
-        assert_eq!(layers.update_progress_line(info("b", "Downloading", 2_000_000)).as_deref(), Some("4 of 18 MB"));
+        assert_eq!(
+            layers
+                .update_progress_line(info("a", "Downloading", 2_000_000))
+                .as_deref(),
+            Some("2 of 9 MB")
+        );
+        assert_eq!(
+            layers
+                .update_progress_line(info("b", "Downloading", 2_000_000))
+                .as_deref(),
+            Some("4 of 18 MB")
+        );
         assert_eq!(layers.update_progress_line(info("b", "Downloading", 2_000_000)), None);
     }
 }

@@ -91,8 +91,10 @@ impl DockerRuntime {
         for (listen_address, name) in network.candidate_routes_to_host() {
             // The bridge may appear only with the network's first container, which is this one. If it appears on another host, no connection comes.
             if let Ok(listener) = listen_address.bound_socket().and_then(|socket| socket.listen(16)) {
-                script +=
-                    &format!("{CONNECT_COMMAND} -h {name} -p {} &\n", listener.local_addr().failed(OPERATION)?.port());
+                script += &format!(
+                    "{CONNECT_COMMAND} -h {name} -p {} &\n",
+                    listener.local_addr().failed(OPERATION)?.port()
+                );
                 listeners.push((listener, listen_address, name));
             }
         }
@@ -101,9 +103,15 @@ impl DockerRuntime {
         let any_port = (!network.shared).then(String::new);
         let (image, name) = (&self.image, network::lab_network_name(&self.owner));
         let body = confine::networked_container_body(&image.id, &image.volumes, &["/bin/sh", "-c"], name, any_port);
-        let body =
-            ContainerCreateBody { cmd: Some(vec![script]), labels: Some(labels::lab_labels(&self.owner)), ..body };
-        Ok((Container::create(&self.engine.docker, body, OPERATION).await?, listeners))
+        let body = ContainerCreateBody {
+            cmd: Some(vec![script]),
+            labels: Some(labels::lab_labels(&self.owner)),
+            ..body
+        };
+        Ok((
+            Container::create(&self.engine.docker, body, OPERATION).await?,
+            listeners,
+        ))
     }
 }
 
@@ -114,7 +122,10 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
     let mut names: Vec<String> = listeners.iter().map(|(_, _, name)| name.clone()).collect();
     names.dedup();
     let mut incoming = accept_first_connection(listeners);
-    let elsewhere = network.gateway.map(|(gateway, _)| gateway).filter(|gateway| !is_own_address(*gateway));
+    let elsewhere = network
+        .gateway
+        .map(|(gateway, _)| gateway)
+        .filter(|gateway| !is_own_address(*gateway));
     probe.start().await?;
     let mut end = Instant::now() + PROBE_TIMEOUT;
     let here = shared || elsewhere.is_some_and(is_own_address);
@@ -152,11 +163,19 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
         _ => answered.load(Ordering::Relaxed),
     };
     let listen_address = route.ok_or_else(|| host_unreachable_error(here, shared, &names.join(", ")));
-    Ok(Reachability { ports: ports || shared || gateway, listen_address })
+    Ok(Reachability {
+        ports: ports || shared || gateway,
+        listen_address,
+    })
 }
 
 async fn published_port(probe: &Container) -> Result<Option<u16>> {
-    let mut ports = probe.inspect().await?.network_settings.and_then(|settings| settings.ports).unwrap_or_default();
+    let mut ports = probe
+        .inspect()
+        .await?
+        .network_settings
+        .and_then(|settings| settings.ports)
+        .unwrap_or_default();
     let bindings = ports.remove(TCP_PORT).flatten().unwrap_or_default();
     Ok(bindings.into_iter().find_map(|binding| binding.host_port?.parse().ok()))
 }
@@ -180,12 +199,16 @@ fn accept_first_connection(
     if listeners.is_empty() {
         return std::future::pending().boxed();
     }
-    select_ok(listeners.into_iter().map(accept)).map(|came| came.map(|(route, _)| route)).boxed()
+    select_ok(listeners.into_iter().map(accept))
+        .map(|came| came.map(|(route, _)| route))
+        .boxed()
 }
 
 /// Connects to a port on 127.0.0.1 repeatedly. Records whether it has tried, and whether a connection succeeded.
 async fn connect_repeatedly(port: Option<u16>, attempted: &AtomicBool, answered: &AtomicBool) -> Infallible {
-    let Some(port) = port else { return std::future::pending().await };
+    let Some(port) = port else {
+        return std::future::pending().await;
+    };
     loop {
         let came = timeout(CONNECT_TIMEOUT, TcpStream::connect((Ipv4Addr::LOCALHOST, port))).await;
         attempted.store(true, Ordering::Relaxed);
@@ -219,20 +242,35 @@ pub(super) fn ports_unreachable_error(engine_address: &str) -> RuntimeError {
         "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine_address}) is on another machine, or replab \
          runs in a container"
     );
-    error_with_hint("reach a container's port", why, "omit --relays host; or --runtime process")
+    error_with_hint(
+        "reach a container's port",
+        why,
+        "omit --relays host; or --runtime process",
+    )
 }
 
 /// `here`: the network may be on this host.
 fn host_unreachable_error(network_may_be_local: bool, bridge_is_on_host: bool, tried_addresses: &str) -> RuntimeError {
-    let (what, why) = ("link nodes through this host", "no connection of a container reaches this host");
+    let (what, why) = (
+        "link nodes through this host",
+        "no connection of a container reaches this host",
+    );
     if network_may_be_local {
         let hint = format!(
             "allow it: {}; or omit --relays host, or --runtime process",
             firewall_allow_command(bridge_is_on_host)
         );
-        return error_with_hint(what, format!("{why} at {tried_addresses}: a firewall drops it, most likely"), hint);
+        return error_with_hint(
+            what,
+            format!("{why} at {tried_addresses}: a firewall drops it, most likely"),
+            hint,
+        );
     }
-    error_with_hint(what, format!("{why} (tried: {tried_addresses})"), "omit --relays host; or --runtime process")
+    error_with_hint(
+        what,
+        format!("{why} (tried: {tried_addresses})"),
+        "omit --relays host; or --runtime process",
+    )
 }
 
 /// The command that lets containers through this host's firewall until the next boot.
@@ -257,7 +295,11 @@ mod tests {
     fn probe_listeners_reject_remote_peers() {
         let gateway: Option<(IpAddr, Subnet)> = "172.20.0.1".parse().ok().zip("172.20.0.0/16".parse().ok());
         for (shared, gateway) in [(true, gateway), (false, gateway), (false, None)] {
-            let network = LabNetwork { id: "n".into(), gateway, shared };
+            let network = LabNetwork {
+                id: "n".into(),
+                gateway,
+                shared,
+            };
             for (listen_address, _) in network.candidate_routes_to_host() {
                 let ip = listen_address.address().ip();
                 let far = !shared && ip.is_unspecified();

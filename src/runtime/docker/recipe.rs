@@ -16,7 +16,10 @@ use crate::runtime::{ProgressSender, Result};
 
 const SCRIPTS: [(&str, &str); 2] = [
     ("build.sh", include_str!("../../../assets/image/build.sh")),
-    ("docker-entrypoint.sh", include_str!("../../../assets/image/docker-entrypoint.sh")),
+    (
+        "docker-entrypoint.sh",
+        include_str!("../../../assets/image/docker-entrypoint.sh"),
+    ),
 ];
 const LINE_PREFIX: &str = "replab-image: ";
 /// The variable with the command that the recipe's messages suggest for a retry.
@@ -30,7 +33,10 @@ pub fn why_image_cannot_be_built(choice: &ImageChoice) -> Option<String> {
     } else if !Path::new("/etc/debian_version").exists() {
         Some("building an image needs a Debian-like system".to_owned())
     } else if !geteuid().is_root() {
-        Some(format!("building an image needs root: {}", build_command_with_sudo(choice)))
+        Some(format!(
+            "building an image needs root: {}",
+            build_command_with_sudo(choice)
+        ))
     } else {
         None
     }
@@ -62,9 +68,18 @@ pub async fn build(engine: &Engine, choice: &ImageChoice, progress: &ProgressSen
     }
     let dir = tempfile::tempdir().failed(&what)?;
     let mut recipe = write_build_scripts(dir.path(), choice, &engine.docker_host_url()).failed(&what)?;
-    let child = recipe.spawn().map_err(|err| runtime_error(&what, format!("bash can't be run: {err}")))?;
+    let child = recipe
+        .spawn()
+        .map_err(|err| runtime_error(&what, format!("bash can't be run: {err}")))?;
     forward_build_progress(RunningBuild(child), &what, &name, progress).await?;
-    let found = find_image(engine, &ImageChoice { explicit: Some(name), ..choice.clone() }).await?;
+    let found = find_image(
+        engine,
+        &ImageChoice {
+            explicit: Some(name),
+            ..choice.clone()
+        },
+    )
+    .await?;
     found.ok_or_else(|| runtime_error(what, "the recipe succeeded, but the image isn't here"))
 }
 
@@ -107,7 +122,9 @@ async fn forward_build_progress(
     if let Some(stderr) = building.0.stderr.take() {
         let mut lines = BufReader::new(stderr).lines();
         while let Ok(Some(line)) = lines.next_line().await {
-            let Some(message) = line.strip_prefix(LINE_PREFIX) else { continue };
+            let Some(message) = line.strip_prefix(LINE_PREFIX) else {
+                continue;
+            };
             match message.strip_prefix("phase ") {
                 // The build continues even if the progress receiver is gone.
                 Some(phase) => drop(progress.send(format!("building {image_name}: {}", escape_control_chars(phase)))),
@@ -120,7 +137,10 @@ async fn forward_build_progress(
         return Ok(());
     }
     let why = last.strip_prefix("error: ").unwrap_or(&last);
-    match why.split_once(" Run: ").filter(|_| status.code() == Some(EXIT_NEEDS_USER_ACTION)) {
+    match why
+        .split_once(" Run: ")
+        .filter(|_| status.code() == Some(EXIT_NEEDS_USER_ACTION))
+    {
         Some((why, command)) => Err(error_with_hint(operation, why, escape_control_chars(command))),
         None if why.is_empty() => Err(runtime_error(operation, format!("the recipe failed: {status}"))),
         None => Err(runtime_error(operation, why)),
@@ -132,7 +152,12 @@ mod tests {
     use super::*;
 
     async fn run_script(script: &str) -> (Result<()>, Vec<String>) {
-        let child = Command::new("bash").arg("-c").arg(script).stderr(Stdio::piped()).spawn().expect("bash");
+        let child = Command::new("bash")
+            .arg("-c")
+            .arg(script)
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("bash");
         let (progress, mut phases) = tokio::sync::mpsc::unbounded_channel();
         let result = forward_build_progress(RunningBuild(child), "build x", "x", &progress).await;
         drop(progress);
@@ -155,7 +180,10 @@ mod tests {
         let (result, _) =
             run_script("echo 'replab-image: error: no docker. Run: apt-get install -y docker.io' >&2; exit 4").await;
         let err = result.expect_err("exit 4");
-        assert_eq!((err.why.as_str(), err.hint.as_deref()), ("no docker.", Some("apt-get install -y docker.io")));
+        assert_eq!(
+            (err.why.as_str(), err.hint.as_deref()),
+            ("no docker.", Some("apt-get install -y docker.io"))
+        );
         let (result, _) = run_script("exit 7").await;
         assert!(result.expect_err("exit 7").why.contains('7'));
     }
@@ -163,25 +191,42 @@ mod tests {
     #[tokio::test]
     async fn retry_hint_names_replab_command() {
         let dir = tempfile::tempdir().expect("a directory");
-        let choice = ImageChoice { explicit: None, major: 17 };
+        let choice = ImageChoice {
+            explicit: None,
+            major: 17,
+        };
         let mut command = write_build_scripts(dir.path(), &choice, "unix:///nowhere").expect("written");
         // Fakes a non-root user: the recipe reports that it needs root before doing anything.
-        let child = command.env("BASH_FUNC_id%%", "() { echo 1000; }").spawn().expect("bash");
+        let child = command
+            .env("BASH_FUNC_id%%", "() { echo 1000; }")
+            .spawn()
+            .expect("bash");
         let (progress, _phases) = tokio::sync::mpsc::unbounded_channel();
-        let err = forward_build_progress(RunningBuild(child), "build x", "x", &progress).await.expect_err("no root");
+        let err = forward_build_progress(RunningBuild(child), "build x", "x", &progress)
+            .await
+            .expect_err("no root");
         let hint = err.hint.expect("a hint");
-        assert!(hint.starts_with("sudo /") && hint.ends_with(" image build --postgres 17"), "{hint}");
+        assert!(
+            hint.starts_with("sudo /") && hint.ends_with(" image build --postgres 17"),
+            "{hint}"
+        );
     }
 
     #[test]
     fn no_message_names_the_recipe_itself() {
-        let named = SCRIPTS[0].1.lines().filter(|line| line.contains("$here/build.sh $major $tag"));
+        let named = SCRIPTS[0]
+            .1
+            .lines()
+            .filter(|line| line.contains("$here/build.sh $major $tag"));
         assert_eq!(named.count(), 1, "where it is chosen what they name");
     }
 
     #[test]
     fn explicit_image_is_not_built() {
-        let choice = ImageChoice { explicit: Some("my/pg".into()), major: 17 };
+        let choice = ImageChoice {
+            explicit: Some("my/pg".into()),
+            major: 17,
+        };
         assert!(why_image_cannot_be_built(&choice).is_some());
     }
 }

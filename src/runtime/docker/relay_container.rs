@@ -32,7 +32,11 @@ use crate::runtime::{Owner, Result, RuntimeEvent};
 pub(super) const HOST: &str = "replab-relay";
 const OPERATION: &str = "start the relay sidecar";
 /// The memory for links is bounded: a lab of 16 nodes takes a tenth of this.
-const LIMITS: ContainerLimits = ContainerLimits { memory_mb: 512, processes: 64, shared_mb: 1 };
+const LIMITS: ContainerLimits = ContainerLimits {
+    memory_mb: 512,
+    processes: 64,
+    shared_mb: 1,
+};
 /// Pause before the next container.
 const RESTART_DELAY: Duration = Duration::from_millis(250);
 /// A running container answers long before this, even over a slow network.
@@ -86,14 +90,24 @@ impl RelayContainer {
             let Err(why) = supervisor.restart_container_forever().await;
             supervisor.first_start.send_replace(Some(Err(why)));
         });
-        Self { helper, scope, why: sidecar_reason.to_owned(), first_start, _supervisor: AbortOnDropHandle::new(task) }
+        Self {
+            helper,
+            scope,
+            why: sidecar_reason.to_owned(),
+            first_start,
+            _supervisor: AbortOnDropHandle::new(task),
+        }
     }
 
     /// Waits until the first container runs; an error says why it can't.
     pub(super) fn wait_until_started(&self) -> impl Future<Output = Result<()>> + Send + use<> {
         let mut first_start = self.first_start.clone();
         async move {
-            let result = first_start.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+            let result = first_start
+                .wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|result| result.clone());
             result.unwrap_or_else(|| Err(runtime_error(OPERATION, "the lab is ending")))
         }
     }
@@ -135,7 +149,11 @@ impl Supervisor {
     /// Runs one container, from its creation to its removal.
     async fn run_one_container(&mut self, program: &mut RelayProgram) -> Result<()> {
         self.network.clone().await?;
-        let container = Container::new(&self.engine.docker, &self.create_relay_container(program).await?, OPERATION);
+        let container = Container::new(
+            &self.engine.docker,
+            &self.create_relay_container(program).await?,
+            OPERATION,
+        );
         let ended = self.start_and_control_relays(&container).await;
         if let Err(error) = container.remove().await {
             tracing::warn!(%error, "the relay container will be removed with the lab");
@@ -189,7 +207,9 @@ impl Supervisor {
             // An old container that could not be removed while the engine was unreachable.
             Err(err)
                 if failure::http_status(&err) == Some(409)
-                    && Container::new(docker, &name, OPERATION).remove_if_labels_match(is_own).await? => {}
+                    && Container::new(docker, &name, OPERATION)
+                        .remove_if_labels_match(is_own)
+                        .await? => {}
             // The image was removed while no container used it.
             Err(err) if failure::is_not_found(&err) => {
                 *program = program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await?;
@@ -216,7 +236,10 @@ impl Supervisor {
                 network_mode: Some(network::lab_network_name(&self.owner)),
                 readonly_rootfs: Some(true),
                 // The links' data must not end up in a log.
-                log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
+                log_config: Some(HostConfigLogConfig {
+                    typ: Some("none".to_owned()),
+                    config: None,
+                }),
                 ..confine::restricted_host_config(LIMITS)
             }),
             networking_config: Some(network::config_with_host_alias(&self.owner, HOST)),
@@ -230,16 +253,21 @@ async fn attach_to_stdio(
     engine: &Engine,
     container_id: &str,
 ) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
-    let options =
-        AttachContainerOptionsBuilder::new().stdin(true).stdout(true).stderr(true).stream(true).detach_keys("").build();
+    let options = AttachContainerOptionsBuilder::new()
+        .stdin(true)
+        .stdout(true)
+        .stderr(true)
+        .stream(true)
+        .detach_keys("")
+        .build();
     let attached = engine.new_client()?.attach_container(container_id, Some(options)).await;
     let AttachContainerResults { input, output } = attached.failed(OPERATION)?;
     let bytes = output.filter_map(async |part| match part {
         Ok(LogOutput::StdOut { message }) => Some(Ok(message)),
         // Standard error has only the reason for the program's end.
-        Ok(LogOutput::StdErr { message }) => {
-            Some(Err(io::Error::other(escape_control_chars(String::from_utf8_lossy(&message).trim()))))
-        }
+        Ok(LogOutput::StdErr { message }) => Some(Err(io::Error::other(escape_control_chars(
+            String::from_utf8_lossy(&message).trim(),
+        )))),
         Ok(_) => None,
         Err(error) => Some(Err(io::Error::other(error))),
     });

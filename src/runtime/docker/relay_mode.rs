@@ -73,9 +73,10 @@ impl DockerRuntime {
     pub fn forced_sidecar_reason(&self) -> Option<String> {
         match self.relays {
             RelayMode::Sidecar => Some("`--relays sidecar` asks for it".to_owned()),
-            RelayMode::Auto if self.engine.is_remote() => {
-                Some(format!("replab reaches the engine over the network ({})", self.engine.address()))
-            }
+            RelayMode::Auto if self.engine.is_remote() => Some(format!(
+                "replab reaches the engine over the network ({})",
+                self.engine.address()
+            )),
             RelayMode::Auto | RelayMode::Host => None,
         }
     }
@@ -89,8 +90,11 @@ impl DockerRuntime {
         }
         let network = self.network().await?;
         let found = self.probe_reachability(&network).await?;
-        let ports =
-            if found.ports { Ok(()) } else { Err(reachability::ports_unreachable_error(&self.engine.address())) };
+        let ports = if found.ports {
+            Ok(())
+        } else {
+            Err(reachability::ports_unreachable_error(&self.engine.address()))
+        };
         Ok((ports, found.listen_address.map(drop)))
     }
 
@@ -104,7 +108,11 @@ impl DockerRuntime {
     pub(super) async fn use_relay_container(&self, scope: SidecarScope, why: &str) -> Result<()> {
         if self.relays == RelayMode::Host {
             let hint = "omit --relays, or use --relays sidecar";
-            return Err(error_with_hint("run relays in a sidecar", "`--relays host` keeps them in this process", hint));
+            return Err(error_with_hint(
+                "run relays in a sidecar",
+                "`--relays host` keeps them in this process",
+                hint,
+            ));
         }
         program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await?;
         let network = self.network();
@@ -117,8 +125,9 @@ impl DockerRuntime {
 
     /// Waits until the relay container runs, if one is needed.
     pub(super) async fn wait_for_relay_container(&self) -> Result<()> {
-        let Some(started) =
-            lock_ignoring_poison(&self.relay_container).as_ref().map(RelayContainer::wait_until_started)
+        let Some(started) = lock_ignoring_poison(&self.relay_container)
+            .as_ref()
+            .map(RelayContainer::wait_until_started)
         else {
             return Ok(());
         };
@@ -127,7 +136,9 @@ impl DockerRuntime {
 
     /// The relay container, if links go through one.
     pub(super) fn sidecar_for_links(&self) -> Option<RelayHelper> {
-        lock_ignoring_poison(&self.relay_container).as_ref().map(|container| container.helper.clone())
+        lock_ignoring_poison(&self.relay_container)
+            .as_ref()
+            .map(|container| container.helper.clone())
     }
 
     /// The relay container, if all connections go through it.

@@ -33,7 +33,11 @@ impl ScriptedEngine {
                 let _ = serve_scripted_response(&stream, &mut answers, &received);
             }
         });
-        Self { _dir: dir, docker, requests }
+        Self {
+            _dir: dir,
+            docker,
+            requests,
+        }
     }
 
     /// The container that the tests' answers name.
@@ -76,7 +80,11 @@ fn serve_scripted_response(
         Some(at) => (answers[at].2, answers[at].3.clone()),
         None => (404, br#"{"message":"nothing is here"}"#.to_vec()),
     };
-    let kind = if body.starts_with(b"{") { "application/json" } else { "application/x-tar" };
+    let kind = if body.starts_with(b"{") {
+        "application/json"
+    } else {
+        "application/x-tar"
+    };
     let opening = format!("HTTP/1.1 {status} X\r\nContent-Type: {kind}\r\nConnection: close\r\n");
     stream.write_all(format!("{opening}Content-Length: {}\r\n\r\n", body.len()).as_bytes())?;
     stream.write_all(&body)

@@ -34,9 +34,20 @@ impl DockerRuntime {
         // The engine doesn't end a process when its connection closes, so the attendant needs its id.
         let number = fastrand::u32(..);
         let enter = format!("echo $$ >/dev/shm/replab.shell.{number}; exec /bin/sh {PRIVATE}/{SCRIPT} \"$@\"");
-        let command = ["/bin/sh", "-c", &enter, "sh"].map(str::to_owned).into_iter().chain(spec.argv.clone()).collect();
-        let size = spec.terminal.map(|(columns, rows)| format!("REPLAB_SIZE={columns} {rows}"));
-        let env = spec.env.iter().map(|(name, value)| format!("{name}={value}")).chain(size).collect();
+        let command = ["/bin/sh", "-c", &enter, "sh"]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(spec.argv.clone())
+            .collect();
+        let size = spec
+            .terminal
+            .map(|(columns, rows)| format!("REPLAB_SIZE={columns} {rows}"));
+        let env = spec
+            .env
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .chain(size)
+            .collect();
         let has_terminal = spec.terminal.is_some();
         let exec = Exec::start(&container, command, env, has_terminal).await?;
         let (shell, inputs, outputs) = Shell::new();
@@ -46,9 +57,16 @@ impl DockerRuntime {
                 () = outputs.closed() => None,
             };
             // The answer also brings the server's state up to date.
-            let is_up = attendant.ask(&format!("hang_up {number}"), &container.what).await.is_ok();
+            let is_up = attendant
+                .ask(&format!("hang_up {number}"), &container.what)
+                .await
+                .is_ok();
             let stopped = || ShellOutput::Lost("its container has stopped, or the engine doesn't answer".to_owned());
-            drop(outputs.send(last.flatten().filter(|_| is_up).map_or_else(stopped, ShellOutput::Exit)).await);
+            drop(
+                outputs
+                    .send(last.flatten().filter(|_| is_up).map_or_else(stopped, ShellOutput::Exit))
+                    .await,
+            );
         });
         Ok(shell)
     }
@@ -70,7 +88,11 @@ impl DockerRuntime {
         }
         let state = container.state().await?;
         if state.paused == Some(true) {
-            return Err(error_with_hint(&container.what, "its container is frozen", format!("thaw {name}")));
+            return Err(error_with_hint(
+                &container.what,
+                "its container is frozen",
+                format!("thaw {name}"),
+            ));
         }
         if self.nodes.with_entry(name, |entry| entry.has_shell_files) == Some(false) {
             let (data, private, store) = (DATA, PRIVATE, STORE);
@@ -91,8 +113,15 @@ impl DockerRuntime {
         let runs = state.running == Some(true);
         let attendant = Attendant::new(name, &self.events, runs);
         // From here on the container's start isn't taken for its server's.
-        self.nodes.with_entry(name, |entry| entry.attendant = Some(Arc::clone(&attendant)));
-        let started = async { if runs { Ok(()) } else { self.start_without_server(name, &container.what).await } };
+        self.nodes
+            .with_entry(name, |entry| entry.attendant = Some(Arc::clone(&attendant)));
+        let started = async {
+            if runs {
+                Ok(())
+            } else {
+                self.start_without_server(name, &container.what).await
+            }
+        };
         let connected = attendant.connect(container, started).await;
         if connected.is_err() {
             self.nodes.with_entry(name, |entry| entry.attendant = None);
@@ -103,7 +132,10 @@ impl DockerRuntime {
     async fn start_without_server(&self, name: &NodeName, operation: &str) -> Result<()> {
         let (node, container) = self.ensure_initial_files_written(name, operation).await?;
         self.nodes.with_entry(name, |entry| entry.is_marked = true);
-        self.new_server_owned_archive(operation)?.add_no_server_flag()?.upload(&container).await?;
+        self.new_server_owned_archive(operation)?
+            .add_no_server_flag()?
+            .upload(&container)
+            .await?;
         self.wait_for_probe_removal().await;
         node.wait_until_port_is_free().await;
         container.start().await?;
@@ -114,7 +146,11 @@ impl DockerRuntime {
 /// Copies both directions until the shell's output ends. Returns its exit code, if the engine knows it.
 async fn pump_until_exit(
     container: &Container,
-    Exec { id, mut input, mut output }: Exec,
+    Exec {
+        id,
+        mut input,
+        mut output,
+    }: Exec,
     has_terminal: bool,
     mut inputs: mpsc::Receiver<ShellInput>,
     outputs: &mpsc::Sender<ShellOutput>,
@@ -136,7 +172,11 @@ async fn pump_until_exit(
     };
     let read = async {
         while let Some(Ok(part)) = output.next().await {
-            let kind = if matches!(part, LogOutput::StdErr { .. }) { ShellOutput::Stderr } else { ShellOutput::Stdout };
+            let kind = if matches!(part, LogOutput::StdErr { .. }) {
+                ShellOutput::Stderr
+            } else {
+                ShellOutput::Stdout
+            };
             drop(outputs.send(kind(part.into_bytes().into())).await);
         }
     };

@@ -45,10 +45,22 @@ const OPTIONS: [&str; 9] = [
 ];
 const HINTS: [(&str, &str); 6] = [
     ("not found", "install it (apt install openssh-client), and try ssh "),
-    ("Host key verification failed", "log in once by hand and compare the host's key: ssh "),
-    ("Permission denied", "ssh must get in without a question: add your key to its agent (ssh-add), then try ssh "),
-    ("Could not resolve", "correct the host's name, or add it to ~/.ssh/config; then try ssh "),
-    ("Connection refused", "check that the host accepts ssh, and at which port (ssh://USER@HOST:PORT); then try ssh "),
+    (
+        "Host key verification failed",
+        "log in once by hand and compare the host's key: ssh ",
+    ),
+    (
+        "Permission denied",
+        "ssh must get in without a question: add your key to its agent (ssh-add), then try ssh ",
+    ),
+    (
+        "Could not resolve",
+        "correct the host's name, or add it to ~/.ssh/config; then try ssh ",
+    ),
+    (
+        "Connection refused",
+        "check that the host accepts ssh, and at which port (ssh://USER@HOST:PORT); then try ssh ",
+    ),
     ("timed out", "check that the host is on and can be reached: ssh "),
 ];
 
@@ -118,16 +130,24 @@ impl SshForward {
 }
 
 fn create_dir() -> io::Result<TempDir> {
-    tempfile::Builder::new().prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir()
+    tempfile::Builder::new()
+        .prefix(PREFIX)
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()
 }
 
 fn ssh_forward_command(login: &SshLogin, dir: &Path) -> Command {
     let mut ssh = Command::new("sh");
-    ssh.args(["-c", RUN, "sh"]).arg(dir).args(["ssh", "-T"]).args(OPTIONS.iter().flat_map(|option| ["-o", option]));
-    ssh.arg("-L").arg(format!("{}:{}", dir.join(SOCKET).display(), login.socket.display()));
+    ssh.args(["-c", RUN, "sh"])
+        .arg(dir)
+        .args(["ssh", "-T"])
+        .args(OPTIONS.iter().flat_map(|option| ["-o", option]));
+    ssh.arg("-L")
+        .arg(format!("{}:{}", dir.join(SOCKET).display(), login.socket.display()));
     let words = login.ssh_args();
     let (to, port) = words.split_last().expect("a host");
-    ssh.args(port).args(["--", to, &format!("echo '{READY_LINE}'; exec cat")]);
+    ssh.args(port)
+        .args(["--", to, &format!("echo '{READY_LINE}'; exec cat")]);
     ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // Ctrl-C must reach only this program, which then ends ssh.
     ssh.process_group(0);
@@ -135,7 +155,9 @@ fn ssh_forward_command(login: &SshLogin, dir: &Path) -> Command {
 }
 
 fn login_timeout_error(operation: &str, destination: &str, text: &str) -> RuntimeError {
-    let text = non_empty_lines(text).last().map_or(String::new(), |line| format!(" (ssh: {line})"));
+    let text = non_empty_lines(text)
+        .last()
+        .map_or(String::new(), |line| format!(" (ssh: {line})"));
     error_with_hint(
         operation,
         format!("ssh could not log in within {} s{text}", LOGIN_TIMEOUT.as_secs()),
@@ -150,7 +172,10 @@ fn non_empty_lines(text: &str) -> Vec<&str> {
 fn ssh_failure_error(operation: &str, destination: &str, ssh_stderr: &str) -> RuntimeError {
     let lines = non_empty_lines(ssh_stderr);
     let why = lines.last().copied().unwrap_or("ssh exited without a message");
-    match HINTS.iter().find(|(pattern, _)| lines.iter().any(|line| line.contains(pattern))) {
+    match HINTS
+        .iter()
+        .find(|(pattern, _)| lines.iter().any(|line| line.contains(pattern)))
+    {
         Some((_, hint)) => error_with_hint(operation, why, format!("{hint}{destination}")),
         None => runtime_error(operation, why),
     }
@@ -163,7 +188,10 @@ pub fn abandoned_forward_dirs() -> Vec<Leftover> {
 }
 
 fn is_abandoned(dir: &Path) -> bool {
-    let named = dir.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(PREFIX));
+    let named = dir
+        .file_name()
+        .and_then(|name| name.to_str())
+        .is_some_and(|name| name.starts_with(PREFIX));
     let ours = fs::symlink_metadata(dir)
         .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode().trailing_zeros() >= 6);
     // There is no socket yet during the log-in, which doesn't take long.
@@ -171,7 +199,11 @@ fn is_abandoned(dir: &Path) -> bool {
     let age = || fs::metadata(dir).ok()?.modified().ok()?.elapsed().ok();
     named
         && ours
-        && if socket.exists() { UnixStream::connect(socket).is_err() } else { age() > Some(2 * LOGIN_TIMEOUT) }
+        && if socket.exists() {
+            UnixStream::connect(socket).is_err()
+        } else {
+            age() > Some(2 * LOGIN_TIMEOUT)
+        }
 }
 
 /// Removes one after checking it again.

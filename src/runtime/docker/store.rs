@@ -19,7 +19,10 @@ fn volume_name(owner: &Owner) -> String {
 
 /// The store in a node's container. It has the labels too, because an engine creates a volume that is missing.
 pub(super) fn mount(owner: &Owner) -> Mount {
-    let options = MountVolumeOptions { labels: Some(labels::lab_labels(owner)), ..MountVolumeOptions::default() };
+    let options = MountVolumeOptions {
+        labels: Some(labels::lab_labels(owner)),
+        ..MountVolumeOptions::default()
+    };
     Mount {
         typ: Some(MountType::VOLUME),
         source: Some(volume_name(owner)),
@@ -34,10 +37,21 @@ impl DockerRuntime {
     pub(super) async fn create_store(&self) -> Result<()> {
         let (docker, name) = (self.engine.docker.clone(), volume_name(&self.owner));
         let (what, labels) = (format!("create volume {name}"), Some(labels::lab_labels(&self.owner)));
-        let request = VolumeCreateRequest { name: Some(name), labels, ..VolumeCreateRequest::default() };
+        let request = VolumeCreateRequest {
+            name: Some(name),
+            labels,
+            ..VolumeCreateRequest::default()
+        };
         let created = self.tasks.spawn(async move {
-            let is_there = docker.inspect_volume(request.name.as_deref().unwrap_or_default()).await.is_ok();
-            if is_there { Ok(()) } else { docker.create_volume(request).await.map(drop) }
+            let is_there = docker
+                .inspect_volume(request.name.as_deref().unwrap_or_default())
+                .await
+                .is_ok();
+            if is_there {
+                Ok(())
+            } else {
+                docker.create_volume(request).await.map(drop)
+            }
         });
         created.await.failed(&what)?.failed(&what)
     }
@@ -51,14 +65,23 @@ impl DockerRuntime {
 
 /// The volumes with this label.
 pub(super) async fn list(docker: &Docker, label: &str) -> Result<Vec<Volume>> {
-    let options = ListVolumesOptionsBuilder::new().filters(&labels::label_filter(label)).build();
-    Ok(docker.list_volumes(Some(options)).await.failed("list volumes")?.volumes.unwrap_or_default())
+    let options = ListVolumesOptionsBuilder::new()
+        .filters(&labels::label_filter(label))
+        .build();
+    Ok(docker
+        .list_volumes(Some(options))
+        .await
+        .failed("list volumes")?
+        .volumes
+        .unwrap_or_default())
 }
 
 /// Removes a volume that no container uses; succeeds if it is gone.
 pub(super) async fn remove(docker: &Docker, name: &str, labels_match: impl Fn(&Labels) -> bool) -> Result<()> {
     let what = format!("remove volume {name}");
-    let Some(found) = none_if_not_found(docker.inspect_volume(name).await, &what)? else { return Ok(()) };
+    let Some(found) = none_if_not_found(docker.inspect_volume(name).await, &what)? else {
+        return Ok(());
+    };
     if !labels_match(&found.labels) {
         return Err(runtime_error(what, "it doesn't carry replab's label"));
     }

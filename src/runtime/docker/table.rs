@@ -108,8 +108,14 @@ impl NodeTable {
     pub(super) fn insert(&self, name: &NodeName, node: ContainerNode, first_files: Option<Vec<NodeFile>>) {
         let mut inner = lock_ignoring_poison(&self.0);
         inner.ports.reclaim(node.port);
-        let entry =
-            NodeEntry { node, first_files, kept: None, is_marked: false, attendant: None, has_shell_files: false };
+        let entry = NodeEntry {
+            node,
+            first_files,
+            kept: None,
+            is_marked: false,
+            attendant: None,
+            has_shell_files: false,
+        };
         inner.nodes.insert(name.clone(), entry);
     }
 
@@ -135,7 +141,11 @@ impl NodeTable {
     }
 
     pub(super) fn container_ids(&self) -> Vec<String> {
-        lock_ignoring_poison(&self.0).nodes.values().map(|entry| entry.node.id.clone()).collect()
+        lock_ignoring_poison(&self.0)
+            .nodes
+            .values()
+            .map(|entry| entry.node.id.clone())
+            .collect()
     }
 
     /// Suppresses this container's events until the engine reports the job's end, which the channel signals.
@@ -180,7 +190,16 @@ mod tests {
 
     fn table_with_one_node() -> (NodeTable, NodeName) {
         let (nodes, name) = (NodeTable::default(), "p".parse::<NodeName>().expect("a name"));
-        nodes.insert(&name, ContainerNode { id: "c1".into(), port: 1, tunnel: None, origin: DataOrigin::Empty }, None);
+        nodes.insert(
+            &name,
+            ContainerNode {
+                id: "c1".into(),
+                port: 1,
+                tunnel: None,
+                origin: DataOrigin::Empty,
+            },
+            None,
+        );
         (nodes, name)
     }
 

@@ -54,7 +54,9 @@ pub(super) async fn ensure_template_image(
     let mut found = find_or_build(runtime, template, progress).await?;
     if found.freezer == Freezer::Unknown {
         let (engine, base) = (runtime.engine.clone(), runtime.image.clone());
-        let tried = runtime.tasks.spawn(async move { freezer::probe_freeze_refusal(&engine, &base).await });
+        let tried = runtime
+            .tasks
+            .spawn(async move { freezer::probe_freeze_refusal(&engine, &base).await });
         match tried.await.failed("test the engine")? {
             Ok(refusal) => found.freezer = refusal.map_or(Freezer::Works, Freezer::Refuses),
             // A lab doesn't fail without an answer: then the first `freeze` shows it.
@@ -85,8 +87,11 @@ async fn find_or_build(
         if let Some(found) = find_template_image(&builder.engine.docker, &builder.hash).await? {
             return Ok(found);
         }
-        if let Some(built) =
-            runtime.tasks.spawn(builder.clone().build_unless_already_building()).await.failed(OPERATION)??
+        if let Some(built) = runtime
+            .tasks
+            .spawn(builder.clone().build_unless_already_building())
+            .await
+            .failed(OPERATION)??
         {
             return Ok(built);
         }
@@ -118,7 +123,11 @@ impl TemplateBuilder {
             built => built.failed(OPERATION)?.id,
         };
         let container = Container::new(docker, &id, OPERATION);
-        let built = self.cancelled.run_until_cancelled(self.build(&container)).await.transpose();
+        let built = self
+            .cancelled
+            .run_until_cancelled(self.build(&container))
+            .await
+            .transpose();
         let removed = Container::new(docker, &id, REMOVAL).remove().await;
         built.and_then(|built| removed.map(|()| built))
     }
@@ -133,30 +142,51 @@ impl TemplateBuilder {
             return Container::new(docker, &id, REMOVAL).remove().await;
         }
         self.report_progress("another replab is building it; waiting");
-        if self.cancelled.run_until_cancelled(theirs.wait_until_removed(OTHER_BUILD_TIMEOUT)).await != Some(false) {
+        if self
+            .cancelled
+            .run_until_cancelled(theirs.wait_until_removed(OTHER_BUILD_TIMEOUT))
+            .await
+            != Some(false)
+        {
             return Ok(());
         }
-        let Some((id, labels)) = theirs.inspect_id_and_labels().await? else { return Ok(()) };
+        let Some((id, labels)) = theirs.inspect_id_and_labels().await? else {
+            return Ok(());
+        };
         match id.filter(|_| non_empty_value(&labels, labels::MAKER).is_some()) {
             Some(id) => Container::new(docker, &id, &what).remove().await,
-            None => Err(runtime_error(what, "another container has this name, and it isn't replab's")),
+            None => Err(runtime_error(
+                what,
+                "another container has this name, and it isn't replab's",
+            )),
         }
     }
 
     async fn build(&self, container: &Container) -> Result<TemplateImage> {
         let Container { docker, id, .. } = container;
-        let passwd = archive::read_container_file(container, "/etc/passwd").await?.unwrap_or_default();
-        let no_account =
-            || runtime_error(OPERATION, format!("image {} has no user postgres in /etc/passwd", self.base.name));
+        let passwd = archive::read_container_file(container, "/etc/passwd")
+            .await?
+            .unwrap_or_default();
+        let no_account = || {
+            runtime_error(
+                OPERATION,
+                format!("image {} has no user postgres in /etc/passwd", self.base.name),
+            )
+        };
         let account = postgres_account(&passwd).ok_or_else(no_account)?;
         self.pack_build_files(account)?.upload(container).await?;
         self.report_progress("initdb, settings and SQL");
         container.start().await?;
         let freezer = Freezer::from_probe_result(docker, freezer::freeze_refusal_reason(docker, id).await?).await;
         let code = container.wait_for_exit_code_within(BUILD_TIMEOUT).await?;
-        let output = archive::read_container_file(container, job::OUTPUT).await?.unwrap_or_default();
+        let output = archive::read_container_file(container, job::OUTPUT)
+            .await?
+            .unwrap_or_default();
         if code != 0 {
-            return Err(runtime_error(OPERATION, format!("exit code {code}: {}", last_lines(&output))));
+            return Err(runtime_error(
+                OPERATION,
+                format!("exit code {code}: {}", last_lines(&output)),
+            ));
         }
         let (version, _) = output.lines().rev().find_map(parse_version).unwrap_or_default();
         self.report_progress("saving it as an image");
@@ -191,11 +221,19 @@ impl TemplateBuilder {
         let config = ContainerConfig {
             user: Some(confine::USER.to_owned()),
             entrypoint: Some(ENTRYPOINT.map(str::to_owned).to_vec()),
-            labels: Some(saved_labels.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()),
+            labels: Some(
+                saved_labels
+                    .iter()
+                    .map(|(key, value)| ((*key).to_owned(), value.clone()))
+                    .collect(),
+            ),
             ..ContainerConfig::default()
         };
         // The labels are given twice, because Podman before version 5 ignores those in the configuration: so also as Dockerfile instructions.
-        let changes: Vec<String> = saved_labels.iter().map(|(key, value)| format!("LABEL {key}=\"{value}\"")).collect();
+        let changes: Vec<String> = saved_labels
+            .iter()
+            .map(|(key, value)| format!("LABEL {key}=\"{value}\""))
+            .collect();
         let options = CommitContainerOptionsBuilder::new()
             .container(container_id)
             .repo("replab/template")
@@ -220,7 +258,9 @@ impl TemplateBuilder {
 
 async fn find_template_image(docker: &Docker, hash: &str) -> Result<Option<TemplateImage>> {
     let (what, tag) = ("look for the template", format!("replab/template:{hash}"));
-    let Some(found) = none_if_not_found(docker.inspect_image(&tag).await, what)? else { return Ok(None) };
+    let Some(found) = none_if_not_found(docker.inspect_image(&tag).await, what)? else {
+        return Ok(None);
+    };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
     let number = |key| non_empty_value(&labels, key).and_then(|value| value.parse().ok());
     let known = non_empty_value(&labels, labels::TEMPLATE) == Some(hash);
@@ -229,13 +269,22 @@ async fn find_template_image(docker: &Docker, hash: &str) -> Result<Option<Templ
     };
     let version = non_empty_value(&labels, VERSION).unwrap_or_default().to_owned();
     let freezer = Freezer::from_image_label(non_empty_value(&labels, NO_FREEZER));
-    Ok(Some(TemplateImage { id, account: Account { uid, gid }, version, freezer }))
+    Ok(Some(TemplateImage {
+        id,
+        account: Account { uid, gid },
+        version,
+        freezer,
+    }))
 }
 
 /// The job that creates the cluster. initdb sets trust, and the template's own `pg_hba.conf` replaces it before any server listens on a network.
 fn initdb_script(template: &TemplateSpec) -> String {
     let call = "initdb -D /replab/data -U postgres -k -E UTF8 --locale=C --no-sync -A trust";
-    let args: String = template.initdb.iter().map(|arg| format!(" {}", shell_quote(arg))).collect();
+    let args: String = template
+        .initdb
+        .iter()
+        .map(|arg| format!(" {}", shell_quote(arg)))
+        .collect();
     format!("set -eu\n{call}{args} </dev/null\n{BUILD_SCRIPT}")
 }
 
@@ -252,11 +301,22 @@ fn postgres_account(passwd: &str) -> Option<Account> {
 /// is enough: a user who can create images controls the engine anyway.
 fn template_cache_key(base: &Image, template: &TemplateSpec) -> String {
     let recipe = RECIPE.to_string();
-    let mut parts =
-        vec![recipe.as_str(), &base.id, BUILD_SCRIPT, NODE_SCRIPT, &template.conf, &template.hba, &template.sql];
+    let mut parts = vec![
+        recipe.as_str(),
+        &base.id,
+        BUILD_SCRIPT,
+        NODE_SCRIPT,
+        &template.conf,
+        &template.hba,
+        &template.sql,
+    ];
     parts.extend(template.initdb.iter().map(String::as_str));
     let add = |sum: u64, part: &&str| fnv(fnv(sum, &(part.len() as u64).to_le_bytes()), part.as_bytes());
-    format!("{:016x}{:016x}", parts.iter().fold(FNV_BASIS, add), parts.iter().fold(0x9e37_79b9_7f4a_7c15, add))
+    format!(
+        "{:016x}{:016x}",
+        parts.iter().fold(FNV_BASIS, add),
+        parts.iter().fold(0x9e37_79b9_7f4a_7c15, add)
+    )
 }
 
 #[cfg(test)]
@@ -275,7 +335,12 @@ mod tests {
 
     fn template(initdb: &[&str], conf: &str, hba: &str) -> TemplateSpec {
         let initdb = initdb.iter().map(|arg| (*arg).to_owned()).collect();
-        TemplateSpec { initdb, conf: conf.into(), hba: hba.into(), sql: String::new() }
+        TemplateSpec {
+            initdb,
+            conf: conf.into(),
+            hba: hba.into(),
+            sql: String::new(),
+        }
     }
 
     #[test]
@@ -291,7 +356,10 @@ mod tests {
             assert_eq!(one.len(), 32);
             assert!(!all[at + 1..].contains(one), "{all:?}");
         }
-        assert_eq!(all[0], template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "x", "y")));
+        assert_eq!(
+            all[0],
+            template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "x", "y"))
+        );
     }
 
     #[test]

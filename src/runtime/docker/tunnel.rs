@@ -35,6 +35,7 @@ impl TunnelListener {
     pub(super) fn set_target_address(&self, node: Option<IpAddr>) {
         let at = |ip| self.helper.dial_target(SocketAddr::new(ip, PORT));
         let to = Some(node.map_or(DialTarget::Down, at));
-        self.target.send_if_modified(|target| std::mem::replace(target, to) != *target);
+        self.target
+            .send_if_modified(|target| std::mem::replace(target, to) != *target);
     }
 }

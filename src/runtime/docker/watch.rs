@@ -54,7 +54,15 @@ struct StreamFailure {
 impl EngineWatch {
     pub(super) fn new(docker: Docker, lab: &str, nodes: NodeTable, events: EventSender) -> Self {
         let label = labels::lab_label_selector(lab);
-        Self { docker, label, nodes, events, followers: HashMap::new(), up: HashSet::new(), missed: HashSet::new() }
+        Self {
+            docker,
+            label,
+            nodes,
+            events,
+            followers: HashMap::new(),
+            up: HashSet::new(),
+            missed: HashSet::new(),
+        }
     }
 
     pub(super) async fn run(mut self) {
@@ -67,7 +75,8 @@ impl EngineWatch {
             // An event stream may end although the engine answers, so check that first. After a lost ping there is nothing to check.
             let mut is_reported = broken.is_lost;
             if is_reported {
-                self.report_engine_unreachable(&broken.why, "a ping got no answer").await;
+                self.report_engine_unreachable(&broken.why, "a ping got no answer")
+                    .await;
             }
             let states = loop {
                 retry.tick().await;
@@ -119,7 +128,9 @@ impl EngineWatch {
     /// Reports containers that ended without an event. Two lists in a row must show it, because the event may just be late.
     async fn report_missed_exits(&mut self) {
         // The ping reports an engine that doesn't answer.
-        let Ok(Ok(states)) = timeout(PING_TIMEOUT, self.node_states()).await else { return };
+        let Ok(Ok(states)) = timeout(PING_TIMEOUT, self.node_states()).await else {
+            return;
+        };
         let ended = |(_, id, state): &(_, String, _)| matches!(state, NodeState::Exited(_)) && self.up.contains(id);
         let ended: Vec<_> = states.into_iter().filter(ended).collect();
         let before = std::mem::take(&mut self.missed);
@@ -134,13 +145,22 @@ impl EngineWatch {
     }
 
     async fn handle_event(&mut self, event: EventMessage) {
-        let (Some(action), Some(actor)) = (event.action, event.actor) else { return };
+        let (Some(action), Some(actor)) = (event.action, event.actor) else {
+            return;
+        };
         let (id, attributes) = (actor.id.unwrap_or_default(), actor.attributes.unwrap_or_default());
-        let Some(name) = attributes.get(labels::NODE).and_then(|name| name.parse().ok()) else { return };
+        let Some(name) = attributes.get(labels::NODE).and_then(|name| name.parse().ok()) else {
+            return;
+        };
         if action == "oom" {
-            return self.events.send(RuntimeEvent::OutOfMemory(name, SERVER_LIMITS.memory_mb)).await;
+            return self
+                .events
+                .send(RuntimeEvent::OutOfMemory(name, SERVER_LIMITS.memory_mb))
+                .await;
         }
-        let Some(state) = state_after(&action, &attributes) else { return };
+        let Some(state) = state_after(&action, &attributes) else {
+            return;
+        };
         if action == "destroy" || action == "remove" {
             self.followers.remove(&id);
         }
@@ -154,7 +174,10 @@ impl EngineWatch {
         self.missed.remove(container_id);
         if matches!(state, NodeState::Running | NodeState::Frozen) {
             let follower = || LogFollower::new(container(), name.clone(), self.events.clone());
-            self.followers.entry(container_id.to_owned()).or_insert_with(follower).resume();
+            self.followers
+                .entry(container_id.to_owned())
+                .or_insert_with(follower)
+                .resume();
             self.up.insert(container_id.to_owned());
         } else {
             self.up.remove(container_id);
@@ -191,14 +214,25 @@ impl EngineWatch {
         let listed = listed.map_err(|_| "the engine doesn't list its containers in time".to_owned())?;
         let listed = listed.map_err(|err| failure::engine_error_message(&err))?;
         // The state of a kept container says nothing about its server.
-        let worked_on = |name: &NodeName| self.nodes.kept_container(name).is_some_and(|kept| !kept.is_server_running());
-        let known = listed.into_iter().filter_map(node_state_from_summary).filter(|(name, ..)| !worked_on(name));
-        Ok(known.filter(|(name, id, _)| self.nodes.record_and_check_server_event(name, id, "list")).collect())
+        let worked_on = |name: &NodeName| {
+            self.nodes
+                .kept_container(name)
+                .is_some_and(|kept| !kept.is_server_running())
+        };
+        let known = listed
+            .into_iter()
+            .filter_map(node_state_from_summary)
+            .filter(|(name, ..)| !worked_on(name));
+        Ok(known
+            .filter(|(name, id, _)| self.nodes.record_and_check_server_event(name, id, "list"))
+            .collect())
     }
 
     async fn report_engine_unreachable(&self, stream_error: &str, why: &str) {
         tracing::warn!(stream_error, why, "the engine is unreachable");
-        self.events.send(RuntimeEvent::Engine(Some(stream_error.to_owned()))).await;
+        self.events
+            .send(RuntimeEvent::Engine(Some(stream_error.to_owned())))
+            .await;
     }
 }
 
@@ -211,8 +245,14 @@ fn ticker(period: Duration) -> Interval {
 
 /// The time on the engine's clock, which its events use; another machine's clock may differ.
 async fn engine_time(docker: &Docker) -> Timestamp {
-    let info = timeout(LIST_TIMEOUT, docker.info()).await.ok().and_then(Result::ok).unwrap_or_default();
-    info.system_time.and_then(|time| time.parse().ok()).unwrap_or_else(Timestamp::now)
+    let info = timeout(LIST_TIMEOUT, docker.info())
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default();
+    info.system_time
+        .and_then(|time| time.parse().ok())
+        .unwrap_or_else(Timestamp::now)
 }
 
 async fn ping_until_lost(docker: Docker) -> String {
@@ -237,7 +277,9 @@ fn state_after(action: &str, attributes: &HashMap<String, String>) -> Option<Nod
     match action {
         "start" | "unpause" => Some(NodeState::Running),
         "pause" => Some(NodeState::Frozen),
-        "die" => Some(NodeState::Exited(attributes.get("exitCode").and_then(|code| code.parse().ok()))),
+        "die" => Some(NodeState::Exited(
+            attributes.get("exitCode").and_then(|code| code.parse().ok()),
+        )),
         "destroy" | "remove" => Some(NodeState::Exited(None)),
         _ => None,
     }
@@ -277,7 +319,10 @@ mod tests {
     async fn time_comes_from_engine_clock() {
         let info = br#"{"SystemTime":"2001-02-03T05:05:06.789+01:00"}"#.to_vec();
         let engine = ScriptedEngine::new(vec![("GET", "/info", 200, info)]);
-        assert_eq!(engine_time(&engine.docker).await.to_string(), "2001-02-03T04:05:06.789Z");
+        assert_eq!(
+            engine_time(&engine.docker).await.to_string(),
+            "2001-02-03T04:05:06.789Z"
+        );
     }
 
     #[test]
@@ -290,7 +335,10 @@ mod tests {
             ..ContainerSummary::default()
         };
         let state_of = |state, status| node_state_from_summary(found(state, status)).map(|(_, _, state)| state);
-        assert_eq!(state_of(ContainerSummaryStateEnum::PAUSED, "Up 3 seconds (Paused)"), Some(NodeState::Frozen));
+        assert_eq!(
+            state_of(ContainerSummaryStateEnum::PAUSED, "Up 3 seconds (Paused)"),
+            Some(NodeState::Frozen)
+        );
         let exited = state_of(ContainerSummaryStateEnum::EXITED, "Exited (137) 3 seconds ago");
         assert_eq!(exited, Some(NodeState::Exited(Some(137))));
     }

@@ -30,7 +30,8 @@ impl ProcessNode {
             while let Some(node) = node.upgrade().filter(|node| !node.removed.is_cancelled()) {
                 node.notice_server_started_by_hand().await;
                 let added = read_added_bytes(&node.dirs.private.join(SERVER_LOG), &mut offset).unwrap_or_default();
-                node.events.try_send_log(&node.name, splitter.push(&added), &mut thinned);
+                node.events
+                    .try_send_log(&node.name, splitter.push(&added), &mut thinned);
                 drop(node);
                 sleep(POLL).await;
             }
@@ -56,7 +57,9 @@ impl ProcessNode {
         if !self.has_shell.initialized() || self.is_up() {
             return;
         }
-        let Some(process) = tree::listening_postmaster(&self.dirs.data) else { return };
+        let Some(process) = tree::listening_postmaster(&self.dirs.data) else {
+            return;
+        };
         let state: watch::Sender<NodeState> = self.record_running_server(process.clone()).await;
         let (name, events) = (self.name.clone(), self.events.clone());
         tokio::spawn(async move {

@@ -19,7 +19,11 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn list_leftovers(dirs: &Dirs) -> Vec<Leftover> {
     let mut found = Vec::new();
     for dirs in directories::possibly_used_dirs(dirs) {
-        found.extend(sorted_entries(&directories::labs_dir(&dirs)).iter().filter_map(|dir| leftover_for_lab_dir(dir)));
+        found.extend(
+            sorted_entries(&directories::labs_dir(&dirs))
+                .iter()
+                .filter_map(|dir| leftover_for_lab_dir(dir)),
+        );
         found.extend(fetch::list_installations(&dirs));
         let templates = sorted_entries(&directories::templates_dir(&dirs));
         let (unfinished, finished): (Vec<_>, Vec<_>) = templates.iter().partition(|dir| is_unfinished_template(dir));
@@ -36,13 +40,21 @@ fn sorted_entries(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn is_unfinished_template(dir: &Path) -> bool {
-    dir.file_name().is_some_and(|name| name.to_string_lossy().starts_with(UNFINISHED_PREFIX))
+    dir.file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with(UNFINISHED_PREFIX))
 }
 
 fn leftover_for_lab_dir(dir: &Path) -> Option<Leftover> {
     let file = LabFile::read(dir)?;
-    let servers = data_dirs(dir).iter().filter(|data| !tree::processes_in_data_dir(data).is_empty()).count();
-    let what = if is_unfinished_template(dir) { "unfinished template of lab" } else { "lab" };
+    let servers = data_dirs(dir)
+        .iter()
+        .filter(|data| !tree::processes_in_data_dir(data).is_empty())
+        .count();
+    let what = if is_unfinished_template(dir) {
+        "unfinished template of lab"
+    } else {
+        "lab"
+    };
     let name = match servers {
         0 => format!("{what} {}", file.owner.lab),
         1 => format!("{what} {} with 1 running server", file.owner.lab),
@@ -61,8 +73,14 @@ fn leftover_for_template(dir: &Path) -> Option<Leftover> {
 
 /// Every data directory in a lab's directory: those of nodes, of the trash, or of an unfinished template.
 fn data_dirs(lab_dir: &Path) -> Vec<PathBuf> {
-    let nodes = ["nodes", "trash"].into_iter().flat_map(|part| sorted_entries(&lab_dir.join(part)));
-    nodes.chain([lab_dir.to_owned()]).map(|node| node.join("data")).filter(|data| data.is_dir()).collect()
+    let nodes = ["nodes", "trash"]
+        .into_iter()
+        .flat_map(|part| sorted_entries(&lab_dir.join(part)));
+    nodes
+        .chain([lab_dir.to_owned()])
+        .map(|node| node.join("data"))
+        .filter(|data| data.is_dir())
+        .collect()
 }
 
 /// Removes a leftover after checking it again: it must still be as listed, with the same owner, and an owner that was gone must not run.
@@ -94,7 +112,10 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
 
 fn remove_template(dir: &Path, operation: String) -> Result<()> {
     if template::describe_cached_template(dir).is_none() {
-        return Err(runtime_error(operation, "it isn't a replab template, or belongs to another user"));
+        return Err(runtime_error(
+            operation,
+            "it isn't a replab template, or belongs to another user",
+        ));
     }
     directories::remove_cache_entry(dir, TEMPLATE_FILE).failed(operation)
 }
@@ -111,7 +132,10 @@ pub fn remove_lab_dir(lab: &Path) -> Result<()> {
     for data in data_dirs(lab).into_iter().chain(tree::working_dirs_below(lab)) {
         tree::quit_to_release_resources(&data);
         if !tree::try_kill_all(&data, KILL_TIMEOUT) {
-            return Err(runtime_error(what, format!("processes in {} are still there", data.display())));
+            return Err(runtime_error(
+                what,
+                format!("processes in {} are still there", data.display()),
+            ));
         }
         tree::release_shared_memory(&data);
     }

@@ -43,9 +43,15 @@ pub fn copy_tree(from: &Path, to: &Path, account: &OsUser) -> io::Result<DirSize
         if kind.is_dir() {
             size.add(copy_tree(&source, &target, account)?);
         } else if kind.is_file() {
-            size.add(DirSize { files: 1, bytes: copy_file(&source, &target, account)? });
+            size.add(DirSize {
+                files: 1,
+                bytes: copy_file(&source, &target, account)?,
+            });
         } else {
-            return Err(io::Error::other(format!("{} is neither a file nor a directory", source.display())));
+            return Err(io::Error::other(format!(
+                "{} is neither a file nor a directory",
+                source.display()
+            )));
         }
     }
     Ok(size)
@@ -66,7 +72,10 @@ pub fn size_of(dir: &Path) -> io::Result<DirSize> {
         if entry.file_type()?.is_dir() {
             size.add(size_of(&entry.path())?);
         } else {
-            size.add(DirSize { files: 1, bytes: entry.metadata()?.len() });
+            size.add(DirSize {
+                files: 1,
+                bytes: entry.metadata()?.len(),
+            });
         }
     }
     Ok(size)
@@ -84,9 +93,25 @@ mod tests {
         fs::write(from.join("base/1/112"), vec![7; 20_000]).expect("written");
         fs::write(from.join("postmaster.pid"), "1").expect("written");
         let copied = copy_tree(&from, &to, &OsUser::current_or_unprivileged().expect("an account")).expect("copied");
-        assert_eq!(copied, DirSize { files: 1, bytes: 20_000 });
-        assert_eq!(size_of(&to).expect("counted"), DirSize { files: 1, bytes: 20_000 });
+        assert_eq!(
+            copied,
+            DirSize {
+                files: 1,
+                bytes: 20_000
+            }
+        );
+        assert_eq!(
+            size_of(&to).expect("counted"),
+            DirSize {
+                files: 1,
+                bytes: 20_000
+            }
+        );
         fs::write(to.join("base/1/112"), "changed").expect("written");
-        assert_eq!(fs::read(from.join("base/1/112")).expect("read").len(), 20_000, "the two are separate files");
+        assert_eq!(
+            fs::read(from.join("base/1/112")).expect("read").len(),
+            20_000,
+            "the two are separate files"
+        );
     }
 }

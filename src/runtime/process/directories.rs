@@ -39,7 +39,10 @@ pub struct LabFile {
 
 impl LabFile {
     pub fn write(owner: &Owner, dir: &Path) -> Result<()> {
-        let file = Self { owner: owner.clone(), dir: dir.to_owned() };
+        let file = Self {
+            owner: owner.clone(),
+            dir: dir.to_owned(),
+        };
         let text = serde_json::to_string_pretty(&file).failed("write lab.json")?;
         write_atomic(&dir.join(LAB_FILE), text.as_bytes(), 0o600, None).failed("write lab.json")
     }
@@ -52,7 +55,13 @@ impl LabFile {
     /// The directory as an entry in the list of `clean`.
     pub fn into_leftover(self, kind: &str, name: String) -> Leftover {
         let id = self.dir.to_string_lossy().into_owned();
-        Leftover { kind: kind.to_owned(), id, name, alive: owner::is_alive(&self.owner), owner: Some(self.owner) }
+        Leftover {
+            kind: kind.to_owned(),
+            id,
+            name,
+            alive: owner::is_alive(&self.owner),
+            owner: Some(self.owner),
+        }
     }
 }
 
@@ -79,12 +88,21 @@ impl NodeDirs {
     /// The directories of a node in this lab's directory.
     pub fn in_lab_dir(lab: &Path, node: &NodeName) -> Self {
         let root = lab.join("nodes").join(node.as_str());
-        Self { data: root.join("data"), private: root.join("private"), store: store_dir(lab), root }
+        Self {
+            data: root.join("data"),
+            private: root.join("private"),
+            store: store_dir(lab),
+            root,
+        }
     }
 
     /// The real path of a node's file; None if the name would escape the directory.
     pub fn resolve(&self, resolve: &NodePath) -> Option<PathBuf> {
-        let dir = if matches!(resolve, NodePath::Data(_)) { &self.data } else { &self.private };
+        let dir = if matches!(resolve, NodePath::Data(_)) {
+            &self.data
+        } else {
+            &self.private
+        };
         resolve.stays_inside_its_dir().then(|| dir.join(resolve.name()))
     }
 
@@ -127,9 +145,15 @@ fn set_topdir_flag(_dir: &Path) {}
 
 /// All directories that earlier runs with the same request may have used.
 pub fn possibly_used_dirs(requested: &Dirs) -> Vec<Dirs> {
-    let mut found = vec![Dirs { cache: resolve_symlinks(&requested.cache), state: resolve_symlinks(&requested.state) }];
+    let mut found = vec![Dirs {
+        cache: resolve_symlinks(&requested.cache),
+        state: resolve_symlinks(&requested.state),
+    }];
     if is_own_dir(&fallback_dir()) {
-        found.push(Dirs { cache: fallback_dir().join("cache"), state: fallback_dir().join("state") });
+        found.push(Dirs {
+            cache: fallback_dir().join("cache"),
+            state: fallback_dir().join("state"),
+        });
     }
     found
 }
@@ -151,7 +175,10 @@ pub fn create_empty_store(lab: &Path, account: &OsUser) -> io::Result<()> {
     let store = store_dir(lab);
     remove_tree(&store)?;
     let inside = [ARCHIVE_DIR, BACKUPS_DIR].map(|name| store.join(name));
-    [store].iter().chain(&inside).try_for_each(|dir| create_private_dir(dir, account))
+    [store]
+        .iter()
+        .chain(&inside)
+        .try_for_each(|dir| create_private_dir(dir, account))
 }
 
 fn fallback_dir() -> PathBuf {
@@ -234,7 +261,11 @@ pub fn create_private_dir(path: &Path, account: &OsUser) -> io::Result<()> {
 pub fn write_atomic(path: &Path, text: &[u8], mode: u32, account: Option<&OsUser>) -> io::Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let temporary = path.with_file_name(format!(".{name}.{:08x}", fastrand::u32(..)));
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
+    let mut file = fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&temporary)?;
     let written = file
         .set_permissions(Permissions::from_mode(mode))
         .and_then(|()| account.map_or(Ok(()), |account| account.chown(&file)))
@@ -253,7 +284,11 @@ pub fn remove_lab(dir: &Path) -> io::Result<()> {
         if entry.file_name() == LAB_FILE {
             continue;
         }
-        if entry.file_type()?.is_dir() { remove_tree(&entry.path())? } else { fs::remove_file(entry.path())? }
+        if entry.file_type()?.is_dir() {
+            remove_tree(&entry.path())?
+        } else {
+            fs::remove_file(entry.path())?
+        }
     }
     fs::remove_file(dir.join(LAB_FILE))?;
     fs::remove_dir(dir)
@@ -320,7 +355,10 @@ mod tests {
     fn node_path_cannot_escape_its_directory() {
         let node = NodeDirs::in_lab_dir(Path::new("/lab"), &"s1".parse().expect("a name"));
         let data = |name: &str| node.resolve(&NodePath::Data(name.to_owned()));
-        assert_eq!(data("conf.d/a.conf"), Some(PathBuf::from("/lab/nodes/s1/data/conf.d/a.conf")));
+        assert_eq!(
+            data("conf.d/a.conf"),
+            Some(PathBuf::from("/lab/nodes/s1/data/conf.d/a.conf"))
+        );
         for name in ["", "/etc/passwd", "../private/passfile", "a//b", "."] {
             assert_eq!(data(name), None, "{name}");
         }
@@ -349,15 +387,20 @@ mod tests {
         let below = dir.path().join("not/there/yet");
         for (mode, open) in [(0o711, true), (0o700, !account.drops_privileges())] {
             fs::set_permissions(dir.path(), Permissions::from_mode(mode)).expect("set");
-            assert_eq!(can_traverse_path(&below, &account).expect("looked at"), open, "{mode:o}");
+            assert_eq!(
+                can_traverse_path(&below, &account).expect("looked at"),
+                open,
+                "{mode:o}"
+            );
         }
     }
 
     #[test]
     fn only_plain_paths_are_safe_without_quotes() {
         assert!(is_safe_unquoted(Path::new("/home/ann-2/.local/state/re_plab")));
-        for name in ["my state", "a*", "a?", "[a]", "José", "a\tb", "a\nb", "it's", "a:b", "a,b", "100%f", "$a", "a\\b"]
-        {
+        for name in [
+            "my state", "a*", "a?", "[a]", "José", "a\tb", "a\nb", "it's", "a:b", "a,b", "100%f", "$a", "a\\b",
+        ] {
             assert!(!is_safe_unquoted(&Path::new("/home").join(name)), "{name}");
         }
     }
@@ -368,7 +411,10 @@ mod tests {
         let target = resolve_symlinks(dir.path()).join("my state");
         fs::create_dir(&target).expect("created");
         std::os::unix::fs::symlink(&target, dir.path().join("plain")).expect("linked");
-        assert_eq!(resolve_symlinks(&dir.path().join("plain/not/yet")), target.join("not/yet"));
+        assert_eq!(
+            resolve_symlinks(&dir.path().join("plain/not/yet")),
+            target.join("not/yet")
+        );
     }
 
     #[test]

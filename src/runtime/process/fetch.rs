@@ -47,8 +47,9 @@ struct ProgramsFile {
 
 /// The newest programs with an accepted version that were fetched earlier.
 pub fn find_downloaded_postgres(dirs: &Dirs, wanted: VersionRequirement) -> Option<Programs> {
-    let directories =
-        directories::possibly_used_dirs(dirs).into_iter().flat_map(|dirs| subdirs(&installations_dir(&dirs)));
+    let directories = directories::possibly_used_dirs(dirs)
+        .into_iter()
+        .flat_map(|dirs| subdirs(&installations_dir(&dirs)));
     let found =
         directories.filter_map(|dir| Programs::find(Some(&dir.join(read_programs_file(&dir)?.dir)), wanted).ok());
     found.max_by_key(Programs::major)
@@ -67,8 +68,10 @@ pub async fn download_postgres(
         return client.install_with_homebrew(wanted).await;
     }
     let account = OsUser::current_or_unprivileged()?;
-    let (parent, mode) =
-        (installations_dir(&directories::choose_and_create_dirs(dirs, &account)?), account.parent_dir_mode());
+    let (parent, mode) = (
+        installations_dir(&directories::choose_and_create_dirs(dirs, &account)?),
+        account.parent_dir_mode(),
+    );
     directories::create_dirs(&parent, mode).failed(format!("create {}", parent.display()))?;
     let held_lock = wait_for_lock(&parent, progress).await?;
     remove_unfinished_downloads(&parent)?;
@@ -76,20 +79,34 @@ pub async fn download_postgres(
         return Ok(found);
     }
     if free_bytes(&parent).is_ok_and(|free| free < REQUIRED_BYTES) {
-        let why = format!("less than {} MB are free at {}", REQUIRED_BYTES / 1_000_000, parent.display());
+        let why = format!(
+            "less than {} MB are free at {}",
+            REQUIRED_BYTES / 1_000_000,
+            parent.display()
+        );
         return Err(runtime_error(OPERATION, why)
             .with_hint("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR"));
     }
     refuse_noexec_filesystem(&parent)?;
     let dir = parent.join(format!("{}-{:08x}", client.name, fastrand::u32(..)));
     directories::create_dir(&dir, mode).failed(OPERATION)?;
-    let mut pending = PendingInstallation { dir, is_complete: false };
+    let mut pending = PendingInstallation {
+        dir,
+        is_complete: false,
+    };
     LabFile::write(owner, &pending.dir)?;
-    let bin =
-        await_reporting_dir_size(&pending.dir, progress, client.download_postgres(&held_lock, &pending.dir, wanted))
-            .await?;
+    let bin = await_reporting_dir_size(
+        &pending.dir,
+        progress,
+        client.download_postgres(&held_lock, &pending.dir, wanted),
+    )
+    .await?;
     let programs = pending.verify_and_register(client, &bin, wanted)?;
-    drop(progress.send(format!("fetched PostgreSQL {}: it takes {} MB", programs.version(), size_mb(&pending.dir))));
+    drop(progress.send(format!(
+        "fetched PostgreSQL {}: it takes {} MB",
+        programs.version(),
+        size_mb(&pending.dir)
+    )));
     Ok(programs)
 }
 
@@ -137,18 +154,31 @@ impl PendingInstallation {
     ) -> Result<Programs> {
         let dir = self.dir.join(bin_subdir);
         let programs = Programs::find(Some(&dir), wanted).map_err(|why| {
-            runtime_error(OPERATION, format!("{} fetched an unusable installation: {}", client.name, why.why))
+            runtime_error(
+                OPERATION,
+                format!("{} fetched an unusable installation: {}", client.name, why.why),
+            )
         })?;
         for program in ["initdb", "psql"] {
-            let tried = Command::new(programs.path(program)).arg("--version").envs(programs.environment()).output();
+            let tried = Command::new(programs.path(program))
+                .arg("--version")
+                .envs(programs.environment())
+                .output();
             let tried = tried.failed(OPERATION)?;
             if !tried.status.success() {
-                let why = format!("{program} doesn't start: {}", String::from_utf8_lossy(&tried.stderr).trim());
+                let why = format!(
+                    "{program} doesn't start: {}",
+                    String::from_utf8_lossy(&tried.stderr).trim()
+                );
                 return Err(runtime_error(OPERATION, why));
             }
         }
         let name = format!("PostgreSQL {}, by {}", programs.version(), client.name);
-        let text = serde_json::to_string(&ProgramsFile { dir: bin_subdir.to_owned(), name }).failed(OPERATION)?;
+        let text = serde_json::to_string(&ProgramsFile {
+            dir: bin_subdir.to_owned(),
+            name,
+        })
+        .failed(OPERATION)?;
         directories::write_atomic(&self.dir.join(PROGRAMS_FILE), text.as_bytes(), 0o644, None).failed(OPERATION)?;
         self.is_complete = true;
         fs::remove_file(self.dir.join(LAB_FILE)).failed(OPERATION)?;
@@ -182,7 +212,13 @@ fn read_programs_file(dir: &Path) -> Option<ProgramsFile> {
 /// means that no process works there, even after `kill -9`.
 async fn wait_for_lock(parent: &Path, progress: &ProgressSender) -> Result<File> {
     let lock = parent.join("lock");
-    let file = File::options().read(true).write(true).create(true).truncate(false).open(lock).failed(OPERATION)?;
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(lock)
+        .failed(OPERATION)?;
     let mut is_reported = false;
     loop {
         match file.try_lock() {
@@ -205,7 +241,10 @@ fn refuse_noexec_filesystem(parent: &Path) -> Result<()> {
     fs::remove_file(&tried).failed(OPERATION)?;
     match ran {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            let why = format!("nothing may be run in {} (a file system mounted noexec)", parent.display());
+            let why = format!(
+                "nothing may be run in {} (a file system mounted noexec)",
+                parent.display()
+            );
             Err(runtime_error(OPERATION, why).with_hint("name another directory: XDG_CACHE_HOME=DIR"))
         }
         _ => Ok(()),
@@ -214,7 +253,10 @@ fn refuse_noexec_filesystem(parent: &Path) -> Result<()> {
 
 /// Whether a client still works in an unfinished installation: its replab may have been killed.
 pub(super) fn is_download_in_progress(dir: &Path) -> bool {
-    let lock = dir.parent().filter(|parent| parent.ends_with("programs")).map(|parent| File::open(parent.join("lock")));
+    let lock = dir
+        .parent()
+        .filter(|parent| parent.ends_with("programs"))
+        .map(|parent| File::open(parent.join("lock")));
     matches!(lock, Some(Ok(lock)) if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
@@ -229,7 +271,11 @@ fn remove_unfinished_downloads(parent: &Path) -> Result<()> {
 
 pub(super) fn list_installations(dirs: &Dirs) -> Vec<Leftover> {
     let leftover = |dir: PathBuf| match read_programs_file(&dir) {
-        Some(file) => Some(Leftover::shared_cache_entry(PROGRAMS, dir.to_string_lossy().into_owned(), file.name)),
+        Some(file) => Some(Leftover::shared_cache_entry(
+            PROGRAMS,
+            dir.to_string_lossy().into_owned(),
+            file.name,
+        )),
         None => Some(LabFile::read(&dir)?.into_leftover("folder", "unfinished PostgreSQL installation".to_owned())),
     };
     subdirs(&installations_dir(dirs)).filter_map(leftover).collect()
@@ -238,7 +284,10 @@ pub(super) fn list_installations(dirs: &Dirs) -> Vec<Leftover> {
 pub(super) fn remove_installation(dir: &Path) -> Result<()> {
     let what = format!("remove {}", dir.display());
     if read_programs_file(dir).is_none() {
-        return Err(runtime_error(what, "it isn't a replab installation, or belongs to another user"));
+        return Err(runtime_error(
+            what,
+            "it isn't a replab installation, or belongs to another user",
+        ));
     }
     directories::remove_cache_entry(dir, PROGRAMS_FILE).failed(what)
 }

@@ -29,15 +29,20 @@ impl ProcessNode {
             refuse_symlinked_parent(&path).failed(&what)?;
             write_atomic(&path, text.as_bytes(), 0o600, Some(&account)).failed(what)
         };
-        run_blocking(&format!("write files of {}", self.name), move || files.into_iter().try_for_each(write)).await?
+        run_blocking(&format!("write files of {}", self.name), move || {
+            files.into_iter().try_for_each(write)
+        })
+        .await?
     }
 
     /// Reads a file; None if it doesn't exist.
     pub async fn read(&self, node_path: &NodePath) -> Result<Option<String>> {
         let path = self.path(node_path)?;
         let what = format!("read {}", path.display());
-        match run_blocking(&format!("read a file of {}", self.name), move || read_without_following_links(&path))
-            .await?
+        match run_blocking(&format!("read a file of {}", self.name), move || {
+            read_without_following_links(&path)
+        })
+        .await?
         {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             text => text.map(Some).failed(what),
@@ -65,5 +70,9 @@ fn read_without_following_links(path: &Path) -> io::Result<String> {
 /// No directory between the data directory and the file may be a link either.
 fn refuse_symlinked_parent(path: &Path) -> io::Result<()> {
     let real = path.parent().map(Path::canonicalize).transpose()?;
-    if real.as_deref() == path.parent() { Ok(()) } else { Err(io::Error::other("a link is in the way")) }
+    if real.as_deref() == path.parent() {
+        Ok(())
+    } else {
+        Err(io::Error::other("a link is in the way"))
+    }
 }

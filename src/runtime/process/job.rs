@@ -56,7 +56,10 @@ pub async fn run(machine: &Machine, job: NodeJob, dir: &Path) -> Result<JobOutpu
     // An empty pipe doesn't mean the end of the output, so this waits for the end, but not for long.
     let rest = timeout(DRAIN_TIMEOUT, read_output_tail(&mut pipe, &mut kept)).await;
     tracing::debug!(program = job.program, ?status, complete = rest.is_ok(), "program ended");
-    Ok(JobOutput { code: status.code().map(i64::from), output: output_to_safe_text(&kept) })
+    Ok(JobOutput {
+        code: status.code().map(i64::from),
+        output: output_to_safe_text(&kept),
+    })
 }
 
 /// Reads until the end of the stream. `kept` has what was read, even if this is cancelled.
@@ -76,7 +79,10 @@ fn output_to_safe_text(output_tail: &VecDeque<u8>) -> String {
 
 /// The exit code as a shell reports it: 128 plus the signal's number if a signal ended the process.
 pub fn exit_code(status: ExitStatus) -> Option<i64> {
-    status.code().or_else(|| status.signal().map(|signal| 128 + signal)).map(i64::from)
+    status
+        .code()
+        .or_else(|| status.signal().map(|signal| 128 + signal))
+        .map(i64::from)
 }
 
 /// A child and its process group; dropping this before the child's end kills both.

@@ -57,7 +57,10 @@ mod tests {
         assert_eq!(long[0].text.chars().count(), LINE_BYTES + 1);
         assert_eq!(long[1].text, "after");
         splitter.push(b"unfinished");
-        assert_eq!(splitter.flush_partial_line().map(|line| line.text), Some("unfinished".to_owned()));
+        assert_eq!(
+            splitter.flush_partial_line().map(|line| line.text),
+            Some("unfinished".to_owned())
+        );
         assert_eq!(splitter.flush_partial_line(), None);
     }
 }

@@ -68,7 +68,10 @@ pub(super) struct Postmaster {
 
 impl Postmaster {
     pub(super) async fn exits_within(mut self, limit: Duration) -> bool {
-        matches!(timeout(limit, self.state.wait_for(|state| *state != NodeState::Running)).await, Ok(Ok(_)))
+        matches!(
+            timeout(limit, self.state.wait_for(|state| *state != NodeState::Running)).await,
+            Ok(Ok(_))
+        )
     }
 }
 
@@ -104,11 +107,17 @@ impl ProcessNode {
 
     /// The value of `unix_socket_directories`; empty if the server has no socket.
     pub(super) fn socket_dir(&self) -> String {
-        if self.socket().is_some() { self.dirs.private.display().to_string() } else { String::new() }
+        if self.socket().is_some() {
+            self.dirs.private.display().to_string()
+        } else {
+            String::new()
+        }
     }
 
     pub(super) fn running_postmaster(&self) -> Option<Postmaster> {
-        lock_ignoring_poison(&self.server).clone().filter(|server| *server.state.borrow() == NodeState::Running)
+        lock_ignoring_poison(&self.server)
+            .clone()
+            .filter(|server| *server.state.borrow() == NodeState::Running)
     }
 
     /// Whether its server was started and hasn't ended, as far as is known.
@@ -118,7 +127,9 @@ impl ProcessNode {
 
     /// The exit code of its last server, as a shell reports it; None while one runs, or if there was none.
     pub fn exit_code(&self) -> Option<i64> {
-        let NodeState::Exited(code) = *lock_ignoring_poison(&self.server).as_ref()?.state.borrow() else { return None };
+        let NodeState::Exited(code) = *lock_ignoring_poison(&self.server).as_ref()?.state.borrow() else {
+            return None;
+        };
         code
     }
 
@@ -136,11 +147,17 @@ impl ProcessNode {
         if let Some(stderr) = child.stderr.take() {
             // Always a new file: a shell may have put a link in its place.
             let path = self.dirs.root.join("log");
-            let log =
-                ignore_not_found(std::fs::remove_file(&path)).and_then(|()| File::create_new(&path)).failed(&what)?;
+            let log = ignore_not_found(std::fs::remove_file(&path))
+                .and_then(|()| File::create_new(&path))
+                .failed(&what)?;
             tokio::spawn(forward_server_log(stderr, log, self.name.clone(), self.events.clone()));
         }
-        tokio::spawn(wait_and_report_exit(child, state_sender, self.name.clone(), self.events.clone()));
+        tokio::spawn(wait_and_report_exit(
+            child,
+            state_sender,
+            self.name.clone(),
+            self.events.clone(),
+        ));
         Ok(())
     }
 
@@ -241,8 +258,9 @@ impl ProcessNode {
         let sockets = self.socket_dir();
         let port = format!("port={}", self.address().port());
         let sockets = format!("unix_socket_directories={sockets}");
-        let mut command =
-            self.machine.postgres_command(&self.dirs.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
+        let mut command = self
+            .machine
+            .postgres_command(&self.dirs.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
         // Defaults of the server's own connections: one without a port must not reach the user's PostgreSQL at 5432.
         command.env("PGPORT", self.address().port().to_string());
@@ -254,7 +272,9 @@ impl ProcessNode {
     /// Fast shutdown; succeeds if no server runs.
     pub async fn stop(&self, limit: Duration) -> Result<()> {
         self.notice_server_started_by_hand().await;
-        let Some(server) = self.running_postmaster() else { return Ok(()) };
+        let Some(server) = self.running_postmaster() else {
+            return Ok(());
+        };
         let what = format!("stop {}", self.name);
         if self.frozen.load(Ordering::Relaxed) {
             let error = runtime_error(what, "it is frozen, and a frozen server can't stop");
@@ -280,7 +300,9 @@ impl ProcessNode {
         }
         *killed = false;
         let (server, what) = (self.running_postmaster(), format!("kill {}", self.name));
-        let gone = self.with_data_dir(&what, |data| tree::try_kill_all(data, SIGNAL_TIMEOUT)).await?;
+        let gone = self
+            .with_data_dir(&what, |data| tree::try_kill_all(data, SIGNAL_TIMEOUT))
+            .await?;
         let noticed = match server {
             Some(server) => {
                 // Its data directory may have been removed or renamed in a shell.
@@ -295,14 +317,20 @@ impl ProcessNode {
             self.remove_socket_lock();
         }
         *killed = gone && noticed;
-        if *killed { Ok(()) } else { Err(runtime_error(what, "some processes are still there")) }
+        if *killed {
+            Ok(())
+        } else {
+            Err(runtime_error(what, "some processes are still there"))
+        }
     }
 
     /// Stops every process of the server with SIGSTOP.
     pub async fn freeze(&self) -> Result<()> {
         let what = format!("freeze {}", self.name);
         self.refuse_if_down(&what)?;
-        let frozen = self.with_data_dir(&what, |data| tree::try_freeze_all(data, SIGNAL_TIMEOUT)).await?;
+        let frozen = self
+            .with_data_dir(&what, |data| tree::try_freeze_all(data, SIGNAL_TIMEOUT))
+            .await?;
         self.frozen.store(true, Ordering::Relaxed);
         if !frozen {
             return Err(runtime_error(what, "not every process stopped").with_hint(format!("thaw {}", self.name)));
@@ -315,7 +343,10 @@ impl ProcessNode {
     pub async fn thaw(&self) -> Result<()> {
         let what = format!("thaw {}", self.name);
         self.refuse_if_down(&what)?;
-        if !self.with_data_dir(&what, |data| tree::try_thaw_all(data, SIGNAL_TIMEOUT)).await? {
+        if !self
+            .with_data_dir(&what, |data| tree::try_thaw_all(data, SIGNAL_TIMEOUT))
+            .await?
+        {
             return Err(runtime_error(what, "some processes stay stopped"));
         }
         if self.frozen.swap(false, Ordering::Relaxed) {
@@ -344,10 +375,24 @@ impl ProcessNode {
             target.data = self.create_staging_data_dir().await?;
         }
         let args = job.args.iter().map(|arg| target.expand_dir_placeholders(arg)).collect();
-        let env = job.env.iter().map(|(key, value)| (key.clone(), target.expand_dir_placeholders(value))).collect();
-        let done = job::run(&self.machine, NodeJob { args, env, ..job.clone() }, &self.dirs.data).await;
+        let env = job
+            .env
+            .iter()
+            .map(|(key, value)| (key.clone(), target.expand_dir_placeholders(value)))
+            .collect();
+        let done = job::run(
+            &self.machine,
+            NodeJob {
+                args,
+                env,
+                ..job.clone()
+            },
+            &self.dirs.data,
+        )
+        .await;
         if job.replaces_data {
-            self.adopt_or_discard_data_dir(target.data, done.as_ref().is_ok_and(|done| done.code == Some(0))).await?;
+            self.adopt_or_discard_data_dir(target.data, done.as_ref().is_ok_and(|done| done.code == Some(0)))
+                .await?;
         }
         done
     }
@@ -383,11 +428,13 @@ impl ProcessNode {
         self.removed.cancel();
         self.shells.close();
         self.shells.wait().await;
-        self.with_data_dir("end the server", tree::quit_to_release_resources).await?;
+        self.with_data_dir("end the server", tree::quit_to_release_resources)
+            .await?;
         self.kill().await?;
         let guard = self.gate.lock().await;
         self.kill().await?;
-        self.with_data_dir("release shared memory", tree::release_shared_memory).await?;
+        self.with_data_dir("release shared memory", tree::release_shared_memory)
+            .await?;
         Ok(guard)
     }
 }

@@ -40,12 +40,18 @@ impl Nodes for ProcessRuntime {
     }
 
     async fn relay_site_and_host(&self) -> Result<(RelaySite, String)> {
-        Ok((ListenAddress::on_loopback((Ipv4Addr::LOCALHOST, 0).into()).into(), Ipv4Addr::LOCALHOST.to_string()))
+        Ok((
+            ListenAddress::on_loopback((Ipv4Addr::LOCALHOST, 0).into()).into(),
+            Ipv4Addr::LOCALHOST.to_string(),
+        ))
     }
 
     fn server_side_path(&self, node: &NodeName, node_path: &NodePath) -> String {
         let dirs = NodeDirs::in_lab_dir(&self.lab, node);
-        dirs.resolve(node_path).unwrap_or(dirs.root).to_string_lossy().into_owned()
+        dirs.resolve(node_path)
+            .unwrap_or(dirs.root)
+            .to_string_lossy()
+            .into_owned()
     }
 
     fn store_path(&self) -> String {

@@ -30,16 +30,26 @@ impl OsUser {
     pub fn current_or_unprivileged() -> Result<Self> {
         let uid = geteuid().as_raw();
         if uid != 0 {
-            return Ok(Self { uid, gid: getegid().as_raw(), drops_privileges: false });
+            return Ok(Self {
+                uid,
+                gid: getegid().as_raw(),
+                drops_privileges: false,
+            });
         }
         let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
-        let found = ["postgres", "nobody"].into_iter().find_map(|name| non_root_uid_and_gid(&passwd, name));
+        let found = ["postgres", "nobody"]
+            .into_iter()
+            .find_map(|name| non_root_uid_and_gid(&passwd, name));
         let Some((uid, gid)) = found else {
             let why = "PostgreSQL refuses to run as root, and /etc/passwd has neither `postgres` nor `nobody`";
             let hint = "run replab as an ordinary user, or: useradd --system postgres";
             return Err(RuntimeError::new("choose a user for the servers", why).with_hint(hint));
         };
-        Ok(Self { uid, gid, drops_privileges: true })
+        Ok(Self {
+            uid,
+            gid,
+            drops_privileges: true,
+        })
     }
 
     /// Whether servers run as another user than this process.
@@ -54,12 +64,20 @@ impl OsUser {
 
     /// Makes the account the owner of an open file.
     pub fn chown(&self, file: &File) -> io::Result<()> {
-        if self.drops_privileges { fchown(file, Some(self.uid), Some(self.gid)) } else { Ok(()) }
+        if self.drops_privileges {
+            fchown(file, Some(self.uid), Some(self.gid))
+        } else {
+            Ok(())
+        }
     }
 
     /// Makes the account the owner of a directory; never follows a link.
     pub fn chown_dir(&self, dir: &Path) -> io::Result<()> {
-        if self.drops_privileges { std::os::unix::fs::lchown(dir, Some(self.uid), Some(self.gid)) } else { Ok(()) }
+        if self.drops_privileges {
+            std::os::unix::fs::lchown(dir, Some(self.uid), Some(self.gid))
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the mode bits let the account enter this directory.
@@ -86,7 +104,11 @@ impl OsUser {
     pub fn command_without_group(&self, program: &Path, work_dir: &Path) -> Command {
         let mut command = Command::new(program);
         command.env_clear().env("LC_ALL", "C").env("HOME", work_dir);
-        command.envs(INHERITED_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
+        command.envs(
+            INHERITED_VARS
+                .into_iter()
+                .filter_map(|name| Some((name, env::var_os(name)?))),
+        );
         command.envs(program.parent().map(programs::library_path_env).unwrap_or_default());
         command.current_dir(work_dir).stdin(Stdio::null());
         if self.drops_privileges {

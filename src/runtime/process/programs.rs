@@ -9,7 +9,14 @@ use crate::runtime::versions::{self, VersionRequirement, parse_version};
 use crate::runtime::{Result, RuntimeError, dir_entry_paths, install};
 
 /// The programs that a lab needs, all in one directory.
-const NEEDED: [&str; 6] = ["postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata", "psql"];
+const NEEDED: [&str; 6] = [
+    "postgres",
+    "initdb",
+    "pg_basebackup",
+    "pg_rewind",
+    "pg_controldata",
+    "psql",
+];
 
 /// Where distributions install PostgreSQL: the parent directory, the prefix of each version's directory, and the subdirectory with the programs.
 const STANDARD_LOCATIONS: [(&str, &str, &str); 10] = [
@@ -93,7 +100,11 @@ impl Programs {
 /// Checks one directory, and adds what was found there, or what is wrong with it, to `seen`.
 fn inspect_dir(dir: &Path, search_notes: &mut Vec<String>) -> Option<Programs> {
     let found = programs_in(dir);
-    search_notes.push(format!("{}: {}", dir.display(), found.as_ref().map_or_else(|why| why, |found| &found.version)));
+    search_notes.push(format!(
+        "{}: {}",
+        dir.display(),
+        found.as_ref().map_or_else(|why| why, |found| &found.version)
+    ));
     found.ok()
 }
 
@@ -106,8 +117,13 @@ fn programs_in(dir: &Path) -> std::result::Result<Programs, String> {
     if !missing.is_empty() {
         return Err(format!("no {}", missing.join(", ")));
     }
-    let output = Command::new(dir.join("postgres")).arg("--version").envs(library_path_env(dir)).output();
-    let text = output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default();
+    let output = Command::new(dir.join("postgres"))
+        .arg("--version")
+        .envs(library_path_env(dir))
+        .output();
+    let text = output
+        .map(|out| String::from_utf8_lossy(&out.stdout).into_owned())
+        .unwrap_or_default();
     let (version, major) = parse_version(&text).ok_or("`postgres --version` says nothing useful")?;
     Ok(Programs {
         dir: dir.to_owned(),
@@ -120,29 +136,51 @@ fn programs_in(dir: &Path) -> std::result::Result<Programs, String> {
 /// Additional environment variables that the programs in this directory need.
 pub fn program_environment(dir: &Path) -> Vec<(&'static str, OsString)> {
     // conda-forge's psql looks for terminal descriptions in its own directory only.
-    let terminals = ("TERMINFO_DIRS", "/etc/terminfo:/lib/terminfo:/usr/share/terminfo".into());
+    let terminals = (
+        "TERMINFO_DIRS",
+        "/etc/terminfo:/lib/terminfo:/usr/share/terminfo".into(),
+    );
     library_path_env(dir).into_iter().chain([terminals]).collect()
 }
 
 /// Environment of fetched programs: the library path, if they are packages unpacked into a directory (`DIR/usr/lib/postgresql/15/bin`).
 pub fn library_path_env(dir: &Path) -> Vec<(&'static str, OsString)> {
-    let usr = dir.ancestors().nth(4).filter(|usr| usr.ends_with("usr") && *usr != Path::new("/usr"));
-    let Some(root) = usr.and_then(Path::parent) else { return Vec::new() };
-    let libraries = ["lib", "usr/lib"].into_iter().flat_map(|part| dir_entry_paths(&root.join(part)));
+    let usr = dir
+        .ancestors()
+        .nth(4)
+        .filter(|usr| usr.ends_with("usr") && *usr != Path::new("/usr"));
+    let Some(root) = usr.and_then(Path::parent) else {
+        return Vec::new();
+    };
+    let libraries = ["lib", "usr/lib"]
+        .into_iter()
+        .flat_map(|part| dir_entry_paths(&root.join(part)));
     let of_machine = |path: &PathBuf| path.to_string_lossy().contains("-linux-");
     let libraries = env::join_paths(libraries.filter(of_machine));
-    libraries.ok().filter(|path| !path.is_empty()).map(|path| ("LD_LIBRARY_PATH", path)).into_iter().collect()
+    libraries
+        .ok()
+        .filter(|path| !path.is_empty())
+        .map(|path| ("LD_LIBRARY_PATH", path))
+        .into_iter()
+        .collect()
 }
 
 fn parse_minor_version(version: &str) -> u32 {
-    version.split('.').nth(1).and_then(|minor| minor.parse().ok()).unwrap_or(0)
+    version
+        .split('.')
+        .nth(1)
+        .and_then(|minor| minor.parse().ok())
+        .unwrap_or(0)
 }
 
 fn standard_postgres_bin_dirs() -> Vec<PathBuf> {
     let mut found = Vec::new();
     for (above, prefix, below) in STANDARD_LOCATIONS {
-        let fits =
-            |path: &PathBuf| path.file_name().and_then(OsStr::to_str).is_some_and(|name| name.starts_with(prefix));
+        let fits = |path: &PathBuf| {
+            path.file_name()
+                .and_then(OsStr::to_str)
+                .is_some_and(|name| name.starts_with(prefix))
+        };
         let versions = dir_entry_paths(Path::new(above)).filter(fits);
         found.extend(versions.map(|version| version.join(below)).filter(|dir| dir.is_dir()));
     }
@@ -161,7 +199,11 @@ fn postgres_not_found_error(
         format!("looked at {}", search_notes.join("; "))
     };
     let hint = "name the directory that holds `postgres` and `initdb`, e.g. --pg-bin /usr/lib/postgresql/17/bin";
-    RuntimeError { what: format!("find {wanted}"), why: searched, hint: pg_bin_was_given.then(|| hint.to_owned()) }
+    RuntimeError {
+        what: format!("find {wanted}"),
+        why: searched,
+        hint: pg_bin_was_given.then(|| hint.to_owned()),
+    }
 }
 
 /// The command that installs PostgreSQL here, or another way to get it. Asks the package manager, which is slow.

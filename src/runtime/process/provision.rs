@@ -81,13 +81,17 @@ impl Provision for ProcessRuntime {
 
     async fn empty_store(&self) -> Result<()> {
         let (what, lab, account) = ("empty the lab's store", self.lab.clone(), self.machine.account);
-        run_blocking(what, move || directories::create_empty_store(&lab, &account)).await?.failed(what)
+        run_blocking(what, move || directories::create_empty_store(&lab, &account))
+            .await?
+            .failed(what)
     }
 
     async fn destroy_all(&self) -> Result<()> {
         let nodes: Vec<Arc<ProcessNode>> = lock_ignoring_poison(&self.nodes).values().cloned().collect();
-        let killed: Result<Vec<_>> =
-            join_all(nodes.iter().map(|node| node.kill_and_lock())).await.into_iter().collect();
+        let killed: Result<Vec<_>> = join_all(nodes.iter().map(|node| node.kill_and_lock()))
+            .await
+            .into_iter()
+            .collect();
         let _idle = killed?;
         lock_ignoring_poison(&self.nodes).clear();
         let lab = self.lab.clone();
@@ -104,7 +108,10 @@ impl ProcessRuntime {
     fn add_node(&self, name: &NodeName) -> Result<Arc<ProcessNode>> {
         let mut nodes = lock_ignoring_poison(&self.nodes);
         if nodes.contains_key(name) {
-            return Err(runtime_error(format!("create {name}"), "there is a node of that name already"));
+            return Err(runtime_error(
+                format!("create {name}"),
+                "there is a node of that name already",
+            ));
         }
         let port = lock_ignoring_poison(&self.machine.ports).claim()?;
         let node = Arc::new(ProcessNode::new(self, name, port));
@@ -144,7 +151,10 @@ impl ProcessRuntime {
         if !node.dirs.root.exists() {
             return Ok(());
         }
-        let trash = self.lab.join("trash").join(format!("{}-{:08x}", node.name, fastrand::u32(..)));
+        let trash = self
+            .lab
+            .join("trash")
+            .join(format!("{}-{:08x}", node.name, fastrand::u32(..)));
         std::fs::rename(&node.dirs.root, &trash).failed(format!("destroy {}", node.name))?;
         let mut waiting = lock_ignoring_poison(&self.trash);
         waiting.push_back(trash);

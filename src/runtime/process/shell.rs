@@ -36,7 +36,8 @@ impl ProcessNode {
         let what = format!("open a shell on {}", self.name);
         self.has_shell
             .get_or_try_init(|| async {
-                self.write_files(&[&self.shell_files()[..], &spec.first_files].concat()).await?;
+                self.write_files(&[&self.shell_files()[..], &spec.first_files].concat())
+                    .await?;
                 // So that the data directory can be removed or renamed.
                 self.machine.account.chown_dir(&self.dirs.root).failed(&what)?;
                 self.watch_for_servers_started_by_hand();
@@ -71,7 +72,10 @@ impl ProcessNode {
             sockets: &sockets,
             host,
         };
-        [place.script_file(&shell_quote(&self.machine.programs.dir().to_string_lossy())), place.variables_file()]
+        [
+            place.script_file(&shell_quote(&self.machine.programs.dir().to_string_lossy())),
+            place.variables_file(),
+        ]
     }
 
     /// A shell with pipes may open its terminal later, so the returned file must keep that open.
@@ -80,15 +84,33 @@ impl ProcessNode {
         let terminal = File::from(pts.as_fd().try_clone_to_owned()?);
         account.chown(&terminal)?;
         let mut command = account.command_without_group(Path::new("/bin/sh"), &self.dirs.private);
-        command.arg(self.dirs.private.join(SCRIPT)).args(&spec.argv).env_remove("LC_ALL");
-        command.envs(USER_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
-        command.envs(self.machine.programs.environment()).envs(spec.env.iter().cloned());
+        command
+            .arg(self.dirs.private.join(SCRIPT))
+            .args(&spec.argv)
+            .env_remove("LC_ALL");
+        command.envs(
+            USER_VARS
+                .into_iter()
+                .filter_map(|name| Some((name, env::var_os(name)?))),
+        );
+        command
+            .envs(self.machine.programs.environment())
+            .envs(spec.env.iter().cloned());
         let mut command = pty_process::Command::from(tokio::process::Command::from(command)).kill_on_drop(true);
         match spec.terminal {
             Some((columns, rows)) => pty.resize(Size::new(rows, columns)).map_err(io::Error::other)?,
-            None => command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()),
+            None => {
+                command = command
+                    .stdin(Stdio::piped())
+                    .stdout(Stdio::piped())
+                    .stderr(Stdio::piped())
+            }
         }
-        Ok((command.spawn(pts).map_err(io::Error::other)?, pty, spec.terminal.is_none().then_some(terminal)))
+        Ok((
+            command.spawn(pts).map_err(io::Error::other)?,
+            pty,
+            spec.terminal.is_none().then_some(terminal),
+        ))
     }
 
     async fn serve_shell(
@@ -128,7 +150,10 @@ async fn pump_until_exit(
     let (prompts, prompted) = mpsc::channel(1);
     let feed = async {
         match stdin {
-            Some(stdin) => drop(tokio::join!(feed_pipe(inputs, stdin), refuse_prompts(prompted, &mut keyboard))),
+            Some(stdin) => drop(tokio::join!(
+                feed_pipe(inputs, stdin),
+                refuse_prompts(prompted, &mut keyboard)
+            )),
             None => feed_terminal(inputs, &mut keyboard).await,
         }
         std::future::pending::<()>().await;
@@ -159,7 +184,11 @@ async fn pump_until_exit(
         () = feed => {}
         () = read => {}
     }
-    match status.and_then(io::Result::ok).and_then(job::exit_code).and_then(|code| u8::try_from(code).ok()) {
+    match status
+        .and_then(io::Result::ok)
+        .and_then(job::exit_code)
+        .and_then(|code| u8::try_from(code).ok())
+    {
         Some(code) => ShellOutput::Exit(code),
         None => ShellOutput::Lost("its exit code is unknown".to_owned()),
     }
@@ -167,7 +196,9 @@ async fn pump_until_exit(
 
 /// The next bytes of a stream. At its end the stream is taken, and from then on this never returns.
 async fn read_chunk(stream: &mut Option<impl AsyncRead + Unpin>) -> Option<Vec<u8>> {
-    let Some(open) = stream else { return std::future::pending().await };
+    let Some(open) = stream else {
+        return std::future::pending().await;
+    };
     let mut chunk = vec![0; 16 * 1024];
     let Ok(count @ 1..) = open.read(&mut chunk).await else {
         *stream = None;

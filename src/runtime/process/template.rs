@@ -58,8 +58,11 @@ pub async fn find_or_build_template(
     template: &TemplateSpec,
     progress: &ProgressSender,
 ) -> Result<CachedTemplate> {
-    let recipe =
-        Recipe { edition: EDITION, version: machine.programs.version().to_owned(), template: template.clone() };
+    let recipe = Recipe {
+        edition: EDITION,
+        version: machine.programs.version().to_owned(),
+        template: template.clone(),
+    };
     let text = serde_json::to_string(&recipe).failed("describe the template")?;
     let cache_path =
         directories::templates_dir(&machine.dirs).join(format!("{:016x}", fnv(FNV_BASIS, text.as_bytes())));
@@ -107,7 +110,9 @@ pub fn describe_cached_template(cache_path: &Path) -> Option<String> {
 /// visibility maps (`_vm`; without one the server looks at the table itself: manual, "Free Space Map", "Visibility Map"),
 /// and what every start discards: the relation cache, and the statistics from the build.
 fn remove_rebuildable_files(data: &Path) -> io::Result<()> {
-    let databases = fs::read_dir(data.join("base"))?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    let databases = fs::read_dir(data.join("base"))?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<Vec<_>>>()?;
     for dir in databases.into_iter().chain([data.join("global")]) {
         for entry in fs::read_dir(dir)? {
             let path = entry?.path();
@@ -121,7 +126,10 @@ fn remove_rebuildable_files(data: &Path) -> io::Result<()> {
 }
 
 fn append_conf(path: &Path, lines: &str) -> io::Result<()> {
-    fs::OpenOptions::new().append(true).open(path)?.write_all(format!("\n# replab\n{lines}\n").as_bytes())
+    fs::OpenOptions::new()
+        .append(true)
+        .open(path)?
+        .write_all(format!("\n# replab\n{lines}\n").as_bytes())
 }
 
 /// An unfinished template; dropping it leaves no process and no directory.
@@ -139,7 +147,12 @@ impl<'a> PendingTemplate<'a> {
         let dir = directories::templates_dir(&machine.dirs).join(name);
         create_dir(&dir, machine.account.parent_dir_mode()).failed(what)?;
         LabFile::write(&machine.owner, &dir)?;
-        let pending = Self { machine, data: dir.join("data"), sockets: dir.join("s"), dir };
+        let pending = Self {
+            machine,
+            data: dir.join("data"),
+            sockets: dir.join("s"),
+            dir,
+        };
         for path in [&pending.data, &pending.sockets] {
             create_private_dir(path, &machine.account).failed(what)?;
         }
@@ -148,12 +161,20 @@ impl<'a> PendingTemplate<'a> {
 
     async fn run_postgres_program(&self, program: &str, args: &[&str]) -> Result<()> {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let job = NodeJob { program: program.to_owned(), args, limit: TIMEOUT, ..NodeJob::default() };
+        let job = NodeJob {
+            program: program.to_owned(),
+            args,
+            limit: TIMEOUT,
+            ..NodeJob::default()
+        };
         let output = job::run(self.machine, job, &self.data).await?;
         if output.code == Some(0) {
             return Ok(());
         }
-        Err(runtime_error(format!("build the template with {program}"), output.output))
+        Err(runtime_error(
+            format!("build the template with {program}"),
+            output.output,
+        ))
     }
 
     async fn initdb(&self, template: &TemplateSpec) -> Result<()> {
@@ -182,19 +203,47 @@ impl<'a> PendingTemplate<'a> {
         };
         let script = self.sockets.join("template.sql");
         write_atomic(&script, sql.as_bytes(), 0o600, Some(&self.machine.account)).failed(what)?;
-        let child = self.start_temporary_server(sockets).failed("start the template's server")?;
-        let mut server = TemporaryServer { child, data: &self.data };
+        let child = self
+            .start_temporary_server(sockets)
+            .failed("start the template's server")?;
+        let mut server = TemporaryServer {
+            child,
+            data: &self.data,
+        };
         self.wait_until_ready(&mut server).await?;
         let (script, sockets) = (script.to_string_lossy(), sockets.to_string_lossy());
-        let options = ["-X", "-q", "-v", "ON_ERROR_STOP=1", "-U", "postgres", "-d", "postgres", "-p", "5432"];
-        self.run_postgres_program("psql", &[&options[..], &["-f", &script, "-h", &sockets]].concat()).await?;
+        let options = [
+            "-X",
+            "-q",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-U",
+            "postgres",
+            "-d",
+            "postgres",
+            "-p",
+            "5432",
+        ];
+        self.run_postgres_program("psql", &[&options[..], &["-f", &script, "-h", &sockets]].concat())
+            .await?;
         self.stop(&mut server).await
     }
 
     fn start_temporary_server(&self, socket_dir: &Path) -> io::Result<Child> {
-        let sockets = format!("unix_socket_directories=\"{}\"", socket_dir.to_string_lossy().replace('"', "\"\""));
-        let alone = ["listen_addresses=", "port=5432", "fsync=off", "synchronous_standby_names=", "archive_mode=off"];
-        let mut command = self.machine.postgres_command(&self.data, &[&alone[..], &[&sockets]].concat());
+        let sockets = format!(
+            "unix_socket_directories=\"{}\"",
+            socket_dir.to_string_lossy().replace('"', "\"\"")
+        );
+        let alone = [
+            "listen_addresses=",
+            "port=5432",
+            "fsync=off",
+            "synchronous_standby_names=",
+            "archive_mode=off",
+        ];
+        let mut command = self
+            .machine
+            .postgres_command(&self.data, &[&alone[..], &[&sockets]].concat());
         let log = fs::File::create(self.dir.join("log"))?;
         command.stdout(log.try_clone()?).stderr(log).spawn()
     }
@@ -235,19 +284,35 @@ impl<'a> PendingTemplate<'a> {
     async fn publish_to_cache(&self, cache_path: PathBuf, recipe: Recipe) -> Result<CachedTemplate> {
         let what = "put the template into the cache";
         let (dir, account) = (self.dir.clone(), self.machine.account);
-        run_blocking(what, move || move_into_cache(&dir, &cache_path, recipe, &account)).await?.failed(what)
+        run_blocking(what, move || move_into_cache(&dir, &cache_path, recipe, &account))
+            .await?
+            .failed(what)
     }
 }
 
 /// Writes the remaining files and moves the template into the cache. If another lab has put the same one there meanwhile, that is used.
 fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUser) -> io::Result<CachedTemplate> {
     let (data, staged) = (dir.join("data"), dir.join("made"));
-    write_atomic(&data.join("pg_hba.conf"), recipe.template.hba.as_bytes(), 0o600, Some(account))?;
+    write_atomic(
+        &data.join("pg_hba.conf"),
+        recipe.template.hba.as_bytes(),
+        0o600,
+        Some(account),
+    )?;
     drop(fs::remove_file(data.join("postmaster.opts")));
     remove_rebuildable_files(&data)?;
     create_dir(&staged, account.parent_dir_mode())?;
-    let file = TemplateFile { size: size_of(&data)?, boot_id: owner::boot_id(), recipe };
-    write_atomic(&staged.join(TEMPLATE_FILE), &serde_json::to_vec_pretty(&file)?, 0o600, None)?;
+    let file = TemplateFile {
+        size: size_of(&data)?,
+        boot_id: owner::boot_id(),
+        recipe,
+    };
+    write_atomic(
+        &staged.join(TEMPLATE_FILE),
+        &serde_json::to_vec_pretty(&file)?,
+        0o600,
+        None,
+    )?;
     fs::rename(&data, staged.join("data"))?;
     if fs::rename(&staged, cache_path).is_err() {
         if let Some(theirs) = find_cached_template(cache_path, &file.recipe) {
@@ -257,7 +322,10 @@ fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUs
         fs::rename(cache_path, dir.join("old"))?;
         fs::rename(&staged, cache_path)?;
     }
-    Ok(CachedTemplate { data: cache_path.join("data"), size: file.size })
+    Ok(CachedTemplate {
+        data: cache_path.join("data"),
+        size: file.size,
+    })
 }
 
 impl Drop for PendingTemplate<'_> {

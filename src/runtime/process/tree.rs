@@ -85,13 +85,20 @@ fn send(pid: Pid, _process: &Process, signal: Signal) -> bool {
 
 /// All processes in this data directory and their descendants, the postmaster first.
 pub fn processes_in_data_dir(data_dir: &Path) -> Vec<Process> {
-    let all = if cfg!(target_os = "linux") { list_processes_from_proc() } else { list_processes_from_ps(&["-A"]) };
+    let all = if cfg!(target_os = "linux") {
+        list_processes_from_proc()
+    } else {
+        list_processes_from_ps(&["-A"])
+    };
     let mut inside: BTreeSet<i32> = all
         .iter()
         .filter(|one| is_postgres_program(&one.stat.name) && has_working_dir(one.pid, data_dir))
         .map(|one| one.pid)
         .collect();
-    while let Some(child) = all.iter().find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid)) {
+    while let Some(child) = all
+        .iter()
+        .find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid))
+    {
         inside.insert(child.pid);
     }
     let mut tree: Vec<Process> = all.into_iter().filter(|one| inside.contains(&one.pid)).collect();
@@ -107,7 +114,9 @@ pub fn listening_postmaster(data_dir: &Path) -> Option<Process> {
 
 /// The working directories of PostgreSQL's programs below this one: in a shell a data directory may be renamed, or a second one made.
 pub fn working_dirs_below(dir: &Path) -> BTreeSet<PathBuf> {
-    let programs = list_processes_from_proc().into_iter().filter(|one| is_postgres_program(&one.stat.name));
+    let programs = list_processes_from_proc()
+        .into_iter()
+        .filter(|one| is_postgres_program(&one.stat.name));
     let dirs = programs.filter_map(|one| fs::read_link(format!("/proc/{}/cwd", one.pid)).ok());
     dirs.filter(|working| working.starts_with(dir)).collect()
 }
@@ -141,14 +150,27 @@ fn from_proc(pid: i32) -> Option<Process> {
 
 /// For systems without /proc: `ps`, which reports no start time that could be compared. `selection` has its options that choose processes.
 fn list_processes_from_ps(selection: &[&str]) -> Vec<Process> {
-    let output = Command::new("ps").args(selection).args(["-o", "pid=,ppid=,stat=,comm="]).output();
-    let text = output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default();
+    let output = Command::new("ps")
+        .args(selection)
+        .args(["-o", "pid=,ppid=,stat=,comm="])
+        .output();
+    let text = output
+        .map(|out| String::from_utf8_lossy(&out.stdout).into_owned())
+        .unwrap_or_default();
     let read = |line: &str| {
         let mut fields = line.split_whitespace();
         let (pid, parent) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let state = fields.next()?.chars().next()?;
         let name = fields.collect::<Vec<_>>().join(" ");
-        (state != 'Z').then(|| Process { pid, stat: ProcStat { name, state, parent, ..ProcStat::default() } })
+        (state != 'Z').then(|| Process {
+            pid,
+            stat: ProcStat {
+                name,
+                state,
+                parent,
+                ..ProcStat::default()
+            },
+        })
     };
     text.lines().filter_map(read).collect()
 }
@@ -156,7 +178,10 @@ fn list_processes_from_ps(selection: &[&str]) -> Vec<Process> {
 /// When a process started, in seconds since 1970. It may be a second late, or early by the time that `ps` takes.
 fn start_from_ps(pid: i32) -> Option<u64> {
     let now = UNIX_EPOCH.elapsed().ok()?.as_secs();
-    let output = Command::new("ps").args(["-o", "etime=", "-p", &pid.to_string()]).output().ok()?;
+    let output = Command::new("ps")
+        .args(["-o", "etime=", "-p", &pid.to_string()])
+        .output()
+        .ok()?;
     now.checked_sub(parse_elapsed_seconds(&String::from_utf8_lossy(&output.stdout))?)
 }
 
@@ -197,7 +222,9 @@ fn signal_all_until_effective(data_dir: &Path, signal: Signal, limit: Duration) 
 /// Kills every process in the directory. The postmaster is stopped first, so that it neither forks nor cleans up meanwhile. Also
 /// removes the shared memory that the processes had mapped. False if some were still there at the limit.
 pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
-    let Some(postmaster) = processes_in_data_dir(data_dir).into_iter().next() else { return true };
+    let Some(postmaster) = processes_in_data_dir(data_dir).into_iter().next() else {
+        return true;
+    };
     postmaster.try_signal(Signal::STOP);
     let mut segments = BTreeSet::new();
     let gone = poll_until(limit, || {
@@ -225,7 +252,9 @@ pub fn quit_to_release_resources(data_dir: &Path) {
         return;
     }
     let tree = processes_in_data_dir(data_dir);
-    let Some((postmaster, children)) = tree.split_first() else { return };
+    let Some((postmaster, children)) = tree.split_first() else {
+        return;
+    };
     postmaster.try_signal(Signal::QUIT);
     // They may be frozen.
     for child in children {
@@ -253,8 +282,14 @@ fn poll_until(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
 /// PostgreSQL's shared memory segments that this process has mapped. After SIGKILL only a new server in the same directory would remove them.
 fn mapped_shared_memory_files(pid: i32) -> Vec<PathBuf> {
     let maps = fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
-    let path = |line: &str| line.find("/dev/shm/PostgreSQL.").map(|at| PathBuf::from(line[at..].trim_end()));
-    maps.lines().filter_map(path).filter(|path| path.parent() == Some(Path::new("/dev/shm"))).collect()
+    let path = |line: &str| {
+        line.find("/dev/shm/PostgreSQL.")
+            .map(|at| PathBuf::from(line[at..].trim_end()))
+    };
+    maps.lines()
+        .filter_map(path)
+        .filter(|path| path.parent() == Some(Path::new("/dev/shm")))
+        .collect()
 }
 
 /// The contents of `postmaster.pid` in a data directory.
@@ -276,10 +311,15 @@ pub struct LockFile {
 pub fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
     let text = fs::read_to_string(data_dir.join("postmaster.pid")).ok()?;
     let lines: Vec<&str> = text.lines().collect();
-    let memory = lines.get(6).and_then(|line| line.split_whitespace().collect::<Vec<_>>().try_into().ok());
+    let memory = lines
+        .get(6)
+        .and_then(|line| line.split_whitespace().collect::<Vec<_>>().try_into().ok());
     Some(LockFile {
         pid: lines.first()?.trim().parse::<i32>().ok()?.abs(),
-        started: lines.get(2).and_then(|line| line.trim().parse().ok()).unwrap_or_default(),
+        started: lines
+            .get(2)
+            .and_then(|line| line.trim().parse().ok())
+            .unwrap_or_default(),
         listens: lines.get(5).is_some_and(|address| !address.is_empty()),
         shared_memory: memory.map(|[key, id]: [&str; 2]| (key.to_owned(), id.to_owned())),
         status: lines.get(7).map(|line| line.trim().to_owned()).unwrap_or_default(),
@@ -288,7 +328,14 @@ pub fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
 
 /// Removes the small System V segment of a killed server whose directory is about to go, if it is that very segment and no process is attached.
 pub fn release_shared_memory(data_dir: &Path) {
-    let Some(LockFile { pid, shared_memory: Some((key, id)), .. }) = read_postmaster_pid(data_dir) else { return };
+    let Some(LockFile {
+        pid,
+        shared_memory: Some((key, id)),
+        ..
+    }) = read_postmaster_pid(data_dir)
+    else {
+        return;
+    };
     let pid = pid.to_string();
     let is_orphan = match fs::read_to_string("/proc/sysvipc/shm") {
         Ok(table) => has_row_with_cells(&table, &[(0, &key), (1, &id), (4, &pid), (6, "0")]),
@@ -304,7 +351,9 @@ pub fn release_shared_memory(data_dir: &Path) {
 /// The output of `ipcs`; empty if it can't be run.
 fn run_ipcs(options: &[&str]) -> String {
     let output = Command::new("ipcs").args(options).env("LC_ALL", "C").output();
-    output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default()
+    output
+        .map(|out| String::from_utf8_lossy(&out.stdout).into_owned())
+        .unwrap_or_default()
 }
 
 /// Whether this process created the described segment, and none is attached.
@@ -320,13 +369,19 @@ fn is_orphan_in_bsd_ipcs(table: &str, segment_id: &str, pid: &str) -> bool {
 
 /// Whether one row has all these values, each in its column.
 fn has_row_with_cells(table: &str, cells: &[(usize, &str)]) -> bool {
-    table.lines().any(|row| cells.iter().all(|&(column, value)| row.split_whitespace().nth(column) == Some(value)))
+    table.lines().any(|row| {
+        cells
+            .iter()
+            .all(|&(column, value)| row.split_whitespace().nth(column) == Some(value))
+    })
 }
 
 /// Removes a killed server's lock file if another process has its id by now: PostgreSQL would refuse to
 /// start. Call it only when no process works there.
 pub fn clear_stale_lock(data_dir: &Path) {
-    let Some(lock) = read_postmaster_pid(data_dir) else { return };
+    let Some(lock) = read_postmaster_pid(data_dir) else {
+        return;
+    };
     if is_pid_in_use(lock.pid)
         && processes_in_data_dir(data_dir).is_empty()
         && let Err(error) = fs::remove_file(data_dir.join("postmaster.pid"))
@@ -347,7 +402,12 @@ mod tests {
 
     #[test]
     fn only_postgres_programs_count() {
-        for (name, counts) in [("postgres", true), ("pg_basebackup", true), ("bash", false), ("vim", false)] {
+        for (name, counts) in [
+            ("postgres", true),
+            ("pg_basebackup", true),
+            ("bash", false),
+            ("vim", false),
+        ] {
             assert_eq!(is_postgres_program(name), counts, "{name}");
         }
         let dir = tempfile::tempdir().expect("a directory");
@@ -388,7 +448,16 @@ mod tests {
     fn reused_pid_is_not_signalled() {
         let me = Process::with_id(std::process::id().cast_signed()).expect("this process");
         if cfg!(target_os = "linux") {
-            assert!(!Process { stat: ProcStat { start: me.stat.start + 1, ..me.stat }, ..me }.try_signal(Signal::CONT));
+            assert!(
+                !Process {
+                    stat: ProcStat {
+                        start: me.stat.start + 1,
+                        ..me.stat
+                    },
+                    ..me
+                }
+                .try_signal(Signal::CONT)
+            );
         }
     }
 

@@ -19,7 +19,17 @@ const LESSONS_MAX: u32 = 99;
 pub(super) fn parse(name: &str, source: &str, dir: Option<&Path>) -> (Option<Course>, Diagnostics) {
     let mut reader = FileReader::new(name, source);
     let tree = reader.parse_and_check_toml(&fields::COURSE);
-    let course = tree.map(|tree| read_course(&mut reader, &TomlTable { source, fields: &tree, heading: 0..0 }, dir));
+    let course = tree.map(|tree| {
+        read_course(
+            &mut reader,
+            &TomlTable {
+                source,
+                fields: &tree,
+                heading: 0..0,
+            },
+            dir,
+        )
+    });
     reader.finish(course)
 }
 
@@ -28,9 +38,15 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
     if lessons.is_empty() && !reader.has_errors() {
         reader.error(0..0, "a course needs a [[part]] with a `title` and `lessons`");
     }
-    let numbers: BTreeSet<u32> = lessons.iter().map(|lesson| lesson.number).filter(|n| *n <= LESSONS_MAX).collect();
+    let numbers: BTreeSet<u32> = lessons
+        .iter()
+        .map(|lesson| lesson.number)
+        .filter(|n| *n <= LESSONS_MAX)
+        .collect();
     if numbers.len() < lessons.len() {
-        (1..).zip(&mut lessons).for_each(|(number, lesson)| lesson.number = number);
+        (1..)
+            .zip(&mut lessons)
+            .for_each(|(number, lesson)| lesson.number = number);
     }
     if let Some(dir) = dir.filter(|_| !reader.has_errors()) {
         warn_of_unlisted_files(reader, dir, &lessons);
@@ -45,7 +61,10 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
         class.extend(lessons.iter().filter(|lesson| lesson.is_core || !has_core));
     }
     let class = class.into_iter().map(|lesson| lesson.source.clone()).collect();
-    let language = file.text("language").and_then(|tag| reader.parse(tag)).map(|(language, _)| language);
+    let language = file
+        .text("language")
+        .and_then(|tag| reader.parse(tag))
+        .map(|(language, _)| language);
     Course {
         title: read_title(reader, file),
         summary: file.text("summary").map_or(String::new(), |summary| summary.text),
@@ -57,7 +76,9 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
 }
 
 fn read_title(reader: &mut FileReader<'_>, table: &TomlTable<'_>) -> String {
-    let Some(SpannedText { text, span }) = table.text("title") else { return String::new() };
+    let Some(SpannedText { text, span }) = table.text("title") else {
+        return String::new();
+    };
     let title = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if title.is_empty() {
         reader.error(span, "the title is empty");
@@ -84,7 +105,13 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
                 let name = toml_file_stem(&source).to_owned();
                 check_name(&name, all.iter().map(|(lesson, _)| lesson))?;
                 let number = leading_number(&name).unwrap_or(u32::MAX);
-                Ok(CourseLesson { source, name, number, part: part.clone(), is_core: false })
+                Ok(CourseLesson {
+                    source,
+                    name,
+                    number,
+                    part: part.clone(),
+                    is_core: false,
+                })
             });
             match found {
                 Ok(lesson) => all.push((lesson, entry)),
@@ -101,7 +128,10 @@ fn check_name<'a>(name: &str, mut earlier: impl Iterator<Item = &'a CourseLesson
         return Err("a lesson can't be called `index`, because the course's first page is: rename the file".to_owned());
     }
     match earlier.find(|other| other.name.to_lowercase() == name.to_lowercase()) {
-        Some(other) => Err(format!("the part \"{}\" already has a lesson called `{}`", other.part, other.name)),
+        Some(other) => Err(format!(
+            "the part \"{}\" already has a lesson called `{}`",
+            other.part, other.name
+        )),
         None => Ok(()),
     }
 }
@@ -112,7 +142,9 @@ fn find_source(entry: &str, dir: Option<&Path>) -> Result<String, String> {
         if dir.is_some_and(|dir| dir.join(format!("{entry}.toml")).is_file()) && !entry.contains("..") {
             return Err(format!("name the file with its extension: \"{entry}.toml\""));
         }
-        let built_in = SHIPPED.iter().find(|(name, _)| matches_name(name, resolve_renamed_lesson(entry)));
+        let built_in = SHIPPED
+            .iter()
+            .find(|(name, _)| matches_name(name, resolve_renamed_lesson(entry)));
         let unknown = || format!("there is no built-in lesson `{entry:.80}`, and the name of a file ends in .toml");
         return built_in.map(|(name, _)| (*name).to_owned()).ok_or_else(unknown);
     };
@@ -135,7 +167,9 @@ fn find_source(entry: &str, dir: Option<&Path>) -> Result<String, String> {
         return Err(format!("the folder has no file `{entry:.80}`; {hint}"));
     }
     check_inside(dir, &path).map_err(|why| format!("`{entry:.80}` {why}"))?;
-    path.into_os_string().into_string().map_err(|_| "the folder's path is not UTF-8: rename it".to_owned())
+    path.into_os_string()
+        .into_string()
+        .map_err(|_| "the folder's path is not UTF-8: rename it".to_owned())
 }
 
 /// An accent may be one character in the course's file and two in a file's name, as macOS stores it.
@@ -143,7 +177,11 @@ fn join_in_any_normalization(dir: &Path, relative: &Path) -> PathBuf {
     let mut path = dir.to_owned();
     for part in relative.iter().map(|part| part.to_string_lossy()) {
         let is_there = path.join(&*part).symlink_metadata().is_ok();
-        let equivalent = if is_there { None } else { file_names_in(&path).find(|name| name.nfc().eq(part.nfc())) };
+        let equivalent = if is_there {
+            None
+        } else {
+            file_names_in(&path).find(|name| name.nfc().eq(part.nfc()))
+        };
         path.push(equivalent.as_deref().unwrap_or(&part));
     }
     path
@@ -156,12 +194,19 @@ pub(super) fn check_inside(dir: &Path, path: &Path) -> Result<(), String> {
     if !target.starts_with(resolve(dir)?) {
         return Err("is a link to a file outside the course's folder: copy that file there".to_owned());
     }
-    if target.is_file() { Ok(()) } else { Err("is not a regular file".to_owned()) }
+    if target.is_file() {
+        Ok(())
+    } else {
+        Err("is not a regular file".to_owned())
+    }
 }
 
 fn warn_of_unlisted_files(reader: &mut FileReader<'_>, dir: &Path, lessons: &[CourseLesson]) {
     for name in lesson_files_in(dir) {
-        if !lessons.iter().any(|lesson| Path::new(&lesson.source) == dir.join(&name)) {
+        if !lessons
+            .iter()
+            .any(|lesson| Path::new(&lesson.source) == dir.join(&name))
+        {
             reader.warning(0..0, format!("{name} is in no part, so the course doesn't have it"));
         }
     }
@@ -180,7 +225,10 @@ fn read_selection(
         let as_listed = entries.iter().position(|entry| *entry == text);
         match as_listed.or_else(|| lessons.iter().position(|lesson| lesson.is_called(&text))) {
             Some(at) => selected.push(at),
-            None => reader.error(span, format!("`{field}` names `{text:.80}`, but no part has that lesson")),
+            None => reader.error(
+                span,
+                format!("`{field}` names `{text:.80}`, but no part has that lesson"),
+            ),
         }
     }
     selected

@@ -47,7 +47,9 @@ impl FromStr for Language {
         if subtags.next().is_some_and(is_language) && subtags.all(is_subtag) {
             Ok(Self(tag))
         } else {
-            Err(format!("`{text:.40}` is not a language tag; write one like \"de\", \"ar\" or \"pt-BR\""))
+            Err(format!(
+                "`{text:.40}` is not a language tag; write one like \"de\", \"ar\" or \"pt-BR\""
+            ))
         }
     }
 }

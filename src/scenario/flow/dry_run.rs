@@ -46,8 +46,14 @@ impl DryRun {
     /// The lab at the beginning of a lesson.
     pub fn new(topology: &Topology) -> Self {
         let all_nodes = topology.nodes.iter().map(|plan| plan.name.clone()).collect();
-        let mut run = Self { all_nodes, ..Self::default() };
-        let opening = LabConfig { topology: topology.clone(), ..LabConfig::default() };
+        let mut run = Self {
+            all_nodes,
+            ..Self::default()
+        };
+        let opening = LabConfig {
+            topology: topology.clone(),
+            ..LabConfig::default()
+        };
         run.update_model(Msg::Open(Box::new(opening)));
         run.nodes_mut().for_each(|node| node.state = NodeState::Running);
         run.fake_node_samples();
@@ -64,14 +70,21 @@ impl DryRun {
     pub fn after_any_action(&self) -> Self {
         let mut run = self.clone();
         run.forget_servers();
-        run.lab.groups.iter_mut().for_each(|group| group.detector.auto = Some(AutoFailover::default()));
+        run.lab
+            .groups
+            .iter_mut()
+            .for_each(|group| group.detector.auto = Some(AutoFailover::default()));
         (run.knows_links, run.has_waited) = (false, true);
         run
     }
 
     /// Whether the node certainly runs.
     pub fn is_certainly_running(&self, name: &NodeName) -> bool {
-        self.lab.groups.iter().filter_map(|group| group.node(name)).any(Node::is_running)
+        self.lab
+            .groups
+            .iter()
+            .filter_map(|group| group.node(name))
+            .any(Node::is_running)
     }
 
     /// Whether `heal` certainly has nothing to do.
@@ -116,7 +129,11 @@ impl DryRun {
         }
         if may_fail {
             self.knows_primary &= facts.primary_effect != PrimaryEffect::Changes;
-            facts.names.iter().chain(&facts.creates).for_each(|name| self.mark_node_unknown(name));
+            facts
+                .names
+                .iter()
+                .chain(&facts.creates)
+                .for_each(|name| self.mark_node_unknown(name));
             self.knows_links &= !changed_links;
         }
         if self.has_recovery_target {
@@ -170,7 +187,9 @@ impl DryRun {
                 self.mark_states_unknown(|node| !node.is_running());
                 (self.unknown_replay, self.knows_links) = (self.all_nodes.clone(), false);
                 // A former primary may have rejoined. The lab's own gets its sample back.
-                self.nodes_mut().filter(|node| node.is_primary()).for_each(|node| node.sample = None);
+                self.nodes_mut()
+                    .filter(|node| node.is_primary())
+                    .for_each(|node| node.sample = None);
                 self.fake_node_samples();
             }
             _ => {}
@@ -186,7 +205,13 @@ impl DryRun {
         for effect in effects {
             if let Effect::Run(id, action) = effect {
                 let result = Ok(self.simulate_action_output(id, action));
-                self.update_model(Msg::Done(id, OpOutcome { result, steps: Vec::new() }));
+                self.update_model(Msg::Done(
+                    id,
+                    OpOutcome {
+                        result,
+                        steps: Vec::new(),
+                    },
+                ));
             } else if let Effect::Exam(..) = effect {
                 // A trial breaks the cluster, and may leave it with another primary.
                 self.lab.shared.exam = None;
@@ -196,7 +221,10 @@ impl DryRun {
     }
 
     /// What ideal servers answer. They elect no node at a failover: who wins is unknown anyway.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the model itself knows what other actions change")]
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the model itself knows what other actions change"
+    )]
     fn simulate_action_output(&mut self, id: OpId, action: Action) -> OpOutput {
         match action {
             Action::BringUp(_) | Action::Reset(_) => {
@@ -217,7 +245,9 @@ impl DryRun {
             Action::Switchover { old, node, .. } => {
                 let followed = Vec::from_iter(std::mem::replace(&mut self.knows_primary, true).then_some(old));
                 let may_step_down = |node: &&mut Node| followed.is_empty() && node.is_primary();
-                self.nodes_mut().filter(may_step_down).for_each(|node| node.sample = None);
+                self.nodes_mut()
+                    .filter(may_step_down)
+                    .for_each(|node| node.sample = None);
                 self.update_model(Msg::Reached(id, Milestone::Open(node)));
                 let names = String::new();
                 return OpOutput::HandedOver(HandoverResult {
@@ -252,12 +282,24 @@ impl DryRun {
                     self.has_recovery_target = true;
                 }
             }
-            Action::File { node, file: "standby.signal", .. } => {
-                self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
+            Action::File {
+                node,
+                file: "standby.signal",
+                ..
+            } => {
+                self.knows_primary &= self
+                    .lab
+                    .groups
+                    .iter()
+                    .all(|group| group.primary.as_ref() != Some(&node));
                 self.modify_node(&node, |node| node.sample = None);
             }
             Action::Restore(RestoreAction::Restore(plan)) => {
-                let role = if plan.request.target == Target::Latest { Role::Primary } else { Role::Standby };
+                let role = if plan.request.target == Target::Latest {
+                    Role::Primary
+                } else {
+                    Role::Standby
+                };
                 self.modify_node(&plan.request.node, |node| set_role(node, role));
                 self.assume_replay_paused(&plan.request.node, role == Role::Standby);
             }
@@ -289,7 +331,8 @@ impl DryRun {
                     set_role(node, Role::Standby);
                 }
                 // The lab followed a guess.
-                node.upstream.take_if(|upstream| !self.knows_primary && group.primary.as_ref() == Some(upstream));
+                node.upstream
+                    .take_if(|upstream| !self.knows_primary && group.primary.as_ref() == Some(upstream));
                 // How far a standby has come on a new timeline is unknown.
                 (node.last_action_at, node.history) = (None, None);
             }
@@ -315,7 +358,10 @@ impl DryRun {
         if self.knows_primary && model.primary_node().is_some_and(goes) && model.rival_primaries().next().is_none() {
             return self.mark_primary_unknown();
         }
-        self.knows_primary &= model.nodes.iter().all(|node| node.state != NodeState::Unknown && node.role().is_some());
+        self.knows_primary &= model
+            .nodes
+            .iter()
+            .all(|node| node.state != NodeState::Unknown && node.role().is_some());
     }
 
     fn has_auto_failover(&self) -> bool {
@@ -326,7 +372,10 @@ impl DryRun {
         if role == Role::Standby && self.nodes_mut().any(|node| node.name == *name && node.is_primary()) {
             self.mark_primary_unknown();
         }
-        if self.nodes_mut().any(|node| node.name == *name && node.role() != Some(role)) {
+        if self
+            .nodes_mut()
+            .any(|node| node.name == *name && node.role() != Some(role))
+        {
             self.knows_primary = false;
             self.nodes_mut().for_each(|node| node.upstream = None);
             self.modify_node(name, |node| set_role(node, role));
@@ -342,7 +391,8 @@ impl DryRun {
     fn mark_primary_unknown(&mut self) {
         let may_be_fenced = |node: &Node| !node.is_standby() || node.is_frozen();
         self.mark_states_unknown(|node| !node.is_down() && may_be_fenced(node));
-        self.nodes_mut().for_each(|node| (node.sample, node.upstream) = (None, None));
+        self.nodes_mut()
+            .for_each(|node| (node.sample, node.upstream) = (None, None));
         (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.all_nodes.clone(), false, true);
     }
 
@@ -364,12 +414,22 @@ impl DryRun {
         self.unknown_replay.insert(name.clone());
         self.ever_frozen.insert(name.clone());
         self.modify_node(name, |node| {
-            *node = Node { state: NodeState::Unknown, is_restored: node.is_restored, ..Node::new(name.clone(), None) };
+            *node = Node {
+                state: NodeState::Unknown,
+                is_restored: node.is_restored,
+                ..Node::new(name.clone(), None)
+            };
         });
     }
 
     fn mark_states_unknown(&mut self, is_unknown: impl Fn(&Node) -> bool) {
-        for node in self.lab.groups.iter_mut().flat_map(|group| &mut group.nodes).filter(|node| is_unknown(node)) {
+        for node in self
+            .lab
+            .groups
+            .iter_mut()
+            .flat_map(|group| &mut group.nodes)
+            .filter(|node| is_unknown(node))
+        {
             self.ever_frozen.extend((node.is_frozen()).then(|| node.name.clone()));
             (node.state, self.may_be_broken) = (NodeState::Unknown, true);
         }
@@ -387,7 +447,12 @@ impl DryRun {
 /// Gives the node a sample with this role.
 pub fn set_role(node: &mut Node, role: Role) {
     let replay_paused = node.paused_by_user;
-    node.sample = Some(Sample { role, timeline: 1, replay_paused, ..Sample::default() });
+    node.sample = Some(Sample {
+        role,
+        timeline: 1,
+        replay_paused,
+        ..Sample::default()
+    });
     node.seen = Some(Stamp(0));
     node.upstream.take_if(|_| role == Role::Primary);
 }

@@ -32,8 +32,20 @@ pub fn reason_if_certainly_refused(run: &DryRun, command: &Command) -> Option<St
     let mut first = None;
     for primary in possible_primaries(run, &facts) {
         for state in [NodeState::Running, NodeState::Frozen, NodeState::Exited(None)] {
-            for (role, is_healthy) in [Role::Standby, Role::Primary].into_iter().flat_map(|r| [(r, true), (r, false)]) {
-                let lab = lab_for_guess(run, &facts, &Guess { primary, state: state.clone(), role, is_healthy });
+            for (role, is_healthy) in [Role::Standby, Role::Primary]
+                .into_iter()
+                .flat_map(|r| [(r, true), (r, false)])
+            {
+                let lab = lab_for_guess(
+                    run,
+                    &facts,
+                    &Guess {
+                        primary,
+                        state: state.clone(),
+                        role,
+                        is_healthy,
+                    },
+                );
                 first.get_or_insert(check_admission(lab.first_group(), command).err()?);
             }
         }
@@ -52,7 +64,11 @@ fn possible_primaries<'a>(run: &'a DryRun, facts: &CommandFacts) -> Vec<&'a Node
     };
     let mut names: Vec<&NodeName> = group.members().filter(is_possible).map(|node| &node.name).collect();
     names.sort_by_key(|name| Some(*name) != group.primary.as_ref());
-    if names.is_empty() { Vec::from_iter(&group.primary) } else { names }
+    if names.is_empty() {
+        Vec::from_iter(&group.primary)
+    } else {
+        names
+    }
 }
 
 /// The lab as it is if the guess is right. No file says whether a standby has lost its slot, or has too low a setting: only a fault-free
@@ -68,15 +84,27 @@ fn lab_for_guess(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
         if node.state == NodeState::Unknown {
             let is_possible = guess.state != NodeState::Frozen || run.ever_frozen.contains(&node.name);
             let is_guessed = is_possible && facts.names.contains(&node.name);
-            node.state = if is_guessed { guess.state.clone() } else { NodeState::Running };
+            node.state = if is_guessed {
+                guess.state.clone()
+            } else {
+                NodeState::Running
+            };
         }
         let is_primary = *guess.primary == node.name;
-        set_role(node, if is_primary { Role::Primary } else { node.role().unwrap_or(guess.role) });
+        set_role(
+            node,
+            if is_primary {
+                Role::Primary
+            } else {
+                node.role().unwrap_or(guess.role)
+            },
+        );
         if run.unknown_replay.contains(&node.name) {
             set_replay_paused(node, !is_healthy);
         }
         // While the lesson waited, the learner may have repointed a standby.
-        node.upstream.take_if(|_| run.has_waited && facts.observed_on == NodeScope::AllNodes);
+        node.upstream
+            .take_if(|_| run.has_waited && facts.observed_on == NodeScope::AllNodes);
         node.shortfall = (!is_healthy && facts.starts_node(&node.name)).then(Shortfall::default);
         if is_healthy && node.role() == Some(Role::Standby) {
             let upstream = node.upstream.get_or_insert_with(|| guess.primary.clone()).clone();
@@ -86,7 +114,11 @@ fn lab_for_guess(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
     for (upstream, name) in streams {
         let server = group.nodes.iter_mut().find(|node| node.name == upstream);
         if let Some(sample) = server.and_then(|node| node.sample.as_mut()) {
-            sample.senders.push(SenderRow { name, state: "streaming".into(), ..SenderRow::default() });
+            sample.senders.push(SenderRow {
+                name,
+                state: "streaming".into(),
+                ..SenderRow::default()
+            });
         }
     }
     // Only commands about links are validated against their faults: a learner heals them in passing.

@@ -10,9 +10,15 @@ impl StepParser<'_, '_> {
     /// Reads `feedback` into the step that waits for the learner.
     pub(super) fn parse_feedback(&mut self, step: &mut Step, marks: &mut TextSpans) {
         for entry in self.table.tables("feedback") {
-            let texts = entry.texts("when").into_iter().filter_map(|text| self.expand_vars(text)).collect();
+            let texts = entry
+                .texts("when")
+                .into_iter()
+                .filter_map(|text| self.expand_vars(text))
+                .collect();
             let (when, spans) = self.parse_texts(texts);
-            let Some((source, node_span)) = self.parse_feedback_source(&entry) else { continue };
+            let Some((source, node_span)) = self.parse_feedback_source(&entry) else {
+                continue;
+            };
             step.feedback.push(Feedback { when, source });
             marks.conditions.extend(spans);
             marks.queries.extend(node_span);
@@ -21,7 +27,8 @@ impl StepParser<'_, '_> {
         if step.feedback.iter().filter_map(Feedback::query).count() > QUERIES_MAX
             && let Some(span) = self.table.key_span("feedback")
         {
-            self.reader.error(span, format!("feedback has at most {QUERIES_MAX} queries"));
+            self.reader
+                .error(span, format!("feedback has at most {QUERIES_MAX} queries"));
         }
     }
 
@@ -29,11 +36,17 @@ impl StepParser<'_, '_> {
     fn parse_feedback_source(&mut self, entry: &TomlTable<'_>) -> Option<(FeedbackSource, Option<Span>)> {
         let (text, on) = match ["say", "sql", "shell", "on"].map(|field| entry.text(field)) {
             [Some(say), None, None, None] => {
-                return Some((FeedbackSource::Text(self.expand_vars(say)?.text.trim().to_owned()), None));
+                return Some((
+                    FeedbackSource::Text(self.expand_vars(say)?.text.trim().to_owned()),
+                    None,
+                ));
             }
             [None, Some(text), None, Some(on)] | [None, None, Some(text), Some(on)] => (text, on),
             _ => {
-                self.reader.error(entry.heading.clone(), "feedback needs `say`, or else `on` with `sql` or `shell`");
+                self.reader.error(
+                    entry.heading.clone(),
+                    "feedback needs `say`, or else `on` with `sql` or `shell`",
+                );
                 return None;
             }
         };
@@ -46,7 +59,14 @@ impl StepParser<'_, '_> {
         let on = self.expand_vars(on)?;
         let (node, span) = self.reader.parse(on)?;
         let text = text.text.trim().to_owned();
-        let query = GoalQuery { name: None, node, text, in_shell, gives_sentence: true, value: String::new() };
+        let query = GoalQuery {
+            name: None,
+            node,
+            text,
+            in_shell,
+            gives_sentence: true,
+            value: String::new(),
+        };
         Some((FeedbackSource::Query(query), Some(span)))
     }
 }

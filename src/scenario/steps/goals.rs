@@ -14,17 +14,29 @@ pub(super) const QUERIES_MAX: usize = 8;
 impl StepParser<'_, '_> {
     pub(super) fn parse_task_goal(&mut self, task_span: &Span) -> SpannedStep {
         if !self.table.has("goal") {
-            self.reader.error(task_span.clone(), "a task needs its goal: goal = \"waiting = 0\"");
+            self.reader
+                .error(task_span.clone(), "a task needs its goal: goal = \"waiting = 0\"");
         }
         let (conditions, spans) = self.parse_conditions("goal");
         let within_ms = self.parse_duration_ms("within").unwrap_or(GOAL_WITHIN_MS);
-        let kind = StepKind::Goal { conditions, within_ms, during_ms: self.parse_duration_ms("during").unwrap_or(0) };
-        let mut step = Step { shell_only: self.table.flag("shell_only"), ..Step::new("the goal is reached", kind) };
+        let kind = StepKind::Goal {
+            conditions,
+            within_ms,
+            during_ms: self.parse_duration_ms("during").unwrap_or(0),
+        };
+        let mut step = Step {
+            shell_only: self.table.flag("shell_only"),
+            ..Step::new("the goal is reached", kind)
+        };
         let mut marks = TextSpans::default();
         (step.queries, marks.queries) = self.parse_queries("goal");
         (step.forbidden, marks.conditions) = self.parse_conditions("forbid");
         self.parse_feedback(&mut step, &mut marks);
-        SpannedStep { spans, marks, ..SpannedStep::implied_by_text(step, task_span) }
+        SpannedStep {
+            spans,
+            marks,
+            ..SpannedStep::implied_by_text(step, task_span)
+        }
     }
 
     /// Reads `done` into the step, and checks that the learner can do it.
@@ -34,7 +46,8 @@ impl StepParser<'_, '_> {
         match self.table.key_span("feedback") {
             Some(_) if step.by_learner => self.parse_feedback(step, marks),
             Some(key) if !self.table.has("task") => {
-                self.reader.error(key, "`feedback` belongs to a task, or to a step with you = true");
+                self.reader
+                    .error(key, "`feedback` belongs to a task, or to a step with you = true");
             }
             _ => {}
         }
@@ -75,20 +88,32 @@ impl StepParser<'_, '_> {
     fn parse_queries(&mut self, field: &str) -> (Vec<GoalQuery>, Vec<Span>) {
         let tables = self.table.inline_tables(field);
         if let Some(more) = tables.get(QUERIES_MAX) {
-            self.reader.error(more.heading.clone(), format!("a step has at most {QUERIES_MAX} queries"));
+            self.reader.error(
+                more.heading.clone(),
+                format!("a step has at most {QUERIES_MAX} queries"),
+            );
         }
-        tables.iter().take(QUERIES_MAX).filter_map(|query| self.parse_goal_query(query)).unzip()
+        tables
+            .iter()
+            .take(QUERIES_MAX)
+            .filter_map(|query| self.parse_goal_query(query))
+            .unzip()
     }
 
     /// A missing node was already reported by `check_shape`.
     fn parse_goal_query(&mut self, query: &TomlTable<'_>) -> Option<(GoalQuery, Span)> {
-        let name = query.text("name").and_then(|name| self.expand_vars(name)).map(|name| name.text);
+        let name = query
+            .text("name")
+            .and_then(|name| self.expand_vars(name))
+            .map(|name| name.text);
         let (text, value, in_shell) = match (query.text("sql"), query.value("value"), query.text("shell")) {
             (Some(sql), Some(value), None) => (sql, table::scalar_as_sql_text(value)?, false),
             (None, None, Some(script)) => (script, "yes".to_owned(), true),
             _ => {
-                self.reader
-                    .error(query.heading.clone(), "a goal's query needs `value` and `sql`, or else `shell` alone");
+                self.reader.error(
+                    query.heading.clone(),
+                    "a goal's query needs `value` and `sql`, or else `shell` alone",
+                );
                 return None;
             }
         };
@@ -100,10 +125,24 @@ impl StepParser<'_, '_> {
         if in_shell {
             self.reader.require_shell_consent(span.clone(), &text);
         }
-        let value =
-            self.expand_vars(SpannedText { text: value, span: query.value_span("value").unwrap_or(span) })?.text;
+        let value = self
+            .expand_vars(SpannedText {
+                text: value,
+                span: query.value_span("value").unwrap_or(span),
+            })?
+            .text;
         let on = self.expand_vars(query.text("on")?)?;
         let (node, span) = self.reader.parse(on)?;
-        Some((GoalQuery { name, node, text: text.trim().to_owned(), in_shell, gives_sentence: false, value }, span))
+        Some((
+            GoalQuery {
+                name,
+                node,
+                text: text.trim().to_owned(),
+                in_shell,
+                gives_sentence: false,
+                value,
+            },
+            span,
+        ))
     }
 }

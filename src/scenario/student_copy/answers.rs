@@ -24,7 +24,9 @@ pub(super) fn encode(step: &mut Table) {
 
 /// Restores `answer` and `why` in the steps of a file. A field that can't be decoded stays.
 pub(in crate::scenario) fn decode_all(file: &mut DeTable<'_>) {
-    let Some(DeValue::Array(steps)) = file.get_mut("step").map(Spanned::get_mut) else { return };
+    let Some(DeValue::Array(steps)) = file.get_mut("step").map(Spanned::get_mut) else {
+        return;
+    };
     for step in steps.iter_mut() {
         if let DeValue::Table(step) = step.get_mut() {
             decode(step);
@@ -36,12 +38,22 @@ fn decode(step: &mut DeTable<'_>) -> Option<()> {
     let encoded = step.get(FIELD)?;
     let span = encoded.span();
     let text = String::from_utf8(STANDARD_NO_PAD.decode(encoded.get_ref().as_str()?).ok()?).ok()?;
-    let [first, answer, second] = text.split('\0').collect::<Vec<_>>()[..] else { return None };
-    let answer = DeValue::parse(NUMBERS.into_iter().find(|number| *number == answer)?).ok()?.into_inner();
+    let [first, answer, second] = text.split('\0').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let answer = DeValue::parse(NUMBERS.into_iter().find(|number| *number == answer)?)
+        .ok()?
+        .into_inner();
 
     step.remove(FIELD);
-    for (field, value) in [("answer", answer), ("why", DeValue::String(format!("{first}{second}").into()))] {
-        step.insert(Spanned::new(span.clone(), field.into()), Spanned::new(span.clone(), value));
+    for (field, value) in [
+        ("answer", answer),
+        ("why", DeValue::String(format!("{first}{second}").into())),
+    ] {
+        step.insert(
+            Spanned::new(span.clone(), field.into()),
+            Spanned::new(span.clone(), value),
+        );
     }
     Some(())
 }

@@ -14,7 +14,11 @@ pub(super) fn limit(steps: &mut [Table], most: usize) -> usize {
         if !has_action(&steps[at]) {
             continue;
         }
-        let solution = if steps[at].contains_key("task") { solution_commands(&steps[at + 1..]) } else { Vec::new() };
+        let solution = if steps[at].contains_key("task") {
+            solution_commands(&steps[at + 1..])
+        } else {
+            Vec::new()
+        };
         // A hint that stands alone belongs to the next step.
         let group = &mut steps[first..=at];
         first = at + 1;
@@ -24,7 +28,10 @@ pub(super) fn limit(steps: &mut [Table], most: usize) -> usize {
         if !solution.is_empty() && hints.last().is_some_and(|last| has_changing_command(last)) {
             hints.pop();
         }
-        while hints.last().is_some_and(|last| is_solution(last, hints.len(), &solution)) {
+        while hints
+            .last()
+            .is_some_and(|last| is_solution(last, hints.len(), &solution))
+        {
             hints.pop();
         }
         solution_hints += count - hints.len();
@@ -53,17 +60,24 @@ pub(super) fn has_action(step: &Table) -> bool {
 
 /// The commands and SQL of all solutions, given the steps after their task.
 fn solution_commands(steps: &[Table]) -> Vec<String> {
-    let solutions = steps.iter().filter(|step| has_action(step)).take_while(|step| step.contains_key("solution"));
-    solutions.flat_map(|step| [texts(step, "do"), texts(step, "sql")].concat()).collect()
+    let solutions = steps
+        .iter()
+        .filter(|step| has_action(step))
+        .take_while(|step| step.contains_key("solution"));
+    solutions
+        .flat_map(|step| [texts(step, "do"), texts(step, "sql")].concat())
+        .collect()
 }
 
 /// Whether a hint has a whole lab command between backticks that does more than read. It may be another solution than the file's.
 fn has_changing_command(hint: &str) -> bool {
     let spans = hint.split('`').skip(1).step_by(2).filter(|span| span.contains(' '));
-    spans.filter_map(|span| span.parse::<Command>().ok()).any(|command| match command.sql() {
-        Some(sql) => !is_query_of_table(&sql.text.to_lowercase()),
-        None => !command.facts().read_only,
-    })
+    spans
+        .filter_map(|span| span.parse::<Command>().ok())
+        .any(|command| match command.sql() {
+            Some(sql) => !is_query_of_table(&sql.text.to_lowercase()),
+            None => !command.facts().read_only,
+        })
 }
 
 fn is_query_of_table(sql: &str) -> bool {
@@ -72,8 +86,13 @@ fn is_query_of_table(sql: &str) -> bool {
 
 /// Whether the hint with this number, from 1, has a command of a solution, or a solution refers to it.
 fn is_solution(hint: &str, number: usize, commands: &[String]) -> bool {
-    let words =
-        |text: &str| text.split_whitespace().filter(|word| *word != "\\").collect::<Vec<_>>().join(" ").to_lowercase();
+    let words = |text: &str| {
+        text.split_whitespace()
+            .filter(|word| *word != "\\")
+            .collect::<Vec<_>>()
+            .join(" ")
+            .to_lowercase()
+    };
     let hint = words(hint);
     commands.iter().map(|command| words(command)).any(|command| {
         let typed = match command.splitn(3, ' ').collect::<Vec<_>>()[..] {

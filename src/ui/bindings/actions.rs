@@ -24,18 +24,30 @@ pub fn selected_node_name(model: Model, view: &View) -> KeyResult<NodeName> {
 }
 
 pub fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
-    model.shared.script.as_ref().ok_or_else(|| "no lesson is running".to_owned())
+    model
+        .shared
+        .script
+        .as_ref()
+        .ok_or_else(|| "no lesson is running".to_owned())
 }
 
 pub fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
-    Ok(if node.is_frozen() { PowerAction::Thaw } else { PowerAction::Freeze }.command_for(node.name.clone()))
+    Ok(if node.is_frozen() {
+        PowerAction::Thaw
+    } else {
+        PowerAction::Freeze
+    }
+    .command_for(node.name.clone()))
 }
 
 pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     if model.primary.as_ref() == Some(&node.name) && has_failed(node) {
-        return Err(format!("{} is the failed primary: O fails over, or select a standby to promote", node.name));
+        return Err(format!(
+            "{} is the failed primary: O fails over, or select a standby to promote",
+            node.name
+        ));
     }
     Ok(HandoverCommand::Promote(node.name.clone()).into())
 }
@@ -50,11 +62,18 @@ pub fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command>
     let node = view.require_selected_node(model)?;
     let me = node.name.clone();
     let Some(up) = topology::upstream(node).cloned() else {
-        return Err(format!("{me} has no upstream: select a standby, x cuts its link to its upstream"));
+        return Err(format!(
+            "{me} has no upstream: select a standby, x cuts its link to its upstream"
+        ));
     };
     let cut = model.is_link_cut(&up, &me);
     let link = LinkSelector::Between(up.into(), me.into());
-    Ok(if cut { LinkCommand::Heal(link) } else { LinkCommand::Inject(LinkFaultKind::Cut, link) }.into())
+    Ok(if cut {
+        LinkCommand::Heal(link)
+    } else {
+        LinkCommand::Inject(LinkFaultKind::Cut, link)
+    }
+    .into())
 }
 
 pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
@@ -62,14 +81,23 @@ pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
     let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     let name = node.name.clone();
     if node.is_at_recovery_target() {
-        return Err(format!("{name} is at its recovery target: resumed, it would become a primary. p promotes it"));
+        return Err(format!(
+            "{name} is at its recovery target: resumed, it would become a primary. p promotes it"
+        ));
     }
-    Ok(if paused { NodeCommand::ResumeReplay(name) } else { NodeCommand::PauseReplay(name) }.into())
+    Ok(if paused {
+        NodeCommand::ResumeReplay(name)
+    } else {
+        NodeCommand::PauseReplay(name)
+    }
+    .into())
 }
 
 pub fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
     let from = selected_node_name(model, view)?;
-    let free = (1..1_000).filter_map(|n| format!("s{n}").parse::<NodeName>().ok()).find(|n| model.node(n).is_none());
+    let free = (1..1_000)
+        .filter_map(|n| format!("s{n}").parse::<NodeName>().ok())
+        .find(|n| model.node(n).is_none());
     let name = free.ok_or("there are too many nodes")?;
     let from = Some(from).filter(|f| Some(f) != model.primary.as_ref());
     Ok(MemberCommand::Add { name, from }.into())
@@ -87,22 +115,35 @@ pub fn cycle_sync_standby_rule(model: Model, _: &View) -> KeyResult<Command> {
         rules.push(SyncRule::First(2, names.clone()));
         rules.push(SyncRule::Any(1, names));
     }
-    let now = model.write_target_rule().and_then(|r| rules.iter().position(|x| *x == r));
+    let now = model
+        .write_target_rule()
+        .and_then(|r| rules.iter().position(|x| *x == r));
     let next = now.map_or(0, |i| (i + 1) % rules.len());
     Ok(RuleCommand::Sync(rules.swap_remove(next)).into())
 }
 
 pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
-    model.commits_awaiting_standby().first().ok_or("no commit waits for a standby")?;
+    model
+        .commits_awaiting_standby()
+        .first()
+        .ok_or("no commit waits for a standby")?;
     Ok(RuleCommand::Cancel.into())
 }
 
 pub fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
-    if model.lab_faults().is_empty() { Err("nothing is broken".to_owned()) } else { Ok(Command::HEAL) }
+    if model.lab_faults().is_empty() {
+        Err("nothing is broken".to_owned())
+    } else {
+        Ok(Command::HEAL)
+    }
 }
 
 pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
-    if model.shared.stage == LabStage::Live { Ok(Some(Intent::Past)) } else { Err("nothing has happened yet".into()) }
+    if model.shared.stage == LabStage::Live {
+        Ok(Some(Intent::Past))
+    } else {
+        Err("nothing has happened yet".into())
+    }
 }
 
 pub fn tell_class_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
@@ -118,11 +159,17 @@ pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     view.scroll.remove(&Panel::Lesson);
     let script = running_lesson(model)?;
     let has_mistake = script.shown_mistake(model.shared.now).is_some();
-    Ok(Some(Intent::Play(if has_mistake { script.retry() } else { Playback::Next })))
+    Ok(Some(Intent::Play(if has_mistake {
+        script.retry()
+    } else {
+        Playback::Next
+    })))
 }
 
 pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
-    let Some(script) = &model.shared.script else { return running_lesson(model).err() };
+    let Some(script) = &model.shared.script else {
+        return running_lesson(model).err();
+    };
     let is_off_course =
         script.suspending_command(model.shared.now).is_some() || script.shown_mistake(model.shared.now).is_some();
     if is_off_course || script.is_learners_turn() || script.reread.is_some() {
@@ -175,7 +222,10 @@ pub fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>
             Ok(Some(Intent::Play(Playback::Hint)))
         }
         _ if script.can_give_up() => {
-            view.windows.push(Box::new(ConfirmWindow { question: Confirmation::GiveUp, choice: 1 }));
+            view.windows.push(Box::new(ConfirmWindow {
+                question: Confirmation::GiveUp,
+                choice: 1,
+            }));
             Ok(None)
         }
         Some(0) | None => Err("the lesson has no hint for this step".to_owned()),
@@ -218,7 +268,10 @@ pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let next = view.next_lesson_name(script)?;
     if !script.is_over() {
         // A class that is running late may skip the rest.
-        view.windows.push(Box::new(ConfirmWindow { question: Confirmation::Next(next), choice: 0 }));
+        view.windows.push(Box::new(ConfirmWindow {
+            question: Confirmation::Next(next),
+            choice: 0,
+        }));
         return Ok(None);
     }
     Ok(Some(Intent::Quit(QuitMode::Next(next))))
@@ -240,7 +293,10 @@ pub fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Opt
     if let Some(sql) = sql_answers::to_copy(model).filter(|_| view.journal.is_none()) {
         return Ok(Some(view.copy_to_clipboard(sql, ": the lesson's SQL")));
     }
-    StepsWindow::new(model, view).copy(model, view).map(Some).ok_or_else(|| "the journal is empty".to_owned())
+    StepsWindow::new(model, view)
+        .copy(model, view)
+        .map(Some)
+        .ok_or_else(|| "the journal is empty".to_owned())
 }
 
 pub fn select_next_group(lab: &Lab, view: &mut View) {
@@ -260,7 +316,10 @@ pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
         Panel::Journal => {
             // Below the newest entry, the cursor follows new ones.
             let end = model.shared.journal.total_entries_written();
-            let now = view.journal.and_then(|n| model.visible_journal_entry(n)).map_or(end, |(n, _)| n);
+            let now = view
+                .journal
+                .and_then(|n| model.visible_journal_entry(n))
+                .map_or(end, |(n, _)| n);
             let next = now.saturating_add_signed(by);
             view.journal = model.visible_journal_entry(next).map(|(n, _)| n).filter(|_| next < end);
         }
@@ -282,11 +341,17 @@ pub fn scroll_by_page(lab: &Lab, view: &mut View, by: isize) {
 }
 
 fn select_node(lab: &Lab, view: &mut View, by: isize) {
-    let (order, selected) =
-        (topology::nodes_in_display_order(lab), view.selected_node(lab.group_at(view.group)).map(|node| &node.name));
+    let (order, selected) = (
+        topology::nodes_in_display_order(lab),
+        view.selected_node(lab.group_at(view.group)).map(|node| &node.name),
+    );
     let now = order.iter().position(|(_, name)| Some(*name) == selected).unwrap_or(0);
     // From the last node the arrow leads to the first; Home and End stay at the ends.
-    let next = if by.abs() == 1 { wrapped_index(now, by, order.len()) } else { clamped_index(now, by, order.len()) };
+    let next = if by.abs() == 1 {
+        wrapped_index(now, by, order.len())
+    } else {
+        clamped_index(now, by, order.len())
+    };
     if let Some(&(group, node)) = order.get(next) {
         view.select_node(group, node.clone());
     }
@@ -305,7 +370,8 @@ pub fn move_focus(lab: &Lab, view: &mut View, by: isize) {
 
 pub fn open_details_or_toggle_zoom(lab: &Lab, view: &mut View) {
     if view.focus == Panel::Journal {
-        view.windows.push(Box::new(StepsWindow::new(lab.group_at(view.group), view)));
+        view.windows
+            .push(Box::new(StepsWindow::new(lab.group_at(view.group), view)));
     } else {
         toggle_zoom(lab, view);
     }
@@ -316,7 +382,12 @@ pub fn toggle_zoom(lab: &Lab, view: &mut View) {
     if view.zoom {
         return view.close_zoom();
     }
-    let marked = lab.shared.script.iter().flat_map(Script::highlights).find_map(Panel::for_highlight);
+    let marked = lab
+        .shared
+        .script
+        .iter()
+        .flat_map(Script::highlights)
+        .find_map(Panel::for_highlight);
     if let Some(panel) =
         marked.filter(|panel| view.focus == Panel::Cluster && panel.is_available(lab.group_at(view.group)))
     {

@@ -42,7 +42,16 @@ impl KeyCategory {
         label: &'static str,
         handler: KeyHandler,
     ) -> KeyBinding {
-        KeyBinding { keys, label, help: "", group: self, hint: 0, continues_lesson: false, offers: &[], handler }
+        KeyBinding {
+            keys,
+            label,
+            help: "",
+            group: self,
+            hint: 0,
+            continues_lesson: false,
+            offers: &[],
+            handler,
+        }
     }
 
     pub fn title(self) -> &'static str {
@@ -88,7 +97,10 @@ impl KeyBinding {
     }
 
     pub(super) const fn continuing_lesson(self) -> Self {
-        Self { continues_lesson: true, ..self }
+        Self {
+            continues_lesson: true,
+            ..self
+        }
     }
 
     pub(super) const fn offers(self, offers: &'static [&'static str]) -> Self {
@@ -146,7 +158,9 @@ impl KeyBinding {
 
     /// Its label; a key that toggles or cycles is named after what it would do now.
     pub fn label(&self, model: Model, view: &View) -> Cow<'static, str> {
-        let KeyHandler::Action(make) = self.handler else { return self.label.into() };
+        let KeyHandler::Action(make) = self.handler else {
+            return self.label.into();
+        };
         let command_text = match make(model, view) {
             Ok(Command::Rule(RuleCommand::Sync(rule))) => {
                 return match rule {

@@ -12,7 +12,12 @@ pub(in crate::ui) fn instructions_for(command: &Command, model: Model, view: &Vi
     if let Some(sql) = command.sql() {
         let run = format!("run `{}` (`\u{2191}` fills it in)", sql.text);
         let key = binding_by_label("SQL").map_or(Key::Other, |row| row.keys[0]);
-        return describe_key_press(view.selected_node(model).map(|node| &node.name), Some(&sql.node), key, &run);
+        return describe_key_press(
+            view.selected_node(model).map(|node| &node.name),
+            Some(&sql.node),
+            key,
+            &run,
+        );
     }
     let typed = format!("type `:{command}`");
     match key_instruction_for(command, model, view) {
@@ -26,16 +31,26 @@ fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<S
     let (group, plain) = command.split_group();
     if let Some(group) = group.filter(|group| model.group_name.as_ref() != Some(*group)) {
         let key = window_binding_for(plain)?.keys[0];
-        return Some(format!("select a server of {group} with the arrow keys, press `{key}` and choose it there"));
+        return Some(format!(
+            "select a server of {group} with the arrow keys, press `{key}` and choose it there"
+        ));
     }
     let selected = view.selected_node(model).map(|node| &node.name);
     if let Some((row, node)) = action_binding_for(command, model, view) {
         return Some(describe_key_press(selected, Some(node), row.keys[0], ""));
     }
     let row = window_binding_for(plain)?;
-    let node =
-        command.facts().names.into_iter().find(|name| row.group == KeyCategory::Node && model.node(name).is_some());
-    Some(describe_key_press(selected, node.as_ref(), row.keys[0], "choose it there"))
+    let node = command
+        .facts()
+        .names
+        .into_iter()
+        .find(|name| row.group == KeyCategory::Node && model.node(name).is_some());
+    Some(describe_key_press(
+        selected,
+        node.as_ref(),
+        row.keys[0],
+        "choose it there",
+    ))
 }
 
 /// The row of the key that issues a command, at once or through a window.
@@ -43,7 +58,9 @@ pub(in crate::ui) fn binding_for_command(command: &Command, model: Model, view: 
     if command.sql().is_some() {
         return binding_by_label("SQL");
     }
-    action_binding_for(command, model, view).map(|(row, _)| row).or_else(|| window_binding_for(command.split_group().1))
+    action_binding_for(command, model, view)
+        .map(|(row, _)| row)
+        .or_else(|| window_binding_for(command.split_group().1))
 }
 
 /// The row of the key that issues a command at once, and the node that must be selected for it.

@@ -23,9 +23,19 @@ pub(in crate::ui) fn lesson_keys(script: &Script, model: Model, view: &View) -> 
     {
         let words = wanted.to_string();
         let verb = words.split(' ').next().unwrap_or_default();
-        add(row.keys[0], if matches!(row.handler, KeyHandler::Action(_)) { verb } else { row.label });
+        add(
+            row.keys[0],
+            if matches!(row.handler, KeyHandler::Action(_)) {
+                verb
+            } else {
+                row.label
+            },
+        );
     }
-    if let Some(row) = script.displayed_text_step().and_then(|step| binding_by_label(step.tool.as_ref()?)) {
+    if let Some(row) = script
+        .displayed_text_step()
+        .and_then(|step| binding_by_label(step.tool.as_ref()?))
+    {
         add(row.keys[0], row.label);
     }
     if script.has_hints_left() {
@@ -48,5 +58,7 @@ pub(in crate::ui) fn lesson_keys(script: &Script, model: Model, view: &View) -> 
 
 /// Whether the lab's keys are offered too: in a task that allows them, and after the lesson.
 pub(in crate::ui) fn allows_any_key(script: &Script) -> bool {
-    script.current_step().is_none_or(|step| script.has_open_task() && !step.shell_only)
+    script
+        .current_step()
+        .is_none_or(|step| script.has_open_task() && !step.shell_only)
 }

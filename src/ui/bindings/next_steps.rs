@@ -18,17 +18,33 @@ pub(in crate::ui) struct NextStep<'a> {
 }
 
 fn repair<'a>(key: char, verb: &'static str, node: &'a Node) -> NextStep<'a> {
-    NextStep { node: Some(&node.name), ..repair_group(key, verb) }
+    NextStep {
+        node: Some(&node.name),
+        ..repair_group(key, verb)
+    }
 }
 
 fn repair_group<'a>(key: char, verb: &'static str) -> NextStep<'a> {
-    NextStep { key: Key::Char(key), verb, node: None, repairs: true }
+    NextStep {
+        key: Key::Char(key),
+        verb,
+        node: None,
+        repairs: true,
+    }
 }
 
 /// The next steps, the most urgent first, each with another key. A lesson has its own.
 pub(in crate::ui) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
-    let Some(primary) = model.group.primary_node().filter(|_| model.shared.script.is_none()) else { return Vec::new() };
-    let others = || model.group.nodes.iter().filter(|n| n.name != primary.name && n.phase.is_none());
+    let Some(primary) = model.group.primary_node().filter(|_| model.shared.script.is_none()) else {
+        return Vec::new();
+    };
+    let others = || {
+        model
+            .group
+            .nodes
+            .iter()
+            .filter(|n| n.name != primary.name && n.phase.is_none())
+    };
     if let Some(election) = model.waiting_election() {
         let awaited = others().find(|n| n.is_down() && election.waits_for.iter().any(|name| name == n.name.as_str()));
         return awaited.map(|node| repair('o', "start", node)).into_iter().collect();
@@ -41,7 +57,11 @@ pub(in crate::ui) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
         return Vec::new();
     }
     // Two primaries: the old one must end before it can rejoin.
-    let rival = model.group.rival_primaries().next().map(|node| repair('k', "kill", node));
+    let rival = model
+        .group
+        .rival_primaries()
+        .next()
+        .map(|node| repair('k', "kill", node));
     let is_replaced = |node: &Node| node.is_primary() && node.name != primary.name;
     let follows_replaced = |node: &Node| node.is_standby() && model.upstream_of(node).is_some_and(is_replaced);
     let is_orphan = |node: &Node| follows_replaced(node) || model.upstream_of(node).is_some_and(Node::is_down);
@@ -57,17 +77,29 @@ pub(in crate::ui) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
     let rejoin = others().find(|n| !n.is_frozen() && has_left(n));
     // Neither works across a cut.
     let is_cut = |node: &&Node| model.is_link_cut(&node.name, &primary.name);
-    let heal = repoint.filter(is_cut).or(rejoin.filter(is_cut)).map(|_| repair_group('B', "heal all"));
+    let heal = repoint
+        .filter(is_cut)
+        .or(rejoin.filter(is_cut))
+        .map(|_| repair_group('B', "heal all"));
     let repoint = repoint.filter(|n| !is_cut(n)).map(|n| repair('F', "repoint", n));
-    let repairs = [rival, repoint, heal, rejoin.filter(|n| !is_cut(n)).map(|n| repair('j', "rejoin", n))];
+    let repairs = [
+        rival,
+        repoint,
+        heal,
+        rejoin.filter(|n| !is_cut(n)).map(|n| repair('j', "rejoin", n)),
+    ];
     let mut steps: Vec<NextStep> = repairs.into_iter().flatten().collect();
     if steps.is_empty() {
         let standbys = || others().filter(|n| n.is_responding() && n.is_standby());
         let is_healthy = |_: &&Node| model.faults().is_empty() && !model.has_blocked_commits();
-        let paused =
-            standbys().find(|n| n.paused_by_user && !n.is_at_recovery_target()).map(|n| repair('z', "resume", n));
+        let paused = standbys()
+            .find(|n| n.paused_by_user && !n.is_at_recovery_target())
+            .map(|n| repair('z', "resume", n));
         steps.extend(paused.or_else(|| {
-            standbys().next().filter(is_healthy).map(|n| NextStep { repairs: false, ..repair('z', "lag", n) })
+            standbys().next().filter(is_healthy).map(|n| NextStep {
+                repairs: false,
+                ..repair('z', "lag", n)
+            })
         }));
     }
     steps

@@ -29,14 +29,22 @@ pub(super) fn panels_of<'a>(highlights: &'a [HighlightTarget], model: Model<'a>)
 
 /// The panels that the lesson has highlighted so far, the latest first.
 pub(in crate::ui) fn highlighted_so_far(model: Model<'_>) -> impl Iterator<Item = Panel> {
-    model.shared.script.iter().flat_map(Script::highlights_so_far).flat_map(move |all| panels_of(all, model))
+    model
+        .shared
+        .script
+        .iter()
+        .flat_map(Script::highlights_so_far)
+        .flat_map(move |all| panels_of(all, model))
 }
 
 impl PaneAllocator<'_> {
     pub(super) fn lay_out_lesson(&mut self, body: Rect) {
         let mut height = self.height_above_text(body);
         if self.shows_recipe() {
-            height = height.min(body.height.saturating_sub(lesson::needed_height(body, self.model, self.view)));
+            height = height.min(
+                body.height
+                    .saturating_sub(lesson::needed_height(body, self.model, self.view)),
+            );
         }
         let (upper, text) = split_rows(body, if height < PANEL_HEIGHT { 0 } else { height });
         if !upper.is_empty() {
@@ -56,8 +64,10 @@ impl PaneAllocator<'_> {
             return (body.height * 40 / 100).max(PANEL_HEIGHT);
         }
         let steps = self.model.shared.script.iter().flat_map(|script| &script.steps);
-        let has_diagram =
-            steps.flat_map(|step| &step.highlights).filter_map(Panel::for_highlight).any(Panel::is_diagram);
+        let has_diagram = steps
+            .flat_map(|step| &step.highlights)
+            .filter_map(Panel::for_highlight)
+            .any(Panel::is_diagram);
         let least = if has_diagram { DIAGRAM.1 } else { USUAL_HEIGHT };
         let text = (20 - least + body.height.saturating_sub(20) / 2).min((body.height * 30 / 100).max(15));
         // At 80x24 the time bar of the past takes its line from the text.
@@ -77,16 +87,30 @@ impl PaneAllocator<'_> {
         let is_tall = area.height >= drawing + DIAGRAM.1;
         let (cluster, rest) = if fits_beside_diagram(area) || (fits_beside(panel) && !is_tall) {
             // The cluster is as wide beside a table as beside a diagram, where that fits.
-            let widest = if fits_beside_diagram(area) { area.width - DIAGRAM.0 } else { area.width };
+            let widest = if fits_beside_diagram(area) {
+                area.width - DIAGRAM.0
+            } else {
+                area.width
+            };
             let share = if area.width < 140 || self.has_groups() { 45 } else { 38 };
             split_columns(area, (area.width * share / 100).min(widest))
         } else if fits_below(panel) {
-            split_rows(area, area.height.div_ceil(2).min(area.height - least(panel).1).max(drawing))
+            split_rows(
+                area,
+                area.height.div_ceil(2).min(area.height - least(panel).1).max(drawing),
+            )
         } else {
             // The line takes the place of the status's second row, so that the panel has all of the area.
             let taken = u16::from(self.status.height > 1 && self.status.bottom() == area.y);
             self.status.height -= taken;
-            split_rows(Rect { y: area.y - taken, height: area.height + taken, ..area }, 1)
+            split_rows(
+                Rect {
+                    y: area.y - taken,
+                    height: area.height + taken,
+                    ..area
+                },
+                1,
+            )
         };
         self.place_panel(Panel::Cluster, cluster);
         self.place_lesson_panel(panel, rest);
@@ -102,9 +126,13 @@ impl PaneAllocator<'_> {
         let latest = script.and_then(|script| script.highlights_so_far().next());
         let is_about_cluster = latest.is_none_or(|all| panels_of(all, model).next().is_none());
         let focused = view.recent.iter().copied().filter(|panel| deck.contains(panel));
-        let mut earlier =
-            focused.chain(highlighted_so_far(model)).chain(self.requested_panels()).chain([Panel::Replication]);
-        chosen.or(current).or_else(|| earlier.find(|panel| !is_about_cluster || leaves_drawing(*panel)))
+        let mut earlier = focused
+            .chain(highlighted_so_far(model))
+            .chain(self.requested_panels())
+            .chain([Panel::Replication]);
+        chosen
+            .or(current)
+            .or_else(|| earlier.find(|panel| !is_about_cluster || leaves_drawing(*panel)))
     }
 
     /// A second panel that the text highlights is shown too, if both fit. Tabs would cover the label "look here" and a diagram's legend.
@@ -119,7 +147,11 @@ impl PaneAllocator<'_> {
         let has_tabs = self.view.medium.has_keys()
             && (self.view.focus == panel || !(highlighted.contains(&panel) || panel.is_diagram()));
         let deck = if has_tabs { self.unplaced_panels() } else { Vec::new() };
-        if let Some(second) = highlighted.get(1).copied().filter(|other| highlighted[0] == panel && fits(other)) {
+        if let Some(second) = highlighted
+            .get(1)
+            .copied()
+            .filter(|other| highlighted[0] == panel && fits(other))
+        {
             let (upper, lower) = split_rows(area, area.height.div_ceil(2));
             self.place_panel(second, lower);
             area = upper;

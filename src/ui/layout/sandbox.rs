@@ -24,7 +24,10 @@ impl PaneAllocator<'_> {
         // The writes are on the left if that leaves the cluster its drawing, or a line for each node.
         if left.height >= (nodes + 18).max(32) && !self.has_groups() {
             let writes;
-            (left, writes) = split_rows(left, left.height - if self.model.verification.is_some() { 11 } else { 7 });
+            (left, writes) = split_rows(
+                left,
+                left.height - if self.model.verification.is_some() { 11 } else { 7 },
+            );
             self.place_panel(Panel::Writes, writes);
         }
         let (cluster, words) = split_rows(left, left.height - if upper.height < 24 { 6 } else { 8 });
@@ -32,7 +35,12 @@ impl PaneAllocator<'_> {
         self.place_panel(Panel::Words, words);
         let (standbys, table) = (nodes.saturating_sub(1), subscriptions::table_height(self.model));
         // Without standbys there are only subscriptions.
-        let wanted = table + if standbys == 0 && table > 0 { 2 } else { standbys.max(1) * 2 + 4 };
+        let wanted = table
+            + if standbys == 0 && table > 0 {
+                2
+            } else {
+                standbys.max(1) * 2 + 4
+            };
         // A line for each standby comes before the graphs.
         let least = (standbys + table + 3).min(right.height.saturating_sub(GRAPH_HEIGHT + 5));
         let (replication, rest) = split_rows(right, wanted.min((right.height * 40 / 100).max(least)));
@@ -55,8 +63,10 @@ impl PaneAllocator<'_> {
             (false, false) => return area,
         };
         let (row, rest) = split_rows(area, lines.min(area.height.saturating_sub(GRAPH_HEIGHT).max(5)));
-        let (writes, commits) =
-            split_columns(row, row.width * u16::from(needs_writes) / (1 + u16::from(needs_commits)));
+        let (writes, commits) = split_columns(
+            row,
+            row.width * u16::from(needs_writes) / (1 + u16::from(needs_commits)),
+        );
         for (panel, area) in [(Panel::Writes, writes), (Panel::Commits, commits)] {
             if !area.is_empty() {
                 self.place_panel(panel, area);
@@ -67,12 +77,21 @@ impl PaneAllocator<'_> {
 
     /// The timeline and the graphs, one below the other so that they share their time axis. The last pane has the tabs.
     fn place_graphs(&mut self, mut area: Rect) {
-        let last = if self.requested_panels().next().is_some() { REQUESTED_HEIGHT } else { GRAPH_HEIGHT };
+        let last = if self.requested_panels().next().is_some() {
+            REQUESTED_HEIGHT
+        } else {
+            GRAPH_HEIGHT
+        };
         for panel in [Panel::Timeline, Panel::Lag, Panel::Latency] {
-            let (wanted, free) =
-                (panel.wanted_height(self.model).unwrap_or_default(), area.height.saturating_sub(last));
-            let lines =
-                if panel == Panel::Timeline { wanted } else { wanted.min(free).min(area.height / 2).max(GRAPH_HEIGHT) };
+            let (wanted, free) = (
+                panel.wanted_height(self.model).unwrap_or_default(),
+                area.height.saturating_sub(last),
+            );
+            let lines = if panel == Panel::Timeline {
+                wanted
+            } else {
+                wanted.min(free).min(area.height / 2).max(GRAPH_HEIGHT)
+            };
             if lines > free {
                 break;
             }
@@ -100,7 +119,14 @@ impl PaneAllocator<'_> {
         let (words, beside) = split_columns(middle, body.width * 48 / 100);
         self.place_panel(Panel::Words, words);
         let has_lag = self.model.nodes.len() > 1;
-        self.place_panel(if has_lag && !self.has_waiting_commits() { Panel::Lag } else { Panel::Commits }, beside);
+        self.place_panel(
+            if has_lag && !self.has_waiting_commits() {
+                Panel::Lag
+            } else {
+                Panel::Commits
+            },
+            beside,
+        );
         self.place_other_panels(rest);
     }
 

@@ -49,7 +49,14 @@ impl PaneAllocator<'_> {
             self.lay_out_cluster_and_panel(upper);
         }
 
-        let (text, shell) = split_columns(rest, if has_lesson { COMMAND_WIDTH.max(body.width * 40 / 100) } else { 0 });
+        let (text, shell) = split_columns(
+            rest,
+            if has_lesson {
+                COMMAND_WIDTH.max(body.width * 40 / 100)
+            } else {
+                0
+            },
+        );
         if has_lesson {
             self.place_panel(Panel::Lesson, text);
         }
@@ -61,8 +68,11 @@ impl PaneAllocator<'_> {
     fn stack_lesson_and_shell(&mut self, body: Rect) {
         let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
         let is_tight = body.height < 28;
-        let cluster =
-            if is_tight { (nodes + 2).min(body.height / 3) } else { (nodes * 2 + 2).clamp(6, body.height / 3) };
+        let cluster = if is_tight {
+            (nodes + 2).min(body.height / 3)
+        } else {
+            (nodes * 2 + 2).clamp(6, body.height / 3)
+        };
         // On a small screen the lesson's title lies on the lower border of the panel above.
         let overlap = u16::from(is_tight);
 
@@ -78,7 +88,9 @@ impl PaneAllocator<'_> {
 
         let essential = lesson::essential_height(body, self.model, self.view);
         let spare = (body.height + overlap).saturating_sub(essential + least);
-        let for_panel = self.pointed_panel().map(|panel| if panel.is_diagram() { DIAGRAM.1 } else { TABLE_HEIGHT });
+        let for_panel = self
+            .pointed_panel()
+            .map(|panel| if panel.is_diagram() { DIAGRAM.1 } else { TABLE_HEIGHT });
         let rest = match for_panel {
             Some(lines) if lines <= spare && body.width >= 78 => {
                 let lines = lines.max(cluster.min(spare));

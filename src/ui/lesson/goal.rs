@@ -13,7 +13,11 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
     }
     if let Some(feedback) = &script.goal.feedback {
         let sentences = [Some(feedback.clone()), script.describe_failed_start(model)];
-        return sentences.into_iter().flatten().map(|sentence| (false, sentence)).collect();
+        return sentences
+            .into_iter()
+            .flatten()
+            .map(|sentence| (false, sentence))
+            .collect();
     }
 
     if is_in_turn {
@@ -26,7 +30,9 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
         }
     }
 
-    let queries = script.current_goal_queries().map(|(query, read)| (query.is_met(read), query.describe(read)));
+    let queries = script
+        .current_goal_queries()
+        .map(|(query, read)| (query.is_met(read), query.describe(read)));
     let conditions = script.current_goal_conditions().iter().enumerate();
     let conditions =
         conditions.map(|(n, condition)| (script.met.get(n) == Some(&true), view.describe_goal(condition, model)));

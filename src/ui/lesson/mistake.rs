@@ -18,7 +18,11 @@ pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Th
             return None;
         }
         let command = script.suspending_command(now)?;
-        return Some(prose::wrap(&format!("The lesson's text no longer holds after {command}."), theme.warn, width));
+        return Some(prose::wrap(
+            &format!("The lesson's text no longer holds after {command}."),
+            theme.warn,
+            width,
+        ));
     };
 
     let mut lines = prose::wrap_spans(&[span!(theme.bad.bold(); "✖ {}", mistake.describe())], width, 2);
@@ -39,5 +43,10 @@ pub(super) fn offer_lines(mistake: &Mistake, width: usize, view: &View) -> Vec<L
         MistakeKind::Promoted(_) | MistakeKind::Forbidden(_) => String::new(),
     };
     let text = format!(" rebuilds the lab, and you try again{other_way}");
-    badged_lines(widgets::badge("Space", view.theme.badge_good), &text, width, &view.theme)
+    badged_lines(
+        widgets::badge("Space", view.theme.badge_good),
+        &text,
+        width,
+        &view.theme,
+    )
 }

@@ -27,7 +27,10 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
         return Vec::new();
     }
     if view.past.is_some() && waits_for_keys {
-        return vec![Line::styled("past state: the keys below seek in time, not in the lesson", theme.dim)];
+        return vec![Line::styled(
+            "past state: the keys below seek in time, not in the lesson",
+            theme.dim,
+        )];
     }
     if script.reread.is_none() {
         if let Some(command) = script.suspending_command(model.shared.now) {
@@ -50,11 +53,22 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
             return turn;
         }
     }
-    let tool = script.displayed_text_step().and_then(|step| binding_by_label(step.tool.as_ref()?));
+    let tool = script
+        .displayed_text_step()
+        .and_then(|step| binding_by_label(step.tool.as_ref()?));
     let tool = tool.filter(|_| matches!(script.progress, StepProgress::Reading(_)) && script.reread.is_none());
     let mut lines = tool.map_or_else(Vec::new, |row| {
-        let on = if row.group == KeyCategory::Node { " on the selected server" } else { "" };
-        badged_lines(Span::styled("Try ", theme.strong), &format!("`{}`{on}: {}", row.keys[0], row.help), width, theme)
+        let on = if row.group == KeyCategory::Node {
+            " on the selected server"
+        } else {
+            ""
+        };
+        badged_lines(
+            Span::styled("Try ", theme.strong),
+            &format!("`{}`{on}: {}", row.keys[0], row.help),
+            width,
+            theme,
+        )
     });
     lines.push(progress_line(script, model, width, view));
     lines
@@ -73,7 +87,11 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         return prompt_line("Space", " continues towards the current text", "", theme);
     }
     let spin = spinner_frame(model.shared.now);
-    if script.jump.as_ref().is_some_and(|j| script.at < j.to || j.reset.is_none()) {
+    if script
+        .jump
+        .as_ref()
+        .is_some_and(|j| script.at < j.to || j.reset.is_none())
+    {
         let text = format!("{spin} rebuilding the cluster, and repeating the earlier steps");
         return prose::clipped_line(&text, theme.info, width);
     }
@@ -81,7 +99,11 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
     let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
             let has_hint_key = script.has_hints_left() && view.focused_shell().is_none();
-            let text = if has_hint_key { " answers, H gives a hint" } else { " answers" };
+            let text = if has_hint_key {
+                " answers, H gives a hint"
+            } else {
+                " answers"
+            };
             return prompt_line(&format!("1 to {}", question.choices.len()), text, "", theme);
         }
         (Some(_), StepProgress::Reading(_)) if script.interactive => {
@@ -90,10 +112,18 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             return continue_prompt_line(script, model, width_for_keys, theme);
         }
         (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {
-            format!("{}  {}", commands.get(*index).map(Command::as_typed).unwrap_or_default(), age(since))
+            format!(
+                "{}  {}",
+                commands.get(*index).map(Command::as_typed).unwrap_or_default(),
+                age(since)
+            )
         }
         (Some(StepKind::Together(commands)), StepProgress::Running { since, .. }) => {
-            format!("{}  {}", commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "), age(since))
+            format!(
+                "{}  {}",
+                commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
+                age(since)
+            )
         }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
         (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
@@ -137,9 +167,15 @@ fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static>
 }
 
 fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
-    let left = script.autoplay_left_and_total_ms(model.shared.now).map(|(left, _)| left.div_ceil(1_000));
+    let left = script
+        .autoplay_left_and_total_ms(model.shared.now)
+        .map(|(left, _)| left.div_ceil(1_000));
     let (badge, text, more) = match left {
-        Some(left) => ("auto", format!(" continues in {left} s"), "   Space: now   A: autoplay off"),
+        Some(left) => (
+            "auto",
+            format!(" continues in {left} s"),
+            "   Space: now   A: autoplay off",
+        ),
         None => ("Space", " continues".to_owned(), "   A: autoplay   C: all steps"),
     };
     prompt_line(badge, &text, if width >= 50 { more } else { "" }, theme)
@@ -147,5 +183,9 @@ fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &The
 
 /// What is waited for as a badge, what it does, and other keys.
 fn prompt_line(badge: &str, text: &str, other_keys: &'static str, theme: &Theme) -> Line<'static> {
-    line![widgets::badge(badge, theme.badge_good), span!(theme.key; "{text}"), Span::styled(other_keys, theme.dim)]
+    line![
+        widgets::badge(badge, theme.badge_good),
+        span!(theme.key; "{text}"),
+        Span::styled(other_keys, theme.dim)
+    ]
 }

@@ -50,12 +50,24 @@ fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>>
         let answer = match model.shared.sql_results.get(&one.op) {
             Some(got) => {
                 let is_empty = got.error.is_none() && !got.columns.is_empty() && got.rows.is_empty();
-                let text = if is_empty { "no rows".to_owned() } else { collapse_whitespace(&summarize_result(got)) };
-                NodeResult { node, text, is_error: got.error.is_some(), has_rows: !got.columns.is_empty() }
+                let text = if is_empty {
+                    "no rows".to_owned()
+                } else {
+                    collapse_whitespace(&summarize_result(got))
+                };
+                NodeResult {
+                    node,
+                    text,
+                    is_error: got.error.is_some(),
+                    has_rows: !got.columns.is_empty(),
+                }
             }
-            None if model.shared.ops.contains_key(&one.op) => {
-                NodeResult { node, text: "no answer yet".to_owned(), is_error: false, has_rows: true }
-            }
+            None if model.shared.ops.contains_key(&one.op) => NodeResult {
+                node,
+                text: "no answer yet".to_owned(),
+                is_error: false,
+                has_rows: true,
+            },
             None => continue,
         };
         let same =
@@ -63,7 +75,10 @@ fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>>
         match rows.last_mut().filter(same) {
             Some(row) => row.answers.push(answer),
             None => {
-                let row = StatementRow { statement, answers: vec![answer] };
+                let row = StatementRow {
+                    statement,
+                    answers: vec![answer],
+                };
                 rows.retain(|before| *before != row);
                 rows.push(row);
             }
@@ -86,7 +101,9 @@ pub(super) fn statement_lines(
         return whole;
     }
     while rows.len() > max_lines {
-        let bare = rows.iter().position(|row| row.answers.iter().all(|answer| !answer.has_rows && !answer.is_error));
+        let bare = rows
+            .iter()
+            .position(|row| row.answers.iter().all(|answer| !answer.has_rows && !answer.is_error));
         rows.remove(bare.unwrap_or(0));
     }
     rows.iter().map(|row| row.clipped_line(width, theme)).collect()
@@ -103,8 +120,15 @@ impl StatementRow<'_> {
             after.extend((n > 0).then(|| Span::raw("   ")));
             after.extend((!is_one).then(|| name(answer)));
             // A function that returns void gives an empty value.
-            let text = if answer.text.is_empty() { "(empty)".to_owned() } else { answer.text.clone() };
-            after.push(Span::styled(text, if answer.is_error { theme.warn } else { theme.strong }));
+            let text = if answer.text.is_empty() {
+                "(empty)".to_owned()
+            } else {
+                answer.text.clone()
+            };
+            after.push(Span::styled(
+                text,
+                if answer.is_error { theme.warn } else { theme.strong },
+            ));
         }
         (before, after)
     }
@@ -128,8 +152,15 @@ impl StatementRow<'_> {
     fn clipped_line(&self, width: usize, theme: &Theme) -> Line<'static> {
         let (mut all, after) = self.statement_and_answer_spans(theme);
         let taken = prose::width_of(&all) + prose::width_of(&after);
-        let least = if self.answers.iter().any(|answer| answer.is_error) { width / 2 } else { width / 5 };
-        let statement = prose::clip(&collapse_whitespace(self.statement), width.saturating_sub(taken + 1).max(least));
+        let least = if self.answers.iter().any(|answer| answer.is_error) {
+            width / 2
+        } else {
+            width / 5
+        };
+        let statement = prose::clip(
+            &collapse_whitespace(self.statement),
+            width.saturating_sub(taken + 1).max(least),
+        );
         all.push(Span::styled(statement + " ", theme.code));
         all.extend(after);
         let mut line = Line::from(all);
@@ -145,7 +176,11 @@ pub(in crate::ui) fn to_copy(model: Model) -> Option<String> {
     let rows = statement_rows(model.shared.script.as_ref()?, model);
     let one = |row: &StatementRow<'_>| {
         let nodes: Vec<&str> = row.answers.iter().map(|answer| answer.node.as_str()).collect();
-        format!("-- on {}\n{};", nodes.join(", "), row.statement.trim_end_matches([';', ' ', '\n']))
+        format!(
+            "-- on {}\n{};",
+            nodes.join(", "),
+            row.statement.trim_end_matches([';', ' ', '\n'])
+        )
     };
     (!rows.is_empty()).then(|| rows.iter().map(one).collect::<Vec<_>>().join("\n"))
 }

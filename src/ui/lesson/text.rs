@@ -12,7 +12,9 @@ pub(in crate::ui) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, 
     match &model.shared.script {
         Some(script) if script.is_awaiting_answer() => without_predictions(text).into(),
         Some(script) if script.first_visible_journal_entry() > 0 && script.hints == 0 => {
-            let sentences = text.split_inclusive(". ").filter(|sentence| !sentence.starts_with(UNKNOWN_STANDBY));
+            let sentences = text
+                .split_inclusive(". ")
+                .filter(|sentence| !sentence.starts_with(UNKNOWN_STANDBY));
             sentences.collect::<String>().trim_end().to_owned().into()
         }
         _ => text.into(),
@@ -21,7 +23,11 @@ pub(in crate::ui) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, 
 
 /// The choices of the present text, if it is a question, each with its digit.
 pub(in crate::ui) fn choices(script: &Script) -> impl Iterator<Item = (usize, &String)> {
-    (1..).zip(current_question(script).into_iter().flat_map(|question| &question.choices))
+    (1..).zip(
+        current_question(script)
+            .into_iter()
+            .flat_map(|question| &question.choices),
+    )
 }
 
 /// The present text, if it is a question.
@@ -31,14 +37,18 @@ pub(super) fn current_question(script: &Script) -> Option<&QuizQuestion> {
 
 /// The present text with its choices, in markdown.
 pub(in crate::ui) fn text(script: &Script) -> String {
-    let choices: String = choices(script).map(|(digit, choice)| format!("\n{digit}. {choice}")).collect();
+    let choices: String = choices(script)
+        .map(|(digit, choice)| format!("\n{digit}. {choice}"))
+        .collect();
     let gap = if choices.is_empty() { "" } else { "\n" };
     format!("{}{gap}{choices}", current_narration(script))
 }
 
 /// The text that is read now, or was read last, with the hints taken.
 pub(super) fn current_narration(script: &Script) -> String {
-    let Some(step) = script.displayed_text_step() else { return script.summary.clone() };
+    let Some(step) = script.displayed_text_step() else {
+        return script.summary.clone();
+    };
     let present = script.current_step().filter(|_| script.reread.is_none());
     let hints = present.into_iter().flat_map(|step| &step.hints).take(script.hints);
     let hints: String = hints.map(|hint| format!("\n\n{}", as_hint(hint))).collect();
@@ -54,7 +64,9 @@ fn step_markdown(script: &Script, kind: &StepKind) -> String {
         StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => text.clone(),
         StepKind::Ask(question) => question.text.clone(),
         StepKind::Reveal(of) => {
-            let Some(question) = script.question_at_step(*of) else { return String::new() };
+            let Some(question) = script.question_at_step(*of) else {
+                return String::new();
+            };
             let right = question.correct_choice();
             let verdict = match script.answers.get(of) {
                 Some(n) if *n == question.answer => format!("✔ Right: **{right}**"),

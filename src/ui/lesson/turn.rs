@@ -20,14 +20,21 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
     if !script.is_learners_turn() {
         return Vec::new();
     }
-    let turn = Turn { script, model, width, view };
+    let turn = Turn {
+        script,
+        model,
+        width,
+        view,
+    };
     let commands = script.current_step().map_or(&[][..], Step::commands);
     let is_typed = commands.len() > 1 || commands.iter().any(|command| command.shell_script().is_some());
     if is_typed {
         return turn.typed_commands(commands);
     }
 
-    let Some(wanted) = script.expected_command() else { return Vec::new() };
+    let Some(wanted) = script.expected_command() else {
+        return Vec::new();
+    };
     match script.turn_by_hand(model) {
         Some(by_hand) if view.focused_shell().is_some() => {
             turn.typed_commands(&by_hand.lines.into_iter().map(Command::from).collect::<Vec<_>>())
@@ -47,11 +54,21 @@ struct Turn<'a> {
 impl Turn<'_> {
     fn instruction(&self, text: &str) -> Vec<Line<'static>> {
         let theme = &self.view.theme;
-        badged_lines(widgets::badge("Your turn", theme.badge_good), &format!(" {text}"), self.width, theme)
+        badged_lines(
+            widgets::badge("Your turn", theme.badge_good),
+            &format!(" {text}"),
+            self.width,
+            theme,
+        )
     }
 
     fn labelled(&self, label: &'static str, text: &str) -> Vec<Line<'static>> {
-        badged_lines(Span::styled(label, self.view.theme.strong), text, self.width, &self.view.theme)
+        badged_lines(
+            Span::styled(label, self.view.theme.strong),
+            text,
+            self.width,
+            &self.view.theme,
+        )
     }
 
     /// What Space does now.
@@ -87,7 +104,10 @@ impl Turn<'_> {
         }
         self.labelled(
             LABEL,
-            &format!("`$` opens a shell, and shows the {}", metrics::plural(commands.len(), "command")),
+            &format!(
+                "`$` opens a shell, and shows the {}",
+                metrics::plural(commands.len(), "command")
+            ),
         )
     }
 
@@ -113,7 +133,10 @@ impl Turn<'_> {
             lines.extend(match command.shell_line() {
                 Some(line) => command_lines::render(Span::raw(""), &line, self.width, theme),
                 None => {
-                    let spans = [Span::styled(":", theme.dim), Span::styled(command.to_string(), theme.key)];
+                    let spans = [
+                        Span::styled(":", theme.dim),
+                        Span::styled(command.to_string(), theme.key),
+                    ];
                     prose::wrap_spans(&spans, self.width, 4)
                 }
             });
@@ -127,7 +150,10 @@ impl Turn<'_> {
             (None, Some(node)) => format!("press `$` for the shell on {node}, and type. {}", self.alternative()),
             (Some(_), None) => "leave the shell with `Ctrl-]`, then type this".to_owned(),
             (Some(shell), Some(node)) if !nodes.contains(&shell.node) => {
-                format!("this is {}'s shell: press `{NEXT_SHELL_KEY}` for the one on {node}, and type", shell.node)
+                format!(
+                    "this is {}'s shell: press `{NEXT_SHELL_KEY}` for the one on {node}, and type",
+                    shell.node
+                )
             }
             (Some(_), Some(_)) if nodes.len() > 1 => format!("type this; `{NEXT_SHELL_KEY}` goes to the next shell"),
             (Some(_), Some(_)) => "type this in the shell".to_owned(),

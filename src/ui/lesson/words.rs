@@ -34,14 +34,20 @@ pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
     let values = lab.lesson_metric_values();
     let shown = if kind == "ask" { &[][..] } else { &step.show };
     let metrics = shown.iter().filter_map(|metric| values.get(&metric.to_string()));
-    let answered = if let StepKind::Reveal(of) = step.kind { Some(of) } else { None };
+    let answered = if let StepKind::Reveal(of) = step.kind {
+        Some(of)
+    } else {
+        None
+    };
     Some(LessonText {
         kind,
         text: text::current_narration(&script),
         question: text::current_question(&script).cloned(),
         answers: answered.and_then(|of| Some((of, script.question_at_step(of)?.answer))),
         metrics: metrics.cloned().collect(),
-        losses: (0..shown.len()).filter(|at| lab.iter().any(|model| shown[*at].reports_loss(model))).collect(),
+        losses: (0..shown.len())
+            .filter(|at| lab.iter().any(|model| shown[*at].reports_loss(model)))
+            .collect(),
         sql: sql_answers::executed_statements(&script, lab.first_group()),
     })
 }

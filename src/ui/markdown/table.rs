@@ -24,7 +24,9 @@ pub(super) struct Table {
 impl Table {
     /// `rule` is the style of the lines between the cells.
     pub(super) fn lines(&self, width: usize, rule: Style) -> Vec<Line<'static>> {
-        let Some(widths) = self.column_widths(width) else { return self.lines_as_lists(width) };
+        let Some(widths) = self.column_widths(width) else {
+            return self.lines_as_lists(width);
+        };
         let mut lines = Vec::new();
         for (n, row) in self.rows.iter().enumerate() {
             let wrap = |(cell, width): (&Cell, &usize)| prose::wrap_spans(cell, *width, 0);
@@ -33,7 +35,11 @@ impl Table {
                 let mut spans = Vec::new();
                 for (column, (cell, width)) in cells.iter().zip(&widths).enumerate() {
                     spans.extend((column > 0).then(|| Span::styled(SEPARATOR, rule)));
-                    spans.extend(padded(cell.get(at).cloned().unwrap_or_default(), *width, self.alignments[column]));
+                    spans.extend(padded(
+                        cell.get(at).cloned().unwrap_or_default(),
+                        *width,
+                        self.alignments[column],
+                    ));
                 }
                 lines.push(Line::from(spans));
             }
@@ -48,7 +54,13 @@ impl Table {
     /// None if the columns don't fit.
     fn column_widths(&self, width: usize) -> Option<Vec<usize>> {
         let count = self.alignments.len();
-        let widest = |n: usize| self.rows.iter().filter_map(|row| row.get(n)).map(|cell| prose::width_of(cell)).max();
+        let widest = |n: usize| {
+            self.rows
+                .iter()
+                .filter_map(|row| row.get(n))
+                .map(|cell| prose::width_of(cell))
+                .max()
+        };
         let wanted: Vec<usize> = (0..count).map(|n| widest(n).unwrap_or(0).max(1)).collect();
         let available = width.checked_sub(count.saturating_sub(1) * SEPARATOR_WIDTH)?;
         let fits = |limit: &usize| wanted.iter().map(|width| width.min(limit)).sum::<usize>() <= available;
@@ -57,7 +69,9 @@ impl Table {
     }
 
     fn lines_as_lists(&self, width: usize) -> Vec<Line<'static>> {
-        let Some((header, rows)) = self.rows.split_first() else { return Vec::new() };
+        let Some((header, rows)) = self.rows.split_first() else {
+            return Vec::new();
+        };
         let mut lines = Vec::new();
         for row in rows {
             for (column, (name, cell)) in header.iter().zip(row).enumerate() {
@@ -78,5 +92,10 @@ fn padded(line: Line<'static>, width: usize, alignment: Alignment) -> Vec<Span<'
         Alignment::Center => spare / 2,
         Alignment::Right => spare,
     };
-    [vec![Span::raw(" ".repeat(before))], line.spans, vec![Span::raw(" ".repeat(spare - before))]].concat()
+    [
+        vec![Span::raw(" ".repeat(before))],
+        line.spans,
+        vec![Span::raw(" ".repeat(spare - before))],
+    ]
+    .concat()
 }

@@ -86,7 +86,11 @@ impl View {
         if let Some(shell) = self.focused_shell() {
             return node_after(&shell.node, model);
         }
-        let of_step = model.shared.script.as_ref().and_then(|script| script.shells_of_step(model).into_iter().next());
+        let of_step = model
+            .shared
+            .script
+            .as_ref()
+            .and_then(|script| script.shells_of_step(model).into_iter().next());
         match of_step {
             Some(node) if !self.is_node_chosen => Some(node),
             _ => self.selected_node(model).map(|node| node.name.clone()),
@@ -98,14 +102,28 @@ impl View {
 pub(super) fn node_after(current: &NodeName, model: Model) -> Option<NodeName> {
     let mut nodes = model.shared.script.as_ref()?.shells_of_step(model);
     if nodes.iter().all(|node| node == current) {
-        nodes = model.node_names().chain(model.shared.primaries.values()).cloned().collect();
+        nodes = model
+            .node_names()
+            .chain(model.shared.primaries.values())
+            .cloned()
+            .collect();
     }
     let position = nodes.iter().position(|node| node == current).unwrap_or(0);
-    nodes.iter().cycle().skip(position).take(nodes.len()).find(|node| *node != current).cloned()
+    nodes
+        .iter()
+        .cycle()
+        .skip(position)
+        .take(nodes.len())
+        .find(|node| *node != current)
+        .cloned()
 }
 
 /// The node whose shell the lesson's step needs, if this isn't one of them.
 pub(super) fn needed_instead_of(current: &NodeName, model: Model) -> Option<NodeName> {
     let nodes = model.shared.script.as_ref()?.shells_of_step(model);
-    if nodes.contains(current) { None } else { nodes.into_iter().next() }
+    if nodes.contains(current) {
+        None
+    } else {
+        nodes.into_iter().next()
+    }
 }

@@ -26,7 +26,13 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     let levels = tree.branches.iter().map(|b| b.depth + 1).max()? as u16;
     let leaves = tree.leaf_count();
     let slot = area.width / leaves;
-    let links = |height: u16| if levels < 2 { 0 } else { (area.height.saturating_sub(levels * height)) / (levels - 1) };
+    let links = |height: u16| {
+        if levels < 2 {
+            0
+        } else {
+            (area.height.saturating_sub(levels * height)) / (levels - 1)
+        }
+    };
     let height = if links(5) >= 2 || levels < 2 { 5 } else { 4 };
     let fits = area.height >= levels * height && slot > WIDTHS.0 && (levels < 2 || links(height) >= 2);
     if !fits {
@@ -42,7 +48,12 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
         assign_box_centres(tree, root, slot, &mut next, &mut middles);
     }
     let boxes = tree.branches.iter().zip(middles).map(|(branch, middle)| {
-        Rect::new(all.x + middle - width / 2, all.y + branch.depth as u16 * (height + gap), width, height)
+        Rect::new(
+            all.x + middle - width / 2,
+            all.y + branch.depth as u16 * (height + gap),
+            width,
+            height,
+        )
     });
     Some(boxes.collect())
 }
@@ -74,7 +85,13 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rec
         draw_standby_links(buf, area, tree, boxes, at, theme);
     }
     for (at, rect) in boxes.iter().enumerate() {
-        draw_box(buf, *rect, &NodeCard::of(tree, at, theme), tree.is_selected(at, view), theme);
+        draw_box(
+            buf,
+            *rect,
+            &NodeCard::of(tree, at, theme),
+            tree.is_selected(at, view),
+            theme,
+        );
         draw_clients(buf, area, tree, boxes, at, theme);
         if let Some(fork) = describe_node_fork(tree.model, tree.node(at), header) {
             draw_text_on_border(buf, *rect, rect.bottom() - 1, &fork, theme.dim);
@@ -114,31 +131,56 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme
     let head = format!("{} {}", card.badge.glyph, card.name);
     let left = available.saturating_sub(prose::width(card.badge.word) + 1);
     // The region is shown whole or not at all.
-    let head = if prose::width(&head) > left { head.split(" (").next().unwrap_or_default() } else { &head };
+    let head = if prose::width(&head) > left {
+        head.split(" (").next().unwrap_or_default()
+    } else {
+        &head
+    };
     let head = prose::clip(head, left);
     draw_text_at(buf, inner, x, inner.y, &head, card.badge.style);
-    draw_text_at(buf, inner, at_right(card.badge.word), inner.y, card.badge.word, card.badge.style);
+    draw_text_at(
+        buf,
+        inner,
+        at_right(card.badge.word),
+        inner.y,
+        card.badge.word,
+        card.badge.style,
+    );
     let full = format!("{}{}", card.timeline, card.began_by);
     let fits = prose::width(&card.lsn) + 1 + prose::width(&full) <= available;
     let timeline = if fits { &full } else { &card.timeline };
     // Clipped without a mark, a position would read as another one.
     let room = available.saturating_sub(prose::width(timeline) + 1);
-    let lsn =
-        card.instead_of_position(room).filter(|_| inner.height < 3).unwrap_or_else(|| prose::clip(&card.lsn, room));
+    let lsn = card
+        .instead_of_position(room)
+        .filter(|_| inner.height < 3)
+        .unwrap_or_else(|| prose::clip(&card.lsn, room));
     draw_text_at(buf, inner, x, inner.y + 1, &lsn, card.value);
     draw_text_at(buf, inner, at_right(timeline), inner.y + 1, timeline, theme.dim);
-    draw_text_at(buf, inner, x, inner.y + 2, &prose::clip(&card.note, available), card.warning.unwrap_or_default());
+    draw_text_at(
+        buf,
+        inner,
+        x,
+        inner.y + 2,
+        &prose::clip(&card.note, available),
+        card.warning.unwrap_or_default(),
+    );
 }
 
 /// The clients, where they write or their route has a fault: an arrow over a root, else on the box's border, as its own link is above.
 fn draw_clients(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], branch_index: usize, theme: &Theme) {
     let rect = boxes[branch_index];
     let over = tree.branches[branch_index].parent.is_none() && rect.y > area.y;
-    let available =
-        if over { distance_to_next_box(boxes, branch_index) } else { usize::from(rect.width).saturating_sub(2) };
+    let available = if over {
+        distance_to_next_box(boxes, branch_index)
+    } else {
+        usize::from(rect.width).saturating_sub(2)
+    };
     let available = available.saturating_sub(prose::width("▼ clients "));
     let remark = tree.client_link_label(branch_index, available);
-    let Some((sign, style)) = tree.client_link_glyph(branch_index, '▼', remark.is_some(), theme) else { return };
+    let Some((sign, style)) = tree.client_link_glyph(branch_index, '▼', remark.is_some(), theme) else {
+        return;
+    };
     let text = format!("{sign} clients {}", prose::clip(&remark.unwrap_or_default(), available));
     if over {
         draw_text_at(buf, area, centre_x(rect), rect.y - 1, text.trim_end(), style);
@@ -157,7 +199,9 @@ fn draw_text_on_border(buf: &mut Buffer, rect: Rect, y: u16, text: &str, style: 
 
 /// From a node to each of its standbys.
 fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
-    let Some(first) = tree.child_indices(parent).next() else { return };
+    let Some(first) = tree.child_indices(parent).next() else {
+        return;
+    };
     let (from, y, end) = (centre_x(boxes[parent]), boxes[parent].bottom(), boxes[first].y);
     let bus = if end - y >= 3 { y + 1 } else { y };
     let middles: Vec<u16> = tree.child_indices(parent).map(|child| centre_x(boxes[child])).collect();
@@ -165,13 +209,23 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
     for (child, x) in tree.child_indices(parent).zip(middles) {
         let subscription = tree.upstream_stream_state(child);
         for row in bus + 1..end {
-            draw_text_at(buf, area, x, row, link_glyph(subscription, row + 1 == end), subscription.style(theme));
+            draw_text_at(
+                buf,
+                area,
+                x,
+                row,
+                link_glyph(subscription, row + 1 == end),
+                subscription.style(theme),
+            );
         }
         // Up to the next box's stem. A fault is worth a warning even where bytes still flow.
         let available = distance_to_next_box(boxes, child).saturating_sub(4);
         let remark = tree.upstream_link_label(child, available);
-        let style =
-            if remark.is_none() || subscription == StreamState::Cut { subscription.style(theme) } else { theme.warn };
+        let style = if remark.is_none() || subscription == StreamState::Cut {
+            subscription.style(theme)
+        } else {
+            theme.warn
+        };
         draw_text_at(
             buf,
             area,
@@ -183,7 +237,10 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
         if subscription == StreamState::Live(true) {
             let down = (y..bus).map(|row| (from, row));
             let along = coordinates_between(from, x).map(|x| (x, bus));
-            let path: Vec<_> = down.chain(along).chain((bus + 1..end - 1).map(|row| (x, row))).collect();
+            let path: Vec<_> = down
+                .chain(along)
+                .chain((bus + 1..end - 1).map(|row| (x, row)))
+                .collect();
             draw_moving_dots(buf, area, &path, tree.model.shared.now, theme);
         }
     }
@@ -192,7 +249,11 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
 /// From a box's middle to that of the next one on its level.
 fn distance_to_next_box(boxes: &[Rect], box_index: usize) -> usize {
     let here = boxes[box_index];
-    let right = boxes.iter().filter(|r| r.y == here.y && r.x > here.x).map(|r| centre_x(*r)).min();
+    let right = boxes
+        .iter()
+        .filter(|r| r.y == here.y && r.x > here.x)
+        .map(|r| centre_x(*r))
+        .min();
     usize::from(right.map_or(here.width, |x| x - centre_x(here)))
 }
 
@@ -216,7 +277,9 @@ fn draw_link_trunk(buf: &mut Buffer, area: Rect, (from, y, bus): (u16, u16, u16)
     for row in y..bus {
         draw_text_at(buf, area, from, row, "┃", style);
     }
-    let (left, right) = children.iter().fold((from, from), |(left, right), x| (left.min(*x), right.max(*x)));
+    let (left, right) = children
+        .iter()
+        .fold((from, from), |(left, right), x| (left.min(*x), right.max(*x)));
     for x in left..=right {
         draw_text_at(
             buf,

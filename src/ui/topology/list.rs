@@ -16,7 +16,12 @@ pub(super) fn layout(tree: &NodeTree, area: Rect, view: &View) -> Vec<(usize, Re
     let each = if nodes * 2 <= rows { 2 } else { 1 };
     let selected = (0..nodes).find(|at| tree.is_selected(*at, view)).unwrap_or(0);
     let first = (selected + 1).saturating_sub((rows / each).max(1));
-    (first..nodes).zip(area.rows().step_by(each).map(|row| Rect { height: each as u16, ..row })).collect()
+    (first..nodes)
+        .zip(area.rows().step_by(each).map(|row| Rect {
+            height: each as u16,
+            ..row
+        }))
+        .collect()
 }
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View, header: &str) {
@@ -40,12 +45,19 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View,
             let with_fork =
                 describe_node_fork(tree.model, tree.node(at), header).map(|fork| join_non_empty(&[&note, &fork]));
             let note = prose::first_fitting(with_fork, available).unwrap_or(note);
-            let below = if tree.child_indices(at).next().is_some() { "┃ " } else { "  " };
+            let below = if tree.child_indices(at).next().is_some() {
+                "┃ "
+            } else {
+                "  "
+            };
             let stems = span!(theme.dim; "{}{below}", tree_guides(tree, at));
             let second = line![" ", stems, Span::styled(note, card.warning.unwrap_or(theme.dim))];
             widgets::line(buf, widgets::skip_top_rows(rect, 1), second);
         } else {
-            first.push(Span::styled(fit_note(&note, available, rect.width), card.warning.unwrap_or_default()));
+            first.push(Span::styled(
+                fit_note(&note, available, rect.width),
+                card.warning.unwrap_or_default(),
+            ));
         }
         widgets::line(buf, rect, first);
     }
@@ -54,38 +66,68 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View,
 /// What is wrong with the link and with the clients' route comes before the node's own note; shortened if space is tight.
 fn note_with_link_faults(tree: &NodeTree, branch_index: usize, node_note: &str, max_width: usize) -> String {
     let link = tree.upstream_link_label(branch_index, 0).unwrap_or_default();
-    let Some(clients) = tree.client_link_label(branch_index, 0) else { return join_non_empty(&[&link, node_note]) };
+    let Some(clients) = tree.client_link_label(branch_index, 0) else {
+        return join_non_empty(&[&link, node_note]);
+    };
     let clients = format!("clients {clients}");
-    let wanted = [join_non_empty(&[&link, &clients, node_note]), join_non_empty(&[&link, &clients])];
-    let least = if link.is_empty() { clients } else { join_non_empty(&[&link, node_note]) };
+    let wanted = [
+        join_non_empty(&[&link, &clients, node_note]),
+        join_non_empty(&[&link, &clients]),
+    ];
+    let least = if link.is_empty() {
+        clients
+    } else {
+        join_non_empty(&[&link, node_note])
+    };
     prose::first_fitting(wanted, max_width).unwrap_or(least)
 }
 
 /// The note behind the head, in a list of this `width`; where it doesn't fit, its first part, which matters most.
 fn fit_note(note: &str, available: usize, width: u16) -> String {
-    let firsts = [", ", ": ", " · "].into_iter().filter_map(|end| note.split_once(end).map(|(first, _)| first));
+    let firsts = [", ", ": ", " · "]
+        .into_iter()
+        .filter_map(|end| note.split_once(end).map(|(first, _)| first));
     let fits = prose::first_fitting(std::iter::once(note).chain(firsts), available);
     // Half a word is useless.
-    let note =
-        fits.map_or_else(|| if available < 8 { String::new() } else { prose::clip(note, available) }, str::to_owned);
+    let note = fits.map_or_else(
+        || {
+            if available < 8 {
+                String::new()
+            } else {
+                prose::clip(note, available)
+            }
+        },
+        str::to_owned,
+    );
     // "idle, up to date" is "idle" where both don't fit.
-    if width < 44 { note.split(',').next().unwrap_or_default().to_owned() } else { note }
+    if width < 44 {
+        note.split(',').next().unwrap_or_default().to_owned()
+    } else {
+        note
+    }
 }
 
 fn join_non_empty(texts: &[&str]) -> String {
-    texts.iter().copied().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" · ")
+    texts
+        .iter()
+        .copied()
+        .filter(|text| !text.is_empty())
+        .collect::<Vec<_>>()
+        .join(" · ")
 }
 
 /// The lines that continue below a node, to later siblings of its ancestors and of its own.
 fn tree_guides(tree: &NodeTree, branch_index: usize) -> String {
     let branch = &tree.branches[branch_index];
-    branch
-        .parent
-        .map_or_else(String::new, |parent| tree_guides(tree, parent) + if branch.last { "    " } else { "┃   " })
+    branch.parent.map_or_else(String::new, |parent| {
+        tree_guides(tree, parent) + if branch.last { "    " } else { "┃   " }
+    })
 }
 
 fn upstream_arrow_spans(tree: &NodeTree, branch_index: usize, theme: &Theme) -> Vec<Span<'static>> {
-    let Some(parent) = tree.branches[branch_index].parent else { return Vec::new() };
+    let Some(parent) = tree.branches[branch_index].parent else {
+        return Vec::new();
+    };
     let subscription = tree.upstream_stream_state(branch_index);
     let line = match subscription {
         StreamState::Live(_) => "━▶ ",
@@ -94,7 +136,10 @@ fn upstream_arrow_spans(tree: &NodeTree, branch_index: usize, theme: &Theme) -> 
         StreamState::Gone => "┄  ",
     };
     let joint = if tree.branches[branch_index].last { "┗" } else { "┣" };
-    vec![Span::styled(tree_guides(tree, parent) + joint, theme.dim), Span::styled(line, subscription.style(theme))]
+    vec![
+        Span::styled(tree_guides(tree, parent) + joint, theme.dim),
+        Span::styled(line, subscription.style(theme)),
+    ]
 }
 
 fn node_heading_spans(card: &NodeCard, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'static>> {
@@ -108,7 +153,9 @@ fn node_heading_spans(card: &NodeCard, rect: Rect, depth: usize, theme: &Theme) 
         // The mark, the stems and the arrow are before it. A clipped timeline would read as another one.
         let available = usize::from(rect.width).saturating_sub(prose::width_of(&spans) + 1 + 4 * depth);
         let short = format!(" {} ", card.timeline);
-        let timeline = [full, short].into_iter().find(|text| prose::width(text.trim_end()) <= available);
+        let timeline = [full, short]
+            .into_iter()
+            .find(|text| prose::width(text.trim_end()) <= available);
         spans.push(Span::styled(timeline.unwrap_or(" ".to_owned()), theme.dim));
     }
     spans

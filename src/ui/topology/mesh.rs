@@ -37,7 +37,11 @@ pub(super) struct GroupArea {
 impl GroupArea {
     /// A list of nodes, whose subscriptions are shown elsewhere.
     pub(super) fn list(area: Rect) -> Self {
-        Self { area, boxes: Vec::new(), incoming: Rect::default() }
+        Self {
+            area,
+            boxes: Vec::new(),
+            incoming: Rect::default(),
+        }
     }
 }
 
@@ -47,12 +51,20 @@ pub(super) fn group_and_error_areas(inner: Rect, lab: &Lab, view: &View) -> (Vec
     // An arrow shows what fails, too: the drawing takes priority over the reasons.
     let has_arrows = |area| ring_layout(area, lab).is_some() || matrix::layout(area, lab, view).is_some();
     let above = widgets::top_rows(inner, inner.height - why);
-    let above = if why > 0 && !has_arrows(above) && has_arrows(inner) { inner } else { above };
+    let above = if why > 0 && !has_arrows(above) && has_arrows(inner) {
+        inner
+    } else {
+        above
+    };
     let foot = widgets::skip_top_rows(inner, above.height);
     if let Some((parts, matrix)) = matrix::layout(above, lab, view) {
         return (parts, foot, Some(matrix));
     }
-    let incoming = lab.iter().map(|model| incoming_subscriptions(model).count()).max().unwrap_or(0) as u16;
+    let incoming = lab
+        .iter()
+        .map(|model| incoming_subscriptions(model).count())
+        .max()
+        .unwrap_or(0) as u16;
     let drawn = side_by_side_layout(above, lab, ARROW, 0)
         .or_else(|| ring_layout(above, lab))
         .or_else(|| side_by_side_layout(above, lab, 0, incoming));
@@ -60,7 +72,11 @@ pub(super) fn group_and_error_areas(inner: Rect, lab: &Lab, view: &View) -> (Vec
 }
 
 fn ring_layout(area: Rect, lab: &Lab) -> Option<Vec<GroupArea>> {
-    let part = |(area, model)| GroupArea { area, boxes: ring::node_areas(area, model), incoming: Rect::default() };
+    let part = |(area, model)| GroupArea {
+        area,
+        boxes: ring::node_areas(area, model),
+        incoming: Rect::default(),
+    };
     Some(ring::layout(area, lab)?.into_iter().zip(lab.iter()).map(part).collect())
 }
 
@@ -83,9 +99,18 @@ pub(super) fn side_by_side_layout(
     let mut x = area.x + (area.width - gap_width - each * leaves) / 2;
     let mut parts = Vec::with_capacity(trees.len());
     for tree in &trees {
-        let column = Rect { x, y: area.y, width: each * tree.leaf_count(), height };
+        let column = Rect {
+            x,
+            y: area.y,
+            width: each * tree.leaf_count(),
+            height,
+        };
         x = column.right() + gap_width;
-        parts.push(GroupArea { area: column, boxes: graph::layout(tree, column)?, incoming: Rect::default() });
+        parts.push(GroupArea {
+            area: column,
+            boxes: graph::layout(tree, column)?,
+            incoming: Rect::default(),
+        });
     }
     // The primaries stand side by side, however deep the trees below them are.
     let top = parts.iter().map(|part| part.boxes[0].y).min()?;
@@ -93,9 +118,17 @@ pub(super) fn side_by_side_layout(
         let lower = part.boxes[0].y - top;
         part.boxes.iter_mut().for_each(|rect| rect.y -= lower);
     }
-    let bottom = parts.iter().flat_map(|part| &part.boxes).map(|rect| rect.bottom()).max()?;
+    let bottom = parts
+        .iter()
+        .flat_map(|part| &part.boxes)
+        .map(|rect| rect.bottom())
+        .max()?;
     for part in &mut parts {
-        part.incoming = Rect { y: bottom, height: incoming_lines, ..part.area };
+        part.incoming = Rect {
+            y: bottom,
+            height: incoming_lines,
+            ..part.area
+        };
     }
     Some(parts)
 }
@@ -116,19 +149,42 @@ fn stacked_layout(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
             _ => 1,
         };
         let lines = wanted.min(area.bottom().saturating_sub(y));
-        let whole = Rect { y, height: lines, ..area };
+        let whole = Rect {
+            y,
+            height: lines,
+            ..area
+        };
         let (area, gets) = if own_lines {
-            (whole, Rect { y: y + lines, height: 1, ..area })
+            (
+                whole,
+                Rect {
+                    y: y + lines,
+                    height: 1,
+                    ..area
+                },
+            )
         } else {
             // Beside the name and role of its primary.
             let available = area.width.saturating_sub(NAMED);
             let taken = describe_incoming_changes(model, available, &view.theme)
                 .map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
             let free = area.width - taken;
-            (Rect { width: free, ..whole }, Rect { x: area.x + free, width: taken, height: lines.min(1), y })
+            (
+                Rect { width: free, ..whole },
+                Rect {
+                    x: area.x + free,
+                    width: taken,
+                    height: lines.min(1),
+                    y,
+                },
+            )
         };
         y = whole.bottom() + u16::from(own_lines);
-        parts.push(GroupArea { area, boxes: Vec::new(), incoming: gets });
+        parts.push(GroupArea {
+            area,
+            boxes: Vec::new(),
+            incoming: gets,
+        });
     }
     parts
 }
@@ -136,7 +192,10 @@ fn stacked_layout(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
 /// Returns whether it is a drawing.
 pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> bool {
     let (parts, foot, matrix) = group_and_error_areas(inner, lab, view);
-    let area = Rect { height: inner.height - foot.height, ..inner };
+    let area = Rect {
+        height: inner.height - foot.height,
+        ..inner
+    };
     let boxes: Vec<Rect> = parts.iter().map(|part| part.area).collect();
     if ring::layout(area, lab).is_some_and(|areas| areas == boxes) {
         ring::render(buf, area, &boxes, lab, view);
@@ -162,7 +221,10 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> b
 fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &View) {
     let (tree, theme) = (NodeTree::of(model), &view.theme);
     if !group_area.boxes.is_empty() {
-        let area = Rect { height: group_area.incoming.y.saturating_sub(group_area.area.y), ..group_area.area };
+        let area = Rect {
+            height: group_area.incoming.y.saturating_sub(group_area.area.y),
+            ..group_area.area
+        };
         graph::render(buf, area, &tree, &group_area.boxes, view, "");
         widgets::lines(
             buf,
@@ -173,17 +235,26 @@ fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &Vie
     }
     list::render(buf, group_area.area, &tree, view, "");
     // Indented like the second line of a node, where it has a line of its own.
-    let indent = if group_area.incoming.x == group_area.area.x { "   " } else { " " };
-    if let Some((text, style)) =
-        describe_incoming_changes(model, group_area.incoming.width.saturating_sub(indent.len() as u16), theme)
-    {
+    let indent = if group_area.incoming.x == group_area.area.x {
+        "   "
+    } else {
+        " "
+    };
+    if let Some((text, style)) = describe_incoming_changes(
+        model,
+        group_area.incoming.width.saturating_sub(indent.len() as u16),
+        theme,
+    ) {
         widgets::line(buf, group_area.incoming, Line::styled(format!("{indent}{text}"), style));
     }
 }
 
 /// The subscriptions of a group, planned or not.
 fn incoming_subscriptions(model: Model<'_>) -> impl Iterator<Item = &SubscriptionStatus> {
-    model.shared.drawn_subscriptions().filter(move |status| Some(&status.to) == model.group_name.as_ref())
+    model
+        .shared
+        .drawn_subscriptions()
+        .filter(move |status| Some(&status.to) == model.group_name.as_ref())
 }
 
 /// "◀ b streaming"
@@ -198,17 +269,31 @@ fn subscription_line(model: Model, subscription: &SubscriptionStatus, theme: &Th
 
 /// What a group gets: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
 fn describe_incoming_changes(model: Model, max_width: u16, theme: &Theme) -> Option<(String, Style)> {
-    let arrows = incoming_subscriptions(model)
-        .map(|subscription| (subscription.from.as_str(), SubscriptionArrow::of(model.shared, subscription, theme)));
+    let arrows = incoming_subscriptions(model).map(|subscription| {
+        (
+            subscription.from.as_str(),
+            SubscriptionArrow::of(model.shared, subscription, theme),
+        )
+    });
     let (healthy, unhealthy): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_healthy);
     let names: Vec<&str> = healthy.iter().map(|(from, _)| *from).collect();
     let gets = (!names.is_empty()).then(|| format!("gets {}", names.join(", ")));
-    let each: Vec<String> = unhealthy.iter().map(|(from, arrow)| format!("{from} ({})", arrow.word)).collect();
+    let each: Vec<String> = unhealthy
+        .iter()
+        .map(|(from, arrow)| format!("{from} ({})", arrow.word))
+        .collect();
     let misses = (!unhealthy.is_empty()).then(|| format!("misses {}", each.join(", ")));
     let all = gets.iter().chain(&misses).cloned().collect::<Vec<_>>().join(" · ");
-    let shown = if prose::width(&all) <= usize::from(max_width) { all } else { misses.or(gets)? };
+    let shown = if prose::width(&all) <= usize::from(max_width) {
+        all
+    } else {
+        misses.or(gets)?
+    };
     (!shown.is_empty()).then(|| {
-        (prose::clip(&shown, usize::from(max_width)), if unhealthy.is_empty() { theme.dim } else { theme.bad })
+        (
+            prose::clip(&shown, usize::from(max_width)),
+            if unhealthy.is_empty() { theme.dim } else { theme.bad },
+        )
     })
 }
 
@@ -216,13 +301,25 @@ fn describe_incoming_changes(model: Model, max_width: u16, theme: &Theme) -> Opt
 fn draw_subscription_arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], theme: &Theme) {
     let (x, width) = (left.right() + 1, right.x.saturating_sub(left.right() + 2));
     // The word is over the upper line, and under the lower one.
-    let rows = [(false, left.y, left.y + 1), (true, left.bottom() - 1, left.bottom() - 2)];
+    let rows = [
+        (false, left.y, left.y + 1),
+        (true, left.bottom() - 1, left.bottom() - 2),
+    ];
     for (source, (back, word_at, line_at)) in lab.iter().zip(rows) {
         let is_outflow = |subscription: &&SubscriptionStatus| Some(&subscription.from) == source.group_name.as_ref();
-        let Some(subscription) = lab.shared.drawn_subscriptions().find(is_outflow) else { continue };
+        let Some(subscription) = lab.shared.drawn_subscriptions().find(is_outflow) else {
+            continue;
+        };
         let arrow = SubscriptionArrow::of(&lab.shared, subscription, theme);
         let word = prose::clip(&arrow.word, usize::from(width));
-        draw_text_at(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, arrow.style);
+        draw_text_at(
+            buf,
+            area,
+            x + (width - prose::width(&word) as u16) / 2,
+            word_at,
+            &word,
+            arrow.style,
+        );
         let mut path: Vec<(u16, u16)> = (x..x + width).map(|at| (at, line_at)).collect();
         if back {
             path.reverse();
@@ -242,7 +339,10 @@ fn apply_error_lines(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static
     let trouble = |subscription: &SubscriptionStatus| {
         let why = subscription.last_error.as_deref()?;
         Some(prose::wrap(
-            &format!("{} can't apply what {} wrote: {why}", subscription.to, subscription.from),
+            &format!(
+                "{} can't apply what {} wrote: {why}",
+                subscription.to, subscription.from
+            ),
             theme.bad,
             width,
         ))

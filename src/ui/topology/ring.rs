@@ -26,7 +26,10 @@ const LEAVES: u16 = 6;
 /// A box for each group: two side by side, the third below them. None where they don't fit.
 pub(super) fn layout(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     let count = lab.group_count() as u16;
-    let others = lab.iter().map(|model| model.nodes.len().saturating_sub(1) as u16).max()?;
+    let others = lab
+        .iter()
+        .map(|model| model.nodes.len().saturating_sub(1) as u16)
+        .max()?;
     let levels = count.checked_sub(1).filter(|levels| (1..=2).contains(levels))?;
     let width = (area.width.checked_sub(BETWEEN.0)? / 2).min(WIDTHS.1);
     let height = (area.height / levels).min(HEIGHTS.1);
@@ -37,14 +40,22 @@ pub(super) fn layout(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     let gap = (area.height - levels * height).min(2) * (levels - 1);
     let Rect { x, y, .. } = widgets::centred_area(area, (whole, levels * height + gap));
     let box_at = |x, y| Rect { x, y, width, height };
-    let all = [box_at(x, y), box_at(x + whole - width, y), box_at(x + (whole - width) / 2, y + height + gap)];
+    let all = [
+        box_at(x, y),
+        box_at(x + whole - width, y),
+        box_at(x + (whole - width) / 2, y + height + gap),
+    ];
     Some(all.into_iter().take(usize::from(count)).collect())
 }
 
 /// The nodes of a group: the box is its first one's, and each other one has a line at its end.
 pub(super) fn node_areas(rect: Rect, model: Model) -> Vec<Rect> {
     let others = model.nodes.len().saturating_sub(1);
-    let line = |at: usize| Rect { y: rect.bottom() - 1 - (others - at) as u16, height: 1, ..rect };
+    let line = |at: usize| Rect {
+        y: rect.bottom() - 1 - (others - at) as u16,
+        height: 1,
+        ..rect
+    };
     std::iter::once(rect).chain((0..others).map(line)).collect()
 }
 
@@ -63,10 +74,21 @@ fn draw_node_line(buf: &mut Buffer, line: Rect, tree: &NodeTree, branch_index: u
     let name = format!("{} {}", face.glyph, node.name);
     let with_state = state_words(face.word, tree.sync_word(branch_index)).map(|state| format!("{name} {state}"));
     let text = prose::first_fitting(with_state, available).unwrap_or(name);
-    let inside = Rect { x: line.x + 1, width: line.width.saturating_sub(2), ..line };
+    let inside = Rect {
+        x: line.x + 1,
+        width: line.width.saturating_sub(2),
+        ..line
+    };
     widgets::clear_area(buf, inside, &view.theme);
     draw_text_at(buf, inside, inside.x, inside.y, sign, subscription.style(&view.theme));
-    draw_text_at(buf, inside, inside.x + 2, inside.y, &prose::clip(&text, available), face.style);
+    draw_text_at(
+        buf,
+        inside,
+        inside.x + 2,
+        inside.y,
+        &prose::clip(&text, available),
+        face.style,
+    );
     if tree.is_selected(branch_index, view) {
         buf.set_style(inside, view.theme.selected);
     }
@@ -81,8 +103,9 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, vi
         }
     }
     for subscription in lab.shared.drawn_subscriptions() {
-        if let Some((from, to)) =
-            lab.group_index_by_name(&subscription.from).zip(lab.group_index_by_name(&subscription.to))
+        if let Some((from, to)) = lab
+            .group_index_by_name(&subscription.from)
+            .zip(lab.group_index_by_name(&subscription.to))
         {
             draw_subscription_arrow(
                 buf,
@@ -103,15 +126,28 @@ fn arrow_path(boxes: &[Rect], from: usize, to: usize) -> Vec<(u16, u16)> {
     let rows = |rect: Rect| (rect.y + rect.height / 2 - 1, rect.y + rect.height / 2 + 1);
     let mut path: Vec<(u16, u16)> = if from.max(to) == 1 {
         let (there, back) = rows(first);
-        (first.right() + 1..second.x - 1).map(|x| (x, if from < to { there } else { back })).collect()
+        (first.right() + 1..second.x - 1)
+            .map(|x| (x, if from < to { there } else { back }))
+            .collect()
     } else {
         // The third box is below: down from an upper one, then to its side.
-        let (upper, row) =
-            if from < to { (LEAVES, second.y + second.height / 2) } else { (COMES, second.y + second.height / 2 + 1) };
+        let (upper, row) = if from < to {
+            (LEAVES, second.y + second.height / 2)
+        } else {
+            (COMES, second.y + second.height / 2 + 1)
+        };
         let is_left = first.x < second.x;
-        let x = if is_left { first.x + upper } else { first.right() - 1 - upper };
+        let x = if is_left {
+            first.x + upper
+        } else {
+            first.right() - 1 - upper
+        };
         let down = (first.bottom()..=row).map(|y| (x, y));
-        let along: Vec<u16> = if is_left { (x + 1..second.x).collect() } else { (second.right()..x).rev().collect() };
+        let along: Vec<u16> = if is_left {
+            (x + 1..second.x).collect()
+        } else {
+            (second.right()..x).rev().collect()
+        };
         down.chain(along.into_iter().map(|x| (x, row))).collect()
     };
     if from > to {
@@ -139,7 +175,13 @@ fn draw_subscription_arrow(
         draw_text_at(buf, area, here.0, here.1, sign, arrow.style);
     }
     if arrow.is_healthy && source.writer.pulse.commits > 0 {
-        graph::draw_moving_dots(buf, area, &path[..path.len().saturating_sub(1)], source.shared.now, theme);
+        graph::draw_moving_dots(
+            buf,
+            area,
+            &path[..path.len().saturating_sub(1)],
+            source.shared.now,
+            theme,
+        );
     }
 }
 

@@ -53,14 +53,28 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
         row += u16::from(branch.parent.is_some() || standbys == 0);
         if let Some(upstreams) = branch.depth.checked_sub(1) {
             let indent = INDENT * upstreams as u16;
-            return Rect { x: x + left + gap + indent, y, width: right - indent, height };
+            return Rect {
+                x: x + left + gap + indent,
+                y,
+                width: right - indent,
+                height,
+            };
         }
         let span = standbys.saturating_sub(1) * step + height;
         let tall = span.min(TALLEST);
         // A primary without standbys has the space of its links, unless it shares a border with a narrower box below.
         let is_above_narrower = step < height && tree.child_indices(at + 1).next().is_some();
-        let width = if standbys == 0 && !is_above_narrower { right.min(left + gap) } else { left };
-        Rect { x, y: y + (span - tall) / 2, width, height: tall }
+        let width = if standbys == 0 && !is_above_narrower {
+            right.min(left + gap)
+        } else {
+            left
+        };
+        Rect {
+            x,
+            y: y + (span - tall) / 2,
+            width,
+            height: tall,
+        }
     };
     Some(tree.branches.iter().enumerate().map(box_for).collect())
 }
@@ -70,7 +84,11 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rec
         draw_box(buf, tree, boxes, at, view, header);
     }
     for (at, branch) in tree.branches.iter().enumerate() {
-        let draw_links = if branch.parent.is_none() { draw_standby_links } else { draw_cascade_links };
+        let draw_links = if branch.parent.is_none() {
+            draw_standby_links
+        } else {
+            draw_cascade_links
+        };
         draw_links(buf, area, tree, boxes, at, &view.theme);
     }
 }
@@ -79,7 +97,10 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rec
 fn clients_label(tree: &NodeTree, branch_index: usize, max_width: usize, theme: &Theme) -> Option<(String, Style)> {
     let remark = tree.client_link_label(branch_index, max_width);
     let (sign, style) = tree.client_link_glyph(branch_index, '▲', remark.is_some(), theme)?;
-    let texts = remark.map(|remark| format!("{sign} clients {remark}")).into_iter().chain([format!("{sign} clients")]);
+    let texts = remark
+        .map(|remark| format!("{sign} clients {remark}"))
+        .into_iter()
+        .chain([format!("{sign} clients")]);
     Some((prose::first_fitting(texts, max_width)?, style))
 }
 
@@ -88,17 +109,25 @@ fn clients_label(tree: &NodeTree, branch_index: usize, max_width: usize, theme: 
 fn border_remark(tree: &NodeTree, branch_index: usize, max_width: usize, theme: &Theme) -> Option<(String, Style)> {
     if tree.branches[branch_index].parent.is_none() {
         let cut = || {
-            let other =
-                tree.root_indices().find(|other| *other != branch_index && tree.is_link_cut(branch_index, *other))?;
+            let other = tree
+                .root_indices()
+                .find(|other| *other != branch_index && tree.is_link_cut(branch_index, *other))?;
             let texts = ["no link to", "cut from", "to"].map(|words| format!("╳ {words} {}", tree.node(other).name));
-            Some((prose::first_fitting(texts, max_width).unwrap_or_else(|| "╳ cut".to_owned()), theme.bad))
+            Some((
+                prose::first_fitting(texts, max_width).unwrap_or_else(|| "╳ cut".to_owned()),
+                theme.bad,
+            ))
         };
         return clients_label(tree, branch_index, max_width, theme).or_else(cut);
     }
     if let Some(remark) = tree.upstream_link_label(branch_index, max_width) {
         return Some((
             truncate_at_word(&remark, max_width),
-            if tree.upstream_stream_state(branch_index) == StreamState::Cut { theme.bad } else { theme.warn },
+            if tree.upstream_stream_state(branch_index) == StreamState::Cut {
+                theme.bad
+            } else {
+                theme.warn
+            },
         ));
     }
     tree.client_link_label(branch_index, max_width)
@@ -124,14 +153,28 @@ pub(super) fn draw_box(
     let (theme, rect, selected) = (&view.theme, boxes[branch_index], tree.is_selected(branch_index, view));
     let mut card = NodeCard::of(tree, branch_index, theme);
     if let Some(fork) = describe_node_fork(tree.model, tree.node(branch_index), header) {
-        card.note = if card.note.is_empty() { fork } else { format!("{}, {fork}", card.note) };
+        card.note = if card.note.is_empty() {
+            fork
+        } else {
+            format!("{}, {fork}", card.note)
+        };
     }
     let is_aligned = |other: &&Rect| other.x == rect.x || other.right() == rect.right();
-    let above = boxes.iter().filter(is_aligned).find(|other| other.bottom() == rect.y + 1);
+    let above = boxes
+        .iter()
+        .filter(is_aligned)
+        .find(|other| other.bottom() == rect.y + 1);
     widgets::border_block(selected, theme).render(rect, buf);
     if let Some(above) = above.filter(|_| !selected) {
         if above.x <= rect.x {
-            draw_text_at(buf, rect, rect.x, rect.y, if above.x == rect.x { "├" } else { "┬" }, theme.border);
+            draw_text_at(
+                buf,
+                rect,
+                rect.x,
+                rect.y,
+                if above.x == rect.x { "├" } else { "┬" },
+                theme.border,
+            );
         }
         draw_text_at(buf, rect, rect.right() - 1, rect.y, "┤", theme.border);
     }
@@ -140,9 +183,14 @@ pub(super) fn draw_box(
     let (head, says_state) = title_and_whether_state_shown(&card, available);
     draw_text_at(buf, rect, inner.x, rect.y, &head, card.badge.style);
     // A fault's word may leave the title no space for `sync_state`.
-    let sync = card.sync.filter(|sync| !head.split(' ').skip(2).any(|word| word == *sync));
+    let sync = card
+        .sync
+        .filter(|sync| !head.split(' ').skip(2).any(|word| word == *sync));
     let remark = border_remark(tree, branch_index, available.saturating_sub(2), theme);
-    let shares_border = boxes.iter().filter(is_aligned).any(|other| other.y + 1 == rect.bottom());
+    let shares_border = boxes
+        .iter()
+        .filter(is_aligned)
+        .any(|other| other.y + 1 == rect.bottom());
     // It never takes the position's place.
     let is_tight = shares_border && inner.height == 1;
     let sync = sync.filter(|sync| !is_tight || card.lsn.len() + 1 + sync.len() <= available);
@@ -152,7 +200,12 @@ pub(super) fn draw_box(
             // In a box of one line, a short remark leaves space for the position.
             let position = span!(card.value; "{} ", card.lsn);
             let fits = inner.height == 1 && position.width() + prose::width(&text) <= available;
-            lines.push(fits.then_some(position).into_iter().chain([Span::styled(text, style)]).collect());
+            lines.push(
+                fits.then_some(position)
+                    .into_iter()
+                    .chain([Span::styled(text, style)])
+                    .collect(),
+            );
         }
         Some((text, style)) => draw_text_at(buf, rect, inner.x, rect.bottom() - 1, &format!(" {text} "), style),
         None => {}
@@ -162,7 +215,12 @@ pub(super) fn draw_box(
     }
     // Nodes without a box have a line each at the end of this one.
     let taken = lines.len() + tree.branches.len() - boxes.len();
-    lines.extend(card_lines(&card, available, usize::from(inner.height).saturating_sub(taken), theme));
+    lines.extend(card_lines(
+        &card,
+        available,
+        usize::from(inner.height).saturating_sub(taken),
+        theme,
+    ));
     widgets::lines(buf, inner, lines);
 }
 
@@ -176,9 +234,10 @@ fn title_and_whether_state_shown(card: &NodeCard, max_width: usize) -> (String, 
         .flat_map(|name| states.iter().map(move |state| format!("{glyph} {name} {state}")));
     match prose::first_fitting(with_state, max_width) {
         Some(text) => (text, true),
-        None => {
-            (prose::clip(&format!("{glyph} {name}"), max_width), matches!(word, "primary" | "standby" | "last known"))
-        }
+        None => (
+            prose::clip(&format!("{glyph} {name}"), max_width),
+            matches!(word, "primary" | "standby" | "last known"),
+        ),
     }
 }
 
@@ -189,12 +248,23 @@ fn card_lines(card: &NodeCard, max_width: usize, height: usize, theme: &Theme) -
     let together = prose::first_fitting([full, short], max_width);
     let timeline = together.is_none().then(|| card.timeline.clone());
     let position = together.unwrap_or_else(|| prose::clip(&card.lsn, max_width));
-    let Some(left) = height.checked_sub(1) else { return Vec::new() };
-    let note =
-        note(&card.note, max_width, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
-    let position = if note.len() == 0 { card.instead_of_position(max_width).unwrap_or(position) } else { position };
+    let Some(left) = height.checked_sub(1) else {
+        return Vec::new();
+    };
+    let note = note(&card.note, max_width, left)
+        .into_iter()
+        .map(|text| Line::styled(text, card.warning.unwrap_or_default()));
+    let position = if note.len() == 0 {
+        card.instead_of_position(max_width).unwrap_or(position)
+    } else {
+        position
+    };
     let mut lines = vec![Line::styled(position, card.value)];
-    lines.extend(timeline.filter(|_| note.len() < left).map(|text| Line::styled(text, theme.dim)));
+    lines.extend(
+        timeline
+            .filter(|_| note.len() < left)
+            .map(|text| Line::styled(text, theme.dim)),
+    );
     lines.extend(note);
     lines.retain(|line| line.width() > 0);
     lines
@@ -202,12 +272,22 @@ fn card_lines(card: &NodeCard, max_width: usize, height: usize, theme: &Theme) -
 
 /// The note in so many lines; where it doesn't fit, its first part, which matters most. A clipped number would read as another one.
 fn note(note: &str, max_width: usize, max_lines: usize) -> Vec<String> {
-    let wrapped = |parts: &[&str]| parts.iter().flat_map(|part| prose::wrap_plain(part, max_width)).collect::<Vec<_>>();
+    let wrapped = |parts: &[&str]| {
+        parts
+            .iter()
+            .flat_map(|part| prose::wrap_plain(part, max_width))
+            .collect::<Vec<_>>()
+    };
     let parts: Vec<&str> = note.split(", ").collect();
     let short = note.replace(" writes/s", "/s");
     // "can't follow: forked"
     let first = parts[0].split([':', '·']).next().unwrap_or_default().trim_end();
-    let forms = [wrapped(&parts), wrapped(&parts[..1]), wrapped(&[&short]), wrapped(&[first])];
+    let forms = [
+        wrapped(&parts),
+        wrapped(&parts[..1]),
+        wrapped(&[&short]),
+        wrapped(&[first]),
+    ];
     forms.into_iter().find(|all| all.len() <= max_lines).unwrap_or_default()
 }
 
@@ -216,7 +296,9 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
     let middle = |at: usize| boxes[at].y + boxes[at].height / 2;
     let (start, bus) = (middle(parent), boxes[parent].right() + 1);
     let ends: Vec<u16> = tree.child_indices(parent).map(middle).collect();
-    let Some((top, bottom)) = ends.iter().min().zip(ends.iter().max()) else { return };
+    let Some((top, bottom)) = ends.iter().min().zip(ends.iter().max()) else {
+        return;
+    };
     let (top, bottom) = (start.min(*top), start.max(*bottom));
     draw_text_at(buf, area, bus - 1, start, "━", theme.dim);
     for y in top..=bottom {
@@ -232,7 +314,14 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
     for (child, end) in tree.child_indices(parent).zip(ends) {
         let (subscription, side) = (tree.upstream_stream_state(child), boxes[child].x);
         for x in bus + 1..side {
-            draw_text_at(buf, area, x, end, link_glyph(subscription, x + 1 == side), subscription.style(theme));
+            draw_text_at(
+                buf,
+                area,
+                x,
+                end,
+                link_glyph(subscription, x + 1 == side),
+                subscription.style(theme),
+            );
         }
         if subscription == StreamState::Live(true) {
             let mut path = vec![(bus - 1, start)];
@@ -247,11 +336,21 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
 fn draw_cascade_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
     let (x, mut top) = (boxes[parent].x, boxes[parent].bottom() - 1);
     for child in tree.child_indices(parent) {
-        let (state, end) = (tree.upstream_stream_state(child), boxes[child].y + boxes[child].height / 2);
+        let (state, end) = (
+            tree.upstream_stream_state(child),
+            boxes[child].y + boxes[child].height / 2,
+        );
         for y in top..end {
             draw_text_at(buf, area, x, y, if y == top { "┣" } else { "┃" }, theme.dim);
         }
-        draw_text_at(buf, area, x, end, &format!("┗{}", link_glyph(state, true)), state.style(theme));
+        draw_text_at(
+            buf,
+            area,
+            x,
+            end,
+            &format!("┗{}", link_glyph(state, true)),
+            state.style(theme),
+        );
         top = end;
     }
 }

@@ -33,7 +33,9 @@ pub(super) fn layout<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<StripNode
     let width = |nodes: &[StripNode]| nodes.iter().map(|node| node.text.width() + 1).sum::<usize>();
     let mut nodes = Vec::new();
     for detail in [Detail::Upstream, Detail::State, Detail::Name] {
-        let all = trees.iter().flat_map(|tree| (0..tree.branches.len()).map(move |at| (tree, at)));
+        let all = trees
+            .iter()
+            .flat_map(|tree| (0..tree.branches.len()).map(move |at| (tree, at)));
         nodes = all.map(|(tree, at)| describe_node(tree, at, detail, view)).collect();
         if width(&nodes) <= usize::from(area.width) {
             break;
@@ -44,7 +46,12 @@ pub(super) fn layout<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<StripNode
     nodes.drain(..first.unwrap_or(selected));
     let mut x = area.x;
     for node in &mut nodes {
-        node.area = Rect { x, width: node.text.width() as u16, height: 1, ..area };
+        node.area = Rect {
+            x,
+            width: node.text.width() as u16,
+            height: 1,
+            ..area
+        };
         x = node.area.right().saturating_add(1);
     }
     nodes.retain(|node| node.area.right() <= area.right());
@@ -54,8 +61,16 @@ pub(super) fn layout<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<StripNode
 fn describe_node<'a>(tree: &NodeTree<'a>, at: usize, detail: Detail, view: &View) -> StripNode<'a> {
     let (theme, node, is_selected) = (&view.theme, tree.node(at), tree.is_selected(at, view));
     let badge = node_badge::badge_for_node(tree.model, node, theme);
-    let state = if detail == Detail::Name { String::new() } else { format!(" {}", badge.word) };
-    let style = if is_selected { badge.style.patch(theme.selected) } else { badge.style };
+    let state = if detail == Detail::Name {
+        String::new()
+    } else {
+        format!(" {}", badge.word)
+    };
+    let style = if is_selected {
+        badge.style.patch(theme.selected)
+    } else {
+        badge.style
+    };
     let mark = span!(theme.key; "{}", if is_selected { "▸" } else { " " });
     let mut text = line![mark, span!(style; "{} {}{state}", badge.glyph, node.name)];
     if let Some(parent) = tree.branches[at].parent.filter(|_| detail == Detail::Upstream) {
@@ -66,10 +81,19 @@ fn describe_node<'a>(tree: &NodeTree<'a>, at: usize, detail: Detail, view: &View
             StreamState::Cut => "cut from",
             StreamState::Gone => "no link to",
         };
-        text.extend([span!(theme.dim; ", "), span!(link.style(theme); "{words} {}", tree.node(parent).name)]);
+        text.extend([
+            span!(theme.dim; ", "),
+            span!(link.style(theme); "{words} {}", tree.node(parent).name),
+        ]);
     }
     text.push_span(" ");
-    StripNode { group: tree.model.number, name: &node.name, area: Rect::default(), text, is_selected }
+    StripNode {
+        group: tree.model.number,
+        name: &node.name,
+        area: Rect::default(),
+        text,
+        is_selected,
+    }
 }
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {

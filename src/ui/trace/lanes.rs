@@ -42,9 +42,15 @@ pub(super) struct Lanes<'a> {
 fn min_gaps(trace: &CommitTrace, standbys: &[&TracedStandby]) -> Vec<u16> {
     let before = std::iter::once(&trace.plan.primary).chain(standbys.iter().map(|standby| &standby.node));
     let gap = |(before, standby): (&NodeName, &&TracedStandby)| {
-        (before.as_str().len() as u16 + 1).max(if standby.upstream == *before { REPLY_GAP } else { PLAIN_GAP })
+        (before.as_str().len() as u16 + 1).max(if standby.upstream == *before {
+            REPLY_GAP
+        } else {
+            PLAIN_GAP
+        })
     };
-    std::iter::once(CLIENT_GAP).chain(before.zip(standbys).map(gap)).collect()
+    std::iter::once(CLIENT_GAP)
+        .chain(before.zip(standbys).map(gap))
+        .collect()
 }
 
 fn width_with_times(gaps: &[u16]) -> u16 {
@@ -63,7 +69,10 @@ impl<'a> Lanes<'a> {
         let rank = |node: &NodeName| {
             let decides =
                 missing.contains(&node) || trace.releasing_reply().and_then(TraceEvent::standby) == Some(node);
-            let counts = matches!(trace.at_commit.states.get(node), Some(SyncState::Sync | SyncState::Quorum));
+            let counts = matches!(
+                trace.at_commit.states.get(node),
+                Some(SyncState::Sync | SyncState::Quorum)
+            );
             (!decides, !counts)
         };
         let is_selected =
@@ -78,18 +87,32 @@ impl<'a> Lanes<'a> {
         let mut gaps = min_gaps(trace, &shown);
         let has_notes = width_with_times(&gaps) + SPARE_WIDTH + NOTE_WIDTH <= area.width;
         for _ in width_with_times(&gaps)..area.width - if has_notes { NOTE_WIDTH } else { 0 } {
-            if let Some(narrowest) = gaps.iter_mut().rev().min_by_key(|gap| **gap).filter(|gap| **gap < MAX_GAP) {
+            if let Some(narrowest) = gaps
+                .iter_mut()
+                .rev()
+                .min_by_key(|gap| **gap)
+                .filter(|gap| **gap < MAX_GAP)
+            {
                 *narrowest += 1;
             }
         }
         let mut ranked: Vec<&NodeName> = shown.iter().map(|standby| &standby.node).collect();
         let (mut columns, mut x) = (vec![(None, area.x)], area.x);
-        for (node, gap) in std::iter::once(&trace.plan.primary).chain(ranked.iter().copied()).zip(gaps) {
+        for (node, gap) in std::iter::once(&trace.plan.primary)
+            .chain(ranked.iter().copied())
+            .zip(gaps)
+        {
             x += gap;
             columns.push((Some(node), x));
         }
         ranked.sort_by_key(|node| rank(node));
-        Self { columns, omitted: trace.plan.standbys.len() - ranked.len(), ranked, time_x: x + 2, has_notes }
+        Self {
+            columns,
+            omitted: trace.plan.standbys.len() - ranked.len(),
+            ranked,
+            time_x: x + 2,
+            has_notes,
+        }
     }
 
     /// The column of a node's lane, or of the client's; None if it has none.
@@ -109,15 +132,21 @@ impl<'a> Lanes<'a> {
                 }
                 (_, Some(standby)) => {
                     let state = trace.at_commit.states.get(&standby.node);
-                    (state.map_or("disconnected", |state| state.word()).to_owned(), theme.standby)
+                    (
+                        state.map_or("disconnected", |state| state.word()).to_owned(),
+                        theme.standby,
+                    )
                 }
             };
             let name = node.map_or("client", NodeName::as_str);
             widgets::draw_text_at(buf, line, x, line.y, name, style.bold());
-            let (x, end) =
-                (x + name.len() as u16 + 1, self.columns.get(at + 1).map_or(line.right(), |next| next.1 - 1));
-            let in_region =
-                standby.and_then(|standby| standby.region.as_ref()).map(|region| format!("{role}, in {region}"));
+            let (x, end) = (
+                x + name.len() as u16 + 1,
+                self.columns.get(at + 1).map_or(line.right(), |next| next.1 - 1),
+            );
+            let in_region = standby
+                .and_then(|standby| standby.region.as_ref())
+                .map(|region| format!("{role}, in {region}"));
             let width = usize::from(end.saturating_sub(x));
             let role = prose::first_fitting(in_region, width).unwrap_or_else(|| prose::clip(&role, width));
             if width >= MIN_ROLE_WIDTH {
@@ -139,8 +168,15 @@ impl<'a> Lanes<'a> {
 
     /// Writes the first label that fits on an arrow's shaft: centred before the next lane if it fits there, so that labels line up.
     pub fn draw_label(&self, buf: &mut Buffer, line: Rect, shaft: Range<u16>, labels: Vec<String>, style: Style) {
-        let Some(label) = prose::first_fitting(labels, shaft.len()) else { return };
-        let next_lane = self.columns.iter().map(|(_, x)| *x).find(|x| *x > shaft.start).unwrap_or(shaft.end);
+        let Some(label) = prose::first_fitting(labels, shaft.len()) else {
+            return;
+        };
+        let next_lane = self
+            .columns
+            .iter()
+            .map(|(_, x)| *x)
+            .find(|x| *x > shaft.start)
+            .unwrap_or(shaft.end);
         let spare = (next_lane.min(shaft.end) - shaft.start).saturating_sub(prose::width(&label) as u16);
         widgets::draw_text_at(buf, line, shaft.start + spare / 2, line.y, &label, style);
     }

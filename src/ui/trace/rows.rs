@@ -41,7 +41,15 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
     let mut ranked = lanes.ranked.clone();
     if shows_stages {
         // A standby may report two stages in one reply.
-        ranked.sort_by_key(|node| Reverse(trace.events.iter().filter(|event| event.standby() == Some(node)).count()));
+        ranked.sort_by_key(|node| {
+            Reverse(
+                trace
+                    .events
+                    .iter()
+                    .filter(|event| event.standby() == Some(node))
+                    .count(),
+            )
+        });
     }
     let rank = |node: &NodeName| ranked.iter().position(|ranked| *ranked == node);
     let key_reply = |node: &NodeName| {
@@ -50,12 +58,22 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
     };
     let span = trace.events.last().map_or(0, TraceEvent::at_us);
     let (mut rows, mut previous_us) = (Vec::new(), 0);
-    for event in trace.events.iter().filter(|e| lanes.x_of(e.from.node()).and(lanes.x_of(e.to.node())).is_some()) {
-        let gap = event.at_us().saturating_sub(std::mem::replace(&mut previous_us, event.at_us()));
+    for event in trace
+        .events
+        .iter()
+        .filter(|e| lanes.x_of(e.from.node()).and(lanes.x_of(e.to.node())).is_some())
+    {
+        let gap = event
+            .at_us()
+            .saturating_sub(std::mem::replace(&mut previous_us, event.at_us()));
         if gap >= MIN_GAP_US.max(span / 4) {
             rows.push((Importance::Pause(Reverse(gap)), Row::Gap(gap)));
         }
-        let importance = match event.standby().filter(|_| selected != Some(event)).and_then(|n| Some((n, rank(n)?))) {
+        let importance = match event
+            .standby()
+            .filter(|_| selected != Some(event))
+            .and_then(|n| Some((n, rank(n)?)))
+        {
             None => Importance::Always,
             Some((node, rank)) if event.message == TraceMessage::Wal || key_reply(node) == Some(event) => {
                 Importance::Essential(rank)
@@ -80,8 +98,13 @@ pub(super) fn count(trace: &CommitTrace, lanes: &Lanes, with_details: bool) -> u
     if with_details {
         return rows.len();
     }
-    let essential = rows.iter().filter(|(importance, _)| *importance < Importance::Pause(Reverse(u64::MAX))).count();
-    let has_waited = trace.releasing_reply().is_some_and(|reply| reply.arrived_us >= MIN_GAP_US);
+    let essential = rows
+        .iter()
+        .filter(|(importance, _)| *importance < Importance::Pause(Reverse(u64::MAX)))
+        .count();
+    let has_waited = trace
+        .releasing_reply()
+        .is_some_and(|reply| reply.arrived_us >= MIN_GAP_US);
     essential + usize::from(has_waited && rows.iter().any(|(_, row)| matches!(row, Row::Gap(_))))
 }
 
@@ -102,8 +125,15 @@ pub(super) fn select<'a>(
         match row {
             Row::Gap(_) => has_pause = true,
             Row::Arrow(event) => {
-                let pause = event.at_us().saturating_sub(std::mem::replace(&mut previous_us, event.at_us()));
-                shown.extend(std::mem::take(&mut has_pause).then_some(Row::Gap(pause)).into_iter().chain([row]));
+                let pause = event
+                    .at_us()
+                    .saturating_sub(std::mem::replace(&mut previous_us, event.at_us()));
+                shown.extend(
+                    std::mem::take(&mut has_pause)
+                        .then_some(Row::Gap(pause))
+                        .into_iter()
+                        .chain([row]),
+                );
             }
             Row::Missing(_) | Row::Open => shown.push(row),
         }

@@ -29,7 +29,9 @@ impl Window for ClientWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let log = &model.writer.log;
-        let title = log.client().map_or("A client".to_owned(), |client| format!("Client {client}"));
+        let title = log
+            .client()
+            .map_or("A client".to_owned(), |client| format!("Client {client}"));
         let size = (86, buf.area.height.saturating_sub(4));
         let inner = draw_window_frame(buf, size, &title, "↑↓ scroll   Esc closes", theme);
         let count = log.exchanges().len();
@@ -37,8 +39,10 @@ impl Window for ClientWindow {
             return widgets::draw_placeholder(buf, inner, "It has sent nothing yet.", theme);
         }
         let last = count - self.up.min(count - 1);
-        let lines =
-            log.exchanges().take(last).flat_map(|exchange| exchange_lines(exchange, usize::from(inner.width), theme));
+        let lines = log
+            .exchanges()
+            .take(last)
+            .flat_map(|exchange| exchange_lines(exchange, usize::from(inner.width), theme));
         widgets::draw_scrolled_text(buf, inner, lines.collect(), usize::MAX);
     }
 
@@ -57,18 +61,25 @@ fn exchange_lines(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<
     let which = if first == last {
         format!("write {}", metrics::format_count(first))
     } else {
-        format!("writes {} to {}", metrics::format_count(first), metrics::format_count(last))
+        format!(
+            "writes {} to {}",
+            metrics::format_count(first),
+            metrics::format_count(last)
+        )
     };
     let (text, style) = match exchange.answer {
         None => ("INSERT sent", Style::new()),
         Some(Ack::Acked) => ("✔ INSERT 0 1", theme.good),
-        Some(Ack::AckedWithWarning) => {
-            ("▲ WARNING: canceling wait for synchronous replication. Then: INSERT 0 1", theme.warn)
-        }
+        Some(Ack::AckedWithWarning) => (
+            "▲ WARNING: canceling wait for synchronous replication. Then: INSERT 0 1",
+            theme.warn,
+        ),
         Some(Ack::Failed) => ("✖ ERROR: the server refused it", theme.bad),
         Some(Ack::Unknown) => ("? no answer: the connection ended", theme.warn),
     };
-    let spans =
-        [span!(theme.dim; "{}  {which:<20}  ", metrics::format_timestamp(exchange.at)), Span::styled(text, style)];
+    let spans = [
+        span!(theme.dim; "{}  {which:<20}  ", metrics::format_timestamp(exchange.at)),
+        Span::styled(text, style),
+    ];
     prose::wrap_spans(&spans, width, 31)
 }

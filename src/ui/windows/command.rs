@@ -29,12 +29,22 @@ pub struct CommandWindow {
 
 impl CommandWindow {
     pub fn with_text(text: impl Into<String>) -> Self {
-        Self { input: InputLine::with_text(text), ..Self::default() }
+        Self {
+            input: InputLine::with_text(text),
+            ..Self::default()
+        }
     }
 
     /// Offers a query to watch, or the end of the current watch.
     pub fn for_watch(model: Model) -> Self {
-        Self::with_text(format!("watch {}", if model.shared.watch.is_some() { "off" } else { WATCH_EXAMPLE }))
+        Self::with_text(format!(
+            "watch {}",
+            if model.shared.watch.is_some() {
+                "off"
+            } else {
+                WATCH_EXAMPLE
+            }
+        ))
     }
 
     /// Shows the line that was entered so many lines ago; for 0, what was being typed.
@@ -42,7 +52,10 @@ impl CommandWindow {
         if back > view.commands.len() {
             return;
         }
-        let draft = self.recalled.take().map_or_else(|| self.input.text.clone(), |(_, draft)| draft);
+        let draft = self
+            .recalled
+            .take()
+            .map_or_else(|| self.input.text.clone(), |(_, draft)| draft);
         self.input = InputLine::with_text(view.commands.get(view.commands.len() - back).unwrap_or(&draft));
         self.recalled = (back > 0).then_some((back, draft));
     }
@@ -58,7 +71,9 @@ impl CommandWindow {
         match self.input.text.parse::<Command>() {
             // `admit` knows only the group shown: the model validates a command for another one, and the journal says why it can't run.
             Ok(command) if command.targets_other_group(model) => WindowOutcome::Close(Some(Intent::Command(command))),
-            Ok(command) => view.submit(model, command).map_or(WindowOutcome::Stay(None), WindowOutcome::Close),
+            Ok(command) => view
+                .submit(model, command)
+                .map_or(WindowOutcome::Stay(None), WindowOutcome::Close),
             Err(_) => WindowOutcome::Stay(None),
         }
     }
@@ -83,7 +98,12 @@ impl Window for CommandWindow {
         );
         let area = widgets::skip_top_rows(rest, 1);
         let first = self.selected.map_or(0, |p| (p + 1).saturating_sub(area.height.into()));
-        let widest = list.iter().map(|c| prose::width(&c.text)).max().unwrap_or(0).clamp(10, 34) as u16;
+        let widest = list
+            .iter()
+            .map(|c| prose::width(&c.text))
+            .max()
+            .unwrap_or(0)
+            .clamp(10, 34) as u16;
         for ((i, c), row) in list.iter().enumerate().skip(first).zip(area.rows()) {
             let cells = [
                 Cell::new(widest, &c.text, theme.strong),

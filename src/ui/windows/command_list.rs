@@ -50,12 +50,21 @@ impl CommandList {
         let theme = &view.theme;
         for (i, (command, help)) in choices.iter().enumerate() {
             let (here, why) = (self.line == i, check_admission(model, command).err());
-            let measured =
-                here && command.link_fault().is_some_and(|(fault_kind, _)| !fault_kind.format_amount().is_empty());
-            let text = if measured { format!("◀ {command} ▶") } else { format!("  {command}") };
+            let measured = here
+                && command
+                    .link_fault()
+                    .is_some_and(|(fault_kind, _)| !fault_kind.format_amount().is_empty());
+            let text = if measured {
+                format!("◀ {command} ▶")
+            } else {
+                format!("  {command}")
+            };
             let style = if why.is_some() { theme.dim } else { theme.key };
             let (note, style_of_note) = why.as_deref().map_or((*help, theme.dim), |why| (why, theme.warn));
-            let cells = [Cell::new(31, &text, style), Cell::new(area.width.saturating_sub(36), note, style_of_note)];
+            let cells = [
+                Cell::new(31, &text, style),
+                Cell::new(area.width.saturating_sub(36), note, style_of_note),
+            ];
             widgets::draw_list_row(buf, widgets::skip_top_rows(area, i as u16), here, &cells, theme);
         }
     }

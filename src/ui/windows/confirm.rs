@@ -43,7 +43,10 @@ pub struct ConfirmWindow {
 impl ConfirmWindow {
     /// Asks before quitting; the cursor is on what happens by default.
     pub(in crate::ui) fn quit(model: Model, view: &View) -> Self {
-        Self { question: Confirmation::Quit, choice: usize::from(view.keep && model.shared.stage == LabStage::Live) }
+        Self {
+            question: Confirmation::Quit,
+            choice: usize::from(view.keep && model.shared.stage == LabStage::Live),
+        }
     }
 
     /// Whether this letter is an answer, and not a part of a word.
@@ -69,7 +72,11 @@ impl ConfirmWindow {
                 ('s', "stay"),
             ],
             Confirmation::Quit => {
-                vec![('d', "clean up and quit"), ('b', "clean up, back to the start screen"), ('s', "stay")]
+                vec![
+                    ('d', "clean up and quit"),
+                    ('b', "clean up, back to the start screen"),
+                    ('s', "stay"),
+                ]
             }
         }
     }
@@ -109,12 +116,20 @@ impl Window for ConfirmWindow {
         } else {
             "↑↓ select   Enter confirms   Esc cancels"
         };
-        let lines = prose::wrap(&text, Style::new(), 60.min(usize::from(buf.area.width).saturating_sub(6)));
+        let lines = prose::wrap(
+            &text,
+            Style::new(),
+            60.min(usize::from(buf.area.width).saturating_sub(6)),
+        );
         let choices = self.answer_keys_and_labels(model);
         let inner = draw_window_frame(buf, (66, (lines.len() + choices.len()) as u16 + 5), &title, foot, theme);
         let rest = widgets::lines(buf, widgets::skip_top_rows(inner, 1), lines);
         let badges = choices.iter().enumerate().map(|(i, (letter, words))| {
-            let (mark, style) = if i == self.choice { ("▸", theme.badge_warn) } else { (" ", theme.badge) };
+            let (mark, style) = if i == self.choice {
+                ("▸", theme.badge_warn)
+            } else {
+                (" ", theme.badge)
+            };
             Line::from(badge(&format!("{mark}{letter}  {words}"), style))
         });
         widgets::lines(buf, widgets::skip_top_rows(rest, 1), badges);
@@ -145,7 +160,12 @@ impl Window for ConfirmWindow {
 
 /// Whether to ask first: for what can't be undone, and for the promotion of a standby that is behind another one.
 fn needs_confirmation(model: Model, command: &Command) -> bool {
-    let is_behind = |node| model.nodes_ahead_with_lead_bytes(node).iter().any(|(_, by)| *by > NEGLIGIBLE_WAL_BYTES);
+    let is_behind = |node| {
+        model
+            .nodes_ahead_with_lead_bytes(node)
+            .iter()
+            .any(|(_, by)| *by > NEGLIGIBLE_WAL_BYTES)
+    };
     command.facts().needs_confirmation || command.promoted_standby().is_some_and(is_behind)
 }
 
@@ -172,20 +192,29 @@ impl View {
         if !needs_confirmation(model, &command) {
             return Ok(Some(Intent::Command(command)));
         }
-        self.windows.push(Box::new(ConfirmWindow { question: Confirmation::Run(command), choice: 1 }));
+        self.windows.push(Box::new(ConfirmWindow {
+            question: Confirmation::Run(command),
+            choice: 1,
+        }));
         Ok(None)
     }
 
     /// Submits the command of a key. In a lesson, one that changes something must be what the step asks for, or be confirmed.
     pub(in crate::ui) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
-        let Some(script) = &model.shared.script else { return self.submit(model, command) };
-        let is_asked =
-            script.expected_command().is_some_and(|wanted| wanted.is_equivalent(&command, model.node_names()));
+        let Some(script) = &model.shared.script else {
+            return self.submit(model, command);
+        };
+        let is_asked = script
+            .expected_command()
+            .is_some_and(|wanted| wanted.is_equivalent(&command, model.node_names()));
         if is_asked || command.facts().read_only {
             return self.submit(model, command);
         }
         check_admission(model, &command)?;
-        self.windows.push(Box::new(ConfirmWindow { question: Confirmation::Unasked(command), choice: 1 }));
+        self.windows.push(Box::new(ConfirmWindow {
+            question: Confirmation::Unasked(command),
+            choice: 1,
+        }));
         Ok(None)
     }
 
@@ -195,7 +224,11 @@ impl View {
         let verb = |command: &Command| command.to_string().split(' ').next().map(str::to_owned);
         let wanted = model.shared.script.as_ref().and_then(Script::expected_command);
         let is_harmless = !command.is_shortcut() || wanted.is_some_and(|wanted| verb(wanted) == verb(&command));
-        let submitted = if is_harmless { self.submit(model, command) } else { self.submit_key(model, command) };
+        let submitted = if is_harmless {
+            self.submit(model, command)
+        } else {
+            self.submit_key(model, command)
+        };
         submitted.unwrap_or_else(|why| self.show_refusal(&why))
     }
 }

@@ -66,9 +66,15 @@ impl Window for ContentsWindow {
         widgets::line(buf, inner, progress_summary(script, usize::from(inner.width), theme));
         let body = widgets::skip_top_rows(inner, 2);
         let rows = rows(script);
-        let cursor = self.selected.unwrap_or(script.current_index()).min(script.steps.len().saturating_sub(1));
+        let cursor = self
+            .selected
+            .unwrap_or(script.current_index())
+            .min(script.steps.len().saturating_sub(1));
         // The present step itself may be hidden.
-        let line = rows.iter().rposition(|row| matches!(row, ContentsRow::Step(at, _) if *at <= cursor)).unwrap_or(0);
+        let line = rows
+            .iter()
+            .rposition(|row| matches!(row, ContentsRow::Step(at, _) if *at <= cursor))
+            .unwrap_or(0);
         let height = usize::from(body.height);
         let first = line.saturating_sub(height / 2).min(rows.len().saturating_sub(height));
         for (row, area) in rows.iter().skip(first).zip(body.rows()) {
@@ -86,7 +92,9 @@ impl Window for ContentsWindow {
     }
 
     fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
-        let Some(script) = &model.shared.script else { return WindowOutcome::Close(None) };
+        let Some(script) = &model.shared.script else {
+            return WindowOutcome::Close(None);
+        };
         // The steps by which the lab itself reaches a goal aren't listed.
         let listed: Vec<usize> = script.steps_visible_to_learner().map(|(at, _)| at).collect();
         let now = listed.partition_point(|at| *at < self.selected.unwrap_or(script.current_index()));
@@ -99,7 +107,9 @@ impl Window for ContentsWindow {
             Key::End => listed.len(),
             Key::Enter => {
                 return WindowOutcome::Close(
-                    self.selected.and_then(|to| playback_to_step(script, to)).map(Intent::Play),
+                    self.selected
+                        .and_then(|to| playback_to_step(script, to))
+                        .map(Intent::Play),
                 );
             }
             Key::Char('C' | 'q') => return WindowOutcome::Close(None),
@@ -126,7 +136,10 @@ fn progress_summary(script: &Script, width: usize, theme: &Theme) -> Line<'stati
         spans.push(span!(theme.bad; ", {failed} failed"));
     }
     if let (right, answered @ 1..) = script.correct_and_total_answers() {
-        spans.push(Span::raw(format!(", {right} of {} right", metrics::plural(answered, "answer"))));
+        spans.push(Span::raw(format!(
+            ", {right} of {} right",
+            metrics::plural(answered, "answer")
+        )));
     }
     if script.autoplay_since.is_some() && width >= 60 {
         spans.push(span!(theme.key; "   ▶ autoplay ×{}", script.reading_speed_factor()));

@@ -39,12 +39,16 @@ impl FilesWindow {
     fn files_as_text(&self, model: Model) -> String {
         let files = model.node(&self.node).and_then(|node| node.files.as_ref());
         let rows = files.iter().flat_map(|(_, files)| &files.rows);
-        rows.map(|row| row.get(2).cloned().flatten().unwrap_or_default() + "\n").collect()
+        rows.map(|row| row.get(2).cloned().flatten().unwrap_or_default() + "\n")
+            .collect()
     }
 
     /// Goes to another node, which is asked for its files then.
     fn switch_node(&mut self, offset: isize, model: Model, view: &mut View) -> Option<Intent> {
-        *self = Self { node: node_at_offset(model, &self.node, offset), scroll: 0 };
+        *self = Self {
+            node: node_at_offset(model, &self.node, offset),
+            scroll: 0,
+        };
         view.run(model, NodeCommand::Files(self.node.clone()).into())
     }
 }
@@ -67,7 +71,11 @@ impl Window for FilesWindow {
                 theme,
             );
         };
-        widgets::line(buf, inner, Line::styled(format!("as they were at {}", at.format_elapsed()), theme.dim));
+        widgets::line(
+            buf,
+            inner,
+            Line::styled(format!("as they were at {}", at.format_elapsed()), theme.dim),
+        );
         widgets::draw_scrolled_text(
             buf,
             widgets::skip_top_rows(inner, 2),
@@ -98,11 +106,22 @@ fn config_file_lines(files: &SqlResult, width: usize, theme: &Theme) -> Vec<Line
             file = cell(0);
             lines.extend([Line::default(), Line::styled(file.to_owned(), theme.title)]);
         }
-        let spans = [span!(theme.dim; "{:>4}  ", cell(1)), Span::styled(cell(2), theme.strong)];
+        let spans = [
+            span!(theme.dim; "{:>4}  ", cell(1)),
+            Span::styled(cell(2), theme.strong),
+        ];
         lines.extend(prose::wrap_spans(&spans, width, 6));
-        lines.extend(prose::wrap_spans(&[span!(theme.dim; "      {} (manual: {})", cell(3), cell(4))], width, 6));
+        lines.extend(prose::wrap_spans(
+            &[span!(theme.dim; "      {} (manual: {})", cell(3), cell(4))],
+            width,
+            6,
+        ));
         if !cell(5).is_empty() {
-            lines.extend(prose::wrap_spans(&[Span::raw("      "), span!(theme.warn; "▲ {}", cell(5))], width, 8));
+            lines.extend(prose::wrap_spans(
+                &[Span::raw("      "), span!(theme.warn; "▲ {}", cell(5))],
+                width,
+                8,
+            ));
         }
     }
     if lines.is_empty() {

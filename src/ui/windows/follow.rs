@@ -26,7 +26,10 @@ impl FollowWindow {
         if model.nodes.len() < 2 {
             return Err("there is no other node".to_owned());
         }
-        Ok(Box::new(Self { standby: node.name.clone(), choice: 0 }))
+        Ok(Box::new(Self {
+            standby: node.name.clone(),
+            choice: 0,
+        }))
     }
 
     /// The nodes that the standby could follow: those that answer first, and of them the primary.
@@ -46,8 +49,13 @@ impl Window for FollowWindow {
         let theme = &view.theme;
         let nodes = self.candidate_upstreams(model);
         let title = format!("{} follows", self.standby);
-        let inner =
-            draw_window_frame(buf, (44, nodes.len() as u16 + 4), &title, "↑↓ select   Enter applies   Esc", theme);
+        let inner = draw_window_frame(
+            buf,
+            (44, nodes.len() as u16 + 4),
+            &title,
+            "↑↓ select   Enter applies   Esc",
+            theme,
+        );
         let upstream = model.node(&self.standby).and_then(|standby| standby.upstream.as_ref());
         for ((i, node), row) in nodes.into_iter().enumerate().zip(inner.rows().skip(1)) {
             let face = node_badge::badge_for_node(model, node, theme);
@@ -67,8 +75,14 @@ impl Window for FollowWindow {
             move_list_cursor(&mut self.choice, key, nodes.len());
             return WindowOutcome::Stay(None);
         }
-        let follow =
-            |node: &&Node| MemberCommand::Follow { standby: self.standby.clone(), upstream: node.name.clone() };
-        WindowOutcome::Close(nodes.get(self.choice).and_then(|node| view.run(model, follow(node).into())))
+        let follow = |node: &&Node| MemberCommand::Follow {
+            standby: self.standby.clone(),
+            upstream: node.name.clone(),
+        };
+        WindowOutcome::Close(
+            nodes
+                .get(self.choice)
+                .and_then(|node| view.run(model, follow(node).into())),
+        )
     }
 }

@@ -38,11 +38,17 @@ struct HelpEntry {
 
 impl HelpEntry {
     fn matches(&self, query: &str) -> bool {
-        format!("{} {} {} {}", self.keys, self.label, self.help, self.group).to_lowercase().contains(query)
+        format!("{} {} {} {}", self.keys, self.label, self.help, self.group)
+            .to_lowercase()
+            .contains(query)
     }
 
     fn lines(&self, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-        let (key, style) = if self.why.is_some() { (theme.dim, theme.dim) } else { (theme.key, Style::new()) };
+        let (key, style) = if self.why.is_some() {
+            (theme.dim, theme.dim)
+        } else {
+            (theme.key, Style::new())
+        };
         let mut spans = vec![span!(key; "  {:<11} ", self.keys), Span::styled(self.help, style)];
         spans.extend(self.why.as_ref().map(|why| span!(theme.warn; "  (not now: {why})")));
         prose::wrap_spans(&spans, width, 14)
@@ -63,7 +69,12 @@ pub struct HelpWindow {
 impl HelpWindow {
     /// Explains these keys.
     pub fn new(rows: &'static [KeyBinding]) -> Self {
-        Self { rows, shows_glossary: false, filter: InputLine::default(), scroll: 0 }
+        Self {
+            rows,
+            shows_glossary: false,
+            filter: InputLine::default(),
+            scroll: 0,
+        }
     }
 
     fn entries(&self, model: Model, view: &View) -> Vec<HelpEntry> {
@@ -81,7 +92,13 @@ impl HelpWindow {
             }
             let steps = next_steps(model);
             let works = |row: &KeyBinding| model.nodes.is_empty() || steps.iter().any(|s| row.keys.contains(&s.key));
-            let why_not = |row: &KeyBinding| if works(row) { None } else { row.unavailable_reason(model, view) };
+            let why_not = |row: &KeyBinding| {
+                if works(row) {
+                    None
+                } else {
+                    row.unavailable_reason(model, view)
+                }
+            };
             return self
                 .rows
                 .iter()
@@ -95,9 +112,14 @@ impl HelpWindow {
             help: row.help,
             why: None,
         });
-        let others =
-            self.rows.iter().map(|row| (row, usable_keys(row, past.live))).filter(|(_, keys)| !keys.is_empty());
-        moves.chain(others.map(|(row, keys)| help_entry_for(row, join_key_names(&keys), None))).collect()
+        let others = self
+            .rows
+            .iter()
+            .map(|row| (row, usable_keys(row, past.live)))
+            .filter(|(_, keys)| !keys.is_empty());
+        moves
+            .chain(others.map(|(row, keys)| help_entry_for(row, join_key_names(&keys), None)))
+            .collect()
     }
 }
 
@@ -123,7 +145,10 @@ impl Window for HelpWindow {
         let (query, width) = (filter.text.to_lowercase(), usize::from(inner.width));
         let mut lines = Vec::new();
         if searching || !words {
-            let entries = self.entries(model, view).into_iter().filter(|entry| entry.matches(&query));
+            let entries = self
+                .entries(model, view)
+                .into_iter()
+                .filter(|entry| entry.matches(&query));
             append_with_group_headings(
                 &mut lines,
                 entries.map(|entry| (entry.group, entry.lines(width, theme))),
@@ -132,7 +157,9 @@ impl Window for HelpWindow {
         }
         if view.past.is_none() && (searching || !(words || model.nodes.is_empty())) {
             let matches = |spec: &&CommandSpec| {
-                format!(":{} {} {}", spec.verb, spec.usage, spec.help).to_lowercase().contains(&query)
+                format!(":{} {} {}", spec.verb, spec.usage, spec.help)
+                    .to_lowercase()
+                    .contains(&query)
             };
             let commands = all_command_specs().filter(matches);
             append_with_group_headings(
@@ -156,7 +183,12 @@ impl Window for HelpWindow {
         match key {
             Key::Enter => return WindowOutcome::Close(None),
             Key::Char('?') if self.filter.text.is_empty() => return WindowOutcome::Close(None),
-            Key::Tab | Key::BackTab => *self = Self { shows_glossary: !self.shows_glossary, ..Self::new(self.rows) },
+            Key::Tab | Key::BackTab => {
+                *self = Self {
+                    shows_glossary: !self.shows_glossary,
+                    ..Self::new(self.rows)
+                }
+            }
             _ if self.filter.key(key) => self.scroll = 0,
             _ => scroll_from_top(&mut self.scroll, key),
         }
@@ -170,11 +202,21 @@ impl Window for HelpWindow {
 
 fn command_lines(spec: &CommandSpec, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let usage = format!("  :{} {}", spec.verb, spec.usage);
-    prose::wrap_spans(&[span!(theme.key; "{:<12}  ", usage.trim_end()), Span::raw(spec.help)], width, 14)
+    prose::wrap_spans(
+        &[span!(theme.key; "{:<12}  ", usage.trim_end()), Span::raw(spec.help)],
+        width,
+        14,
+    )
 }
 
 fn help_entry_for(binding: &KeyBinding, keys: String, why_unavailable: Option<String>) -> HelpEntry {
-    HelpEntry { group: binding.group.title(), keys, label: binding.label, help: binding.help, why: why_unavailable }
+    HelpEntry {
+        group: binding.group.title(),
+        keys,
+        label: binding.label,
+        help: binding.help,
+        why: why_unavailable,
+    }
 }
 
 fn join_key_names(keys: &[Key]) -> String {

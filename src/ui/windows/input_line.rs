@@ -22,7 +22,10 @@ impl InputLine {
     /// With this text, the cursor at its end.
     pub fn with_text(text: impl Into<String>) -> Self {
         let text = text.into();
-        Self { cursor: text.len(), text }
+        Self {
+            cursor: text.len(),
+            text,
+        }
     }
 
     /// Inserts at most 10,000 characters; control characters become blanks.
@@ -69,7 +72,12 @@ impl InputLine {
         widgets::line(
             buf,
             area,
-            line![Span::styled(prompt, theme.key), prose::fitting_suffix(before, available), under, rest.as_str()],
+            line![
+                Span::styled(prompt, theme.key),
+                prose::fitting_suffix(before, available),
+                under,
+                rest.as_str()
+            ],
         );
     }
 }

@@ -36,15 +36,20 @@ pub struct LinkWindow {
 impl LinkWindow {
     /// Shows a node's first link.
     pub fn new(node: NodeName) -> Self {
-        Self { node, list: CommandList::default(), amount: 1 }
+        Self {
+            node,
+            list: CommandList::default(),
+            amount: 1,
+        }
     }
 
     /// The ends that the node has links with: its upstream first, the clients last.
     fn linked_ends(&self, model: Model) -> Vec<LinkEnd> {
         let me = LinkEnd::from(self.node.clone());
         let nodes = model.node_names().cloned().map(LinkEnd::from);
-        let mut ends: Vec<LinkEnd> =
-            nodes.filter(|e| model.would_connect_to(&me, e) || model.would_connect_to(e, &me)).collect();
+        let mut ends: Vec<LinkEnd> = nodes
+            .filter(|e| model.would_connect_to(&me, e) || model.would_connect_to(e, &me))
+            .collect();
         ends.sort_by_key(|e| !model.would_connect_to(&me, e));
         ends.push(LinkEnd::Client);
         ends
@@ -52,14 +57,21 @@ impl LinkWindow {
 
     /// Both ends of the link shown: the node's own, and the other.
     fn selected_link_ends(&self, model: Model) -> (LinkEnd, LinkEnd) {
-        let other = self.linked_ends(model).into_iter().nth(self.list.with).unwrap_or(LinkEnd::Client);
+        let other = self
+            .linked_ends(model)
+            .into_iter()
+            .nth(self.list.with)
+            .unwrap_or(LinkEnd::Client);
         (self.node.clone().into(), other)
     }
 
     /// The commands for the link between these two, and what each does.
     fn link_command_choices(&self, me: &LinkEnd, other: &LinkEnd) -> Vec<CommandChoice> {
         let (delay, jitter) = DELAYS[self.amount % DELAYS.len()];
-        let slow = LinkDelay { delay_us: delay * 1_000, jitter_us: jitter * 1_000 };
+        let slow = LinkDelay {
+            delay_us: delay * 1_000,
+            jitter_us: jitter * 1_000,
+        };
         let rate = RATES[self.amount % RATES.len()] * 1_024;
         let life = LIFETIMES[self.amount % LIFETIMES.len()] * 1_000_000;
         let both = || LinkSelector::Between(other.clone(), me.clone());
@@ -67,13 +79,34 @@ impl LinkWindow {
         let inject = |inject: LinkFaultKind, which: LinkSelector| Command::from(LinkCommand::Inject(inject, which));
         vec![
             (inject(LinkFaultKind::Cut, both()), "silent, both directions"),
-            (inject(LinkFaultKind::Cut, toward(other, me)), "silent, this direction only"),
-            (inject(LinkFaultKind::Cut, toward(me, other)), "silent, this direction only"),
-            (inject(LinkFaultKind::Refuse, both()), "resets connections, refuses new ones"),
-            (inject(LinkFaultKind::Slow(slow), both()), "adds this delay in each direction"),
-            (inject(LinkFaultKind::Throttle(rate), both()), "limits bandwidth in each direction"),
-            (inject(LinkFaultKind::Expire(life), both()), "each connection is reset after that time"),
-            (inject(LinkFaultKind::Cut, LinkSelector::Of(me.clone())), "cut all its links, including clients'"),
+            (
+                inject(LinkFaultKind::Cut, toward(other, me)),
+                "silent, this direction only",
+            ),
+            (
+                inject(LinkFaultKind::Cut, toward(me, other)),
+                "silent, this direction only",
+            ),
+            (
+                inject(LinkFaultKind::Refuse, both()),
+                "resets connections, refuses new ones",
+            ),
+            (
+                inject(LinkFaultKind::Slow(slow), both()),
+                "adds this delay in each direction",
+            ),
+            (
+                inject(LinkFaultKind::Throttle(rate), both()),
+                "limits bandwidth in each direction",
+            ),
+            (
+                inject(LinkFaultKind::Expire(life), both()),
+                "each connection is reset after that time",
+            ),
+            (
+                inject(LinkFaultKind::Cut, LinkSelector::Of(me.clone())),
+                "cut all its links, including clients'",
+            ),
             (LinkCommand::Heal(both()).into(), "heal all faults of this link"),
         ]
     }
@@ -91,9 +124,13 @@ impl Window for LinkWindow {
         let size = (78, commands.len() as u16 + 9);
         let inner = draw_window_frame(buf, size, &format!("Link {other} – {me}"), foot, &view.theme);
         widgets::line(buf, inner, link_state_line(model, &other, &me, &view.theme));
-        let rest =
-            widgets::lines(buf, widgets::skip_top_rows(inner, 1), link_traffic_lines(model, &other, &me, &view.theme));
-        self.list.draw(buf, widgets::skip_top_rows(rest, 1), &commands, model, view);
+        let rest = widgets::lines(
+            buf,
+            widgets::skip_top_rows(inner, 1),
+            link_traffic_lines(model, &other, &me, &view.theme),
+        );
+        self.list
+            .draw(buf, widgets::skip_top_rows(rest, 1), &commands, model, view);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
@@ -103,7 +140,9 @@ impl Window for LinkWindow {
             _ => {
                 let (me, other) = self.selected_link_ends(model);
                 let commands = self.link_command_choices(&me, &other);
-                return self.list.handle_key(key, &commands, self.linked_ends(model).len(), model, view);
+                return self
+                    .list
+                    .handle_key(key, &commands, self.linked_ends(model).len(), model, view);
             }
         }
         WindowOutcome::Stay(None)
@@ -112,8 +151,14 @@ impl Window for LinkWindow {
 
 fn link_state_line(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static> {
     let here = |f: &&LinkFault| [(a, b), (b, a)].contains(&(&f.from, &f.to));
-    let faults: Vec<String> =
-        model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.kind.display_symbol())).collect();
+    let faults: Vec<String> = model
+        .shared
+        .links
+        .faults()
+        .iter()
+        .filter(here)
+        .map(|f| format!("{} {f}", f.kind.display_symbol()))
+        .collect();
     let away = model
         .shared
         .regions
@@ -124,7 +169,11 @@ fn link_state_line(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Lin
             && away.is_empty()
             && *a != LinkEnd::Client
             && *b != LinkEnd::Client;
-        let carried = if has_sidecar { " A sidecar container relays this link." } else { "" };
+        let carried = if has_sidecar {
+            " A sidecar container relays this link."
+        } else {
+            ""
+        };
         return Line::raw(format!("{away}The link is healthy.{carried}"));
     }
     Line::styled(format!("{away}{}", faults.join("   ")), theme.bad)
@@ -140,12 +189,21 @@ fn link_traffic_lines(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> 
         return vec![Line::styled(why, theme.dim)];
     };
     let one = |from: &LinkEnd, to: &LinkEnd, p: DirectionTraffic| {
-        let messages =
-            p.messages.map_or_else(|| "messages unknown".to_owned(), |n| metrics::plural(n as usize, "message"));
-        Line::styled(format!("{from} → {to}: {}, {messages}", metrics::format_bytes(p.bytes)), theme.dim)
+        let messages = p.messages.map_or_else(
+            || "messages unknown".to_owned(),
+            |n| metrics::plural(n as usize, "message"),
+        );
+        Line::styled(
+            format!("{from} → {to}: {}, {messages}", metrics::format_bytes(p.bytes)),
+            theme.dim,
+        )
     };
     let open = metrics::plural(t.open as usize, "connection");
     let turns = metrics::plural(t.round_trips as usize, "round trip");
     let turns = format!("{turns}, {open} open; {} connects to {}", t.from, t.to);
-    vec![one(&t.to, &t.from, t.down), one(&t.from, &t.to, t.up), Line::styled(turns, theme.dim)]
+    vec![
+        one(&t.to, &t.from, t.down),
+        one(&t.from, &t.to, t.up),
+        Line::styled(turns, theme.dim),
+    ]
 }

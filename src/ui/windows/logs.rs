@@ -27,7 +27,12 @@ pub struct LogsWindow {
 
 impl LogsWindow {
     pub(in crate::ui) fn new(node: NodeName, typing: bool) -> Self {
-        Self { node, filter: InputLine::default(), typing, up: 0 }
+        Self {
+            node,
+            filter: InputLine::default(),
+            typing,
+            up: 0,
+        }
     }
 }
 
@@ -54,12 +59,20 @@ impl Window for LogsWindow {
         let matches = |l: &&LogEntry| has_it(&l.line.text) || has_it(&l.line.severity);
         let total = node.logs.iter().filter(matches).count();
         if total == 0 {
-            let text = if node.logs.is_empty() { "It has logged nothing yet." } else { "No line matches." };
+            let text = if node.logs.is_empty() {
+                "It has logged nothing yet."
+            } else {
+                "No line matches."
+            };
             return widgets::draw_placeholder(buf, body, text, theme);
         }
         // From the newest back until the window is full: a long line takes several rows.
         let newest = node.logs.iter().rev().filter(matches).skip(self.up.min(total - 1));
-        let rows = newest.flat_map(|logged| log_entry_lines(logged, usize::from(body.width), theme).into_iter().rev());
+        let rows = newest.flat_map(|logged| {
+            log_entry_lines(logged, usize::from(body.width), theme)
+                .into_iter()
+                .rev()
+        });
         let rows: Vec<Line> = rows.take(usize::from(body.height)).collect();
         widgets::lines(buf, body, rows.into_iter().rev());
     }
@@ -96,5 +109,9 @@ fn log_entry_lines(logged: &LogEntry, width: usize, theme: &Theme) -> Vec<Line<'
         _ => theme.dim,
     };
     let time = span!(theme.dim; "{} ", metrics::format_timestamp(logged.at));
-    prose::wrap_spans(&[time, span!(style; "{:<8} {}", logged.line.severity, logged.line.text)], width, 17)
+    prose::wrap_spans(
+        &[time, span!(style; "{:<8} {}", logged.line.severity, logged.line.text)],
+        width,
+        17,
+    )
 }

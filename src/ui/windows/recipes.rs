@@ -29,7 +29,11 @@ impl RecipesWindow {
         if recipes.is_empty() {
             return Err("this text names no recipes; a lesson's last text does".to_owned());
         }
-        Ok(Box::new(Self { recipes, shown: 0, scroll: 0 }))
+        Ok(Box::new(Self {
+            recipes,
+            shown: 0,
+            scroll: 0,
+        }))
     }
 
     fn turn_page(&mut self, by: isize) {
@@ -47,7 +51,11 @@ impl Window for RecipesWindow {
         let title = format!("On your own server ({} of {})", self.shown + 1, self.recipes.len());
         let foot = "←→ other recipes   Esc closes   HOST$ is a shell, HOST=# is psql";
         let inner = draw_window_frame(buf, SIZE, &title, foot, &view.theme);
-        let lines = markdown::render(&self.recipes[self.shown].markdown_with_title(), inner.width.into(), &view.theme);
+        let lines = markdown::render(
+            &self.recipes[self.shown].markdown_with_title(),
+            inner.width.into(),
+            &view.theme,
+        );
         widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
     }
 

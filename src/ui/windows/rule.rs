@@ -54,12 +54,22 @@ impl RuleWindow {
             SyncRule::First(..) => 1,
             SyncRule::Any(..) => 2,
         };
-        Self { kind, k: rule.required_confirmations().max(1), names, line: 0 }
+        Self {
+            kind,
+            k: rule.required_confirmations().max(1),
+            names,
+            line: 0,
+        }
     }
 
     /// The rule as edited so far; None where FIRST or ANY lists no name.
     fn edited_rule(&self) -> Option<SyncRule> {
-        let names: Vec<String> = self.names.iter().filter(|(_, on)| *on).map(|(n, _)| n.clone()).collect();
+        let names: Vec<String> = self
+            .names
+            .iter()
+            .filter(|(_, on)| *on)
+            .map(|(n, _)| n.clone())
+            .collect();
         match self.kind {
             0 => Some(SyncRule::Off),
             _ if names.is_empty() => None,
@@ -73,7 +83,10 @@ impl RuleWindow {
         self.kind = (self.kind + by) % 3;
         if let Some(server) = model.write_target_name().filter(|_| self.edited_rule().is_none()) {
             for (name, listed) in &mut self.names {
-                *listed = model.nodes.iter().any(|node| node.connects_as(name) && node.follows(server));
+                *listed = model
+                    .nodes
+                    .iter()
+                    .any(|node| node.connects_as(name) && node.follows(server));
             }
         }
     }
@@ -124,14 +137,27 @@ impl Window for RuleWindow {
         let inner = draw_window_frame(buf, (84, self.names.len() as u16 + 13), &title, foot, theme);
         let (kind, meaning) = KINDS[usize::from(self.kind.min(2))];
         let mut lines = vec![self.field_line(0, theme, "kind", &format!("◀ {kind} ▶"), meaning)];
-        let k = if self.kind == 0 { "–".to_owned() } else { format!("◀ {} ▶", self.k) };
+        let k = if self.kind == 0 {
+            "–".to_owned()
+        } else {
+            format!("◀ {} ▶", self.k)
+        };
         lines.push(self.field_line(1, theme, "how many", &k, "must confirm before a commit returns"));
         lines.push(Line::default());
         // Only the server's own name gives no sync candidate: an unknown name gives one without a standby.
         let is_own = |name: &str| name != "*" && model.sync_candidates(&single_standby_rule(name)).is_empty();
         for (i, (name, listed)) in self.names.iter().enumerate() {
-            let priority = self.names.iter().take(i + 1).filter(|(n, on)| *on && !is_own(n)).count();
-            let tick = if *listed { format!("[✔] {name}") } else { format!("[ ] {name}") };
+            let priority = self
+                .names
+                .iter()
+                .take(i + 1)
+                .filter(|(n, on)| *on && !is_own(n))
+                .count();
+            let tick = if *listed {
+                format!("[✔] {name}")
+            } else {
+                format!("[ ] {name}")
+            };
             let order = match (self.kind, listed) {
                 (1, true) if priority <= self.k as usize => "must confirm while it is connected",
                 (1, true) => "takes over when one before it disconnects",

@@ -30,11 +30,18 @@ pub struct ShareWindow {
 
 impl Window for ShareWindow {
     fn name(&self) -> &'static str {
-        if self.shows_list { "the list of pairs" } else { "the address to join" }
+        if self.shows_list {
+            "the list of pairs"
+        } else {
+            "the address to join"
+        }
     }
 
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
-        let foot = format!("Tab {}   o stops sharing   Esc closes", if self.shows_list { "address" } else { "pairs" });
+        let foot = format!(
+            "Tab {}   o stops sharing   Esc closes",
+            if self.shows_list { "address" } else { "pairs" }
+        );
         let title = view.audience.as_ref().map_or("Not shared".to_owned(), |audience| {
             format!("{} · {}", audience.url, audience.attendance_summary())
         });
@@ -65,7 +72,10 @@ impl Window for ShareWindow {
 }
 
 fn class_overview_lines(audience: &ClassStatus, width: usize) -> Vec<Line<'static>> {
-    let how = format!("Pairs join with: replab --join {}", audience.url.trim_start_matches("http://"));
+    let how = format!(
+        "Pairs join with: replab --join {}",
+        audience.url.trim_start_matches("http://")
+    );
     std::iter::once(how)
         .chain(audience.teacher_overview_lines())
         .flat_map(|text| prose::wrap(&text, Style::new(), width))
@@ -79,18 +89,33 @@ fn draw_url_and_qr_code(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
     let (port, word) = rest.split_at(rest.find('/').map_or(0, |slash| slash + 1));
     let wide = |text: &str| text.len() as u16 * LETTER.0;
     if view.glyphs != Glyphs::All || wide(host) > area.width || area.height < 3 * (LETTER.1 + 1) {
-        widgets::lines(buf, skip_top_rows(area, 1), prose::wrap(short, view.theme.strong, area.width.into()));
+        widgets::lines(
+            buf,
+            skip_top_rows(area, 1),
+            prose::wrap(short, view.theme.strong, area.width.into()),
+        );
     } else {
-        let parts = [(host, view.theme.strong), (port, view.theme.strong), (word, view.theme.key)];
+        let parts = [
+            (host, view.theme.strong),
+            (port, view.theme.strong),
+            (word, view.theme.key),
+        ];
         for (line, (text, style)) in (0..).zip(parts) {
             draw_large_letters(buf, skip_top_rows(area, line * (LETTER.1 + 1)), text, style);
         }
     }
-    let Ok(code) = QrCode::with_error_correction_level(url, EcLevel::L) else { return };
+    let Ok(code) = QrCode::with_error_correction_level(url, EcLevel::L) else {
+        return;
+    };
     let drawn = code.render::<Dense1x2>().quiet_zone(false).build();
     let (width, height) = (code.width() as u16 + 4, drawn.lines().count() as u16 + 2);
     if view.glyphs == Glyphs::All && wide(word) + width <= area.width && LETTER.1 + height <= area.height {
-        let qr_area = Rect { x: area.right() - width, y: area.bottom() - height, width, height };
+        let qr_area = Rect {
+            x: area.right() - width,
+            y: area.bottom() - height,
+            width,
+            height,
+        };
         buf.set_style(qr_area, PAPER);
         widgets::lines(
             buf,

@@ -29,7 +29,10 @@ const POLICIES: [(ConflictPolicy, &str); 4] = [
 
 /// The groups whose writes the shown one gets.
 fn publishing_groups(model: Model<'_>) -> Vec<&GroupName> {
-    model.incoming_subscriptions().map(|subscription| &subscription.from).collect()
+    model
+        .incoming_subscriptions()
+        .map(|subscription| &subscription.from)
+        .collect()
 }
 
 #[derive(Debug, Default)]
@@ -49,19 +52,40 @@ impl SharedRowsWindow {
     /// The commands for rows that the shown group shares with another one, and what each does.
     fn command_choices(&self, model: Model) -> Vec<CommandChoice> {
         let others = publishing_groups(model);
-        let (Some(own), Some(other)) = (&model.group_name, others.get(self.list.with)) else { return Vec::new() };
+        let (Some(own), Some(other)) = (&model.group_name, others.get(self.list.with)) else {
+            return Vec::new();
+        };
         let sides = || [own.clone(), (*other).clone()];
-        let resolve =
-            |keep: &GroupName| SharedRowsCommand::Resolve { sides: sides(), keep: keep.clone(), table: None }.into();
-        let skip = SubscriptionCommand::Skip { from: (*other).clone(), to: own.clone() };
+        let resolve = |keep: &GroupName| {
+            SharedRowsCommand::Resolve {
+                sides: sides(),
+                keep: keep.clone(),
+                table: None,
+            }
+            .into()
+        };
+        let skip = SubscriptionCommand::Skip {
+            from: (*other).clone(),
+            to: own.clone(),
+        };
         let mut choices: Vec<CommandChoice> = vec![
-            (SharedRowsCommand::Diff { sides: sides(), table: None }.into(), "compare all rows that both share"),
+            (
+                SharedRowsCommand::Diff {
+                    sides: sides(),
+                    table: None,
+                }
+                .into(),
+                "compare all rows that both share",
+            ),
             (resolve(own), "where rows differ, keep this group's"),
             (resolve(other), "where rows differ, keep the other's"),
             (skip.into(), "skip the change that can't be applied"),
         ];
         choices.extend(CONFLICTS.map(|(conflict, what)| (SharedRowsCommand::Conflict(conflict, sides()).into(), what)));
-        choices.push((SharedRowsCommand::Contend(sides()).into(), "both change the same rows for 2 s"));
+        choices.push((
+            SharedRowsCommand::Contend(sides()).into(),
+            "both change the same rows for 2 s",
+        ));
         choices.extend(POLICIES.map(|(policy, what)| (SubscriptionCommand::ConflictPolicy(policy).into(), what)));
         choices
     }
@@ -75,7 +99,9 @@ impl Window for SharedRowsWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let commands = self.command_choices(model);
         let own = model.group_name.as_ref().map_or("", |name| name.as_str());
-        let other = publishing_groups(model).get(self.list.with).map_or("", |name| name.as_str());
+        let other = publishing_groups(model)
+            .get(self.list.with)
+            .map_or("", |name| name.as_str());
         let title = format!("Rows that {own} and {other} share");
         let foot = "↑↓ select   Tab other group   Enter runs   Esc";
         let inner = draw_window_frame(buf, (78, commands.len() as u16 + 2), &title, foot, &view.theme);
@@ -83,6 +109,12 @@ impl Window for SharedRowsWindow {
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        self.list.handle_key(key, &self.command_choices(model), publishing_groups(model).len(), model, view)
+        self.list.handle_key(
+            key,
+            &self.command_choices(model),
+            publishing_groups(model).len(),
+            model,
+            view,
+        )
     }
 }

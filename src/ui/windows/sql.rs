@@ -33,13 +33,26 @@ pub struct SqlWindow {
 impl SqlWindow {
     /// An empty line for this node.
     pub fn new(node: NodeName) -> Self {
-        Self { node, input: InputLine::default(), scroll: 0, back: 0 }
+        Self {
+            node,
+            input: InputLine::default(),
+            scroll: 0,
+            back: 0,
+        }
     }
 
     /// Brings a statement back that was run before. The newest is the one that the lesson asks for.
     fn recall_from_history(&mut self, steps_back: usize, model: Model, view: &View) {
-        let wanted = model.shared.script.as_ref().and_then(Script::expected_command).and_then(Command::sql);
-        let mut earlier = wanted.map(|sql| &sql.text).into_iter().chain(view.statements.iter().rev());
+        let wanted = model
+            .shared
+            .script
+            .as_ref()
+            .and_then(Script::expected_command)
+            .and_then(Command::sql);
+        let mut earlier = wanted
+            .map(|sql| &sql.text)
+            .into_iter()
+            .chain(view.statements.iter().rev());
         let text = steps_back.checked_sub(1).and_then(|n| earlier.nth(n));
         if steps_back == 0 || text.is_some() {
             (self.back, self.input) = (steps_back, text.map(InputLine::with_text).unwrap_or_default());
@@ -54,7 +67,10 @@ impl Window for SqlWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let size = (buf.area.width.saturating_sub(6).min(120), buf.area.height.saturating_sub(4).clamp(10, 30));
+        let size = (
+            buf.area.width.saturating_sub(6).min(120),
+            buf.area.height.saturating_sub(4).clamp(10, 30),
+        );
         let foot = "Enter runs   ↑ earlier   PgUp PgDn   Tab other node   Esc closes";
         let inner = draw_window_frame(buf, size, &format!("SQL on {}", self.node), foot, theme);
         self.input.draw(buf, inner, &format!("{}=# ", self.node), theme);
@@ -63,7 +79,11 @@ impl Window for SqlWindow {
             let example = "For example: SELECT pg_is_in_recovery(), or TABLE pg_stat_replication";
             return widgets::draw_placeholder(buf, body, example, theme);
         };
-        let rest = widgets::lines(buf, body, result_header_lines(from, result, usize::from(body.width), theme));
+        let rest = widgets::lines(
+            buf,
+            body,
+            result_header_lines(from, result, usize::from(body.width), theme),
+        );
         draw_result_table(buf, rest, result, self.scroll, theme);
     }
 
@@ -74,7 +94,11 @@ impl Window for SqlWindow {
                 view.statements.retain(|earlier| *earlier != text);
                 view.statements.push(text.clone());
                 *self = Self::new(self.node.clone());
-                let sql = Sql { node: self.node.clone(), session: None, text };
+                let sql = Sql {
+                    node: self.node.clone(),
+                    session: None,
+                    text,
+                };
                 return WindowOutcome::Stay(view.run(model, sql.into()));
             }
             Key::Up => self.recall_from_history(self.back + 1, model, view),
@@ -103,9 +127,18 @@ fn result_header_lines(from: &NodeName, result: &SqlResult, width: usize, theme:
         None => "answered:".to_owned(),
     };
     let mut lines = vec![Line::styled(format!("{from} {what}"), theme.dim)];
-    lines.extend(result.notices.iter().flat_map(|notice| prose::wrap(notice, theme.warn, width)));
+    lines.extend(
+        result
+            .notices
+            .iter()
+            .flat_map(|notice| prose::wrap(notice, theme.warn, width)),
+    );
     if let Some((state, why)) = &result.error {
-        lines.extend(prose::wrap_spans(&[span!(theme.bad; "✖ ERROR {state} {why}")], width, 2));
+        lines.extend(prose::wrap_spans(
+            &[span!(theme.bad; "✖ ERROR {state} {why}")],
+            width,
+            2,
+        ));
     }
     lines
 }
@@ -123,12 +156,22 @@ fn draw_result_table(buf: &mut Buffer, area: Rect, result: &SqlResult, scroll: u
     let heads = result.columns.iter().map(|name| Span::styled(name, theme.title));
     widgets::draw_row(buf, area, &widgets::table_row_cells(&widths, widths.len(), heads));
     let body = widgets::top_rows(widgets::skip_top_rows(area, 1), area.height.saturating_sub(2));
-    for (values, row) in result.rows.iter().skip(scroll.min(result.rows.len().saturating_sub(1))).zip(body.rows()) {
-        let texts = values.iter().map(|value| value.as_ref().map_or(Span::styled("NULL", theme.dim), Span::raw));
+    for (values, row) in result
+        .rows
+        .iter()
+        .skip(scroll.min(result.rows.len().saturating_sub(1)))
+        .zip(body.rows())
+    {
+        let texts = values
+            .iter()
+            .map(|value| value.as_ref().map_or(Span::styled("NULL", theme.dim), Span::raw));
         widgets::draw_row(buf, row, &widgets::table_row_cells(&widths, widths.len(), texts));
     }
     let kept = metrics::plural(result.rows.len(), "row");
-    let foot =
-        if result.more > 0 { format!("{kept} shown, {} more", metrics::format_count(result.more)) } else { kept };
+    let foot = if result.more > 0 {
+        format!("{kept} shown, {} more", metrics::format_count(result.more))
+    } else {
+        kept
+    };
     widgets::line(buf, widgets::last_row(area), Line::styled(foot, theme.dim));
 }

@@ -23,7 +23,12 @@ pub struct StepsWindow {
 impl StepsWindow {
     /// Shows the selected entry, or the last action.
     pub fn new(model: Model, view: &View) -> Self {
-        Self { entry: view.journal.unwrap_or_else(|| model.shared.journal.last_entry_number_with_steps()), scroll: 0 }
+        Self {
+            entry: view
+                .journal
+                .unwrap_or_else(|| model.shared.journal.last_entry_number_with_steps()),
+            scroll: 0,
+        }
     }
 
     /// Copies the steps, or the entry itself where there are none.
@@ -31,9 +36,10 @@ impl StepsWindow {
         let (n, entry) = model.visible_journal_entry(self.entry)?;
         let (text, how) = match model.shared.journal.steps_of_entry(n) {
             [] => (entry.text.clone(), ""),
-            steps if model.shared.can_show_steps_as_shell() => {
-                (format_as_shell_script(steps, &model.shared.lab), ", as commands for a shell")
-            }
+            steps if model.shared.can_show_steps_as_shell() => (
+                format_as_shell_script(steps, &model.shared.lab),
+                ", as commands for a shell",
+            ),
             steps => (join_steps(steps, "\n"), ""),
         };
         Some(view.copy_to_clipboard(text, how))
@@ -48,14 +54,24 @@ impl Window for StepsWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";
-        let inner = draw_window_frame(buf, (100, buf.area.height.saturating_sub(6)), "What was done", foot, theme);
+        let inner = draw_window_frame(
+            buf,
+            (100, buf.area.height.saturating_sub(6)),
+            "What was done",
+            foot,
+            theme,
+        );
         let Some((n, entry)) = model.visible_journal_entry(self.entry) else {
             return widgets::draw_placeholder(buf, inner, "Nothing has happened yet.", theme);
         };
         let width = usize::from(inner.width);
         let head = format!("{}  {}", metrics::format_timestamp(entry.at), entry.actor.word());
         let mut lines = vec![Line::styled(head, theme.dim)];
-        lines.extend(prose::wrap(&entry.text, widgets::tone(theme, entry.tone).patch(theme.title), width));
+        lines.extend(prose::wrap(
+            &entry.text,
+            widgets::tone(theme, entry.tone).patch(theme.title),
+            width,
+        ));
         lines.push(Line::default());
         let steps = model.shared.journal.steps_of_entry(n);
         if steps.is_empty() {
@@ -65,7 +81,11 @@ impl Window for StepsWindow {
             lines.push(Line::styled(if is_running { later } else { none }, theme.dim));
         } else {
             for step in steps {
-                lines.extend(prose::wrap_spans(&[Span::styled("▸ ", theme.key), span!("{step}")], width, 2));
+                lines.extend(prose::wrap_spans(
+                    &[Span::styled("▸ ", theme.key), span!("{step}")],
+                    width,
+                    2,
+                ));
             }
             lines.push(Line::default());
             lines.extend(prose::wrap(manual_steps_note(steps, model), theme.dim, width));
@@ -78,8 +98,18 @@ impl Window for StepsWindow {
         self.entry = nearest(self.entry);
         match key {
             Key::Char('y') => return WindowOutcome::Stay(self.copy(model, view)),
-            Key::Left => *self = Self { entry: nearest(self.entry.saturating_sub(1)), scroll: 0 },
-            Key::Right => *self = Self { entry: nearest(self.entry + 1), scroll: 0 },
+            Key::Left => {
+                *self = Self {
+                    entry: nearest(self.entry.saturating_sub(1)),
+                    scroll: 0,
+                }
+            }
+            Key::Right => {
+                *self = Self {
+                    entry: nearest(self.entry + 1),
+                    scroll: 0,
+                }
+            }
             Key::Enter | Key::Char('q' | 'J') => return WindowOutcome::Close(None),
             _ => scroll_from_top(&mut self.scroll, key),
         }

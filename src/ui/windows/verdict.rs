@@ -26,7 +26,10 @@ pub struct VerdictWindow;
 
 impl VerdictWindow {
     pub(in crate::ui) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
-        model.verification.as_ref().ok_or("no node was read yet: v reads them")?;
+        model
+            .verification
+            .as_ref()
+            .ok_or("no node was read yet: v reads them")?;
         Ok(Box::new(Self))
     }
 }
@@ -50,11 +53,21 @@ impl Window for VerdictWindow {
         let width = 74.min(usize::from(buf.area.width).saturating_sub(6));
         let wrap = |text: String, style| prose::wrap(&format!("{}.", text.trim_end_matches('.')), style, width);
         let is_allowed_loss = v.lost > 0 && v.verdict == Verdict::Sound;
-        let mut summary = wrap(capitalize(&v.describe_losses()), if v.lost > 0 { theme.bad.bold() } else { style });
-        summary.extend(wrap(v.describe_guarantee(), if is_allowed_loss { theme.dim } else { style }));
+        let mut summary = wrap(
+            capitalize(&v.describe_losses()),
+            if v.lost > 0 { theme.bad.bold() } else { style },
+        );
+        summary.extend(wrap(
+            v.describe_guarantee(),
+            if is_allowed_loss { theme.dim } else { style },
+        ));
         let written = v.written.as_deref().unwrap_or_default();
         if let Some(text) = row_changes::describe_lost_changes(written) {
-            let style = if written.iter().any(|of| of.lost > 0) { theme.warn } else { Style::new() };
+            let style = if written.iter().any(|of| of.lost > 0) {
+                theme.warn
+            } else {
+                Style::new()
+            };
             summary.extend(prose::wrap(&format!("{}.", capitalize(&text)), style, width));
         }
         let foot = "stranded: acknowledged, missing on the primary, and still on this node";
@@ -84,8 +97,10 @@ fn draw_per_node_table(buf: &mut Buffer, area: Rect, v: &Verification, theme: &T
             let widths = [widths[0], area.width.saturating_sub(widths[0] + 1)];
             widgets::table_row_cells(&widths, 2, [name, span!(theme.warn; "not read: {why}")])
         } else {
-            let (present, stranded) =
-                (Span::raw(metrics::format_count(tally.present)), v.held.get(node).map_or(0, count));
+            let (present, stranded) = (
+                Span::raw(metrics::format_count(tally.present)),
+                v.held.get(node).map_or(0, count),
+            );
             widgets::table_row_cells(&widths, 1, [name, present, alarm(tally.missing), alarm(stranded)])
         };
         widgets::draw_row(buf, row, &cells);

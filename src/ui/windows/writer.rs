@@ -42,13 +42,22 @@ impl WriterWindow {
 
 /// The command that pauses or resumes the writer.
 pub(in crate::ui) fn pause(model: Model) -> Command {
-    if model.writer.plan.paused { WorkloadCommand::Resume } else { WorkloadCommand::Pause }.into()
+    if model.writer.plan.paused {
+        WorkloadCommand::Resume
+    } else {
+        WorkloadCommand::Pause
+    }
+    .into()
 }
 
 /// The next larger or smaller value of the row; None beyond its upper end, the lowest beyond its lower.
 fn adjacent_preset(presets: &[u32], current: u32, increase: bool) -> Option<u32> {
     let mut values = presets.iter().copied();
-    if increase { values.find(|v| *v > current) } else { values.rfind(|v| *v < current).or(Some(presets[0])) }
+    if increase {
+        values.find(|v| *v > current)
+    } else {
+        values.rfind(|v| *v < current).or(Some(presets[0]))
+    }
 }
 
 impl Window for WriterWindow {
@@ -64,10 +73,18 @@ impl Window for WriterWindow {
             Rate::PerSecond(n) => metrics::format_rate(n.into()),
         };
         let rows = [
-            ("clients", plan.clients.to_string(), "write at the same time, each waiting for its answer"),
+            (
+                "clients",
+                plan.clients.to_string(),
+                "write at the same time, each waiting for its answer",
+            ),
             ("rate", rate, "over all clients together"),
             ("synchronous_commit", plan.level.to_string(), "what a commit waits for"),
-            ("state", if plan.paused { "paused" } else { "writing" }.to_owned(), "pause and resume"),
+            (
+                "state",
+                if plan.paused { "paused" } else { "writing" }.to_owned(),
+                "pause and resume",
+            ),
         ];
         let inner = draw_window_frame(buf, (76, 8), "Writer", "↑↓ select   ←→ change   Esc closes", theme);
         for ((i, (word, value, help)), row) in rows.into_iter().enumerate().zip(inner.rows().skip(1)) {
@@ -75,7 +92,11 @@ impl Window for WriterWindow {
             if here {
                 buf.set_style(row, theme.selected);
             }
-            let value = if here { format!("◀ {value} ▶") } else { format!("  {value}") };
+            let value = if here {
+                format!("◀ {value} ▶")
+            } else {
+                format!("  {value}")
+            };
             let cells = [
                 Cell::new(18, word, theme.strong),
                 Cell::new(16, &value, theme.key),
@@ -95,6 +116,9 @@ impl Window for WriterWindow {
                 return WindowOutcome::Stay(None);
             }
         };
-        WindowOutcome::Stay(self.command_to_adjust_value(model, up).and_then(|command| view.run(model, command)))
+        WindowOutcome::Stay(
+            self.command_to_adjust_value(model, up)
+                .and_then(|command| view.run(model, command)),
+        )
     }
 }

@@ -12,16 +12,28 @@ fn clean_reports_an_unreachable_engine() {
     drop(std::os::unix::net::UnixListener::bind(&dead).unwrap());
     for (host, why) in [
         (format!("unix://{}", dead.display()), "refused"),
-        (format!("unix://{}/none.sock", dir.path().display()), "there is no socket"),
+        (
+            format!("unix://{}/none.sock", dir.path().display()),
+            "there is no socket",
+        ),
         ("npipe:////./pipe/docker".to_owned(), "an engine's address"),
         ("tcp://127.0.0.1:9".to_owned(), "refused"),
     ] {
-        for words in [&["clean"][..], &["clean", "--dry-run"], &["clean", "--json"], &["clean", "--quiet"]] {
+        for words in [
+            &["clean"][..],
+            &["clean", "--dry-run"],
+            &["clean", "--json"],
+            &["clean", "--quiet"],
+        ] {
             let out = replab(words, |command| _ = command.env("DOCKER_HOST", &host));
             assert_eq!(out.code, 4, "{host} {words:?}: {}{}", out.out, out.err);
             assert!(!out.out.contains("nothing was left"), "{host}: {}", out.out);
             for part in ["the Docker engine was not checked: ", why] {
-                assert!(out.err.to_lowercase().contains(&part.to_lowercase()), "{host}: no {part} in {}", out.err);
+                assert!(
+                    out.err.to_lowercase().contains(&part.to_lowercase()),
+                    "{host}: no {part} in {}",
+                    out.err
+                );
             }
         }
     }
@@ -46,13 +58,27 @@ fn clean_removes_what_a_killed_image_build_left() {
     let clean = |words: &[&str]| replab(words, |command| _ = command.env("TMPDIR", tmp.path()));
     let text = format!("image build {}\n", left.display());
     let would = clean(&["clean", "--dry-run"]);
-    assert!(would.code == 0 && would.out.contains(&format!("would remove {text}")), "{}{}", would.out, would.err);
+    assert!(
+        would.code == 0 && would.out.contains(&format!("would remove {text}")),
+        "{}{}",
+        would.out,
+        would.err
+    );
     assert!(left.is_dir(), "a dry run removes nothing");
     let cleaned = clean(&["clean"]);
-    assert!(cleaned.out.contains(&format!("removed {text}")), "{}{}", cleaned.out, cleaned.err);
+    assert!(
+        cleaned.out.contains(&format!("removed {text}")),
+        "{}{}",
+        cleaned.out,
+        cleaned.err
+    );
     assert!(!left.exists() && !clean(&["clean", "--dry-run"]).out.contains("image build"));
     for spared in [&other, &open] {
-        assert!(spared.join("root/etc/passwd").is_file(), "{} was touched", spared.display());
+        assert!(
+            spared.join("root/etc/passwd").is_file(),
+            "{} was touched",
+            spared.display()
+        );
     }
     assert!(link.is_symlink());
 }

@@ -13,8 +13,14 @@ fn missing_runtime_exits_4_with_a_hint() {
     for (words, hints) in [
         ([&["play", "01"][..], &no_programs].concat(), &["--pg-bin"][..]),
         ([&["up", "--headless"][..], &no_programs].concat(), &["--pg-bin"]),
-        (vec!["up", "--headless", "--runtime", "docker"], &["systemctl start docker"]),
-        (vec!["play", "01", "--postgres", "98"], &["--postgres 18", "--pg-bin", "systemctl start docker"]),
+        (
+            vec!["up", "--headless", "--runtime", "docker"],
+            &["systemctl start docker"],
+        ),
+        (
+            vec!["play", "01", "--postgres", "98"],
+            &["--postgres 18", "--pg-bin", "systemctl start docker"],
+        ),
     ] {
         let out = replab(&words, no_engine);
         assert_eq!(out.code, 4, "{words:?}: {}{}", out.out, out.err);
@@ -53,9 +59,27 @@ fn nearly_full_disk_is_rejected_up_front() {
     }
     let all = "removes old labs and templates";
     for (size, words, text) in [
-        ("64m", &[][..], &["only 6", "MB are free at", "free at least 1342 MB there", all][..]),
-        ("64m", &["--disk-floor", "0"], &["only 6", "free at least 536 MB there", all]),
-        ("700m", &[], &["MB are free at", "the writer is paused", "(--disk-floor)", all, "--disk-floor 2"]),
+        (
+            "64m",
+            &[][..],
+            &["only 6", "MB are free at", "free at least 1342 MB there", all][..],
+        ),
+        (
+            "64m",
+            &["--disk-floor", "0"],
+            &["only 6", "free at least 536 MB there", all],
+        ),
+        (
+            "700m",
+            &[],
+            &[
+                "MB are free at",
+                "the writer is paused",
+                "(--disk-floor)",
+                all,
+                "--disk-floor 2",
+            ],
+        ),
     ] {
         let (out, left) = on_a_disk_of(size, words);
         assert_eq!(out.code, 4, "{}{}", out.out, out.err);
@@ -69,20 +93,36 @@ fn nearly_full_disk_is_rejected_up_front() {
 fn unwritable_directories_are_reported() {
     // Nothing can be created in /proc, not even by root.
     let without_space = |command: &mut Command| {
-        command.env("XDG_CACHE_HOME", "/proc/cache").env("DOCKER_HOST", "unix:///nonexistent");
+        command
+            .env("XDG_CACHE_HOME", "/proc/cache")
+            .env("DOCKER_HOST", "unix:///nonexistent");
     };
     let out = replab(&["up", "--headless", "--runtime", "process"], without_space);
     assert_eq!(out.code, 4, "{}{}", out.out, out.err);
     in_order(&out.err, &["write to /proc/cache/replab", "XDG_CACHE_HOME=DIR"]);
     let out = replab(&["up", "--headless"], |command| {
-        command.env_remove("XDG_CACHE_HOME").env_remove("XDG_STATE_HOME").env("HOME", "/proc/nobody");
+        command
+            .env_remove("XDG_CACHE_HOME")
+            .env_remove("XDG_STATE_HOME")
+            .env("HOME", "/proc/nobody");
     });
     assert_eq!(out.code, 4, "{}{}", out.out, out.err);
     in_order(&out.err, &["write to /proc/nobody/.cache/replab", "XDG_CACHE_HOME=DIR"]);
     let doctor = replab(&["doctor"], without_space);
-    let line = |what: &str| doctor.out.lines().find(|line| line[5..].starts_with(what)).expect(&doctor.out).to_owned();
+    let line = |what: &str| {
+        doctor
+            .out
+            .lines()
+            .find(|line| line[5..].starts_with(what))
+            .expect(&doctor.out)
+            .to_owned()
+    };
     assert!(doctor.code == 4 && line("cache").starts_with("no "), "{}", doctor.out);
-    assert!(line("state").starts_with("ok ") && line("state").contains("(writable)"), "{}", doctor.out);
+    assert!(
+        line("state").starts_with("ok ") && line("state").contains("(writable)"),
+        "{}",
+        doctor.out
+    );
 }
 
 /// Without `HOME` and the variables that name directories the account's home counts; where it has none either, what to set is named.
@@ -97,7 +137,13 @@ fn without_a_home_the_variables_are_named() {
     std::fs::write(dir.path().join("replab"), "").unwrap();
     for (account, text) in [
         (0, &["write to /proc/nobody/.cache/replab", "XDG_CACHE_HOME=DIR"][..]),
-        (54_321, &["can't find the home directory", "set HOME, or XDG_CACHE_HOME and XDG_STATE_HOME"]),
+        (
+            54_321,
+            &[
+                "can't find the home directory",
+                "set HOME, or XDG_CACHE_HOME and XDG_STATE_HOME",
+            ],
+        ),
     ] {
         // The program lies where every account may run it.
         let script = format!(
@@ -105,8 +151,17 @@ fn without_a_home_the_variables_are_named() {
              exec setpriv --reuid {account} --regid {account} --clear-groups \"$1/replab\" up --headless"
         );
         let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", &script, "sh"]).arg(dir.path()).arg(env!("CARGO_BIN_EXE_replab"));
-        for name in ["HOME", "XDG_CACHE_HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"] {
+        command
+            .args(["--mount", "sh", "-c", &script, "sh"])
+            .arg(dir.path())
+            .arg(env!("CARGO_BIN_EXE_replab"));
+        for name in [
+            "HOME",
+            "XDG_CACHE_HOME",
+            "XDG_STATE_HOME",
+            "XDG_CONFIG_HOME",
+            "XDG_DATA_HOME",
+        ] {
             command.env_remove(name);
         }
         let out = capture(&command.stdin(Stdio::null()).output().unwrap());
@@ -119,13 +174,17 @@ fn without_a_home_the_variables_are_named() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn state_directory_may_have_any_name() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let lesson = short_lesson(&env, "acked >= 20");
     for name in [r#"with "quotes""#, "a, b", "o'clock $x %d \\n"] {
         let dir = tempfile::Builder::new().prefix(name).tempdir().unwrap();
         std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o711)).unwrap();
         let mut command = env.replab(&["play", &lesson]);
-        command.env("XDG_STATE_HOME", dir.path()).env("XDG_CACHE_HOME", dir.path());
+        command
+            .env("XDG_STATE_HOME", dir.path())
+            .env("XDG_CACHE_HOME", dir.path());
         let out = capture(&command.stdin(Stdio::null()).output().unwrap());
         assert_eq!(out.code, 0, "{name}: {}{}", out.out, out.err);
     }
@@ -134,13 +193,20 @@ fn state_directory_may_have_any_name() {
 /// A resource limit that is too low is reported, with how to raise it.
 #[test]
 fn low_resource_limits_are_reported() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     for (limit, text) in [
         ("ulimit -n 64", &["the limit on open files is 64", "ulimit -n 1024"][..]),
-        ("ulimit -f 1000", &["the limit on file size in bytes is", "ulimit -f unlimited"]),
+        (
+            "ulimit -f 1000",
+            &["the limit on file size in bytes is", "ulimit -f unlimited"],
+        ),
     ] {
         let mut command = Command::new("bash");
-        command.envs(env.env()).args(["-c", &format!("{limit}; exec \"$@\""), "bash"]);
+        command
+            .envs(env.env())
+            .args(["-c", &format!("{limit}; exec \"$@\""), "bash"]);
         command.args([env!("CARGO_BIN_EXE_replab"), "up", "--headless", "--runtime", "process"]);
         let out = capture(&command.stdin(Stdio::null()).output().unwrap());
         assert_eq!(out.code, 4, "{limit}: {}{}", out.out, out.err);

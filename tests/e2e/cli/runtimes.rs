@@ -17,7 +17,11 @@ use rustix::process::{Pid, Signal, kill_process};
 fn selected_runtime(test_env: &TestEnv, options: &[&str], env: &[(&str, &str)]) -> (String, String) {
     let lesson = short_lesson(test_env, "acked >= 20");
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-    command.envs(test_env.env()).args(["play", &lesson, "--json"]).args(options).envs(env.iter().copied());
+    command
+        .envs(test_env.env())
+        .args(["play", &lesson, "--json"])
+        .args(options)
+        .envs(env.iter().copied());
     let out = capture(&command.stdin(Stdio::null()).output().unwrap());
     assert_eq!(out.code, 0, "{}{}", out.out, out.err);
     let report: serde_json::Value = serde_json::from_str(&out.out).expect("JSON alone");
@@ -32,13 +36,22 @@ fn missing_image_is_pulled_or_built() {
     if no_builds() {
         return;
     }
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     let real = block_on(Engine::connect()).unwrap();
     let bash = env.path().join("bash");
     let path = format!("{}:{}", env.path().display(), std::env::var("PATH").unwrap());
     for (pulls, text) in [
         (true, &["pulling it", "pulling postgres:18: Pull complete"][..]),
-        (false, &["pulling it", "building the image from Debian's packages", "building replab/postgres:18: played"]),
+        (
+            false,
+            &[
+                "pulling it",
+                "building the image from Debian's packages",
+                "building replab/postgres:18: played",
+            ],
+        ),
     ] {
         let engine = EmptyEngine::until_filled(real.socket(), pulls);
         let recipe = format!(
@@ -48,10 +61,16 @@ fn missing_image_is_pulled_or_built() {
         std::fs::write(&bash, recipe).unwrap();
         std::fs::set_permissions(&bash, std::fs::Permissions::from_mode(0o755)).unwrap();
         let host = format!("unix://{}", engine.socket().display());
-        let (runtime, err) =
-            selected_runtime(&env, &["--runtime", "docker"], &[("DOCKER_HOST", &host), ("PATH", &path)]);
+        let (runtime, err) = selected_runtime(
+            &env,
+            &["--runtime", "docker"],
+            &[("DOCKER_HOST", &host), ("PATH", &path)],
+        );
         in_order(&err, text);
-        assert!(runtime == "docker" && err.contains("building") != pulls, "{runtime}: {err}");
+        assert!(
+            runtime == "docker" && err.contains("building") != pulls,
+            "{runtime}: {err}"
+        );
     }
 }
 
@@ -61,7 +80,14 @@ fn missing_image_is_pulled_or_built() {
 fn stalled_pull_is_abandoned() {
     let engine = EmptyEngine::that_stalls();
     let host = format!("unix://{}", engine.socket().display());
-    let words = ["up", "--headless", "--runtime", "docker", "--image", "registry.example/none:18"];
+    let words = [
+        "up",
+        "--headless",
+        "--runtime",
+        "docker",
+        "--image",
+        "registry.example/none:18",
+    ];
     let out = replab(&words, |command| _ = command.env("DOCKER_HOST", &host));
     assert_eq!(out.code, 4, "{}{}", out.out, out.err);
     let text = [
@@ -82,7 +108,11 @@ fn an_engine_that_is_too_old_is_refused() {
         let out = replab(&words, |command| _ = command.env("DOCKER_HOST", &host));
         assert_eq!(out.code, 4, "{}{}", out.out, out.err);
         let text = ["its API is 1.40, and 1.41 is needed", "install Docker 20.10 or newer"];
-        assert!(text.iter().all(|part| out.err.contains(part) == refused), "{api}: {}", out.err);
+        assert!(
+            text.iter().all(|part| out.err.contains(part) == refused),
+            "{api}: {}",
+            out.err
+        );
         assert_eq!(out.err.contains("pulling it"), !refused, "{api}: {}", out.err);
     }
 }
@@ -94,9 +124,19 @@ fn runtimes_are_tried_in_order() {
     let engine = EmptyEngine::start();
     let empty = format!("unix://{}", engine.socket().display());
     // Neither an image nor programs of that version are anywhere.
-    let out = replab(&["up", "--headless", "--postgres", "98"], |command| _ = command.env("DOCKER_HOST", &empty));
+    let out = replab(&["up", "--headless", "--postgres", "98"], |command| {
+        _ = command.env("DOCKER_HOST", &empty)
+    });
     assert_eq!(out.code, 4, "{}{}", out.out, out.err);
-    in_order(&out.err, &["pulling it", "docker: ", "process: ", "ask for another version: --postgres 18"]);
+    in_order(
+        &out.err,
+        &[
+            "pulling it",
+            "docker: ",
+            "process: ",
+            "ask for another version: --postgres 18",
+        ],
+    );
     if let Some(env) = TestEnv::on(Backend::Process) {
         let (runtime, err) = selected_runtime(&env, &[], &[("DOCKER_HOST", "unix:///nonexistent")]);
         in_order(&err, &["Docker isn't reachable", "using the programs in"]);
@@ -118,16 +158,48 @@ fn explicit_runtime_is_never_substituted() {
     let nowhere = ["--pg-bin", "/nonexistent"];
     let image = ["--image", "replab/none:18"];
     for (words, code, text) in [
-        ([&lesson[..], &image].concat(), 4, &["pulling it", "docker: ", "docker pull replab/none:18"][..]),
-        ([&up[..], &image].concat(), 4, &["pulling it", "docker: ", "replab image list"]),
+        (
+            [&lesson[..], &image].concat(),
+            4,
+            &["pulling it", "docker: ", "docker pull replab/none:18"][..],
+        ),
+        (
+            [&up[..], &image].concat(),
+            4,
+            &["pulling it", "docker: ", "replab image list"],
+        ),
         ([&chaos[..], &image].concat(), 4, &["pulling it", "docker: "]),
-        ([&up[..], &["--postgres", "98"]].concat(), 4, &["docker: ", "process: find PostgreSQL 98"]),
-        ([&lesson[..], &["--postgres", "14"]].concat(), 4, &["--postgres 14", "too old"]),
-        ([&up[..], &nowhere].concat(), 4, &["process: ", "/nonexistent: nothing there", "--pg-bin"]),
-        ([&lesson[..], &nowhere].concat(), 4, &["process: ", "/nonexistent: nothing there"]),
+        (
+            [&up[..], &["--postgres", "98"]].concat(),
+            4,
+            &["docker: ", "process: find PostgreSQL 98"],
+        ),
+        (
+            [&lesson[..], &["--postgres", "14"]].concat(),
+            4,
+            &["--postgres 14", "too old"],
+        ),
+        (
+            [&up[..], &nowhere].concat(),
+            4,
+            &["process: ", "/nonexistent: nothing there", "--pg-bin"],
+        ),
+        (
+            [&lesson[..], &nowhere].concat(),
+            4,
+            &["process: ", "/nonexistent: nothing there"],
+        ),
         ([&up[..], &image, &nowhere].concat(), 2, &["use only one of them"]),
-        ([&up[..], &image, &["--runtime", "process"]].concat(), 2, &["use only one of them"]),
-        ([&up[..], &nowhere, &["--runtime", "docker"]].concat(), 2, &["use only one of them"]),
+        (
+            [&up[..], &image, &["--runtime", "process"]].concat(),
+            2,
+            &["use only one of them"],
+        ),
+        (
+            [&up[..], &nowhere, &["--runtime", "docker"]].concat(),
+            2,
+            &["use only one of them"],
+        ),
     ] {
         let out = replab(&words, |command| _ = command.env("DOCKER_HOST", &empty));
         assert_eq!(out.code, code, "{words:?}: {}{}", out.out, out.err);
@@ -138,20 +210,35 @@ fn explicit_runtime_is_never_substituted() {
         // An engine with everything on it changes nothing.
         let named = [&up[..], &["--pg-bin", "/nonexistent"]].concat();
         let out = plain(&named);
-        assert!(out.code == 4 && out.err.contains("/nonexistent: nothing there"), "{}{}", out.out, out.err);
+        assert!(
+            out.code == 4 && out.err.contains("/nonexistent: nothing there"),
+            "{}{}",
+            out.out,
+            out.err
+        );
         let out = plain(&[&up[..], &["--image", "replab/postgres:18", "--postgres", "17"]].concat());
-        assert!(out.code == 4 && out.err.contains("--postgres 17 asks for 17"), "{}{}", out.out, out.err);
+        assert!(
+            out.code == 4 && out.err.contains("--postgres 17 asks for 17"),
+            "{}{}",
+            out.out,
+            out.err
+        );
     }
 }
 
 /// A relative binary directory works, although servers run in their own directories.
 #[test]
 fn binary_directory_may_be_relative() {
-    let Some(programs) = crate::support::pgserver::programs_or_skip() else { return };
+    let Some(programs) = crate::support::pgserver::programs_or_skip() else {
+        return;
+    };
     let env = TestEnv::prepared(Backend::Process);
     let lesson = short_lesson(&env, "acked >= 20");
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-    command.envs(env.env()).args(["play", &lesson, "--pg-bin", "bin"]).current_dir(programs.parent().unwrap());
+    command
+        .envs(env.env())
+        .args(["play", &lesson, "--pg-bin", "bin"])
+        .current_dir(programs.parent().unwrap());
     let out = capture(&command.stdin(Stdio::null()).output().unwrap());
     assert_eq!(out.code, 0, "{}{}", out.out, out.err);
 }
@@ -159,19 +246,37 @@ fn binary_directory_may_be_relative() {
 /// The cluster matches the file, and the lab is removed on termination.
 #[test]
 fn a_topology_comes_from_a_file() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let file = env.path().join("mine.toml");
-    std::fs::write(&file, "[[node]]\nname = \"one\"\n[[node]]\nname = \"two\"\nfollows = \"one\"\n").unwrap();
+    std::fs::write(
+        &file,
+        "[[node]]\nname = \"one\"\n[[node]]\nname = \"two\"\nfollows = \"one\"\n",
+    )
+    .unwrap();
     let words = ["up", "--headless", "--topology", file.to_str().unwrap()];
-    let mut child = env.replab(&words).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut child = env
+        .replab(&words)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap());
     let mut out = String::new();
     while !out.contains("nodes are up") {
         assert_ne!(lines.read_line(&mut out).unwrap(), 0, "it ended: {out}");
     }
     let labs = env.labs_of(child.id());
-    let nodes = env.path().join("state/replab/labs").join(labs.first().unwrap()).join("nodes");
-    let names: BTreeSet<_> = std::fs::read_dir(nodes).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let nodes = env
+        .path()
+        .join("state/replab/labs")
+        .join(labs.first().unwrap())
+        .join("nodes");
+    let names: BTreeSet<_> = std::fs::read_dir(nodes)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .collect();
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(143));
     assert_eq!(names, ["one", "two"].map(Into::into).into());
@@ -182,14 +287,24 @@ fn a_topology_comes_from_a_file() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn interrupted_headless_lab_leaves_nothing() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let lesson = env.path().join("endless.toml");
     let text =
         "title = \"T\"\nsummary = \"S\"\n[cluster]\nstandbys = 8\n[[step]]\nwait = \"lost > 0\"\nwithin = \"10m\"\n";
     std::fs::write(&lesson, text).unwrap();
-    for words in [&["up", "--headless", "--standbys", "8"][..], &["play", lesson.to_str().unwrap(), "--headless"]] {
+    for words in [
+        &["up", "--headless", "--standbys", "8"][..],
+        &["play", lesson.to_str().unwrap(), "--headless"],
+    ] {
         for lives in [false, true] {
-            let mut child = env.replab(words).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+            let mut child = env
+                .replab(words)
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
             let mut lines = BufReader::new(child.stdout.take().unwrap());
             let mut out = String::new();
             if lives {
@@ -203,7 +318,14 @@ fn interrupted_headless_lab_leaves_nothing() {
             kill_process(Pid::from_child(&child), Signal::INT).unwrap();
             lines.read_to_string(&mut out).unwrap();
             assert_eq!(child.wait().unwrap().code(), Some(130), "{words:?}: {out}");
-            println!("{words:?}: interrupted when {}", if out.contains("nodes are up") { "up" } else { "coming up" });
+            println!(
+                "{words:?}: interrupted when {}",
+                if out.contains("nodes are up") {
+                    "up"
+                } else {
+                    "coming up"
+                }
+            );
             env.assert_gone(&labs);
             assert!(env.lab_dirs_are_empty(), "{words:?}");
         }
@@ -217,14 +339,25 @@ fn images_are_listed() {
     let none = replab(&["image", "list"], |command| _ = command.env("DOCKER_HOST", &host));
     assert_eq!((none.code, none.err.as_str()), (0, ""));
     assert!(none.out.contains("replab image build --postgres 18"), "{}", none.out);
-    let none = replab(&["image", "list", "--json"], |command| _ = command.env("DOCKER_HOST", &host));
+    let none = replab(&["image", "list", "--json"], |command| {
+        _ = command.env("DOCKER_HOST", &host)
+    });
     assert_eq!((none.code, none.out.trim()), (0, "[]"));
     assert_eq!(replab(&["image", "list"], no_engine).code, 4);
     if !Backend::Docker(18).is_available() {
         return;
     }
     let here = plain(&["image", "list"]);
-    assert!(here.code == 0 && here.out.lines().any(|line| line.starts_with("18  ")), "{}{}", here.out, here.err);
+    assert!(
+        here.code == 0 && here.out.lines().any(|line| line.starts_with("18  ")),
+        "{}{}",
+        here.out,
+        here.err
+    );
     let rows: Vec<(u32, String)> = serde_json::from_str(&plain(&["image", "list", "--json"]).out).expect("JSON");
-    assert!(rows.iter().any(|(major, name)| *major == 18 && name.ends_with("postgres:18")), "{rows:?}");
+    assert!(
+        rows.iter()
+            .any(|(major, name)| *major == 18 && name.ends_with("postgres:18")),
+        "{rows:?}"
+    );
 }

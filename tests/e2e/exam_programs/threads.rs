@@ -52,7 +52,11 @@ impl Thread {
         let sql = sql.replace("$t", &self.number.to_string());
         let mut client = connect(url).await;
         for round in 1_u64.. {
-            if client.batch_execute(&sql.replace("$n", &round.to_string())).await.is_err() {
+            if client
+                .batch_execute(&sql.replace("$n", &round.to_string()))
+                .await
+                .is_err()
+            {
                 client = connect(url).await;
                 match (self.dies, self.job) {
                     (false, _) => {}
@@ -90,7 +94,12 @@ fn generate(rng: &mut fastrand::Rng) -> Vec<Thread> {
     rng.shuffle(&mut jobs[1..]);
     let count = rng.usize(2..=4);
     let dying = rng.usize(1..=count);
-    let thread = |number: usize| Thread { number, job: jobs[number], period: rng.u32(1..=7), dies: number == dying };
+    let thread = |number: usize| Thread {
+        number,
+        job: jobs[number],
+        period: rng.u32(1..=7),
+        dies: number == dying,
+    };
     (0..count).map(thread).collect()
 }
 
@@ -105,9 +114,28 @@ fn examine(seed: u64) -> String {
     std::fs::write(env.path().join("check.sql"), check).unwrap();
     std::fs::write(env.path().join("schema.sql"), SCHEMA).unwrap();
 
-    let mut command =
-        env.replab(&["exam", "--json", "--schema", "schema.sql", "--check", "check.sql", "--start", "60s"]);
-    command.args(["--only", "restart", "--warm-up", "4s", "--recover", "5s", "--", "sh", "-c", HAND_OVER]);
+    let mut command = env.replab(&[
+        "exam",
+        "--json",
+        "--schema",
+        "schema.sql",
+        "--check",
+        "check.sql",
+        "--start",
+        "60s",
+    ]);
+    command.args([
+        "--only",
+        "restart",
+        "--warm-up",
+        "4s",
+        "--recover",
+        "5s",
+        "--",
+        "sh",
+        "-c",
+        HAND_OVER,
+    ]);
     command.current_dir(env.path()).stdin(Stdio::null());
     let program = async {
         let url_file = env.path().join("url");
@@ -132,7 +160,11 @@ fn examine(seed: u64) -> String {
     let trial = &report["trials"][0];
     let count = |field: &str| trial[field].as_array().expect(&context).len();
     let dead = threads.iter().filter(|thread| thread.dies).count();
-    assert_eq!((count("check_rows"), count("stalled_statements")), (dead, dead), "{context}");
+    assert_eq!(
+        (count("check_rows"), count("stalled_statements")),
+        (dead, dead),
+        "{context}"
+    );
     assert_eq!(trial["grade"], if dead > 0 { "failed" } else { "passed" }, "{context}");
     trial["grade"].as_str().expect(&context).to_owned()
 }

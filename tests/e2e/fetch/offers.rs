@@ -53,7 +53,11 @@ fn run(env: &TestEnv, before: &str, words: &str) -> (i32, String) {
     );
     let words = bare(env.path(), &["sh", "-c", &script, env!("CARGO_BIN_EXE_replab")]);
     let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).envs(bare_environment(env)).env("HOME", &home).env_remove("DOCKER_HOST");
+    command
+        .args(&words[1..])
+        .envs(bare_environment(env))
+        .env("HOME", &home)
+        .env_remove("DOCKER_HOST");
     let output = command.stdin(Stdio::null()).output().unwrap();
     (output.status.code().unwrap(), output_text(&output))
 }
@@ -66,7 +70,10 @@ fn json_rows(env: &TestEnv, before: &str, words: &str) -> Vec<Value> {
 /// One check of `doctor`; null if it has no such check.
 fn doctor_check(env: &TestEnv, before: &str, options: &str, what: &str) -> Value {
     let checks = json_rows(env, before, &format!("doctor {options}"));
-    checks.into_iter().find(|check| check["what"] == what).unwrap_or_default()
+    checks
+        .into_iter()
+        .find(|check| check["what"] == what)
+        .unwrap_or_default()
 }
 
 /// The calls of the client since the last time.
@@ -80,23 +87,41 @@ fn take_calls(env: &TestEnv) -> String {
 fn lesson_for_a_newer_version_is_refused_without_a_second_fetch() {
     let Some(env) = mock_apt_env() else { return };
     // Stands for what apt-get has fetched, whichever version this machine has.
-    for program in ["postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata", "psql"] {
+    for program in [
+        "postgres",
+        "initdb",
+        "pg_basebackup",
+        "pg_rewind",
+        "pg_controldata",
+        "psql",
+    ] {
         add_program(&env, program, "#!/bin/sh\necho 'postgres (PostgreSQL) 15.1'\n");
     }
     let (code, text) = run(&env, DEBIAN_12, "play 27 --headless");
     assert_eq!((code, take_calls(&env).as_str()), (4, ""), "{text}");
-    assert!(text.starts_with("replab: this lab needs PostgreSQL 16") && text.contains("install micromamba"), "{text}");
+    assert!(
+        text.starts_with("replab: this lab needs PostgreSQL 16") && text.contains("install micromamba"),
+        "{text}"
+    );
     assert!(!text.contains("replay") && !text.contains("fetches"), "{text}");
 }
 
 #[test]
 fn release_tells_the_version_where_apt_has_no_lists() {
     let Some(env) = mock_apt_env() else { return };
-    let (code, text) = run(&env, "export SERVED=15 RELEASES='bookworm bookworm-updates'", "play 28 --headless");
+    let (code, text) = run(
+        &env,
+        "export SERVED=15 RELEASES='bookworm bookworm-updates'",
+        "play 28 --headless",
+    );
     assert_eq!((code, take_calls(&env).as_str()), (4, ""), "{text}");
     assert!(text.contains("`replab replay 28`"), "{text}");
     // The PostgreSQL project's repository may have more, so apt is asked.
-    let (code, text) = run(&env, "export SERVED=15 RELEASES='bookworm bookworm-pgdg'", "play 28 --headless");
+    let (code, text) = run(
+        &env,
+        "export SERVED=15 RELEASES='bookworm bookworm-pgdg'",
+        "play 28 --headless",
+    );
     assert_eq!((code, take_calls(&env).as_str()), (4, "update\n"), "{text}");
 }
 
@@ -105,17 +130,30 @@ fn list_and_doctor_name_the_lessons_that_need_a_newer_version() {
     let Some(env) = mock_apt_env() else { return };
     let missing = |machine: &str| {
         let rows = json_rows(&env, machine, "list");
-        let of = |number| rows.iter().find(|row| row["name"].as_str().unwrap().starts_with(number)).unwrap();
+        let of = |number| {
+            rows.iter()
+                .find(|row| row["name"].as_str().unwrap().starts_with(number))
+                .unwrap()
+        };
         ["01", "27", "13"].map(|number| of(number)["missing_postgres"].as_u64())
     };
     assert_eq!(missing(DEBIAN_12), [None, Some(16), Some(17)]);
     assert_eq!(missing("export RELEASES=noble"), [None, None, Some(17)]);
     assert_eq!(missing("export LISTED='15 18'"), [None; 3]);
     let (_, text) = run(&env, DEBIAN_12, "list");
-    assert!(text.contains("[needs PostgreSQL 16]") && text.contains("install micromamba"), "{text}");
+    assert!(
+        text.contains("[needs PostgreSQL 16]") && text.contains("install micromamba"),
+        "{text}"
+    );
     let check = doctor_check(&env, DEBIAN_12, "", "lessons");
-    assert!(check["found"].as_str().unwrap().contains("version 16 for 27, 28"), "{check}");
-    assert!(check["ok"] == false && check["mend"].as_str().unwrap().contains("micromamba"), "{check}");
+    assert!(
+        check["found"].as_str().unwrap().contains("version 16 for 27, 28"),
+        "{check}"
+    );
+    assert!(
+        check["ok"] == false && check["mend"].as_str().unwrap().contains("micromamba"),
+        "{check}"
+    );
     assert_eq!(take_calls(&env), "");
     // The advice works.
     add_program(&env, "micromamba", CLIENT);
@@ -143,7 +181,11 @@ fn start_screen_marks_such_a_lesson_and_opens_its_recording() {
 fn doctor_promises_no_version_that_micromamba_lacks() {
     let Some(env) = bare_env() else { return };
     for (major, is_ok) in [(18, true), (19, false)] {
-        assert_eq!(doctor_check(&env, "", &format!("--postgres {major}"), "programs")["ok"], is_ok, "{major}");
+        assert_eq!(
+            doctor_check(&env, "", &format!("--postgres {major}"), "programs")["ok"],
+            is_ok,
+            "{major}"
+        );
     }
 }
 
@@ -156,7 +198,11 @@ fn doctor_promises_no_version_that_apt_lacks_or_may_lack() {
         ("export RELEASES=unknown", "--postgres 17", false),
         ("export RELEASES=jammy", "", false),
     ] {
-        assert_eq!(doctor_check(&env, machine, options, "programs")["ok"], is_ok, "{machine} {options}");
+        assert_eq!(
+            doctor_check(&env, machine, options, "programs")["ok"],
+            is_ok,
+            "{machine} {options}"
+        );
     }
 }
 
@@ -166,8 +212,15 @@ fn too_old_a_release_is_refused_before_the_download() {
     // The second time, only the loaded lists tell.
     for (machine, calls) in [("export LISTED=14 SERVED=14", ""), ("export SERVED=14", "update\n")] {
         let (code, text) = run(&env, machine, LAB);
-        assert_eq!((code, take_calls(&env).as_str(), fetched(&env)), (4, calls, 0), "{text}");
-        assert!(text.contains("14, which is too old") && !text.contains("try again"), "{text}");
+        assert_eq!(
+            (code, take_calls(&env).as_str(), fetched(&env)),
+            (4, calls, 0),
+            "{text}"
+        );
+        assert!(
+            text.contains("14, which is too old") && !text.contains("try again"),
+            "{text}"
+        );
         assert!(!text.contains("install postgresql"), "{text}");
     }
 }
@@ -176,17 +229,26 @@ fn too_old_a_release_is_refused_before_the_download() {
 fn working_lab_without_docker_prints_no_error_or_advice() {
     let Some(env) = bare_env() else { return };
     let (code, text) = run(&env, "", LAB);
-    assert!(code == 0 && !text.to_lowercase().contains("docker") && !text.contains("sudo"), "{text}");
+    assert!(
+        code == 0 && !text.to_lowercase().contains("docker") && !text.contains("sudo"),
+        "{text}"
+    );
     assert_eq!(run(&env, "", LAB), (0, String::new()));
     // An engine that the user named gets a remark.
     let (code, text) = run(&env, "export DOCKER_HOST=unix:///nonexistent", LAB);
-    assert!(code == 0 && text.contains("Docker isn't reachable") && !text.contains("sudo"), "{text}");
+    assert!(
+        code == 0 && text.contains("Docker isn't reachable") && !text.contains("sudo"),
+        "{text}"
+    );
 }
 
 #[test]
 fn missing_time_zone_data_is_named() {
     let Some(env) = mock_apt_env() else { return };
-    if !require(std::path::Path::new("/usr/share/zoneinfo/UTC").exists(), "needs tzdata, to hide it") {
+    if !require(
+        std::path::Path::new("/usr/share/zoneinfo/UTC").exists(),
+        "needs tzdata, to hide it",
+    ) {
         return;
     }
     let without = format!("{DEBIAN_12}; mount -t tmpfs none /usr/share/zoneinfo");
@@ -199,23 +261,41 @@ fn missing_time_zone_data_is_named() {
 #[test]
 fn fetched_size_counts_hard_links_once_and_read_only_clean_keeps_it() {
     let linking = format!("{CLIENT}head -c 7000000 /dev/zero >\"$2/a\" && ln \"$2/a\" \"$2/b\"\n");
-    let Some(env) = bare_env_with("micromamba", &linking) else { return };
+    let Some(env) = bare_env_with("micromamba", &linking) else {
+        return;
+    };
     let (code, text) = run(&env, "", LAB);
     assert!(code == 0 && text.contains("it takes 7 MB"), "{text}");
     let (code, text) = run(&env, "", "clean --all --read-only");
-    assert!(code == 0 && text.contains("would remove programs") && fetched(&env) == 1, "{text}");
+    assert!(
+        code == 0 && text.contains("would remove programs") && fetched(&env) == 1,
+        "{text}"
+    );
 }
 
 #[test]
 fn clients_read_the_users_settings() {
     for (client, settings, before) in [
-        ("pixi", "${PIXI_HOME:-$HOME/.pixi}", "unset PIXI_HOME; mkdir $HOME/.pixi"),
-        ("micromamba", "$MAMBA_ROOT_PREFIX", "export MAMBA_ROOT_PREFIX=$HOME/mamba; mkdir $HOME/mamba"),
+        (
+            "pixi",
+            "${PIXI_HOME:-$HOME/.pixi}",
+            "unset PIXI_HOME; mkdir $HOME/.pixi",
+        ),
+        (
+            "micromamba",
+            "$MAMBA_ROOT_PREFIX",
+            "export MAMBA_ROOT_PREFIX=$HOME/mamba; mkdir $HOME/mamba",
+        ),
     ] {
         let script = format!("#!/bin/sh\necho \"error: settings in {settings}\" >&2\nexit 1\n");
-        let Some(env) = bare_env_with(client, &script) else { return };
+        let Some(env) = bare_env_with(client, &script) else {
+            return;
+        };
         let (code, text) = run(&env, before, LAB);
-        assert!(code == 4 && text.contains(&format!("settings in {}/home/", env.path().display())), "{text}");
+        assert!(
+            code == 4 && text.contains(&format!("settings in {}/home/", env.path().display())),
+            "{text}"
+        );
     }
 }
 
@@ -223,8 +303,16 @@ fn clients_read_the_users_settings() {
 fn fetch_for_real(env: &TestEnv, before: &str) {
     let (code, text) = run(env, before, "run --fresh --standbys 1 -- true");
     assert_eq!(code, 0, "{text}");
-    let number_after =
-        |words| text.split_once(words).expect(&text).1.split(' ').next().unwrap().parse::<f64>().unwrap();
+    let number_after = |words| {
+        text.split_once(words)
+            .expect(&text)
+            .1
+            .split(' ')
+            .next()
+            .unwrap()
+            .parse::<f64>()
+            .unwrap()
+    };
     let ratio = number_after("it takes ") / number_after("about ");
     assert!((0.7..1.4).contains(&ratio), "{text}");
     let written: Vec<_> = fs::read_dir(env.path().join("home")).unwrap().collect();
@@ -243,7 +331,10 @@ fn pretend_installed(package: &str, depends: &str) -> String {
 #[ignore = "long: the extended suite runs it"]
 fn real_apt_fetches_although_the_client_package_is_installed() {
     let Some(env) = bare_env_with("unused", "") else { return };
-    fetch_for_real(&env, &pretend_installed("postgresql-client-$(ls \"$HERE/real\" | tail -n 1)", "libc6"));
+    fetch_for_real(
+        &env,
+        &pretend_installed("postgresql-client-$(ls \"$HERE/real\" | tail -n 1)", "libc6"),
+    );
     // Whether this release has 17 or not, the question needs no second fetch.
     let check = doctor_check(&env, "", "", "lessons");
     if !check.is_null() {
@@ -257,7 +348,10 @@ fn real_apt_fetches_although_the_client_package_is_installed() {
 fn real_apt_fetches_despite_unmet_dependencies_and_runs_no_hooks() {
     let Some(env) = bare_env_with("unused", "") else { return };
     let hook = "export APT_CONFIG=$HERE/hook; echo 'APT::Update::Post-Invoke {\"touch $HOME/hook\";};' >$APT_CONFIG";
-    fetch_for_real(&env, &format!("{}\n{hook}", pretend_installed("broken", "no-such-package")));
+    fetch_for_real(
+        &env,
+        &format!("{}\n{hook}", pretend_installed("broken", "no-such-package")),
+    );
 }
 
 #[test]
@@ -268,7 +362,9 @@ fn real_micromamba_writes_only_into_the_cache() {
         return;
     };
     let script = format!("#!/bin/sh\nexec '{}' \"$@\"\n", program.display());
-    let Some(env) = bare_env_with("micromamba", &script) else { return };
+    let Some(env) = bare_env_with("micromamba", &script) else {
+        return;
+    };
     fetch_for_real(&env, "");
 }
 

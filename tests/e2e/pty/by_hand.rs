@@ -5,14 +5,23 @@ use super::learner::{Act, Detour, play};
 use crate::support::env::Backend;
 
 const TYPES_OUTSIDE_THE_SHELL: &[Act] = &[TypesOutside("pg_dump")];
-const STOPS_THE_PRIMARY: &[Act] =
-    &[Shell("p", "pg_ctl stop"), Sees("p is down, and the lesson didn't ask you to stop it"), Retry];
+const STOPS_THE_PRIMARY: &[Act] = &[
+    Shell("p", "pg_ctl stop"),
+    Sees("p is down, and the lesson didn't ask you to stop it"),
+    Retry,
+];
 
 const FIRST_STEPS: &[Detour] = &[
     ("trace", TYPES_OUTSIDE_THE_SHELL),
     ("trace", &[Key("k"), Sees("The lesson asks for"), Key("\x1b")]),
     ("trace", STOPS_THE_PRIMARY),
-    ("SELECT words", &[Command("sql p SELECT words FROM greeting"), Sees("went to p, but this step is for s1")]),
+    (
+        "SELECT words",
+        &[
+            Command("sql p SELECT words FROM greeting"),
+            Sees("went to p, but this step is for s1"),
+        ],
+    ),
 ];
 
 const BY_HAND: &[Detour] = &[
@@ -30,19 +39,37 @@ const BY_HAND: &[Detour] = &[
     (
         "pg_hba.conf",
         &[
-            Shell("p", "echo 'host replication replicator all scram-sha-256' >> pg_hba.conf; pg_ctl reload"),
+            Shell(
+                "p",
+                "echo 'host replication replicator all scram-sha-256' >> pg_hba.conf; pg_ctl reload",
+            ),
             Sees("the line went to ~/pg_hba.conf"),
-            Shell("p", "cp $PGDATA/pg_hba.conf saved; echo 'host replication replicator' >> $PGDATA/pg_hba.conf"),
+            Shell(
+                "p",
+                "cp $PGDATA/pg_hba.conf saved; echo 'host replication replicator' >> $PGDATA/pg_hba.conf",
+            ),
             Sees("of pg_hba.conf is wrong"),
             Shell("p", "cp saved $PGDATA/pg_hba.conf"),
         ],
     ),
-    ("host=localhost", &[Shell("s1", "touch standby.signal"), Sees("has no primary_conninfo yet")]),
-    ("pg_ctl restart", &[Shell("s1", "pg_ctl reload"), Sees("it looks for standby.signal only when it starts")]),
+    (
+        "host=localhost",
+        &[Shell("s1", "touch standby.signal"), Sees("has no primary_conninfo yet")],
+    ),
+    (
+        "pg_ctl restart",
+        &[
+            Shell("s1", "pg_ctl reload"),
+            Sees("it looks for standby.signal only when it starts"),
+        ],
+    ),
     (
         "host=$P_HOST",
         &[
-            Shell("s1", r#"echo 'primary_conninfo = '"'"'host=$P_HOST'"'" >> $PGDATA/postgresql.conf; pg_ctl reload"#),
+            Shell(
+                "s1",
+                r#"echo 'primary_conninfo = '"'"'host=$P_HOST'"'" >> $PGDATA/postgresql.conf; pg_ctl reload"#,
+            ),
             Sees("expands variables only in double quotes"),
         ],
     ),
@@ -68,15 +95,38 @@ const READ_REPLICAS: &[Detour] = &[
     ("from standbys", TYPES_OUTSIDE_THE_SHELL),
     (
         "from standbys",
-        &[Shell("s1", "pg_ctl promote"), Sees("s1 is a primary now"), Sees("Two primaries accept writes"), Retry],
+        &[
+            Shell("s1", "pg_ctl promote"),
+            Sees("s1 is a primary now"),
+            Sees("Two primaries accept writes"),
+            Retry,
+        ],
     ),
-    ("from token", &[Shell("s2", "pg_ctl stop"), Sees("s2 is down, and the lesson didn't ask you"), Retry]),
+    (
+        "from token",
+        &[
+            Shell("s2", "pg_ctl stop"),
+            Sees("s2 is down, and the lesson didn't ask you"),
+            Retry,
+        ],
+    ),
 ];
 
 const ASYNC_FAILOVER: &[Detour] = &[
     ("promote s1", TYPES_OUTSIDE_THE_SHELL),
-    ("promote s1", &[Shell("s2", "psql -c 'SELECT 1'"), Sees("this is s2's shell")]),
-    ("promote s1", &[Shell("s2", "pg_ctl promote"), Sees("s2 is a primary now"), Sees("acknowledged write"), Retry]),
+    (
+        "promote s1",
+        &[Shell("s2", "psql -c 'SELECT 1'"), Sees("this is s2's shell")],
+    ),
+    (
+        "promote s1",
+        &[
+            Shell("s2", "pg_ctl promote"),
+            Sees("s2 is a primary now"),
+            Sees("acknowledged write"),
+            Retry,
+        ],
+    ),
 ];
 
 const SYNC_BLOCKS: &[Detour] = &[
@@ -85,7 +135,10 @@ const SYNC_BLOCKS: &[Detour] = &[
         &[
             Shell("s1", "psql -c 'SELECT 1'"),
             Sees("this is s1's shell"),
-            Shell("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'""#),
+            Shell(
+                "p",
+                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'""#,
+            ),
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
         ],
     ),
@@ -96,9 +149,21 @@ const SWITCHOVER: &[Detour] = &[
     ("switchover", TYPES_OUTSIDE_THE_SHELL),
     (
         "switchover",
-        &[Shell("s2", "pg_ctl promote"), Sees("s2 is a primary now"), Sees("Two primaries accept writes"), Retry],
+        &[
+            Shell("s2", "pg_ctl promote"),
+            Sees("s2 is a primary now"),
+            Sees("Two primaries accept writes"),
+            Retry,
+        ],
     ),
-    ("kill s1", &[Shell("s2", "pg_ctl stop -m immediate"), Sees("s2 is down, and the lesson didn't ask you"), Retry]),
+    (
+        "kill s1",
+        &[
+            Shell("s2", "pg_ctl stop -m immediate"),
+            Sees("s2 is down, and the lesson didn't ask you"),
+            Retry,
+        ],
+    ),
 ];
 
 const DIVERGED: &[Detour] = &[
@@ -107,27 +172,52 @@ const DIVERGED: &[Detour] = &[
         &[
             Shell("s1", "psql -c 'SELECT 1'"),
             Sees("this is s1's shell"),
-            Shell("s2", r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S1_HOST port=$S1_PORT'""#),
+            Shell(
+                "s2",
+                r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S1_HOST port=$S1_PORT'""#,
+            ),
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
         ],
     ),
-    ("rejoin s2", &[Shell("s2", "pg_ctl start"), Sees("s2 doesn't start, because it is not rewound yet")]),
+    (
+        "rejoin s2",
+        &[
+            Shell("s2", "pg_ctl start"),
+            Sees("s2 doesn't start, because it is not rewound yet"),
+        ],
+    ),
 ];
 
 const FULL_DISK: &[Detour] = &[
     ("stop s1", TYPES_OUTSIDE_THE_SHELL),
     ("stop s1", STOPS_THE_PRIMARY),
-    ("CHECKPOINT", &[Command("sql s2 CHECKPOINT"), Sees("went to s2, but this step is for p")]),
+    (
+        "CHECKPOINT",
+        &[Command("sql s2 CHECKPOINT"), Sees("went to s2, but this step is for p")],
+    ),
 ];
 
 const NOT_A_BACKUP: &[Detour] = &[
-    ("backup", &[Shell("p", "pg_basebackup -D b1 -c fast"), Sees("the backup is in ~/b1"), Shell("p", "rm -r b1")]),
+    (
+        "backup",
+        &[
+            Shell("p", "pg_basebackup -D b1 -c fast"),
+            Sees("the backup is in ~/b1"),
+            Shell("p", "rm -r b1"),
+        ],
+    ),
     (
         "recovery_min_apply_delay",
         &[
-            Shell("p", r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'"; pg_ctl reload"#),
+            Shell(
+                "p",
+                r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'"; pg_ctl reload"#,
+            ),
             Sees("you have set the delay on p, but this step is for s2"),
-            Shell("p", "psql -c 'ALTER SYSTEM RESET recovery_min_apply_delay'; pg_ctl reload"),
+            Shell(
+                "p",
+                "psql -c 'ALTER SYSTEM RESET recovery_min_apply_delay'; pg_ctl reload",
+            ),
             Shell("s2", r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'""#),
             Sees("on s2, postgresql.auto.conf has changed; not reloaded yet"),
         ],
@@ -151,7 +241,10 @@ const PUBLICATION: &[Detour] = &[
             Shell("a", "psql -c 'DROP PUBLICATION france'"),
         ],
     ),
-    ("CREATE SUBSCRIPTION", &[Shell("a", "psql -c 'SELECT 1'"), Sees("this is a's shell")]),
+    (
+        "CREATE SUBSCRIPTION",
+        &[Shell("a", "psql -c 'SELECT 1'"), Sees("this is a's shell")],
+    ),
     (
         "sql a ALTER TABLE orders ADD",
         &[
@@ -173,7 +266,10 @@ const BUILD_A_STANDBY: &[Detour] = &[
             Shell("p", r#"psql -c "ALTER ROLE replicator LOGIN NOREPLICATION""#),
             Sees("the role replicator lacks REPLICATION"),
             Shell("p", "psql -c 'DROP ROLE replicator'"),
-            Shell("p", "echo 'host all replicator all scram-sha-256' >> $PGDATA/pg_hba.conf"),
+            Shell(
+                "p",
+                "echo 'host all replicator all scram-sha-256' >> $PGDATA/pg_hba.conf",
+            ),
             Sees("pg_hba.conf has changed; not reloaded yet"),
             Shell("p", "pg_ctl reload"),
             Sees("the database all, which doesn't include replication"),
@@ -190,9 +286,15 @@ const BUILD_A_STANDBY: &[Detour] = &[
     (
         "Make it synchronous",
         &[
-            Shell("s1", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'"; pg_ctl reload"#),
+            Shell(
+                "s1",
+                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'"; pg_ctl reload"#,
+            ),
             Sees("the rule is set on s1, but only the primary p uses it"),
-            Shell("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'standby1'""#),
+            Shell(
+                "p",
+                r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'standby1'""#,
+            ),
             Sees("postgresql.auto.conf has changed; not reloaded yet"),
             Shell("p", "pg_ctl reload"),
             Sees("all commits wait: the standby calls itself s1"),
@@ -203,7 +305,12 @@ const BUILD_A_STANDBY: &[Detour] = &[
 const FAIL_OVER: &[Detour] = &[
     (
         "Promote a standby",
-        &[Shell("s1", "pg_ctl promote"), Sees("s2 had more WAL than s1;"), Sees("acknowledged writes are lost"), Retry],
+        &[
+            Shell("s1", "pg_ctl promote"),
+            Sees("s2 had more WAL than s1;"),
+            Sees("acknowledged writes are lost"),
+            Retry,
+        ],
     ),
     (
         "Repoint s1",
@@ -219,7 +326,10 @@ const FAIL_OVER: &[Detour] = &[
             Sees("doesn't lead to s2 yet"),
         ],
     ),
-    ("Bring p back", &[Shell("p", "pg_ctl start"), Sees("There are two primaries now"), Retry]),
+    (
+        "Bring p back",
+        &[Shell("p", "pg_ctl start"), Sees("There are two primaries now"), Retry],
+    ),
 ];
 
 const SUBSCRIBE: &[Detour] = &[
@@ -269,13 +379,23 @@ const DROPPED_TABLE: &[Detour] = &[
             Sees("r has no recovery target yet"),
             Shell("r", "pg_ctl start"),
             Sees("r has replayed the DROP"),
-            Shell("r", "pg_ctl stop; echo 'recovery_target_tim = 1' >> $PGDATA/postgresql.auto.conf; pg_ctl start"),
+            Shell(
+                "r",
+                "pg_ctl stop; echo 'recovery_target_tim = 1' >> $PGDATA/postgresql.auto.conf; pg_ctl start",
+            ),
             Sees("the log of r says: configuration file"),
             Sees("empty $PGDATA and copy again"),
             Shell("r", "rm -r $PGDATA"),
         ],
     ),
-    ("Copy the old orders", &[Shell("p", "pg_ctl stop"), Sees("p is down, and the shop with it"), Retry]),
+    (
+        "Copy the old orders",
+        &[
+            Shell("p", "pg_ctl stop"),
+            Sees("p is down, and the shop with it"),
+            Retry,
+        ],
+    ),
 ];
 
 macro_rules! lessons {
@@ -345,9 +465,20 @@ lessons! {
 fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
     for (name, _) in replab::scenario::SHIPPED {
         let is_core = replab::scenario::course::BUILT_IN.lesson_of(name).unwrap().is_core;
-        let is_shell_exercise = replab::scenario::load(name).unwrap().script.steps.iter().any(|step| step.shell_only);
-        let detours = PLAYED.iter().filter(|(number, _)| name.starts_with(number)).flat_map(|(_, detours)| *detours);
-        let named = detours.flat_map(|(_, acts)| *acts).filter(|act| matches!(act, Sees(_) | TypesOutside(_))).count();
+        let is_shell_exercise = replab::scenario::load(name)
+            .unwrap()
+            .script
+            .steps
+            .iter()
+            .any(|step| step.shell_only);
+        let detours = PLAYED
+            .iter()
+            .filter(|(number, _)| name.starts_with(number))
+            .flat_map(|(_, detours)| *detours);
+        let named = detours
+            .flat_map(|(_, acts)| *acts)
+            .filter(|act| matches!(act, Sees(_) | TypesOutside(_)))
+            .count();
         assert!(named >= 3 || !(is_core || is_shell_exercise), "{name} has {named}");
     }
 }

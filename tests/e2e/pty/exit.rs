@@ -14,7 +14,9 @@ fn report(env: &TestEnv) -> serde_json::Value {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn lab_is_evaluated_for_its_report_on_exit() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let file = env.path().join("report.json").display().to_string();
     for signal in [None, Some((Signal::TERM, 143))] {
         let mut terminal = Terminal::start(&env, &["up", "--report", &file], SMALL);
@@ -29,8 +31,14 @@ fn lab_is_evaluated_for_its_report_on_exit() {
         }
         let report = report(&env);
         let nodes = report["nodes"].as_array().unwrap();
-        let whole = nodes.iter().filter(|n| n["missing"] == 0 && n["present"].as_u64() > Some(5)).count();
-        assert!(report["verdict"] == "sound" && report["read_at_ms"].is_u64() && whole == 3, "{report:#}");
+        let whole = nodes
+            .iter()
+            .filter(|n| n["missing"] == 0 && n["present"].as_u64() > Some(5))
+            .count();
+        assert!(
+            report["verdict"] == "sound" && report["read_at_ms"].is_u64() && whole == 3,
+            "{report:#}"
+        );
     }
     let words = ["up", "--set", "no_such_setting=1", "--report", &file];
     let mut terminal = Terminal::start(&env, &words, SMALL);
@@ -73,7 +81,9 @@ fn check_every_exit(backend: Backend, both: bool) {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn closing_the_window_while_typing_does_not_hang() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     for _ in 0..10 {
         let mut terminal = sandbox(&env, SMALL);
         end(&env, &mut terminal, ExitMethod::WindowAndKeys);
@@ -98,7 +108,9 @@ fn every_exit_cleans_up_in_docker() {
 }
 
 fn check_panic(backend: Backend) {
-    let Some(env) = TestEnv::with_panics(backend) else { return };
+    let Some(env) = TestEnv::with_panics(backend) else {
+        return;
+    };
     // A backtrace would push the message off the screen.
     let variables = [("REPLAB_PANIC_AT", "key"), ("RUST_BACKTRACE", "0")];
     let mut terminal = Terminal::start_in(&env, &variables, &["up", "--standbys", "1"], SMALL);
@@ -106,7 +118,11 @@ fn check_panic(backend: Backend) {
     let labs = env.labs_of(terminal.pid());
     terminal.keys("?");
     assert_eq!(terminal.exit_after_panic(), 101, "{}", terminal.text());
-    assert!(terminal.text().contains("injected at key") && labs.len() == 1, "{}", terminal.text());
+    assert!(
+        terminal.text().contains("injected at key") && labs.len() == 1,
+        "{}",
+        terminal.text()
+    );
     terminal.assert_restored();
     env.assert_gone(&labs);
 }

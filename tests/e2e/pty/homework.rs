@@ -12,20 +12,40 @@ use rustix::process::Signal;
 /// Runs a teacher's command, and returns what it prints.
 fn teacher(env: &TestEnv, args: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-    let output = command.envs(env.env()).args(args.split(' ')).current_dir(env.path()).output().unwrap();
+    let output = command
+        .envs(env.env())
+        .args(args.split(' '))
+        .current_dir(env.path())
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{args}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 fn start(env: &TestEnv, lesson: &str, name: &str) -> Terminal {
-    let (lesson, out) = (env.path().join(lesson), env.path().join("in").join(format!("{name}.replab")));
-    Terminal::start(env, &["play", lesson.to_str().unwrap(), "--hand-in", out.to_str().unwrap(), "--name", name], SMALL)
+    let (lesson, out) = (
+        env.path().join(lesson),
+        env.path().join("in").join(format!("{name}.replab")),
+    );
+    Terminal::start(
+        env,
+        &[
+            "play",
+            lesson.to_str().unwrap(),
+            "--hand-in",
+            out.to_str().unwrap(),
+            "--name",
+            name,
+        ],
+        SMALL,
+    )
 }
 
 /// From the first text to the answer of the question.
 fn answer(terminal: &mut Terminal, key: &str) {
-    terminal
-        .until("the first text", |s| (s.contains("We will name s1") && s.contains("Space  continues")).then_some(()));
+    terminal.until("the first text", |s| {
+        (s.contains("We will name s1") && s.contains("Space  continues")).then_some(())
+    });
     terminal.keys(" ");
     terminal.until_text("1 to 3");
     terminal.keys(key);
@@ -50,7 +70,9 @@ fn finish(env: &TestEnv, mut terminal: Terminal, closing_line: &str) {
         let before = terminal.until("a text", |s| s.contains("Space  continues").then(|| s.to_owned()));
         let page = |s: &str| number_after(s, "─ text");
         terminal.keys(" ");
-        terminal.until("the next text", |s| (s.contains("Finished:") || page(s) > page(&before)).then_some(()));
+        terminal.until("the next text", |s| {
+            (s.contains("Finished:") || page(s) > page(&before)).then_some(())
+        });
     }
     terminal.until_text(&format!("✔ Finished: {closing_line}"));
     leave(env, &mut terminal);
@@ -60,7 +82,9 @@ fn finish(env: &TestEnv, mut terminal: Terminal, closing_line: &str) {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn five_hand_ins_from_a_new_lesson_to_the_table() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     teacher(&env, "new hw.toml");
     teacher(&env, "student-copy hw.toml copy.toml");
     let copy = fs::read_to_string(env.path().join("copy.toml")).unwrap();
@@ -88,7 +112,11 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
     answer(&mut cleo, "2");
     open_task(&mut cleo, 2);
     cleo.keys("H");
-    finish(&env, cleo, "0 of 1 tasks solved by you, 2 hints, 1 of 1 questions right");
+    finish(
+        &env,
+        cleo,
+        "0 of 1 tasks solved by you, 2 hints, 1 of 1 questions right",
+    );
 
     let mut dan = start(&env, "copy.toml", "Dan");
     answer(&mut dan, "1");
@@ -107,7 +135,10 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
 
     let table = teacher(&env, "grade in --lesson hw.toml --report grades.json");
     let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/homework.md")).unwrap();
-    assert!(manual.contains(&format!("```text\n{table}```")), "docs/homework.md has another table than\n{table}");
+    assert!(
+        manual.contains(&format!("```text\n{table}```")),
+        "docs/homework.md has another table than\n{table}"
+    );
     let grades: serde_json::Value = serde_json::from_slice(&fs::read(env.path().join("grades.json")).unwrap()).unwrap();
     let learner = |student: usize| &grades["students"][student]["hand_ins"][0]["learner"];
     assert_eq!(learner(0)["commands"][0]["command"], "start s1");
@@ -119,10 +150,16 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     teacher(&env, "new hw.toml");
     fs::create_dir(env.path().join("in")).unwrap();
-    let ends = [ExitMethod::CtrlC, ExitMethod::Signal(Signal::TERM, 143), ExitMethod::Window];
+    let ends = [
+        ExitMethod::CtrlC,
+        ExitMethod::Signal(Signal::TERM, 143),
+        ExitMethod::Window,
+    ];
     for (number, method) in ends.into_iter().enumerate() {
         let mut terminal = start(&env, "hw.toml", &format!("S{number}"));
         answer(&mut terminal, "2");
@@ -132,10 +169,20 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
     assert_eq!(again.exit(), 2);
     again.until_text("exists");
     let table = teacher(&env, "grade in --lesson hw.toml");
-    assert!(table.matches("1/2 (not finished)").count() == 3 && table.contains(" 0 flagged"), "{table}");
+    assert!(
+        table.matches("1/2 (not finished)").count() == 3 && table.contains(" 0 flagged"),
+        "{table}"
+    );
 
     let (lesson, out) = (env.path().join("hw.toml"), env.path().join("none.replab"));
-    let args = ["play", lesson.to_str().unwrap(), "--hand-in", out.to_str().unwrap(), "--name", "A"];
+    let args = [
+        "play",
+        lesson.to_str().unwrap(),
+        "--hand-in",
+        out.to_str().unwrap(),
+        "--name",
+        "A",
+    ];
     let mut failed = Terminal::start_anywhere(
         &env,
         &[],
@@ -149,12 +196,18 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn a_student_gives_up_and_hands_in_no_home_directory() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     teacher(&env, "new hw.toml");
     teacher(&env, "student-copy hw.toml copy.toml --hints 0");
     let [home, lesson, out] = ["", "copy.toml", "fay.replab"].map(|name| env.path().join(name).display().to_string());
-    let mut fay =
-        Terminal::start_in(&env, &[("HOME", &home)], &["play", &lesson, "--hand-in", &out, "--name", "Fay"], SMALL);
+    let mut fay = Terminal::start_in(
+        &env,
+        &[("HOME", &home)],
+        &["play", &lesson, "--hand-in", &out, "--name", "Fay"],
+        SMALL,
+    );
     answer(&mut fay, "2");
     fay.keys(" ");
     fay.until_text("H: give up");
@@ -173,7 +226,10 @@ fn a_student_gives_up_and_hands_in_no_home_directory() {
     assert_eq!(fay.exit(), 1, "a goal was not reached");
 
     let table = teacher(&env, "grade fay.replab --lesson hw.toml");
-    assert!(table.contains("1/2 (1 task given up)") && table.contains(" 0 flagged"), "{table}");
+    assert!(
+        table.contains("1/2 (1 task given up)") && table.contains(" 0 flagged"),
+        "{table}"
+    );
     let text = std::io::read_to_string(flate2::read::MultiGzDecoder::new(fs::File::open(&out).unwrap())).unwrap();
     assert!(text.contains("~/copy.toml") && text.contains("~/state/") && !text.contains(home.trim_end_matches('/')));
 }

@@ -11,7 +11,9 @@ use rustix::process::Signal;
 /// The state of a process by Linux' letter: `T` when it is stopped.
 fn state_of(pid: u32) -> char {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next()).unwrap_or('?')
+    stat.rsplit_once(") ")
+        .and_then(|(_, rest)| rest.chars().next())
+        .unwrap_or('?')
 }
 
 #[track_caller]
@@ -28,7 +30,9 @@ pub fn until_state(pid: u32, wanted: impl Fn(char) -> bool) {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn suspend_and_resume() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let settings = ["--set", "wal_sender_timeout=2s", "--set", "wal_receiver_timeout=2s"];
     let mut terminal = Terminal::start_as_job(&env, &[&["up"][..], &settings[..]].concat(), LARGE);
     terminal.until_text("● live");
@@ -43,22 +47,37 @@ fn suspend_and_resume() {
         }
         until_state(terminal.pid(), |state| state == 'T');
         if how != "STOP" {
-            terminal.until_text(&format!("replab is stopped: resume it with `fg` or `kill -CONT {}`", terminal.pid()));
+            terminal.until_text(&format!(
+                "replab is stopped: resume it with `fg` or `kill -CONT {}`",
+                terminal.pid()
+            ));
             terminal.assert_restored();
         }
         std::thread::sleep(Duration::from_secs(seconds));
         terminal.resume();
         until_state(terminal.pid(), |state| state != 'T');
         terminal.until_raw_mode();
-        let gaps = |s: &str| s.split("replab was stalled").skip(1).filter_map(|s| number_after(s, " for")).max();
-        terminal.until(&format!("a gap of {seconds} s"), |s| (gaps(s)? >= seconds).then_some(()));
+        let gaps = |s: &str| {
+            s.split("replab was stalled")
+                .skip(1)
+                .filter_map(|s| number_after(s, " for"))
+                .max()
+        };
+        terminal.until(&format!("a gap of {seconds} s"), |s| {
+            (gaps(s)? >= seconds).then_some(())
+        });
         terminal.until("acknowledged writes", {
             let before = terminal.until("the count", acked);
             move |s| (acked(s)? > before + 10).then_some(())
         });
         let text = terminal.text();
-        let blamed =
-            ["is taken for dead", "has not answered", "not connected", "does not answer", "Replication from s"];
+        let blamed = [
+            "is taken for dead",
+            "has not answered",
+            "not connected",
+            "does not answer",
+            "Replication from s",
+        ];
         assert!(!blamed.iter().any(|word| text.contains(word)), "{how}: {text}");
     }
     leave(&env, &mut terminal);
@@ -67,7 +86,9 @@ fn suspend_and_resume() {
 /// The start screen stops and continues, too.
 #[test]
 fn start_screen_suspends_and_resumes() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start_as_job(&env, &[], SMALL);
     terminal.until_text("Sandbox");
     terminal.keys("\x1a");
@@ -85,7 +106,9 @@ fn start_screen_suspends_and_resumes() {
 /// As in `xterm -e replab`: no shell started it, and nothing could resume it.
 #[test]
 fn suspend_is_ignored_without_job_control() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start(&env, &[], SMALL);
     terminal.until_text("Sandbox");
     terminal.keys("\x1a");

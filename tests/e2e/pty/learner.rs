@@ -52,7 +52,11 @@ fn turn_on(screen: &str) -> Option<String> {
     let lines = lesson_lines(screen);
     let instruction = &lines[lines.iter().position(|line| line.contains("Your turn"))?..];
     let commands = shown_commands(screen);
-    Some(if commands.is_empty() { instruction.concat() } else { format!("{commands:?}") })
+    Some(if commands.is_empty() {
+        instruction.concat()
+    } else {
+        format!("{commands:?}")
+    })
 }
 
 impl Learner {
@@ -80,8 +84,9 @@ impl Learner {
                 return self.wait_for_prompt(node);
             }
             self.terminal.keys(NEXT_SHELL);
-            current =
-                self.terminal.until("the next shell", |screen| focused_shell(screen).filter(|next| *next != current));
+            current = self.terminal.until("the next shell", |screen| {
+                focused_shell(screen).filter(|next| *next != current)
+            });
         }
         panic!("F2 doesn't lead to {node}:\n{}", self.terminal.text());
     }
@@ -96,19 +101,30 @@ impl Learner {
 
     fn wait_for_prompt(&self, node: &str) {
         let prompt = format!("{node}$");
-        let has_prompt =
-            |screen: &str| Some(screen.split_once("▸Shell on")?.1.lines().any(|line| line.trim_end() == prompt));
-        self.terminal.until("a prompt", |screen| has_prompt(screen)?.then_some(()));
+        let has_prompt = |screen: &str| {
+            Some(
+                screen
+                    .split_once("▸Shell on")?
+                    .1
+                    .lines()
+                    .any(|line| line.trim_end() == prompt),
+            )
+        };
+        self.terminal
+            .until("a prompt", |screen| has_prompt(screen)?.then_some(()));
     }
 
     /// Returns whether the command has succeeded, or has made the lesson move on.
     fn run(&mut self, command: &str) -> bool {
         self.commands_typed += 1;
         let mark = format!("status{}=", self.commands_typed);
-        self.terminal.keys(&format!("{}; echo {mark}$?\r", command.replace('\n', "\r")));
+        self.terminal
+            .keys(&format!("{}; echo {mark}$?\r", command.replace('\n', "\r")));
         self.terminal.until(command, |screen| {
-            let status =
-                screen.rsplit_once(&mark).and_then(|(_, rest)| rest.chars().next()).filter(char::is_ascii_digit);
+            let status = screen
+                .rsplit_once(&mark)
+                .and_then(|(_, rest)| rest.chars().next())
+                .filter(char::is_ascii_digit);
             let has_moved_on = text_number(screen).is_some_and(|number| number > self.text);
             status.map(|status| status == '0').or(has_moved_on.then_some(true))
         })
@@ -133,7 +149,9 @@ impl Learner {
         self.open_shell();
         self.type_shown_commands(|shown| {
             shown.len() == lines.len()
-                && shown.last().is_some_and(|(_, command)| command.replace("\\\n", "") == last.script)
+                && shown
+                    .last()
+                    .is_some_and(|(_, command)| command.replace("\\\n", "") == last.script)
         });
     }
 
@@ -148,7 +166,9 @@ impl Learner {
         });
         if needs_space {
             self.continue_after_reading();
-            self.terminal.until("the next text", |screen| (text_number(screen) == Some(self.text)).then_some(()));
+            self.terminal.until("the next text", |screen| {
+                (text_number(screen) == Some(self.text)).then_some(())
+            });
         }
     }
 
@@ -156,7 +176,13 @@ impl Learner {
     fn continue_after_reading(&mut self) {
         self.terminal.until("Space continues", |screen| {
             let is_in_shell = screen.contains("F12 leaves");
-            screen.contains(if is_in_shell { "Space continues" } else { "Space  continues" }).then_some(())
+            screen
+                .contains(if is_in_shell {
+                    "Space continues"
+                } else {
+                    "Space  continues"
+                })
+                .then_some(())
         });
         self.terminal.keys(" ");
     }
@@ -193,7 +219,9 @@ impl Learner {
 
     /// By hand if the screen shows how; otherwise the lab does it.
     fn take_turn(&mut self, first_command: &str) {
-        self.terminal.until("the next turn", |screen| turn_on(screen).filter(|turn| *turn != self.last_turn));
+        self.terminal.until("the next turn", |screen| {
+            turn_on(screen).filter(|turn| *turn != self.last_turn)
+        });
         self.take_detours(first_command);
 
         let screen = self.terminal.text();
@@ -244,7 +272,9 @@ impl Learner {
                 self.terminal.type_word(command);
                 // A busy machine reads several keys at once, as if they were pasted.
                 let notices = ["You are typing outside the shell", "pasted text does nothing here"];
-                self.terminal.until("a notice", |screen| notices.iter().find(|notice| screen.contains(**notice)));
+                self.terminal.until("a notice", |screen| {
+                    notices.iter().find(|notice| screen.contains(**notice))
+                });
                 self.terminal.keys("\x1b");
                 self.terminal.until_no("Enter or Esc closes");
             }
@@ -253,7 +283,11 @@ impl Learner {
                 self.terminal.command(command);
             }
             Act::Sees(words) => self.terminal.until(words, |screen| {
-                let flat = screen.replace(['│', '┃'], " ").split_whitespace().collect::<Vec<_>>().join(" ");
+                let flat = screen
+                    .replace(['│', '┃'], " ")
+                    .split_whitespace()
+                    .collect::<Vec<_>>()
+                    .join(" ");
                 flat.contains(words).then_some(())
             }),
             Act::Retry => {
@@ -282,13 +316,22 @@ pub fn play(backend: Backend, lesson: &str, detours: &[Detour]) {
     let edition = scenario.by_version.range(..=major).next_back();
     let steps = &edition.map_or(&scenario.script, |(_, script)| script).steps;
 
-    let mut learner =
-        Learner { terminal, detours: detours.to_vec(), commands_typed: 0, text: 0, last_turn: String::new() };
+    let mut learner = Learner {
+        terminal,
+        detours: detours.to_vec(),
+        commands_typed: 0,
+        text: 0,
+        last_turn: String::new(),
+    };
     for (at, step) in steps.iter().enumerate() {
         learner.do_step(step, steps.get(at + 1));
     }
     learner.terminal.until_text("✔ Finished");
-    assert!(learner.commands_typed > 0 && learner.detours.is_empty(), "left: {:?}", learner.detours);
+    assert!(
+        learner.commands_typed > 0 && learner.detours.is_empty(),
+        "left: {:?}",
+        learner.detours
+    );
     learner.leave_shell();
     leave(&env, &mut learner.terminal);
 }

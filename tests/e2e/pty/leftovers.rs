@@ -34,7 +34,9 @@ fn cleaned_from_the_menu(env: &TestEnv) -> String {
 fn until_copied_to_s3(env: &TestEnv, terminal: &Terminal, lab: &str) {
     let spins = |before: &str| before.ends_with(|c: char| ('\u{2800}'..='\u{28ff}').contains(&c));
     let says = |s: &str, word: &str| s.match_indices(word).any(|(at, _)| spins(&s[..at]));
-    terminal.until("a base backup", |s| (says(s, " pg_base") || says(s, " starting")).then_some(()));
+    terminal.until("a base backup", |s| {
+        (says(s, " pg_base") || says(s, " starting")).then_some(())
+    });
     let end = Instant::now() + DEADLINE;
     let is_of_s3 = |one: &String| one.ends_with("/s3/data") || one.contains("-s3\"");
     while !env.leftovers(lab).iter().any(is_of_s3) {
@@ -46,13 +48,21 @@ fn until_copied_to_s3(env: &TestEnv, terminal: &Terminal, lab: &str) {
 fn killed_and_cleaned(backend: Backend) {
     let Some(env) = TestEnv::on(backend) else { return };
     let mut running = BackgroundLab::start(&env, &["--standbys", "1"]);
-    for (words, moment, size) in
-        [(&["up", "--standbys", "8"][..], "bring-up", SMALL), (&["up"], "● live", SMALL), (&["up"], "add s3", LARGE)]
-    {
+    for (words, moment, size) in [
+        (&["up", "--standbys", "8"][..], "bring-up", SMALL),
+        (&["up"], "● live", SMALL),
+        (&["up"], "add s3", LARGE),
+    ] {
         let mut terminal = Terminal::start(&env, words, size);
         let pid = terminal.pid();
         // The lab's first resource is still being created when the screen announces it.
-        let reached = |s: &str| if moment == "bring-up" { is_starting(s) } else { s.contains("● live") };
+        let reached = |s: &str| {
+            if moment == "bring-up" {
+                is_starting(s)
+            } else {
+                s.contains("● live")
+            }
+        };
         terminal.until(moment, |s| (reached(s) && !env.labs_of(pid).is_empty()).then_some(()));
         let labs = env.labs_of(pid);
         assert_eq!(labs.len(), 1, "{moment}: {labs:?}");
@@ -69,13 +79,20 @@ fn killed_and_cleaned(backend: Backend) {
             leave(&env, &mut next);
         }
         let decoy = env.decoy(labs.first().unwrap());
-        let printed = if moment == "● live" { cleaned_from_the_menu(&env) } else { cleaned(&env) };
+        let printed = if moment == "● live" {
+            cleaned_from_the_menu(&env)
+        } else {
+            cleaned(&env)
+        };
         assert!(printed.to_lowercase().contains("removed"), "{printed}");
         assert!(decoy.exists(), "an unrelated resource was removed: {printed}");
         decoy.remove();
         env.assert_gone(&labs);
     }
-    assert!(running.is_running() && env.leftovers(&running.lab).len() > 2, "clean damaged the running lab");
+    assert!(
+        running.is_running() && env.leftovers(&running.lab).len() > 2,
+        "clean damaged the running lab"
+    );
     assert_eq!(running.terminate(Signal::TERM), Some(143));
     env.assert_gone(&[running.lab.clone()].into());
 }

@@ -17,12 +17,16 @@ enum Stop {
 
 /// Whether a question is asked: "1 to 3 answers". A server's answer stands in the journal.
 fn asks(screen: &str) -> bool {
-    screen.lines().any(|line| line.contains(" 1 to ") && line.contains(" answers"))
+    screen
+        .lines()
+        .any(|line| line.contains(" 1 to ") && line.contains(" answers"))
 }
 
 fn stop(screen: &str) -> Option<Stop> {
     let summary = flatten(screen);
-    let asked = summary.split_once("Your turn ").and_then(|(_, text)| text.split_once(". Space: the lab does it"));
+    let asked = summary
+        .split_once("Your turn ")
+        .and_then(|(_, text)| text.split_once(". Space: the lab does it"));
     match asked {
         Some((how, _)) => Some(Stop::YourTurn(how.to_owned())),
         None if screen.contains("✔ Finished:") => Some(Stop::Over),
@@ -43,7 +47,11 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     };
     let marks = |s: &str| marked(s, &['▸', '╔', '┏']);
     // A frame arrives in parts. Once the wanted node is selected, the instruction is about to change too.
-    let is_selected = |s: &str| marked(s, &['▸', '┏']).iter().any(|name| how.starts_with(&format!("select {name} ")));
+    let is_selected = |s: &str| {
+        marked(s, &['▸', '┏'])
+            .iter()
+            .any(|name| how.starts_with(&format!("select {name} ")))
+    };
     let key = how.split_once("press ").and_then(|(_, rest)| rest.chars().next());
     let typed = how.split_once("type :").map(|(_, command)| command);
     let before = (stop(&terminal.text()), marks(&terminal.text()));
@@ -70,7 +78,9 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     });
     if confirms {
         terminal.keys("y");
-        terminal.until("the action to start", |s| (stop(s) != before.0 && !s.contains("y  yes, do it")).then_some(()));
+        terminal.until("the action to start", |s| {
+            (stop(s) != before.0 && !s.contains("y  yes, do it")).then_some(())
+        });
     }
 }
 
@@ -79,8 +89,9 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
 fn play(terminal: &mut Terminal, actions: bool) {
     let position = |s: &str| (number_after(s, "─ text"), number_after(s, "▼"), stop(s));
     loop {
-        let (text, more, what) = terminal
-            .until("the next stop", |s| Some(position(s)).filter(|(text, _, what)| text.is_some() && what.is_some()));
+        let (text, more, what) = terminal.until("the next stop", |s| {
+            Some(position(s)).filter(|(text, _, what)| text.is_some() && what.is_some())
+        });
         match what.clone() {
             None | Some(Stop::Over) => return,
             Some(Stop::Asks) => terminal.keys(if terminal.text().contains("1 to 2") { "2" } else { "3" }),
@@ -115,24 +126,43 @@ fn check_lesson(backend: Backend, size: (u16, u16), lesson: &str, actions: bool)
 
 /// The words of a screen without its frames, in a row.
 fn flatten(screen: &str) -> String {
-    let bare: String = screen.chars().map(|c| if "│║┃╭╮╰╯═─•".contains(c) { ' ' } else { c }).collect();
+    let bare: String = screen
+        .chars()
+        .map(|c| {
+            if "│║┃╭╮╰╯═─•".contains(c) {
+                ' '
+            } else {
+                c
+            }
+        })
+        .collect();
     bare.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// The paragraphs of a text as they are read, without the marks of markdown.
 fn paragraphs(text: &str) -> Vec<String> {
-    let bare: String =
-        text.replace("<https", "https").replace("html>", "html").chars().filter(|c| !"*`#".contains(*c)).collect();
+    let bare: String = text
+        .replace("<https", "https")
+        .replace("html>", "html")
+        .chars()
+        .filter(|c| !"*`#".contains(*c))
+        .collect();
     let each = bare.replace("\n- ", "\n\n");
-    let each =
-        each.split("\n\n").map(|part| part.trim_start_matches("- ").split_whitespace().collect::<Vec<_>>().join(" "));
+    let each = each.split("\n\n").map(|part| {
+        part.trim_start_matches("- ")
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    });
     each.filter(|part| !part.is_empty()).collect()
 }
 
 /// On a terminal of the usual size every choice and every text is there to be read whole, and what it points at is framed.
 #[test]
 fn lesson_text_is_fully_visible_at_80x24() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let script = replab::scenario::load("08").unwrap().script;
     let mut terminal = Terminal::start(&env, &["play", "08"], (80, 24));
     for step in script.steps.iter().filter(|step| step.is_text()) {
@@ -209,7 +239,9 @@ say = "Hello two"
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn question_step_back_and_chapter_jump() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("quiz.toml");
     std::fs::write(&file, QUIZ).unwrap();
@@ -279,9 +311,13 @@ fn question_step_back_and_chapter_jump() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn the_last_hint_of_the_released_file_44_works_without_consent() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
-    let file =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/c484044b/44-the-disk-fills-while-nothing-writes.toml");
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/released/c484044b/44-the-disk-fills-while-nothing-writes.toml"
+    );
     let mut terminal = Terminal::start(&env, &["play", file], SMALL);
     terminal.until_text("H: a hint");
     terminal.command("sql p SELECT pg_drop_replication_slot('reports')");

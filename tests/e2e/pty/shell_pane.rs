@@ -28,7 +28,9 @@ fn size_in_pane(terminal: &mut Terminal, mark: &str) -> (u16, u16) {
 
 #[test]
 fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = sandbox(&env, SMALL);
     let labs = env.labs_of(terminal.pid());
     enter(&mut terminal, "p");
@@ -37,8 +39,14 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     terminal.until_text("standby:false");
     let picture = |screen: &str| screen.lines().skip(3).take(8).collect::<String>();
     let before = picture(&terminal.text());
-    assert!(before.contains("Cluster") && before.contains("s2"), "{}", terminal.text());
-    terminal.until("the picture to move", |screen| (picture(screen) != before).then_some(()));
+    assert!(
+        before.contains("Cluster") && before.contains("s2"),
+        "{}",
+        terminal.text()
+    );
+    terminal.until("the picture to move", |screen| {
+        (picture(screen) != before).then_some(())
+    });
 
     // The lab's keys, and Ctrl-C, go to the program.
     terminal.keys("echo reads$((1+1)); cat -v\r");
@@ -76,7 +84,9 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     terminal.until_text("Esc hides");
     terminal.keys("\x1b");
     terminal.until_no("Shell on");
-    terminal.until("writes, and no fault", |screen| acked(screen).filter(|_| screen.contains("no faults")));
+    terminal.until("writes, and no fault", |screen| {
+        acked(screen).filter(|_| screen.contains("no faults"))
+    });
     leave(&env, &mut terminal);
     env.assert_gone(&labs);
 }
@@ -84,11 +94,15 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn editor_works_in_the_pane() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = sandbox(&env, SMALL);
     enter(&mut terminal, "p");
     terminal.keys("printf 'first\\nsecond\\n' > $PGDATA/note; clear; vi $PGDATA/note\r");
-    terminal.until("the file", |screen| screen.split_once("\nsecond")?.1.contains("\n~").then_some(()));
+    terminal.until("the file", |screen| {
+        screen.split_once("\nsecond")?.1.contains("\n~").then_some(())
+    });
     for keys in ["\x1b[B", "A", " line", "\x1b", ":wq\r"] {
         terminal.keys(keys);
     }
@@ -101,7 +115,9 @@ fn editor_works_in_the_pane() {
 
 #[test]
 fn viewers_and_recordings_never_get_the_pane() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let file = env.path().join("lab.replab").display().to_string();
     let mut terminal = Terminal::start(&env, &["up", "--share", "127.0.0.1:0", "--record", &file], SMALL);
     let shared = Shared::on(&mut terminal);
@@ -117,14 +133,19 @@ fn viewers_and_recordings_never_get_the_pane() {
     terminal.keys("t");
     terminal.until_text("◀ the past");
     terminal.keys("\x1b[F");
-    terminal.until("a past without the pane", |s| (s.contains("Cluster") && !s.contains("PRIVATE")).then_some(()));
+    terminal.until("a past without the pane", |s| {
+        (s.contains("Cluster") && !s.contains("PRIVATE")).then_some(())
+    });
     terminal.keys("$");
     terminal.until_text("this is the past");
     terminal.keys("t");
     terminal.until_text("PRIVATE-42");
     leave(&env, &mut terminal);
 
-    let recorded = format!("{:?}", replab::recording::messages(&std::fs::read(&file).unwrap()).collect::<Vec<_>>());
+    let recorded = format!(
+        "{:?}",
+        replab::recording::messages(&std::fs::read(&file).unwrap()).collect::<Vec<_>>()
+    );
     assert!(recorded.contains("Freeze") && !recorded.contains("PRIVATE"));
     let mut replay = Terminal::start_anywhere(&env, &[], &["replay", &file], SMALL);
     replay.until_text("Cluster");
@@ -134,7 +155,9 @@ fn viewers_and_recordings_never_get_the_pane() {
 
 #[test]
 fn read_only_refuses_the_pane() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "0", "--read-only"], SMALL);
     terminal.until_text("● live");
     terminal.keys("$");
@@ -144,11 +167,15 @@ fn read_only_refuses_the_pane() {
 
 #[test]
 fn pane_says_why_the_shell_did_not_start() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "0"], SMALL);
     terminal.until_text("● live");
-    let sockets =
-        std::process::Command::new("find").arg(env.path()).args(["-type", "s", "-name", "*.sock", "-delete"]).status();
+    let sockets = std::process::Command::new("find")
+        .arg(env.path())
+        .args(["-type", "s", "-name", "*.sock", "-delete"])
+        .status();
     assert!(sockets.unwrap().success());
     terminal.keys("$");
     terminal.until_text("no lab of yours is running");
@@ -157,8 +184,15 @@ fn pane_says_why_the_shell_did_not_start() {
 
 #[test]
 fn panic_of_the_emulator_ends_only_the_shell() {
-    let Some(env) = TestEnv::with_panics(Backend::Process) else { return };
-    let mut terminal = Terminal::start_in(&env, &[("REPLAB_PANIC_AT", "emulator")], &["up", "--standbys", "0"], SMALL);
+    let Some(env) = TestEnv::with_panics(Backend::Process) else {
+        return;
+    };
+    let mut terminal = Terminal::start_in(
+        &env,
+        &[("REPLAB_PANIC_AT", "emulator")],
+        &["up", "--standbys", "0"],
+        SMALL,
+    );
     terminal.until_text("● live");
     terminal.keys("$");
     terminal.until_text("the terminal emulator failed");
@@ -170,7 +204,9 @@ fn panic_of_the_emulator_ends_only_the_shell() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn pager_says_how_to_quit_and_leaves_its_text() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let has_less = std::process::Command::new("less").arg("--version").output().is_ok();
     if !crate::support::skip::require(has_less, "less is not installed") {
         return;

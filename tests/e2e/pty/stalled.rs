@@ -16,7 +16,9 @@ fn run_do(env: &TestEnv, words: &str) -> String {
     let mut program = env.replab(&["--quiet", "do", words]);
     let (text, answer) = mpsc::channel();
     std::thread::spawn(move || text.send(program.output().unwrap()));
-    let output = answer.recv_timeout(DEADLINE).unwrap_or_else(|_| panic!("no answer to {words}"));
+    let output = answer
+        .recv_timeout(DEADLINE)
+        .unwrap_or_else(|_| panic!("no answer to {words}"));
     assert!(output.status.success(), "{words}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
@@ -36,7 +38,9 @@ fn fail_over_unread(env: &TestEnv, terminal: &Terminal) {
 
 #[test]
 fn lab_continues_while_screen_is_blocked() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "1"], LARGE);
     terminal.until_text("● live");
     fail_over_unread(&env, &terminal);
@@ -52,13 +56,18 @@ fn lab_continues_while_screen_is_blocked() {
 
 #[test]
 fn lab_continues_while_line_output_is_blocked() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "1", "--headless"], LARGE);
     terminal.until_text("2 nodes are up");
     fail_over_unread(&env, &terminal);
     terminal.until_text("s1 is the primary");
     let text = terminal.text();
-    assert!(text.contains("kill p") && !text.contains("replab was stalled"), "{text}");
+    assert!(
+        text.contains("kill p") && !text.contains("replab was stalled"),
+        "{text}"
+    );
     terminal.stop_reading();
     terminal.signal(Signal::TERM);
     assert_eq!(terminal.exit(), 143);
@@ -67,7 +76,9 @@ fn lab_continues_while_line_output_is_blocked() {
 /// Shell output after a suspend isn't mixed with the rest of a frame.
 #[test]
 fn blocked_screen_can_be_suspended() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut terminal = Terminal::start_as_job(&env, &["up"], SMALL);
     terminal.until_text("● live");
     terminal.stop_reading();

@@ -16,8 +16,21 @@ const WRITER: &str = r#"n=0; while n=$((n + 1)); do psql -Xqc "INSERT INTO shop.
 
 fn exam(env: &TestEnv, options: &str, argv: &[&str]) -> Command {
     fs::write(env.path().join("dump.sql"), DUMP).unwrap();
-    let mut command = env.replab(&["exam", "--schema", "dump.sql", "--warm-up", "1s", "--report", "exam.json"]);
-    command.args(options.split_whitespace()).arg("--").args(argv).current_dir(env.path()).stdin(Stdio::null());
+    let mut command = env.replab(&[
+        "exam",
+        "--schema",
+        "dump.sql",
+        "--warm-up",
+        "1s",
+        "--report",
+        "exam.json",
+    ]);
+    command
+        .args(options.split_whitespace())
+        .arg("--")
+        .args(argv)
+        .current_dir(env.path())
+        .stdin(Stdio::null());
     command
 }
 
@@ -27,7 +40,9 @@ fn report(env: &TestEnv) -> ExamReport {
 
 #[test]
 fn program_gets_the_dump_and_its_settings_and_its_whole_output_is_kept() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     // Go's lib/pq requires TLS unless PGSSLMODE says otherwise.
     let script = r#"PGSSLMODE=${PGSSLMODE:-require} psql -XAtq -c 'ALTER TABLE shop.orders ADD price int' \
             -c "SELECT count(*), nextval('shop.orders_id_seq'), current_setting('work_mem') FROM shop.orders"
@@ -36,17 +51,26 @@ fn program_gets_the_dump_and_its_settings_and_its_whole_output_is_kept() {
     let (code, _, err) = output(command.env("PGSSLMODE", "disable").env("PGOPTIONS", "-c work_mem=77MB"));
     let file = report(&env).output.expect(&err);
     let saved = fs::read_to_string(&file).unwrap();
-    assert!(saved.starts_with("2|1|77MB\nError: nobody caught this\n") && saved.ends_with(" 1000\n"), "{saved}");
+    assert!(
+        saved.starts_with("2|1|77MB\nError: nobody caught this\n") && saved.ends_with(" 1000\n"),
+        "{saved}"
+    );
     assert!(code == 2 && err.contains(&file), "{err}");
 }
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn program_on_a_dump_passes_and_a_broken_schema_stops_the_exam() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut command = exam(&env, "--only restart", &["sh", "-c", WRITER]);
     let (code, out, err) = output(&mut command);
-    assert_eq!((code, report(&env).trials[0].grade.word()), (0, "passed"), "{out}\n{err}");
+    assert_eq!(
+        (code, report(&env).trials[0].grade.word()),
+        (0, "passed"),
+        "{out}\n{err}"
+    );
     fs::write(env.path().join("dump.sql"), "\nSELEC;").unwrap();
     assert_eq!(output(&mut command).0, 2);
     assert!(report(&env).error.unwrap().starts_with("dump.sql:2: ERROR"));
@@ -55,12 +79,18 @@ fn program_on_a_dump_passes_and_a_broken_schema_stops_the_exam() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn several_primaries_replicate_the_tables_of_a_dump() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else {
+        return;
+    };
     let script = r#"psql -Xq "postgresql://$REPLAB_NODE_A" -c 'INSERT INTO shop.orders VALUES (1)'
         until psql -XAt "postgresql://$REPLAB_NODE_B" -c 'SELECT count(*) FROM shop.orders' | grep -x 3; do sleep 0.1; done"#;
     let mut command = exam(&env, "--masters 2 --only restart", &["sh", "-c", script]);
     let (_, out, err) = output(&mut command);
-    assert_eq!(fs::read_to_string(report(&env).output.expect(&err)).unwrap(), "3\n", "{out}\n{err}");
+    assert_eq!(
+        fs::read_to_string(report(&env).output.expect(&err)).unwrap(),
+        "3\n",
+        "{out}\n{err}"
+    );
     fs::write(env.path().join("dump.sql"), "CREATE TABLE keyless (a int);").unwrap();
     assert_eq!(output(&mut command).0, 2);
     assert!(report(&env).error.unwrap().contains("keyless needs a primary key"));
@@ -69,8 +99,14 @@ fn several_primaries_replicate_the_tables_of_a_dump() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn advice_names_the_pooler_and_following_it_passes() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
-    let unpacked = Command::new(format!("{CLIENTS}/unpack.sh")).arg(env.path()).arg("pgbouncer").status().unwrap();
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let unpacked = Command::new(format!("{CLIENTS}/unpack.sh"))
+        .arg(env.path())
+        .arg("pgbouncer")
+        .status()
+        .unwrap();
     if !require(unpacked.success(), "needs apt-get, for PgBouncer") {
         return;
     }
@@ -81,6 +117,12 @@ fn advice_names_the_pooler_and_following_it_passes() {
         (code, report(&env).trials.remove(0).advice)
     };
     let (code, advice) = behind_pooler("server_login_retry=1");
-    assert!(code == 1 && advice.contains("PgBouncer") && advice.contains("server_lifetime"), "{advice}");
-    assert_eq!(behind_pooler("server_login_retry=1 server_lifetime=2"), (0, String::new()));
+    assert!(
+        code == 1 && advice.contains("PgBouncer") && advice.contains("server_lifetime"),
+        "{advice}"
+    );
+    assert_eq!(
+        behind_pooler("server_login_retry=1 server_lifetime=2"),
+        (0, String::new())
+    );
 }

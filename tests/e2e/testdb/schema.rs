@@ -48,17 +48,34 @@ fn assert_loads(env: &TestEnv, file: &str) {
 #[track_caller]
 fn assert_refused(env: &TestEnv, file: &str, message: &str) {
     let (code, out, err) = output(&mut testdb(env, &format!("--schema {file}"), "echo started"));
-    assert!(code == 2 && out.is_empty() && err.contains(message), "{file}: {code} {out}\n{err}");
+    assert!(
+        code == 2 && out.is_empty() && err.contains(message),
+        "{file}: {code} {out}\n{err}"
+    );
     assert!(env.lab_dirs_are_empty());
 }
 
 #[test]
 fn dump_saved_by_powershell_is_loaded_and_errors_have_file_and_line() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
-    write(&env, "db/dump.sql", utf16(&format!("\u{feff}{}", DUMP.replace('\n', "\r\n")), u16::to_le_bytes));
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    write(
+        &env,
+        "db/dump.sql",
+        utf16(&format!("\u{feff}{}", DUMP.replace('\n', "\r\n")), u16::to_le_bytes),
+    );
     assert_loads(&env, "db/dump.sql");
-    write(&env, "db/all.sql", "-- Everything\n\\ir dump.sql\n\nCREATE TABLE shop.t (a integr);\n");
-    assert_refused(&env, "db/all.sql", "db/all.sql:4: ERROR:  type \"integr\" does not exist");
+    write(
+        &env,
+        "db/all.sql",
+        "-- Everything\n\\ir dump.sql\n\nCREATE TABLE shop.t (a integr);\n",
+    );
+    assert_refused(
+        &env,
+        "db/all.sql",
+        "db/all.sql:4: ERROR:  type \"integr\" does not exist",
+    );
 }
 
 #[test]
@@ -92,22 +109,35 @@ fn unreadable_file_is_refused_before_a_server_starts() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn every_encoding_and_dump_format_gives_the_same_database() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     gzip.write_all(DUMP.as_bytes()).unwrap();
-    let latin1 = format!("SET client_encoding = 'LATIN1';\n{DUMP}").chars().map(|c| c as u8).collect();
-    let rows =
-        format!("CREATE TABLE big (a text);\nCOPY big FROM stdin;\n{}\\.\n", "0123456789 0123456789\n".repeat(400_000));
+    let latin1 = format!("SET client_encoding = 'LATIN1';\n{DUMP}")
+        .chars()
+        .map(|c| c as u8)
+        .collect();
+    let rows = format!(
+        "CREATE TABLE big (a text);\nCOPY big FROM stdin;\n{}\\.\n",
+        "0123456789 0123456789\n".repeat(400_000)
+    );
     write(&env, "parts/dump.sql", DUMP);
     write(&env, "parts/last.sql", "CREATE TABLE t () -- no semicolon");
     for (file, bytes) in [
-        ("bom.sql", format!("\u{feff}{}", DUMP.replace('\n', "\r\n")).into_bytes()),
+        (
+            "bom.sql",
+            format!("\u{feff}{}", DUMP.replace('\n', "\r\n")).into_bytes(),
+        ),
         ("big-endian.sql", utf16(&format!("\u{feff}{DUMP}"), u16::to_be_bytes)),
         ("no-bom.sql", utf16(DUMP, u16::to_le_bytes)),
         ("latin1.sql", latin1),
         ("dump.sql.gz", gzip.finish().unwrap()),
         ("large.sql", format!("{rows}{DUMP}").into_bytes()),
-        ("parts/all.sql", b"\\i parts/last.sql\nCREATE INDEX CONCURRENTLY ON t ((1));\n\\x\n\\ir dump.sql".into()),
+        (
+            "parts/all.sql",
+            b"\\i parts/last.sql\nCREATE INDEX CONCURRENTLY ON t ((1));\n\\x\n\\ir dump.sql".into(),
+        ),
     ] {
         write(&env, file, bytes);
         assert_loads(&env, file);
@@ -119,7 +149,15 @@ fn every_encoding_and_dump_format_gives_the_same_database() {
     }
     write(&env, "cut", &fs::read(env.path().join("custom")).unwrap()[..300]);
     assert_refused(&env, "cut", "cut: pg_restore: error");
-    assert_eq!(output(&mut testdb(&env, "--schema large.sql", "pg_dump -Fc -f custom && pg_dump -Ft -f tar")).0, 0);
+    assert_eq!(
+        output(&mut testdb(
+            &env,
+            "--schema large.sql",
+            "pg_dump -Fc -f custom && pg_dump -Ft -f tar"
+        ))
+        .0,
+        0
+    );
     for file in ["custom", "tar"] {
         let whole = fs::read(env.path().join(file)).unwrap();
         write(&env, "half", &whole[..whole.len() / 2]);
@@ -132,16 +170,30 @@ fn every_encoding_and_dump_format_gives_the_same_database() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn file_that_would_leave_the_database_incomplete_is_refused() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     write(&env, "inner.sql", "SELECT 1;\n\nSELECT 1/0;\n");
     write(&env, "unfinished.sql", "SELECT 1;\nSELECT 1/0");
     for (sql, message) in [
         ("\n\\i inner.sql", "inner.sql:3: ERROR:  division by zero"),
-        ("\n\n\n\\i unfinished.sql\nSELECT 1;", "unfinished.sql:2: ERROR:  division by zero"),
+        (
+            "\n\n\n\\i unfinished.sql\nSELECT 1;",
+            "unfinished.sql:2: ERROR:  division by zero",
+        ),
         ("BEGIN; CREATE TABLE t ();", "it ends inside a transaction"),
-        ("CREATE DATABASE shop;\n\\connect shop\nCREATE TABLE t ();", "it connects to another database"),
-        ("CREATE TABLE t (a int);\n\\copy t FROM 'rows.csv'", "Use COPY ... FROM stdin"),
-        ("CREATE TABLE t (a int);\nCOPY t FROM stdin;\n1\nx\n\\.", "COPY t, line 2, column a"),
+        (
+            "CREATE DATABASE shop;\n\\connect shop\nCREATE TABLE t ();",
+            "it connects to another database",
+        ),
+        (
+            "CREATE TABLE t (a int);\n\\copy t FROM 'rows.csv'",
+            "Use COPY ... FROM stdin",
+        ),
+        (
+            "CREATE TABLE t (a int);\nCOPY t FROM stdin;\n1\nx\n\\.",
+            "COPY t, line 2, column a",
+        ),
     ] {
         write(&env, "schema.sql", sql);
         assert_refused(&env, "schema.sql", message);
@@ -151,7 +203,9 @@ fn file_that_would_leave_the_database_incomplete_is_refused() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn schema_is_loaded_in_docker_without_a_local_psql() {
-    let Some(env) = TestEnv::on(Backend::Docker(18)).filter(|_| may_mount()) else { return };
+    let Some(env) = TestEnv::on(Backend::Docker(18)).filter(|_| may_mount()) else {
+        return;
+    };
     write(&env, "dump.sql", DUMP);
     let query = "SELECT count(*), upper(max(item)), 'a' < 'B' FROM shop.orders";
     let script = format!("! psql --version && replab shell s1 -- psql -XAt -d test -c \"{query}\"");
@@ -159,7 +213,10 @@ fn schema_is_loaded_in_docker_without_a_local_psql() {
     let hide =
         r#"for dir in /usr/lib/postgresql /var/tmp; do [ ! -d $dir ] || mount -t tmpfs none $dir; done; exec "$@""#;
     let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", hide, "sh"]).arg(inner.get_program()).args(inner.get_args());
+    command
+        .args(["--mount", "sh", "-c", hide, "sh"])
+        .arg(inner.get_program())
+        .args(inner.get_args());
     let (code, out, err) = output(command.envs(env.env()).current_dir(env.path()));
     assert_eq!((code, out.as_str()), (0, "2|KÄSE|t"), "{err}");
 }
@@ -168,9 +225,12 @@ fn schema_is_loaded_in_docker_without_a_local_psql() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn large_dump_is_streamed() {
-    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
     let mut file = fs::File::create(env.path().join("large.sql")).unwrap();
-    file.write_all(b"CREATE TABLE big (a text);\nCOPY big FROM stdin;\n").unwrap();
+    file.write_all(b"CREATE TABLE big (a text);\nCOPY big FROM stdin;\n")
+        .unwrap();
     let row = "x".repeat(100_000) + "\n";
     (0..4_000).for_each(|_| file.write_all(row.as_bytes()).unwrap());
     file.write_all(b"\\.\n").unwrap();
@@ -178,5 +238,8 @@ fn large_dump_is_streamed() {
     let script = r#"sql "$DATABASE_URL" -c "SELECT count(*) FROM big"; awk '/VmHWM/ { print $2 }' /proc/$PPID/status"#;
     let (code, out, err) = output(&mut testdb(&env, "--schema large.sql", script));
     let (rows, peak_kb) = out.split_once('\n').expect(&err);
-    assert!(code == 0 && rows == "4000" && peak_kb.parse::<u32>().unwrap() < 100_000, "{out}\n{err}");
+    assert!(
+        code == 0 && rows == "4000" && peak_kb.parse::<u32>().unwrap() < 100_000,
+        "{out}\n{err}"
+    );
 }

@@ -20,10 +20,16 @@ pub fn contents(lessons: &[Scenario]) -> String {
     for part in lessons.chunk_by(|a, b| position(a).part == position(b).part) {
         let _ = writeln!(text, "\n## {}\n\n| | | min |\n|---|---|---|", position(&part[0]).part);
         for lesson in part {
-            let Script { name, title, summary, .. } = &lesson.script;
+            let Script {
+                name, title, summary, ..
+            } = &lesson.script;
             let minutes = lesson.minutes.map_or(String::new(), |n| n.to_string());
             let mark = if position(lesson).is_core { "◆ " } else { "" };
-            let _ = writeln!(text, "| {} | {mark}[{title}]({name}.md): {summary} | {minutes} |", &name[..2]);
+            let _ = writeln!(
+                text,
+                "| {} | {mark}[{title}]({name}.md): {summary} | {minutes} |",
+                &name[..2]
+            );
         }
     }
     text
@@ -49,11 +55,21 @@ pub fn cheat_sheet(lessons: &[Scenario]) -> String {
             step.related_recipes.contains(&recipe.name)
                 || matches!(&step.kind, StepKind::Say(text) if text.ends_with(&markdown))
         };
-        let users = lessons.iter().map(|lesson| &lesson.script).filter(|script| script.steps.iter().any(shows));
-        let links: Vec<String> = users.map(|s| format!("[{}](course/{}.md)", &s.name[..2], s.name)).collect();
+        let users = lessons
+            .iter()
+            .map(|lesson| &lesson.script)
+            .filter(|script| script.steps.iter().any(shows));
+        let links: Vec<String> = users
+            .map(|s| format!("[{}](course/{}.md)", &s.name[..2], s.name))
+            .collect();
         assert!(!links.is_empty(), "no lesson leads to {}", recipe.name);
-        let _ =
-            writeln!(text, "\n## {}\n\n{markdown}\n\nRecipe `{}`, in {}.", recipe.title, recipe.name, links.join(", "));
+        let _ = writeln!(
+            text,
+            "\n## {}\n\n{markdown}\n\nRecipe `{}`, in {}.",
+            recipe.title,
+            recipe.name,
+            links.join(", ")
+        );
     }
     text
 }
@@ -88,9 +104,14 @@ pub fn page(lesson: &Scenario) -> String {
         text += &step_text(script, step);
     }
 
-    let related = script.steps.iter().flat_map(|step| &step.related_recipes).filter_map(|name| Recipe::shipped(name));
-    let links: Vec<String> =
-        related.map(|recipe| format!("[{}](../cheat-sheet.md#{})", recipe.title, anchor(&recipe.title))).collect();
+    let related = script
+        .steps
+        .iter()
+        .flat_map(|step| &step.related_recipes)
+        .filter_map(|name| Recipe::shipped(name));
+    let links: Vec<String> = related
+        .map(|recipe| format!("[{}](../cheat-sheet.md#{})", recipe.title, anchor(&recipe.title)))
+        .collect();
     if !links.is_empty() {
         let _ = writeln!(text, "\nSee also: {}.", links.join(", "));
     }
@@ -98,7 +119,12 @@ pub fn page(lesson: &Scenario) -> String {
 }
 
 fn step_text(script: &Script, step: &Step) -> String {
-    let codes = step.commands().iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", ");
+    let codes = step
+        .commands()
+        .iter()
+        .map(|c| format!("`{c}`"))
+        .collect::<Vec<_>>()
+        .join(", ");
     match &step.kind {
         StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => {
             format!("\n{}\n", demote_headings(text))
@@ -109,13 +135,27 @@ fn step_text(script: &Script, step: &Step) -> String {
         StepKind::Together(_) => format!("\n→ at once: {codes}\n"),
         StepKind::Sql(LessonQuery { sql, .. }) => format!("\n→ on {}:\n\n```sql\n{}\n```\n", sql.node, sql.text),
         StepKind::Ask(question) => {
-            format!("\n**Question.** {}\n\n{}", demote_headings(&question.text), numbered(&question.choices))
+            format!(
+                "\n**Question.** {}\n\n{}",
+                demote_headings(&question.text),
+                numbered(&question.choices)
+            )
         }
         StepKind::Reveal(of) => script.question_at_step(*of).map_or(String::new(), answered),
         StepKind::Goal { conditions, .. } => {
-            let goal = step.queries.iter().map(|q| format!("`{}` on {} gives `{}`", q.text, q.node, q.value));
-            let goal = goal.chain(conditions.iter().map(|c| format!("`{}`", c.text))).collect::<Vec<_>>().join(" and ");
-            let hints = if step.hints.is_empty() { String::new() } else { collapsed("Hints", &numbered(&step.hints)) };
+            let goal = step
+                .queries
+                .iter()
+                .map(|q| format!("`{}` on {} gives `{}`", q.text, q.node, q.value));
+            let goal = goal
+                .chain(conditions.iter().map(|c| format!("`{}`", c.text)))
+                .collect::<Vec<_>>()
+                .join(" and ");
+            let hints = if step.hints.is_empty() {
+                String::new()
+            } else {
+                collapsed("Hints", &numbered(&step.hints))
+            };
             format!("\nThe goal is reached when {goal}.\n{hints}")
         }
         StepKind::Wait { .. } | StepKind::Expect { .. } | StepKind::Pause(_) => String::new(),
@@ -127,7 +167,14 @@ fn numbered(items: &[String]) -> String {
 }
 
 fn answered(question: &QuizQuestion) -> String {
-    collapsed("Answer", &format!("**{}**\n\n{}\n", question.correct_choice(), demote_headings(&question.why)))
+    collapsed(
+        "Answer",
+        &format!(
+            "**{}**\n\n{}\n",
+            question.correct_choice(),
+            demote_headings(&question.why)
+        ),
+    )
 }
 
 fn collapsed(title: &str, text: &str) -> String {
@@ -136,6 +183,12 @@ fn collapsed(title: &str, text: &str) -> String {
 
 /// Moves headings two levels down, below those of the chapters.
 fn demote_headings(text: &str) -> String {
-    let line = |line: &str| if line.starts_with('#') { format!("##{line}") } else { line.to_owned() };
+    let line = |line: &str| {
+        if line.starts_with('#') {
+            format!("##{line}")
+        } else {
+            line.to_owned()
+        }
+    };
     text.lines().map(line).collect::<Vec<_>>().join("\n")
 }

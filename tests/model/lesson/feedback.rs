@@ -81,13 +81,28 @@ fn a_solution_takes_its_commands_from_a_hint() {
     assert_eq!(commands, ["shell p psql -c CHECKPOINT", "shell s1 pg_ctl stop"]);
 
     for missing in ["hint 0", "hint 1", "hint 3"] {
-        assert!(parse(&lesson(missing), Consent::Given).unwrap_err().to_string().contains("the task has no hint"));
+        assert!(
+            parse(&lesson(missing), Consent::Given)
+                .unwrap_err()
+                .to_string()
+                .contains("the task has no hint")
+        );
     }
-    assert!(scenario::parse("t", &lesson("hint 2")).unwrap_err().to_string().contains("--allow-shell"));
+    assert!(
+        scenario::parse("t", &lesson("hint 2"))
+            .unwrap_err()
+            .to_string()
+            .contains("--allow-shell")
+    );
 }
 
 #[test]
 fn feedback_that_runs_a_program_needs_consent() {
     let lesson = format!("title = 'T'\nsummary = 'S'\n{}", TASK.replace("sql = ", "shell = "));
-    assert!(scenario::parse("t", &lesson).unwrap_err().to_string().contains("--allow-shell"));
+    assert!(
+        scenario::parse("t", &lesson)
+            .unwrap_err()
+            .to_string()
+            .contains("--allow-shell")
+    );
 }

@@ -37,7 +37,10 @@ impl Lab {
     }
 
     fn query_text(&self) -> String {
-        self.script().current_goal_queries().map(|(query, reading)| query.describe(reading)).collect()
+        self.script()
+            .current_goal_queries()
+            .map(|(query, reading)| query.describe(reading))
+            .collect()
     }
 
     fn goal_text(&self) -> String {
@@ -49,7 +52,10 @@ impl Lab {
     }
 
     fn refuse_sql(&mut self) {
-        self.answer(SqlResult { error: Some(("23505".into(), "duplicate key".into())), ..SqlResult::default() });
+        self.answer(SqlResult {
+            error: Some(("23505".into(), "duplicate key".into())),
+            ..SqlResult::default()
+        });
     }
 }
 
@@ -62,7 +68,10 @@ fn goal_counts_only_the_answer_to_its_own_query() {
     lab.answer_query(Err("no such table"));
     assert_eq!(lab.query_text(), "grades: unknown (no such table); goal: 3");
     lab.answer_query(Ok("2"));
-    assert_eq!((lab.query_text().as_str(), lab.script().has_open_task()), ("grades: 2; goal: 3", true));
+    assert_eq!(
+        (lab.query_text().as_str(), lab.script().has_open_task()),
+        ("grades: 2; goal: 3", true)
+    );
     lab.answer_query(Ok("3"));
     assert!(lab.is_done());
 }
@@ -84,36 +93,68 @@ fn check_warns_about_goals_on_the_last_answer_and_validates_queries() {
             "title = \"T\"\nsummary = \"S\"\n[[step]]\ntask = \"T\"\ngoal = {goal}\n[[step]]\nsolution = 1\ndo = \"pause\""
         );
         let found = scenario::check("t", &text);
-        (found.has_errors(), found.shown.iter().map(|one| one.message.clone()).collect::<String>())
+        (
+            found.has_errors(),
+            found.shown.iter().map(|one| one.message.clone()).collect::<String>(),
+        )
     };
     for (goal, is_error, part) in [
         ("\"sql_value = 3\"", false, "give the goal its own"),
-        ("{ sql = \"SELECT 1\", on = \"s9\", value = 1 }", true, "there is no node s9"),
-        ("[\"waiting = 0\", { sql = \"SELECT 1\", on = \"p\" }]", true, "needs `value`"),
+        (
+            "{ sql = \"SELECT 1\", on = \"s9\", value = 1 }",
+            true,
+            "there is no node s9",
+        ),
+        (
+            "[\"waiting = 0\", { sql = \"SELECT 1\", on = \"p\" }]",
+            true,
+            "needs `value`",
+        ),
         ("[3]", true, "a condition in quotes, a query in braces"),
     ] {
         let (has_errors, text) = check(goal);
         assert!(has_errors == is_error && text.contains(part), "{goal}: {text}");
     }
-    assert_eq!(check("[\"waiting = 0\", { sql = \"SELECT 1\", on = \"p\", value = 1 }]"), (false, String::new()));
+    assert_eq!(
+        check("[\"waiting = 0\", { sql = \"SELECT 1\", on = \"p\", value = 1 }]"),
+        (false, String::new())
+    );
 }
 
 #[test]
 fn reading_from_before_a_promotion_loses_its_tick() {
-    let mut lab = Lab::live("[[step]]\ntask = \"T\"\ngoal = [\"lost = 0\", \"state(s1) = frozen\"]\n", true);
+    let mut lab = Lab::live(
+        "[[step]]\ntask = \"T\"\ngoal = [\"lost = 0\", \"state(s1) = frozen\"]\n",
+        true,
+    );
     let read = |lab: &mut Lab, lost| {
         let (at, primary) = (lab.model.shared.now, Some(name("p")));
-        lab.model.groups[0].verification =
-            Some(Verification { at, primary, lost, evaluated: true, ..Verification::default() });
+        lab.model.groups[0].verification = Some(Verification {
+            at,
+            primary,
+            lost,
+            evaluated: true,
+            ..Verification::default()
+        });
         lab.wait(1_000);
     };
     read(&mut lab, 0);
-    assert_eq!((lab.script().met[0], lab.goal_text().as_str()), (true, "acknowledged writes that are lost: 0"));
-    let promotion = Timeline { id: 2, at: lab.model.shared.now, ..lab.model.groups[0].timelines[0].clone() };
+    assert_eq!(
+        (lab.script().met[0], lab.goal_text().as_str()),
+        (true, "acknowledged writes that are lost: 0")
+    );
+    let promotion = Timeline {
+        id: 2,
+        at: lab.model.shared.now,
+        ..lab.model.groups[0].timelines[0].clone()
+    };
     lab.model.groups[0].timelines.push(promotion);
     lab.frozen("s1");
     assert!(lab.script().has_open_task() && !lab.script().met[0]);
-    assert_eq!(lab.goal_text(), "acknowledged writes that are lost: run verify; goal: 0");
+    assert_eq!(
+        lab.goal_text(),
+        "acknowledged writes that are lost: run verify; goal: 0"
+    );
     read(&mut lab, 80);
     assert_eq!(lab.goal_text(), "acknowledged writes that are lost: 80; goal: 0");
     assert!(lab.script().goal.dead_end.is_some());
@@ -121,7 +162,10 @@ fn reading_from_before_a_promotion_loses_its_tick() {
 
 #[test]
 fn task_fails_when_the_learner_does_what_it_forbids() {
-    let mut lab = Lab::live(&GRADES.replace("goal =", "forbid = \"state(s1) = frozen\"\ngoal ="), true);
+    let mut lab = Lab::live(
+        &GRADES.replace("goal =", "forbid = \"state(s1) = frozen\"\ngoal ="),
+        true,
+    );
     lab.frozen("s1");
     let failed = lab.script().fatal_step_index().expect("the task has failed");
     let text = lab.script().results[failed].describe(&lab.script().steps[failed]);
@@ -130,11 +174,17 @@ fn task_fails_when_the_learner_does_what_it_forbids() {
 
 #[test]
 fn shell_only_task_refuses_lab_commands_that_change_the_cluster() {
-    let text = GRADES.replace("goal =", "shell_only = true\ngoal =").replace("\"pause\"", "\"freeze s1\"");
+    let text = GRADES
+        .replace("goal =", "shell_only = true\ngoal =")
+        .replace("\"pause\"", "\"freeze s1\"");
     let mut lab = Lab::live(&text, true);
     for command in ["kill p", "sync first 1 (s1)", "commit off", "reset"] {
         lab.asked(command);
-        assert!(lab.actions.is_empty() && lab.last().contains("use the shell and SQL"), "{}", lab.last());
+        assert!(
+            lab.actions.is_empty() && lab.last().contains("use the shell and SQL"),
+            "{}",
+            lab.last()
+        );
     }
     lab.asked("verify");
     lab.asked("sql p SELECT 1");
@@ -177,7 +227,10 @@ fn turn_with_a_target_state_waits_for_it() {
     lab.answer_query(Ok("off"));
     lab.key(Playback::Next);
     lab.answer_query(Ok("off"));
-    assert!(!lab.is_done() && lab.model.first_group().writer.plan.clients == 3, "the lab checks its own effect");
+    assert!(
+        !lab.is_done() && lab.model.first_group().writer.plan.clients == 3,
+        "the lab checks its own effect"
+    );
     lab.answer_query(Ok("on"));
     assert!(lab.is_done());
 
@@ -194,9 +247,18 @@ fn sql_matches_in_any_case_outside_quotes() {
         let [a, b]: [Command; 2] = [a, b].map(|text| format!("sql p {text}").parse().unwrap());
         a.is_equivalent(&b, [].iter())
     };
-    assert!(same("INSERT INTO t (id, item) VALUES (1, 'Tea')", "insert into T(id,item)  values(1,'Tea') ;"));
+    assert!(same(
+        "INSERT INTO t (id, item) VALUES (1, 'Tea')",
+        "insert into T(id,item)  values(1,'Tea') ;"
+    ));
     assert!(same("SELECT 'it''s', $x$A$x$ FROM t", "select 'it''s',$x$A$x$ from T"));
-    for (a, b) in [("'tea'", "'Tea'"), ("'a b'", "'a  b'"), ("\"t\"", "\"T\""), ("$$a$$", "$$A$$"), ("a b", "ab")] {
+    for (a, b) in [
+        ("'tea'", "'Tea'"),
+        ("'a b'", "'a  b'"),
+        ("\"t\"", "\"T\""),
+        ("$$a$$", "$$A$$"),
+        ("a b", "ab"),
+    ] {
         assert!(!same(&format!("SELECT {a}"), &format!("SELECT {b}")), "{a} /= {b}");
     }
 }
@@ -219,7 +281,10 @@ fn lab_rebuilds_once_if_its_attempt_fails_after_the_learner_has_interfered() {
     let mut lab = interfered();
     lab.refuse_sql();
     lab.wait_ms(50);
-    assert!(lab.script().fatal_step_index() == Some(1) && lab.actions.is_empty(), "a second failure stands");
+    assert!(
+        lab.script().fatal_step_index() == Some(1) && lab.actions.is_empty(),
+        "a second failure stands"
+    );
 }
 
 #[test]
@@ -253,7 +318,9 @@ fn check_assumes_nothing_after_a_shell_step() {
     ] {
         let parse = |between: &str| {
             let text = format!("title = \"T\"\nsummary = \"S\"\n[[step]]\ndo = [{before}, {between}{after}]");
-            scenario::parse_with("t", &text, Edition::default(), Consent::Given).map(drop).map_err(|e| e.to_string())
+            scenario::parse_with("t", &text, Edition::default(), Consent::Given)
+                .map(drop)
+                .map_err(|e| e.to_string())
         };
         assert_eq!(parse("\"shell s1 true\", "), Ok(()), "{before}, {after}");
     }
@@ -269,7 +336,13 @@ fn learners_sql_has_no_more_rights_than_an_untrusted_lesson_with_sql() {
         let loaded = scenario::load_with(file.path().to_str().unwrap(), Edition::default(), consent).unwrap();
         lab.model.shared.script.as_mut().unwrap().limits_learner_sql = loaded.script.limits_learner_sql;
         lab.asked("sql p SELECT 1");
-        matches!(lab.answer(SqlResult::default()), Action::Sql { rights: SqlRights::Superuser, .. })
+        matches!(
+            lab.answer(SqlResult::default()),
+            Action::Sql {
+                rights: SqlRights::Superuser,
+                ..
+            }
+        )
     };
     let with_sql = turn("do = \"sql p SELECT 1\"");
     assert!(!is_superuser(&with_sql, Consent::Withheld));

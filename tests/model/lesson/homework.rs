@@ -89,23 +89,48 @@ fn first_answer_and_hints_survive_jumps_and_restarts() {
         lab.key(Playback::Next);
         let learner = lab.learner();
         let (question, task) = (&learner.questions[0], &learner.tasks[0]);
-        assert_eq!((question.first_answer.as_deref(), question.right), (Some("this"), false), "{back:?}");
+        assert_eq!(
+            (question.first_answer.as_deref(), question.right),
+            (Some("this"), false),
+            "{back:?}"
+        );
         assert_eq!((question.effort.attempts, question.effort.ms / 1_000), (2, 5));
-        assert_eq!((task.effort.attempts, task.effort.ms / 1_000, task.effort.hints), (2, 10, 1));
+        assert_eq!(
+            (task.effort.attempts, task.effort.ms / 1_000, task.effort.hints),
+            (2, 10, 1)
+        );
         assert_eq!((learner.points, learner.max_points, learner.finished), (3, 5, true));
-        assert_eq!(learner.summary_parts("you"), ["1 of 1 tasks solved by you", "2 hints", "0 of 1 questions right"]);
+        assert_eq!(
+            learner.summary_parts("you"),
+            ["1 of 1 tasks solved by you", "2 hints", "0 of 1 questions right"]
+        );
     }
 }
 
 #[test]
 fn a_shown_solution_makes_the_task_the_labs() {
-    assert_eq!(Lab::play_homework(LESSON, 1, 2).learner().tasks[0].solved_by, Some(Solver::Learner));
-    assert_eq!(Lab::play_homework(LESSON, 1, 3).learner().tasks[0].solved_by, Some(Solver::Lab));
+    assert_eq!(
+        Lab::play_homework(LESSON, 1, 2).learner().tasks[0].solved_by,
+        Some(Solver::Learner)
+    );
+    assert_eq!(
+        Lab::play_homework(LESSON, 1, 3).learner().tasks[0].solved_by,
+        Some(Solver::Lab)
+    );
     let mut repeated = Lab::of_file(LESSON, true);
-    repeated.keys(&[Playback::Answer(1), Playback::Next, Playback::Hint, Playback::Hint, Playback::Hint]);
+    repeated.keys(&[
+        Playback::Answer(1),
+        Playback::Next,
+        Playback::Hint,
+        Playback::Hint,
+        Playback::Hint,
+    ]);
     repeated.jump(Playback::Jump(1));
     repeated.frozen("s1");
-    assert_eq!((repeated.learner().tasks[0].solved_by, repeated.learner().points), (Some(Solver::Lab), 2));
+    assert_eq!(
+        (repeated.learner().tasks[0].solved_by, repeated.learner().points),
+        (Some(Solver::Lab), 2)
+    );
     // A jump to the goal itself runs the solution, too.
     let mut jumped = Lab::of_file(LESSON, true);
     jumped.jump(Playback::Step(4));
@@ -135,26 +160,47 @@ fn the_learners_commands_are_listed_and_a_headless_run_has_no_learner() {
         lab.msg(super::Msg::Command(text.parse().unwrap(), origin));
     }
     lab.jump(Playback::Restart);
-    let commands: Vec<_> = lab.learner().commands.into_iter().map(|one| (one.command, one.refused)).collect();
-    assert_eq!(commands, [("clients 2".to_owned(), false), ("kill nobody".to_owned(), true)]);
-    assert!(!Report::from_lab(&Lab::of_file(LESSON, false).model).json().contains("\"learner\""));
+    let commands: Vec<_> = lab
+        .learner()
+        .commands
+        .into_iter()
+        .map(|one| (one.command, one.refused))
+        .collect();
+    assert_eq!(
+        commands,
+        [("clients 2".to_owned(), false), ("kill nobody".to_owned(), true)]
+    );
+    assert!(
+        !Report::from_lab(&Lab::of_file(LESSON, false).model)
+            .json()
+            .contains("\"learner\"")
+    );
 }
 
 #[test]
 fn leaving_homework_does_not_lift_a_tasks_restriction() {
     let mut lab = Lab::of_file(&LESSON.replace("points = 3", "shell_only = true"), true);
-    let hand_in = HandIn { name: "A".into(), fingerprint: String::new() };
+    let hand_in = HandIn {
+        name: "A".into(),
+        fingerprint: String::new(),
+    };
     lab.model.shared.script.as_mut().unwrap().hand_in = Some(hand_in);
     lab.keys(&[Playback::Answer(1), Playback::Next, Playback::Leave]);
-    lab.msg(super::Msg::Command("freeze s1".parse().unwrap(), super::CommandOrigin::User));
+    lab.msg(super::Msg::Command(
+        "freeze s1".parse().unwrap(),
+        super::CommandOrigin::User,
+    ));
     assert!(lab.learner().commands[0].refused && lab.actions.is_empty());
 }
 
 #[test]
 fn reports_have_only_the_solutions_that_were_shown() {
     let unreached = Lab::of_file(LESSON, true);
-    let labs =
-        [(unreached, false), (Lab::play_homework(LESSON, 1, 2), false), (Lab::play_homework(LESSON, 1, 3), true)];
+    let labs = [
+        (unreached, false),
+        (Lab::play_homework(LESSON, 1, 2), false),
+        (Lab::play_homework(LESSON, 1, 3), true),
+    ];
     for (lab, is_shown) in labs {
         for (extension, format) in EXTENSIONS {
             let text = format.render(&Report::from_lab(&lab.model), &lab.model);
@@ -168,7 +214,13 @@ fn the_html_report_leads_with_the_learner() {
     let lab = Lab::play_homework(LESSON, 0, 1);
     let page = replab::report::ReportFormat::Html.render(&Report::from_lab(&lab.model), &lab.model);
     let page = page.split_once("<body>").unwrap().1;
-    let parts = ["1 of 1 tasks solved by the learner, 1 hint", "Unknown whether", "Tasks", "First answers", "The lab<"];
+    let parts = [
+        "1 of 1 tasks solved by the learner, 1 hint",
+        "Unknown whether",
+        "Tasks",
+        "First answers",
+        "The lab<",
+    ];
     let positions = parts.map(|part| page.find(part).unwrap_or_else(|| panic!("no {part}")));
     assert!(positions.is_sorted(), "{positions:?}");
 }
@@ -223,17 +275,42 @@ fn every_shipped_exercise_has_a_copy_with_the_same_steps() {
         let copy = scenario::parse(name, &copy_of(text).text).unwrap_or_else(|why| panic!("{why}"));
         let original = scenario::parse_with(name, text, Edition::default(), Consent::Given).unwrap();
         let shared = |steps: Vec<Step>| -> Vec<Step> {
-            let kept = steps.into_iter().filter(|step| !step.is_solution && step.revealed_question_index().is_none());
-            kept.map(|step| Step { note: None, hints: Vec::new(), ..step }).collect()
+            let kept = steps
+                .into_iter()
+                .filter(|step| !step.is_solution && step.revealed_question_index().is_none());
+            kept.map(|step| Step {
+                note: None,
+                hints: Vec::new(),
+                ..step
+            })
+            .collect()
         };
-        assert!(copy.script.steps.iter().all(|step| !step.is_solution && step.note.is_none()), "{name}");
-        assert!(!copy.script.limits_learner_sql && copy_of(text).solution_hints > 0, "{name}");
+        assert!(
+            copy.script
+                .steps
+                .iter()
+                .all(|step| !step.is_solution && step.note.is_none()),
+            "{name}"
+        );
+        assert!(
+            !copy.script.limits_learner_sql && copy_of(text).solution_hints > 0,
+            "{name}"
+        );
         assert_eq!(shared(copy.script.steps), shared(original.script.steps), "{name}");
-        assert_eq!((copy.topology, copy.writer), (original.topology, original.writer), "{name}");
+        assert_eq!(
+            (copy.topology, copy.writer),
+            (original.topology, original.writer),
+            "{name}"
+        );
     }
     let (_, with_shell) = SHIPPED.iter().find(|(name, _)| name.starts_with("58")).unwrap();
     let changed = format!("{}\n[[step]]\ndo = 'shell p id'\n", copy_of(with_shell).text);
-    assert!(scenario::parse("changed", &changed).unwrap_err().to_string().contains("--allow-shell"));
+    assert!(
+        scenario::parse("changed", &changed)
+            .unwrap_err()
+            .to_string()
+            .contains("--allow-shell")
+    );
 }
 
 #[test]
@@ -243,20 +320,32 @@ fn in_a_copy_hints_end_and_jumps_stop_at_open_work() {
     assert!(lab.script().is_awaiting_answer() && lab.actions.is_empty());
     lab.keys(&[Playback::Answer(1), Playback::Jump(2)]);
     lab.complete_reset();
-    assert!(lab.script().has_open_task() && lab.script().is_interactive(), "the jump ends at the task");
+    assert!(
+        lab.script().has_open_task() && lab.script().is_interactive(),
+        "the jump ends at the task"
+    );
     lab.keys(&[Playback::Hint; 5]);
     lab.keys(&[Playback::Jump(2), Playback::Step(99), Playback::Auto]);
     lab.wait(600_000);
-    assert!(lab.script().has_open_task() && lab.actions.is_empty(), "the cluster is left as it is");
+    assert!(
+        lab.script().has_open_task() && lab.actions.is_empty(),
+        "the cluster is left as it is"
+    );
     assert_eq!((lab.learner().hints, lab.learner().tasks[0].solved_by), (2, None));
     lab.frozen("s1");
     lab.jump(Playback::Jump(2));
-    assert!(lab.script().has_open_task(), "the rebuilt cluster needs the task's work again");
+    assert!(
+        lab.script().has_open_task(),
+        "the rebuilt cluster needs the task's work again"
+    );
     assert_eq!(lab.learner().points, 5);
 }
 
 fn hints_of_task(text: &str) -> Vec<String> {
-    let steps = scenario::parse_with("copy", text, Edition::default(), Consent::Given).unwrap().script.steps;
+    let steps = scenario::parse_with("copy", text, Edition::default(), Consent::Given)
+        .unwrap()
+        .script
+        .steps;
     steps.into_iter().find(|step| step.kind_name() == "goal").unwrap().hints
 }
 
@@ -269,7 +358,9 @@ fn a_copy_has_no_hint_that_is_the_solution_and_no_more_than_asked_for() {
         ("`sql p TABLE t`", true),
     ] {
         let alone = "[[step]]\nhint = 'first'\n[[step]]\nchapter = \"Task\"";
-        let lesson = LESSON.replace("strong", last_hint).replace("[[step]]\nchapter = \"Task\"", alone);
+        let lesson = LESSON
+            .replace("strong", last_hint)
+            .replace("[[step]]\nchapter = \"Task\"", alone);
         let copy = copy_of(&lesson);
         assert_eq!(
             (hints_of_task(&copy.text).len(), copy.solution_hints),
@@ -298,7 +389,12 @@ fn a_copy_does_not_show_its_answers() {
         assert!(!text.contains("answer is") && !text.contains("Because"), "{extension}");
     }
     let edited = copy.replace("encoded_answer = \"", "encoded_answer = \"!");
-    assert!(scenario::parse("copy", &edited).unwrap_err().to_string().contains("get the student's copy again"));
+    assert!(
+        scenario::parse("copy", &edited)
+            .unwrap_err()
+            .to_string()
+            .contains("get the student's copy again")
+    );
 }
 
 #[test]
@@ -306,8 +402,14 @@ fn the_teachers_run_gives_the_learner_the_rights_of_the_copy() {
     let goal_with_sql = "goal = { sql = 'SELECT 1', on = 'p', value = 1 }";
     for solution in ["clients ${secret}", "sql p SELECT 1", "shell s1 pg_ctl promote"] {
         for goal in ["goal = \"state(s1) = frozen\"", goal_with_sql] {
-            let lesson = LESSON.replace("clients ${secret}", solution).replace("goal = \"state(s1) = frozen\"", goal);
-            let consent = if solution.starts_with("shell") { Consent::Given } else { Consent::Withheld };
+            let lesson = LESSON
+                .replace("clients ${secret}", solution)
+                .replace("goal = \"state(s1) = frozen\"", goal);
+            let consent = if solution.starts_with("shell") {
+                Consent::Given
+            } else {
+                Consent::Withheld
+            };
             let teacher = scenario::parse_with("t", &lesson, Edition::default(), consent).unwrap();
             let student = scenario::parse("s", &copy_of(&lesson).text).unwrap();
             let has_sql = goal == goal_with_sql || solution.starts_with("sql");
@@ -329,14 +431,25 @@ fn a_task_can_be_given_up_for_the_questions_after_it() {
     assert!(lab.script().has_open_task(), "the hints come first");
     lab.keys(&[Playback::Hint, Playback::Hint, Playback::GiveUp, Playback::Next]);
     lab.wait(20_000);
-    assert!(lab.script().is_awaiting_answer(), "the step that needs the goal is passed over: {:?}", lab.details());
+    assert!(
+        lab.script().is_awaiting_answer(),
+        "the step that needs the goal is passed over: {:?}",
+        lab.details()
+    );
     lab.keys(&[Playback::Answer(0), Playback::Next]);
     let learner = lab.learner();
-    assert_eq!((learner.points, learner.finished, learner.tasks[0].given_up), (3, true, true));
+    assert_eq!(
+        (learner.points, learner.finished, learner.tasks[0].given_up),
+        (3, true, true)
+    );
 
     lab.jump(Playback::Jump(1));
     lab.frozen("s1");
-    assert_eq!((lab.learner().points, lab.learner().tasks[0].solved_by), (3, None), "the later texts explain the task");
+    assert_eq!(
+        (lab.learner().points, lab.learner().tasks[0].solved_by),
+        (3, None),
+        "the later texts explain the task"
+    );
 }
 
 #[test]

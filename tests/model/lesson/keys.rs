@@ -12,7 +12,11 @@ const ONLY_TYPED: [&str; 4] = ["file", "isolate", "raise", "restart"];
 fn verbs<'a>(steps: impl Iterator<Item = &'a Step>) -> BTreeSet<String> {
     let words = |step: &Step| match &step.kind {
         StepKind::Sql(_) => vec!["sql".to_owned()],
-        _ => step.commands().iter().filter_map(|c| c.to_string().split(' ').next().map(ToOwned::to_owned)).collect(),
+        _ => step
+            .commands()
+            .iter()
+            .filter_map(|c| c.to_string().split(' ').next().map(ToOwned::to_owned))
+            .collect(),
     };
     steps.flat_map(words).collect()
 }
@@ -22,8 +26,13 @@ fn exercises_need_only_what_learners_have_done() {
     let (mut done, mut missing) = (BTreeSet::new(), Vec::new());
     for (name, text) in SHIPPED {
         let script = scenario::parse(name, text).unwrap().script;
-        let own =
-            verbs(script.steps.iter().take_while(|step| step.kind_name() != "task").filter(|step| step.by_learner));
+        let own = verbs(
+            script
+                .steps
+                .iter()
+                .take_while(|step| step.kind_name() != "task")
+                .filter(|step| step.by_learner),
+        );
         done.extend(own.clone());
         let is_exercise = script.steps.iter().any(|step| matches!(step.kind, StepKind::Task(_)));
         if is_exercise {
@@ -38,5 +47,8 @@ fn exercises_need_only_what_learners_have_done() {
             assert!(!own.is_empty(), "{name} leaves no action to the learner");
         }
     }
-    assert!(missing.is_empty(), "no lesson before has these as the learner's own action: {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "no lesson before has these as the learner's own action: {missing:?}"
+    );
 }

@@ -16,12 +16,17 @@ fn sql_expected_to_be_rejected_fails_if_it_runs() {
     let mut lab = Lab::live(steps, false);
     lab.answer(rows(&["1"]));
     let result = &lab.script().results[0];
-    assert!(!result.ok && result.detail.contains("nothing was refused"), "{result:?}");
+    assert!(
+        !result.ok && result.detail.contains("nothing was refused"),
+        "{result:?}"
+    );
     assert!(lab.script().is_over());
     let steps = steps.replace("on = \"p\"", "on = \"p\"\nsession = \"a\"\nbackground = true");
     let lab = Lab::live(&steps, false);
     assert!(lab.script().is_over() && !lab.script().results[0].ok);
-    let steps = steps.replace("on = \"p\"", "on = \"s9\"").replace("read-only", "no node s9");
+    let steps = steps
+        .replace("on = \"p\"", "on = \"s9\"")
+        .replace("read-only", "no node s9");
     let lab = Lab::live(&steps, false);
     assert!(lab.script().results[0].ok, "{:?}", lab.script().results);
 }
@@ -29,18 +34,27 @@ fn sql_expected_to_be_rejected_fails_if_it_runs() {
 /// A command that PostgreSQL refuses has failed, unless a later step asks for its error.
 #[test]
 fn a_do_fails_with_its_sql() {
-    let bad = SqlResult { error: Some(("42P01".into(), "no such table".into())), ..SqlResult::default() };
+    let bad = SqlResult {
+        error: Some(("42P01".into(), "no such table".into())),
+        ..SqlResult::default()
+    };
     let action = "[[step]]\ndo = \"sql p INSERT INTO nothing VALUES (1)\"\n";
     for (then, ok) in [
         ("[[step]]\npause = \"1s\"\n", false),
         ("[[step]]\nexpect = \"sqlstate = 42P01\"\n", true),
-        ("[[step]]\ndo = \"sql p SELECT 1\"\n[[step]]\nexpect = \"sqlstate = ok\"\n", false),
+        (
+            "[[step]]\ndo = \"sql p SELECT 1\"\n[[step]]\nexpect = \"sqlstate = ok\"\n",
+            false,
+        ),
     ] {
         let mut lab = Lab::live(&format!("{action}{then}"), false);
         lab.answer(bad.clone());
         let result = &lab.script().results[0];
         assert_eq!(result.ok, ok, "{then}: {result:?}");
-        assert!(ok || (lab.script().is_over() && result.detail.contains("42P01")), "{then}: {result:?}");
+        assert!(
+            ok || (lab.script().is_over() && result.detail.contains("42P01")),
+            "{then}: {result:?}"
+        );
     }
     let mut lab = Lab::live(&action.replace("(1)\"", "(1)\"\nmay_fail = true"), false);
     lab.answer(bad);
@@ -49,20 +63,43 @@ fn a_do_fails_with_its_sql() {
 
 #[test]
 fn timeout_includes_the_node_log() {
-    let mut lab = Lab::live("[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"1s\"\n", false);
-    let line = replab::model::nodes::sample::LogLine { severity: "LOG".into(), text: "checkpoint starting".into() };
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(vec![line]))));
+    let mut lab = Lab::live(
+        "[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"1s\"\n",
+        false,
+    );
+    let line = replab::model::nodes::sample::LogLine {
+        severity: "LOG".into(),
+        text: "checkpoint starting".into(),
+    };
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::Log(vec![line]),
+    )));
     lab.wait_ms(1_100);
     lab.answer(rows(&["6"]));
-    assert!(lab.details()[0].contains("s1 logged last: LOG checkpoint starting"), "{:?}", lab.details());
+    assert!(
+        lab.details()[0].contains("s1 logged last: LOG checkpoint starting"),
+        "{:?}",
+        lab.details()
+    );
 }
 
 #[test]
 fn sql_is_polled_until_it_matches() {
-    let mut lab = Lab::live("[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"2s\"\n", false);
+    let mut lab = Lab::live(
+        "[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"2s\"\n",
+        false,
+    );
     let action = lab.answer(rows(&["6"]));
     assert!(
-        matches!(action, Action::Sql { rights: SqlRights::Lesson, sql: Sql { session: None, .. }, .. }),
+        matches!(
+            action,
+            Action::Sql {
+                rights: SqlRights::Lesson,
+                sql: Sql { session: None, .. },
+                ..
+            }
+        ),
         "with a lesson's rights: {action:?}"
     );
     lab.wait_ms(100);
@@ -70,45 +107,87 @@ fn sql_is_polled_until_it_matches() {
     lab.wait_ms(300);
     lab.answer(rows(&["7"]));
     assert!(lab.script().is_over());
-    assert_eq!((lab.details(), lab.script().passed_and_failed_counts()), (vec!["7"], (1, 0)));
+    assert_eq!(
+        (lab.details(), lab.script().passed_and_failed_counts()),
+        (vec!["7"], (1, 0))
+    );
 }
 
 /// The journal shows the statement and its final result, not each attempt.
 #[test]
 fn the_journal_has_the_last_answer_of_sql_that_is_repeated() {
-    let mut lab = Lab::live("[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"9s\"\n", false);
+    let mut lab = Lab::live(
+        "[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"9s\"\n",
+        false,
+    );
     let before = lab.model.shared.journal.total_entries_written();
     for value in ["4", "5", "6", "7"] {
         lab.answer(rows(&[value]));
         lab.wait_ms(1_000);
-        assert!(lab.model.shared.ops.values().all(|op| op.is_retry), "the top of the screen stays as it is");
+        assert!(
+            lab.model.shared.ops.values().all(|op| op.is_retry),
+            "the top of the screen stays as it is"
+        );
     }
-    let text: Vec<&str> = lab.model.shared.journal.entries_since(before - 1).map(|entry| entry.text.as_str()).collect();
+    let text: Vec<&str> = lab
+        .model
+        .shared
+        .journal
+        .entries_since(before - 1)
+        .map(|entry| entry.text.as_str())
+        .collect();
     assert_eq!(text, ["sql s1 SELECT 1", "s1 answers: 7"]);
 }
 
 #[test]
 fn sql_mismatch_fails_with_the_actual_result() {
-    let error = |state: &str| SqlResult { error: Some((state.into(), "no".into())), ..SqlResult::default() };
-    let warned =
-        SqlResult { tag: "INSERT 0 1".into(), notices: vec!["WARNING: canceling".into()], ..SqlResult::default() };
+    let error = |state: &str| SqlResult {
+        error: Some((state.into(), "no".into())),
+        ..SqlResult::default()
+    };
+    let warned = SqlResult {
+        tag: "INSERT 0 1".into(),
+        notices: vec!["WARNING: canceling".into()],
+        ..SqlResult::default()
+    };
     for (wish, got, ok, part) in [
         ("rows = [[1], [2]]", rows(&["1", "2"]), true, "1 2"),
-        ("rows = [[1], [2]]", rows(&["1"]), false, "rows 1, where 1 2 was expected"),
+        (
+            "rows = [[1], [2]]",
+            rows(&["1"]),
+            false,
+            "rows 1, where 1 2 was expected",
+        ),
         ("rows = []", rows(&[]), true, "none"),
         ("error = \"25006\"", error("25006"), true, "SQLSTATE 25006: no"),
         ("error = \"25006\"", error("42P01"), false, "where 25006 was expected"),
         ("error = \"25006\"", rows(&["1"]), false, "no error"),
-        ("notice = \"canceling\"", warned.clone(), true, "INSERT 0 1; WARNING: canceling"),
-        ("notice = \"promoted\"", warned.clone(), false, "no notice with \"promoted\""),
+        (
+            "notice = \"canceling\"",
+            warned.clone(),
+            true,
+            "INSERT 0 1; WARNING: canceling",
+        ),
+        (
+            "notice = \"promoted\"",
+            warned.clone(),
+            false,
+            "no notice with \"promoted\"",
+        ),
         ("", error("42P01"), false, "SQLSTATE 42P01: no"),
     ] {
-        let mut lab =
-            Lab::live(&format!("[[step]]\nsql = \"X\"\non = \"p\"\n{wish}\n[[step]]\npause = \"1s\"\n"), false);
+        let mut lab = Lab::live(
+            &format!("[[step]]\nsql = \"X\"\non = \"p\"\n{wish}\n[[step]]\npause = \"1s\"\n"),
+            false,
+        );
         lab.answer(got);
         let result = &lab.script().results[0];
         assert!(result.ok == ok && result.detail.contains(part), "{wish}: {result:?}");
-        assert_eq!(lab.script().is_over(), wish.is_empty(), "an unexpected error ends the lesson: {wish}");
+        assert_eq!(
+            lab.script().is_over(),
+            wish.is_empty(),
+            "an unexpected error ends the lesson: {wish}"
+        );
     }
 }
 
@@ -132,10 +211,17 @@ fn a_session_runs_in_the_background_and_is_kept() {
     assert_eq!(lab.script().at, 1, "the lesson continues while it runs");
     assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "running");
     lab.msg(Msg::Command("sql p:a SELECT 1".parse().unwrap(), CommandOrigin::User));
-    let refused =
-        lab.model.shared.journal.entries().any(|e| e.text.contains("session a still runs its last statement"));
+    let refused = lab
+        .model
+        .shared
+        .journal
+        .entries()
+        .any(|e| e.text.contains("session a still runs its last statement"));
     assert!(refused && lab.actions.len() == 1, "one statement at a time");
-    lab.answer(SqlResult { session_state: SessionState::InTransaction, ..SqlResult::default() });
+    lab.answer(SqlResult {
+        session_state: SessionState::InTransaction,
+        ..SqlResult::default()
+    });
     lab.wait_ms(2_100);
     let (id, action) = lab.actions.pop().expect("COMMIT");
     assert!(
@@ -143,8 +229,17 @@ fn a_session_runs_in_the_background_and_is_kept() {
         "{action:?}"
     );
     assert!(!lab.closed);
-    lab.done(id, Ok(OpOutput::Sql(SqlResult { tag: "COMMIT".into(), ..SqlResult::default() })));
-    assert!(lab.script().is_over() && lab.closed, "at the end the lesson's sessions are closed");
+    lab.done(
+        id,
+        Ok(OpOutput::Sql(SqlResult {
+            tag: "COMMIT".into(),
+            ..SqlResult::default()
+        })),
+    );
+    assert!(
+        lab.script().is_over() && lab.closed,
+        "at the end the lesson's sessions are closed"
+    );
     assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "closed");
 }
 
@@ -156,10 +251,17 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
     let ended = || Msg::SessionEnded(name("a"), "FATAL 25P03: terminating connection".to_owned());
     let ask = |lab: &mut Lab| {
         lab.msg(Msg::Command("sql s1:a BEGIN".parse().unwrap(), CommandOrigin::User));
-        let Some((id, Action::Sql { opens, .. })) = lab.actions.pop() else { panic!("{:?}", lab.actions) };
+        let Some((id, Action::Sql { opens, .. })) = lab.actions.pop() else {
+            panic!("{:?}", lab.actions)
+        };
         (id, opens)
     };
-    let open = || OpOutput::Sql(SqlResult { session_state: SessionState::InTransaction, ..SqlResult::default() });
+    let open = || {
+        OpOutput::Sql(SqlResult {
+            session_state: SessionState::InTransaction,
+            ..SqlResult::default()
+        })
+    };
     let (id, opens) = ask(&mut lab);
     assert!(opens);
     lab.done(id, Ok(open()));
@@ -167,7 +269,12 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
     lab.msg(ended());
     assert_eq!(word(&lab), "closed");
     let text = |lab: &Lab| {
-        lab.model.shared.journal.entries().filter(|e| e.text.contains("s1 has ended the session a: FATAL")).count()
+        lab.model
+            .shared
+            .journal
+            .entries()
+            .filter(|e| e.text.contains("s1 has ended the session a: FATAL"))
+            .count()
     };
     assert_eq!(text(&lab), 1);
     let (id, opens) = ask(&mut lab);
@@ -177,7 +284,13 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
     assert!(!opens);
     lab.msg(ended());
     assert_eq!(word(&lab), "running");
-    lab.done(id, Ok(OpOutput::Sql(SqlResult { session_state: SessionState::Closed, ..SqlResult::default() })));
+    lab.done(
+        id,
+        Ok(OpOutput::Sql(SqlResult {
+            session_state: SessionState::Closed,
+            ..SqlResult::default()
+        })),
+    );
     assert_eq!((word(&lab), text(&lab)), ("closed", 1));
 }
 
@@ -200,7 +313,10 @@ fn silent_disconnect_is_not_blamed_on_the_server() {
         assert_eq!(gone(command, ""), format!("{lost}. A killed server process sends none"));
     }
     let reported = "FATAL 57P01: terminating connection due to administrator command";
-    assert_eq!(gone(Some("stop s1"), reported), format!("s1 has ended the session a: {reported}"));
+    assert_eq!(
+        gone(Some("stop s1"), reported),
+        format!("s1 has ended the session a: {reported}")
+    );
 }
 
 /// Whether it may fail or be refused or not, a command that hangs ends the lesson, with its name.
@@ -217,10 +333,16 @@ fn a_command_that_hangs_ends_the_lesson() {
         assert!(!lab.script().is_over(), "{:?}", lab.details());
         lab.wait_ms(200);
         let text = format!("`stop s1` has not ended after {seconds} s");
-        assert_eq!((lab.details(), lab.script().fatal_step_index()), (vec![text.as_str()], Some(0)));
+        assert_eq!(
+            (lab.details(), lab.script().fatal_step_index()),
+            (vec![text.as_str()], Some(0))
+        );
     }
     // Each command has its own time.
-    let mut lab = Lab::live("[[step]]\ndo = [\"verify\", \"stop s1\"]\nmay_fail = true\nwithin = \"2m\"\n", false);
+    let mut lab = Lab::live(
+        "[[step]]\ndo = [\"verify\", \"stop s1\"]\nmay_fail = true\nwithin = \"2m\"\n",
+        false,
+    );
     lab.wait_ms(100_000);
     let (id, _) = lab.actions.pop().unwrap();
     lab.done(id, Err("nobody answers".into()));
@@ -237,7 +359,10 @@ fn a_session_ends_with_its_server() {
     let mut lab = Lab::live(SESSION, false);
     lab.answer(SqlResult::default());
     assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "idle");
-    lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::State(NodeState::Exited(Some(137))))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("p"),
+        NodeObservation::State(NodeState::Exited(Some(137))),
+    )));
     assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "closed");
 }
 
@@ -260,8 +385,18 @@ fn commands_can_start_together() {
 
 #[test]
 fn sql_that_may_fail_does_not_end_the_lesson() {
-    let mut lab = Lab::live("[[step]]\nsql = 'SELECT 1/0'\non = 'p'\nmay_fail = true\n[[step]]\nsay = 'Next'", false);
-    lab.answer(SqlResult { error: Some(("22012".to_owned(), "division by zero".to_owned())), ..SqlResult::default() });
-    assert!(lab.script().is_over() && lab.script().results.iter().all(|result| result.ok), "{:?}", lab.details());
+    let mut lab = Lab::live(
+        "[[step]]\nsql = 'SELECT 1/0'\non = 'p'\nmay_fail = true\n[[step]]\nsay = 'Next'",
+        false,
+    );
+    lab.answer(SqlResult {
+        error: Some(("22012".to_owned(), "division by zero".to_owned())),
+        ..SqlResult::default()
+    });
+    assert!(
+        lab.script().is_over() && lab.script().results.iter().all(|result| result.ok),
+        "{:?}",
+        lab.details()
+    );
     assert_eq!(lab.script().results.len(), 2);
 }

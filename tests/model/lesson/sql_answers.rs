@@ -27,7 +27,10 @@ fn asked(then: &str) -> Lab {
     lab.answer(rows(&["changed by b"]));
     lab.answer(rows(&["changed by a"]));
     let message = "cannot execute CREATE TABLE in a read-only transaction";
-    lab.answer(SqlResult { error: Some(("25006".into(), message.into())), ..SqlResult::default() });
+    lab.answer(SqlResult {
+        error: Some(("25006".into(), message.into())),
+        ..SqlResult::default()
+    });
     lab
 }
 
@@ -50,8 +53,17 @@ fn y_copies_the_statements() {
     let mut view = view();
     let copied = press(&mut view, &lab.model, Key::Char('y'));
     let wanted = "-- on p, s1\nSELECT value FROM items;\n-- on s1\nCREATE TABLE notes (text text);";
-    assert!(matches!(&copied[..], [Intent::Copy(text)] if text == wanted), "{copied:?}");
-    assert!(view.toast.as_ref().is_some_and(|toast| toast.text.ends_with("the lesson's SQL")), "{:?}", view.toast);
+    assert!(
+        matches!(&copied[..], [Intent::Copy(text)] if text == wanted),
+        "{copied:?}"
+    );
+    assert!(
+        view.toast
+            .as_ref()
+            .is_some_and(|toast| toast.text.ends_with("the lesson's SQL")),
+        "{:?}",
+        view.toast
+    );
 }
 
 /// Results from before a question may reveal its answer, so they appear with the answer.
@@ -78,7 +90,10 @@ fn the_learners_own_statement_is_shown_like_the_labs() {
 #[test]
 fn sql_window_keeps_the_users_result_while_the_lesson_polls() {
     let mut lab = Lab::live(&format!("[[step]]\nsay = \"Try it\"\n{ITEMS}"), true);
-    lab.msg(Msg::Command("sql p SELECT 'mine'".parse().unwrap(), CommandOrigin::User));
+    lab.msg(Msg::Command(
+        "sql p SELECT 'mine'".parse().unwrap(),
+        CommandOrigin::User,
+    ));
     lab.answer(rows(&["my own row"]));
     lab.key(Playback::Next);
     lab.answer(rows(&["the lesson's row"]));

@@ -27,7 +27,11 @@ fn until_step(lab: &mut Lab, step: usize) -> u64 {
     let begun = lab.at;
     while lab.script().at != step {
         lab.wait_ms(100);
-        assert!(lab.at - begun < 60_000_000, "the lesson stays at step {}", lab.script().at);
+        assert!(
+            lab.at - begun < 60_000_000,
+            "the lesson stays at step {}",
+            lab.script().at
+        );
     }
     (lab.at - begun) / 1_000
 }
@@ -42,11 +46,21 @@ fn autoplay_times_texts_by_length_and_waits_at_questions() {
     assert!(left == whole, "what was read before doesn't count: {left} of {whole}");
     let long = until_step(&mut lab, 1);
     let short = until_step(&mut lab, 2);
-    assert!(long.abs_diff(whole) < 300 && long > short + 3_000, "{long} ms, {short} ms");
+    assert!(
+        long.abs_diff(whole) < 300 && long > short + 3_000,
+        "{long} ms, {short} ms"
+    );
     lab.wait_ms(120_000);
-    assert!(matches!(lab.script().progress, StepProgress::Asking(_)), "a question waits");
+    assert!(
+        matches!(lab.script().progress, StepProgress::Asking(_)),
+        "a question waits"
+    );
     lab.key(Playback::Answer(1));
-    assert_eq!(until_step(&mut lab, 4).min(1), 1, "the answer is shown for its duration");
+    assert_eq!(
+        until_step(&mut lab, 4).min(1),
+        1,
+        "the answer is shown for its duration"
+    );
     lab.wait_ms(120_000);
     assert!(lab.script().is_over(), "the answer and the last text advance too");
     assert_eq!(lab.script().correct_and_total_answers(), (1, 1));
@@ -137,7 +151,10 @@ fn conditional_text_appears_when_true_and_stays_until_read() {
     lab.wait(60_000);
     assert!(reads(&lab) == Some(1) && !lab.script().is_text_stale(lab.model.shared.now));
     // The condition ends on its own: that is reported, and the text stays.
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Running))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::State(NodeState::Running),
+    )));
     lab.wait(5_000);
     assert!(reads(&lab) == Some(1) && lab.script().is_text_stale(lab.model.shared.now));
     lab.msg(Msg::Play(Playback::Next));
@@ -148,10 +165,18 @@ fn conditional_text_appears_when_true_and_stays_until_read() {
 #[test]
 fn conditional_text_fails_when_false() {
     let lab = conditional_lesson(false);
-    assert!(lab.script().is_over() && lab.script().passed_and_failed_counts() == (1, 0), "{:?}", lab.script().results);
+    assert!(
+        lab.script().is_over() && lab.script().passed_and_failed_counts() == (1, 0),
+        "{:?}",
+        lab.script().results
+    );
     let mut lab = Lab::live(&CONDITIONAL_TEXT.replace("= frozen", "= down"), false);
     let (id, _) = lab.actions.pop().unwrap();
     lab.done(id, Ok(OpOutput::Plain));
     lab.wait(15_000);
-    assert!(lab.script().is_over() && lab.script().passed_and_failed_counts() == (0, 1), "{:?}", lab.script().results);
+    assert!(
+        lab.script().is_over() && lab.script().passed_and_failed_counts() == (0, 1),
+        "{:?}",
+        lab.script().results
+    );
 }

@@ -33,7 +33,10 @@ impl Lab {
     }
 
     pub(super) fn set_state(&mut self, node: &str, state: NodeState) {
-        self.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::State(state))));
+        self.msg(Msg::Observed(Observation::Node(
+            name(node),
+            NodeObservation::State(state),
+        )));
     }
 
     /// The last action is done, and its effect was seen.
@@ -52,14 +55,21 @@ impl Lab {
 #[test]
 fn the_text_stays_until_the_learner_has_acted() {
     let mut lab = Lab::live(FREEZE, true);
-    assert_eq!((lab.is_yours(), lab.script().at, lab.script().displayed_text_index()), (true, 1, Some(0)));
+    assert_eq!(
+        (lab.is_yours(), lab.script().at, lab.script().displayed_text_index()),
+        (true, 1, Some(0))
+    );
     lab.wait(600_000);
     assert!(lab.is_yours() && lab.actions.is_empty(), "the learner has all the time");
     lab.asked("freeze s1");
     assert_eq!(lab.actions.len(), 1, "the lab doesn't do it once more");
     lab.complete_freeze();
     assert_eq!((lab.script().at, lab.script().results[1].ok), (2, true));
-    assert_eq!(lab.script().suspending_command(lab.model.shared.now), None, "this was the lesson's own action");
+    assert_eq!(
+        lab.script().suspending_command(lab.model.shared.now),
+        None,
+        "this was the lesson's own action"
+    );
 }
 
 #[test]
@@ -81,12 +91,19 @@ fn unexpected_action_is_reported_with_how_to_undo_it() {
     lab.asked("replay pause s1");
     assert!(lab.is_yours());
     let reported = lab.last();
-    for part in ["asks for `freeze s1`", "`replay resume s1` undoes yours", "`[` restarts the chapter"] {
+    for part in [
+        "asks for `freeze s1`",
+        "`replay resume s1` undoes yours",
+        "`[` restarts the chapter",
+    ] {
         assert!(reported.contains(part), "{reported}");
     }
     let before = lab.model.shared.journal.total_entries_written();
     lab.asked("verify");
-    assert!(!lab.last().contains("asks for"), "only looking disturbs nothing; {before}");
+    assert!(
+        !lab.last().contains("asks for"),
+        "only looking disturbs nothing; {before}"
+    );
     lab.asked("freeze s1");
     assert!(!lab.is_yours());
 }
@@ -100,7 +117,11 @@ fn back_from_the_learners_turn_shows_the_previous_text() {
     lab.key(Playback::Back);
     assert_eq!(lab.script().displayed_text_index(), Some(0));
     lab.key(Playback::Next);
-    assert_eq!((lab.script().reread, lab.is_yours()), (None, true), "and on again the learner's turn stands");
+    assert_eq!(
+        (lab.script().reread, lab.is_yours()),
+        (None, true),
+        "and on again the learner's turn stands"
+    );
 }
 
 #[test]
@@ -109,7 +130,11 @@ fn failed_learner_action_can_be_retried() {
     lab.asked("freeze s1");
     let (id, _) = lab.actions.pop().unwrap();
     lab.done(id, Err("the engine is busy".to_owned()));
-    assert!(lab.is_yours() && lab.last().contains("the engine is busy"), "{}", lab.last());
+    assert!(
+        lab.is_yours() && lab.last().contains("the engine is busy"),
+        "{}",
+        lab.last()
+    );
     lab.asked("freeze s1");
     lab.complete_freeze();
     assert_eq!(lab.script().at, 2);
@@ -128,7 +153,10 @@ fn lesson_resumes_after_a_detour() {
     lab.asked("freeze s1");
     lab.frozen("s1");
     lab.wait(5_000);
-    assert_eq!((lab.script().suspending_command(lab.model.shared.now), lab.script().at), (None, 2));
+    assert_eq!(
+        (lab.script().suspending_command(lab.model.shared.now), lab.script().at),
+        (None, 2)
+    );
     lab.key(Playback::Next);
     assert_eq!(lab.script().at, 3);
 }
@@ -145,7 +173,10 @@ fn space_brings_the_cluster_back_to_the_lesson() {
     lab.key(Playback::Next);
     lab.complete_reset();
     lab.complete_freeze();
-    assert_eq!((lab.script().at, lab.script().suspending_command(lab.model.shared.now)), (2, None));
+    assert_eq!(
+        (lab.script().at, lab.script().suspending_command(lab.model.shared.now)),
+        (2, None)
+    );
 }
 
 /// What the learner did instead may make the lesson's action harmful: a second promotion creates a second primary.
@@ -172,14 +203,20 @@ fn lab_performs_the_action_only_when_unblocked() {
 /// The lesson's own action may be refused for what the learner did before: that doesn't end the lesson either.
 #[test]
 fn action_blocked_by_the_learner_waits() {
-    let mut lab = Lab::live("[[step]]\nsay = \"One\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nsay = \"Two\"\n", true);
+    let mut lab = Lab::live(
+        "[[step]]\nsay = \"One\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nsay = \"Two\"\n",
+        true,
+    );
     lab.asked("freeze s1");
     let (id, _) = lab.actions.pop().unwrap();
     lab.frozen("s1");
     lab.done(id, Ok(OpOutput::Plain));
     lab.key(Playback::Next);
     assert_eq!(
-        (lab.script().is_over(), lab.script().suspending_command(lab.model.shared.now)),
+        (
+            lab.script().is_over(),
+            lab.script().suspending_command(lab.model.shared.now)
+        ),
         (false, Some("freeze s1"))
     );
     lab.key(Playback::Next);
@@ -247,7 +284,12 @@ fn solution_skips_completed_steps() {
         lab.actions.last().map(|(_, action)| action.clone()),
         Some(Action::Power(PowerAction::Freeze, name("p")))
     );
-    let text = lab.model.shared.journal.entries().find(|entry| entry.text.contains("continues without `freeze s1`"));
+    let text = lab
+        .model
+        .shared
+        .journal
+        .entries()
+        .find(|entry| entry.text.contains("continues without `freeze s1`"));
     assert_eq!(text.map(|entry| entry.tone), Some(Tone::Plain));
 }
 
@@ -256,11 +298,19 @@ fn solution_skips_completed_steps() {
 fn no_solution_is_shown_once_writes_are_lost() {
     let mut lab = Lab::live(LOSES, true);
     lab.wait(1_000);
-    let lost = Verification { at: lab.model.shared.now, lost: 81, ..Verification::default() };
+    let lost = Verification {
+        at: lab.model.shared.now,
+        lost: 81,
+        ..Verification::default()
+    };
     lab.model.groups[0].verification = Some(lost.clone());
     lab.key(Playback::Hint);
     lab.key(Playback::Hint);
-    assert!(lab.actions.is_empty() && lab.last().contains("writes are lost"), "{}", lab.last());
+    assert!(
+        lab.actions.is_empty() && lab.last().contains("writes are lost"),
+        "{}",
+        lab.last()
+    );
     // What is on another server can come back.
     lab.model.groups[0].verification = Some(Verification { stranded: 81, ..lost });
     lab.key(Playback::Hint);

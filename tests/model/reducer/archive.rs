@@ -15,7 +15,14 @@ use replab::pg::archive::{archive_command, command_kind};
 fn archiver(command: CommandKind, waiting: u64, is_failing: bool) -> ArchiverSample {
     let failing_file = is_failing.then(|| "000000010000000000000005".to_owned());
     let (mode, waiting_bytes) = (ArchiveMode::On, waiting * MB);
-    ArchiverSample { mode, command, waiting, waiting_bytes, failing_file, ..ArchiverSample::default() }
+    ArchiverSample {
+        mode,
+        command,
+        waiting,
+        waiting_bytes,
+        failing_file,
+        ..ArchiverSample::default()
+    }
 }
 
 /// Ranges of segments as (timeline, first, last), and each later timeline's fork from the one before it.
@@ -27,14 +34,25 @@ fn listing(ranges: &[(u32, u64, u64)], forks: &[u64]) -> StoreListing {
     let mut history = Vec::new();
     for (parent, fork) in (1_u32..).zip(forks) {
         history.push((parent, Lsn(*fork)));
-        listing.timelines.entry(parent + 1).or_default().history.clone_from(&history);
+        listing
+            .timelines
+            .entry(parent + 1)
+            .or_default()
+            .history
+            .clone_from(&history);
     }
     listing.wal_bytes = listing.segment_count() * MB;
     listing
 }
 
 fn with_backup(mut listing: StoreListing, name: &str, timeline: u32, number: u64) -> StoreListing {
-    listing.backups.insert(name.into(), StoredBackup { bytes: 24 * MB, start: Some(Segment { timeline, number }) });
+    listing.backups.insert(
+        name.into(),
+        StoredBackup {
+            bytes: 24 * MB,
+            start: Some(Segment { timeline, number }),
+        },
+    );
     listing
 }
 
@@ -45,39 +63,74 @@ impl Lab {
 
     fn observe_archiver(&mut self, wal: u64, archiver: ArchiverSample) {
         let sample = primary("", &[("s1", "async", wal), ("s2", "async", wal)], 0);
-        self.observe("p", Sample { wal: Lsn(wal), setup: Some(Setup::default()), archiver: Some(archiver), ..sample });
+        self.observe(
+            "p",
+            Sample {
+                wal: Lsn(wal),
+                setup: Some(Setup::default()),
+                archiver: Some(archiver),
+                ..sample
+            },
+        );
     }
 
     fn acknowledge_more(&mut self, count: u64) {
         let first = self.model.first_group().ledger.counts().tried + 1;
-        let range = IdRange { client: 1, first, last: first + count - 1 };
+        let range = IdRange {
+            client: 1,
+            first,
+            last: first + count - 1,
+        };
         self.msg(Msg::Tried(vec![range]));
         self.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
     }
 
     #[track_caller]
     fn assert_archive(&self, condition: &str) {
-        let (holds, value) = condition.parse::<Condition>().unwrap().holds_with_value(self.model.first_group());
+        let (holds, value) = condition
+            .parse::<Condition>()
+            .unwrap()
+            .holds_with_value(self.model.first_group());
         assert!(holds, "{condition}, but it is {value:?}");
     }
 
     fn archive_reach(&self) -> String {
-        self.model.first_group().restorable().map_or_else(|| "nothing".to_owned(), |found| found.describe())
+        self.model
+            .first_group()
+            .restorable()
+            .map_or_else(|| "nothing".to_owned(), |found| found.describe())
     }
 
     fn header_text(&self) -> String {
-        picture(&self.model, &view(), (80, 24)).lines().take(3).collect::<Vec<_>>().join("\n")
+        picture(&self.model, &view(), (80, 24))
+            .lines()
+            .take(3)
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 }
 
 #[test]
 fn segment_names_round_trip() {
     for name in ["000000010000000000000001", "0000000A0000000200000FFF"] {
-        assert_eq!(name.parse::<Segment>().map(|segment| segment.to_string()).as_deref(), Ok(name));
+        assert_eq!(
+            name.parse::<Segment>().map(|segment| segment.to_string()).as_deref(),
+            Ok(name)
+        );
     }
-    assert_eq!("000000010000000100000000".parse::<Segment>().map(|s| Segment::start_of(s.number)), Ok(Lsn(1 << 32)));
-    for name in ["", "00000002.history", "000000010000000000001000", "+00000010000000000000001", "ääääääääääää"]
-    {
+    assert_eq!(
+        "000000010000000100000000"
+            .parse::<Segment>()
+            .map(|s| Segment::start_of(s.number)),
+        Ok(Lsn(1 << 32))
+    );
+    for name in [
+        "",
+        "00000002.history",
+        "000000010000000000001000",
+        "+00000010000000000000001",
+        "ääääääääääää",
+    ] {
         assert!(name.parse::<Segment>().is_err(), "{name}");
     }
 }
@@ -96,15 +149,43 @@ fn holes_follow_each_history() {
     let fork = 7 * MB + 500;
     for (why, store, expected) in [
         ("complete", listing(&[(1, 3, 9)], &[]), vec![]),
-        ("within a timeline", listing(&[(1, 3, 4), (1, 7, 9)], &[]), vec![(1, 5, 2)]),
-        ("the fork's segment belongs to the child", listing(&[(1, 3, 6), (2, 7, 9)], &[fork]), vec![]),
-        ("the old primary had a backlog", listing(&[(1, 3, 4)], &[fork]), vec![(1, 5, 2)]),
-        ("the child's first segment", listing(&[(1, 3, 6), (2, 8, 9)], &[fork]), vec![(2, 7, 1)]),
-        ("the old primary went on", listing(&[(1, 3, 12), (2, 7, 7)], &[fork]), vec![]),
+        (
+            "within a timeline",
+            listing(&[(1, 3, 4), (1, 7, 9)], &[]),
+            vec![(1, 5, 2)],
+        ),
+        (
+            "the fork's segment belongs to the child",
+            listing(&[(1, 3, 6), (2, 7, 9)], &[fork]),
+            vec![],
+        ),
+        (
+            "the old primary had a backlog",
+            listing(&[(1, 3, 4)], &[fork]),
+            vec![(1, 5, 2)],
+        ),
+        (
+            "the child's first segment",
+            listing(&[(1, 3, 6), (2, 8, 9)], &[fork]),
+            vec![(2, 7, 1)],
+        ),
+        (
+            "the old primary went on",
+            listing(&[(1, 3, 12), (2, 7, 7)], &[fork]),
+            vec![],
+        ),
         ("archiving began on the child", listing(&[(2, 9, 10)], &[fork]), vec![]),
-        ("nothing of a timeline between", listing(&[(1, 3, 6), (3, 9, 9)], &[fork, 9 * MB]), vec![(2, 7, 2)]),
+        (
+            "nothing of a timeline between",
+            listing(&[(1, 3, 6), (3, 9, 9)], &[fork, 9 * MB]),
+            vec![(2, 7, 2)],
+        ),
     ] {
-        let holes: Vec<_> = store.holes().iter().map(|h| (h.first.timeline, h.first.number, h.count)).collect();
+        let holes: Vec<_> = store
+            .holes()
+            .iter()
+            .map(|h| (h.first.timeline, h.first.number, h.count))
+            .collect();
         assert_eq!(holes, expected, "{why}");
     }
 }
@@ -126,7 +207,10 @@ fn restore_reaches_the_first_missing_segment_after_the_newest_backup() {
     let gap = || listing(&[(1, 3, 4), (1, 6, 7)], &[]);
     for (store, expected) in [
         (StoreListing::default(), "nothing"),
-        (listing(&[(1, 3, 7)], &[]), "no base backup yet, but archived up to 00:05; 10 acknowledged writes are newer"),
+        (
+            listing(&[(1, 3, 7)], &[]),
+            "no base backup yet, but archived up to 00:05; 10 acknowledged writes are newer",
+        ),
         (
             with_backup(gap(), "a", 1, 3),
             "restorable up to 00:02, where the archive has a hole; 40 acknowledged writes are newer",
@@ -153,7 +237,9 @@ fn newer_writes_are_estimated_within_one_sample() {
     for seed in 1..=20_u64 {
         let mut state = seed;
         let mut below = |limit: u64| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) % limit
         };
         let (mut lab, mut wal, mut commits) = (Lab::with(None), 3 * MB, Vec::new());
@@ -191,14 +277,29 @@ fn failing_archiver_of_the_user_is_a_warning() {
     for waiting in [1, 2, 3, 40] {
         lab.observe_archiver(6 * MB, archiver(CommandKind::Other, waiting, true));
     }
-    assert_eq!(lab.log_count("p can't archive 000000010000000000000005"), 2, "at first, and when pg_wal has grown");
+    assert_eq!(
+        lab.log_count("p can't archive 000000010000000000000005"),
+        2,
+        "at first, and when pg_wal has grown"
+    );
     let header = lab.header_text();
-    assert!(header.contains("▲ p can't archive: pg_wal +40 MB") && !header.contains("no faults"), "{header}");
+    assert!(
+        header.contains("▲ p can't archive: pg_wal +40 MB") && !header.contains("no faults"),
+        "{header}"
+    );
     lab.assert_archive("archiver(p) = failing");
     lab.assert_archive("archive_waiting(p) = 40");
-    assert_eq!(lab.model.first_group().unarchived_writes(), None, "its archive is elsewhere");
+    assert_eq!(
+        lab.model.first_group().unarchived_writes(),
+        None,
+        "its archive is elsewhere"
+    );
     lab.command("archive fail");
-    assert!(lab.last_message().contains("archive_command of its own"), "{}", lab.last_message());
+    assert!(
+        lab.last_message().contains("archive_command of its own"),
+        "{}",
+        lab.last_message()
+    );
     lab.observe_archiver(6 * MB, archiver(CommandKind::Other, 0, false));
     assert!(lab.logged("p archives again") && lab.header_text().contains("no faults"));
 }
@@ -211,7 +312,13 @@ fn archiver_without_progress_is_stalled() {
         for second in 0..8 {
             lab.wait_ms(1_000);
             let archived = second * progress;
-            lab.observe_archiver(5 * MB, ArchiverSample { archived, ..archiver(CommandKind::Other, 2, false) });
+            lab.observe_archiver(
+                5 * MB,
+                ArchiverSample {
+                    archived,
+                    ..archiver(CommandKind::Other, 2, false)
+                },
+            );
         }
         lab.assert_archive(&format!("archiver(p) = {state}"));
         assert_eq!(lab.logged("archiving on p is stalled"), progress == 0);
@@ -234,15 +341,26 @@ fn heal_ends_archive_faults_but_leaves_other_holes() {
     let mut lab = Lab::with(None);
     lab.observe_archiver(12 * MB, archiver(CommandKind::Broken, 0, false));
     let lost = Segment { timeline: 1, number: 5 };
-    lab.list_store(StoreListing { lost: vec![lost], ..listing(&[(1, 3, 4), (1, 6, 7), (1, 10, 11)], &[]) });
+    lab.list_store(StoreListing {
+        lost: vec![lost],
+        ..listing(&[(1, 3, 4), (1, 6, 7), (1, 10, 11)], &[])
+    });
     lab.assert_archive("faults = 2");
     lab.assert_archive("archive_holes = 3");
     assert_eq!(lab.log_count("the archive has a hole"), 1);
     assert!(lab.logged("2 segments are missing, from 000000010000000000000008 on"));
-    let action =
-        |effect: Effect| if let Effect::Run(_, Action::Archive(action)) = effect { Some(action) } else { None };
+    let action = |effect: Effect| {
+        if let Effect::Run(_, Action::Archive(action)) = effect {
+            Some(action)
+        } else {
+            None
+        }
+    };
     let actions: Vec<_> = lab.command("heal").into_iter().filter_map(action).collect();
-    assert_eq!(actions, [ArchiveAction::SetBroken(name("p"), false), ArchiveAction::PutBack(lost)]);
+    assert_eq!(
+        actions,
+        [ArchiveAction::SetBroken(name("p"), false), ArchiveAction::PutBack(lost)]
+    );
 }
 
 #[test]
@@ -250,18 +368,37 @@ fn newer_timeline_than_the_primarys_is_a_warning() {
     let mut lab = lab_with_six_segments();
     lab.list_store(with_backup(listing(&[(1, 3, 7), (2, 5, 6)], &[5 * MB + 99]), "a", 1, 3));
     assert!(lab.logged("the archive has a timeline 2 that isn't the primary's"));
-    assert!(lab.header_text().contains("foreign timeline 2"), "{}", lab.header_text());
-    assert_eq!(lab.archive_reach(), "restorable up to 00:05; 10 acknowledged writes are newer");
+    assert!(
+        lab.header_text().contains("foreign timeline 2"),
+        "{}",
+        lab.header_text()
+    );
+    assert_eq!(
+        lab.archive_reach(),
+        "restorable up to 00:05; 10 acknowledged writes are newer"
+    );
 }
 
 #[test]
 fn store_is_full_at_its_limit_and_below_the_disk_floor() {
     let mut lab = Lab::with(None);
-    lab.observe_archiver(12 * MB, ArchiverSample { has_timeout: true, ..archiver(CommandKind::Lab, 0, false) });
+    lab.observe_archiver(
+        12 * MB,
+        ArchiverSample {
+            has_timeout: true,
+            ..archiver(CommandKind::Lab, 0, false)
+        },
+    );
     lab.command("archive limit 8MB");
-    assert!(!lab.list_store(listing(&[(1, 1, 7)], &[])).contains(&Effect::StoreFull(true)));
+    assert!(
+        !lab.list_store(listing(&[(1, 1, 7)], &[]))
+            .contains(&Effect::StoreFull(true))
+    );
     let effects = lab.list_store(listing(&[(1, 1, 8)], &[]));
-    assert!(effects.contains(&Effect::StoreFull(true)) && effects.contains(&Effect::Heartbeat(None)), "{effects:?}");
+    assert!(
+        effects.contains(&Effect::StoreFull(true)) && effects.contains(&Effect::Heartbeat(None)),
+        "{effects:?}"
+    );
     assert!(lab.header_text().contains("the archive is full"));
     lab.command("archive limit 1GB");
     assert!(lab.msg(Msg::Tick).contains(&Effect::StoreFull(false)));
@@ -273,23 +410,52 @@ fn store_is_full_at_its_limit_and_below_the_disk_floor() {
 fn standby_shows_that_its_wal_comes_from_the_archive() {
     let mut lab = Lab::with(None);
     let fetching = |wal: u64| {
-        let peer = Peer { address: "relay:1".into(), node: Some(name("p")) };
-        let source = Some(Source { peer, application_name: "s1".into(), slot: None });
-        let setup = Some(Setup { source, has_restore_command: true, ..Setup::default() });
-        Sample { setup, receiver: None, ..standby(wal) }
+        let peer = Peer {
+            address: "relay:1".into(),
+            node: Some(name("p")),
+        };
+        let source = Some(Source {
+            peer,
+            application_name: "s1".into(),
+            slot: None,
+        });
+        let setup = Some(Setup {
+            source,
+            has_restore_command: true,
+            ..Setup::default()
+        });
+        Sample {
+            setup,
+            receiver: None,
+            ..standby(wal)
+        }
     };
     lab.assert_archive("wal_source(s1) = stream");
-    lab.observe("p", Sample { wal: Lsn(9 * MB), ..primary("", &[("s2", "async", 9 * MB)], 0) });
+    lab.observe(
+        "p",
+        Sample {
+            wal: Lsn(9 * MB),
+            ..primary("", &[("s2", "async", 9 * MB)], 0)
+        },
+    );
     lab.observe("s1", fetching(4 * MB));
     lab.list_store(listing(&[(1, 3, 5), (1, 7, 8)], &[]));
     lab.assert_archive("wal_source(s1) = none");
-    let line =
-        LogLine { severity: "LOG".into(), text: "restored log file \"000000010000000000000004\" from archive".into() };
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(vec![line.clone(), line]))));
+    let line = LogLine {
+        severity: "LOG".into(),
+        text: "restored log file \"000000010000000000000004\" from archive".into(),
+    };
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::Log(vec![line.clone(), line]),
+    )));
     lab.assert_archive("wal_source(s1) = archive");
     lab.assert_archive("fetched_segments(s1) = 1");
     let drawn = picture(&lab.model, &view(), (80, 24));
-    assert!(drawn.contains("from archive") && !drawn.contains("disconnected"), "{drawn}");
+    assert!(
+        drawn.contains("from archive") && !drawn.contains("disconnected"),
+        "{drawn}"
+    );
     lab.wait_ms(2_000);
     let drawn = picture(&lab.model, &view(), (160, 45));
     assert!(drawn.contains("│ from archive"), "{drawn}");
@@ -303,19 +469,42 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
 #[test]
 fn check_knows_when_a_lesson_has_an_archive() {
     let error_of = |cluster: &str, commands: &[&str]| {
-        let steps: Vec<String> = commands.iter().map(|command| format!("[[step]]\ndo = \"{command}\"\n")).collect();
-        let text = format!("title = \"t\"\nsummary = \"s\"\n[cluster]\n{cluster}\n{}", steps.concat());
-        replab::scenario::parse("test", &text).err().map(|why| why.to_string()).unwrap_or_default()
+        let steps: Vec<String> = commands
+            .iter()
+            .map(|command| format!("[[step]]\ndo = \"{command}\"\n"))
+            .collect();
+        let text = format!(
+            "title = \"t\"\nsummary = \"s\"\n[cluster]\n{cluster}\n{}",
+            steps.concat()
+        );
+        replab::scenario::parse("test", &text)
+            .err()
+            .map(|why| why.to_string())
+            .unwrap_or_default()
     };
-    let faults = ["archive fail", "archive switch", "archive lose", "archive fetch s1", "heal"];
+    let faults = [
+        "archive fail",
+        "archive switch",
+        "archive lose",
+        "archive fetch s1",
+        "heal",
+    ];
     assert_eq!(error_of("archive = \"always\"", &faults), "");
     assert_eq!(error_of("", &["archive on", "restart p", "archive switch"]), "");
     let groups = "archive = \"on\"\nnode = [{ name = \"a\", group = \"a\" }, { name = \"b\", group = \"b\" }]";
     for (cluster, command, expected) in [
         ("", "archive switch", "archiving is off"),
         ("archive = \"on\"", "archive fetch p", "p is a primary"),
-        ("archive = \"on\"", "set archive_command 'true'", "can't be set by a lesson"),
-        ("archive = \"on\"", "file s1 postgresql.conf restore_command = 'true'", "can't be set by a lesson"),
+        (
+            "archive = \"on\"",
+            "set archive_command 'true'",
+            "can't be set by a lesson",
+        ),
+        (
+            "archive = \"on\"",
+            "file s1 postgresql.conf restore_command = 'true'",
+            "can't be set by a lesson",
+        ),
         (groups, "verify", "several primaries has no archive"),
     ] {
         let error = error_of(cluster, &[command]);

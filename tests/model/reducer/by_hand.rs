@@ -8,13 +8,33 @@ use replab::pg::conninfo::{Conninfo, without_passwords};
 const RULE: &str = "ANY 1 (s1, s2)";
 
 fn leading(sample: Sample, timeline: u32, fork: Option<u64>) -> Sample {
-    Sample { timeline, setup: Some(Setup { fork: fork.map(Lsn), ..Setup::default() }), ..sample }
+    Sample {
+        timeline,
+        setup: Some(Setup {
+            fork: fork.map(Lsn),
+            ..Setup::default()
+        }),
+        ..sample
+    }
 }
 
 fn following(upstream: &str, application_name: &str, wal: u64) -> Sample {
-    let peer = Peer { address: "relay:1".into(), node: upstream.parse().ok() };
-    let source = Source { peer, application_name: application_name.into(), slot: None };
-    Sample { setup: Some(Setup { source: Some(source), ..Setup::default() }), ..standby(wal) }
+    let peer = Peer {
+        address: "relay:1".into(),
+        node: upstream.parse().ok(),
+    };
+    let source = Source {
+        peer,
+        application_name: application_name.into(),
+        slot: None,
+    };
+    Sample {
+        setup: Some(Setup {
+            source: Some(source),
+            ..Setup::default()
+        }),
+        ..standby(wal)
+    }
 }
 
 /// p with this rule, and s1 and s2 under these names.
@@ -23,7 +43,14 @@ fn lab(rule: &str, names: [&str; 2]) -> Lab {
     lab.finish_startup();
     lab.observe("s1", following("p", names[0], 100));
     lab.observe("s2", following("p", names[1], 100));
-    lab.observe("p", leading(primary(rule, &[(names[0], "quorum", 100), (names[1], "quorum", 100)], 0), 1, None));
+    lab.observe(
+        "p",
+        leading(
+            primary(rule, &[(names[0], "quorum", 100), (names[1], "quorum", 100)], 0),
+            1,
+            None,
+        ),
+    );
     lab
 }
 
@@ -32,7 +59,13 @@ fn promote_s1(lab: &mut Lab) -> Vec<Effect> {
 }
 
 fn upstream_of(lab: &Lab, node: &str) -> Option<String> {
-    lab.model.first_group().node(&name(node)).unwrap().upstream.as_ref().map(ToString::to_string)
+    lab.model
+        .first_group()
+        .node(&name(node))
+        .unwrap()
+        .upstream
+        .as_ref()
+        .map(ToString::to_string)
 }
 
 #[test]
@@ -41,13 +74,23 @@ fn a_promotion_is_judged_by_samples_from_after_the_primary_ended() {
         let mut lab = lab("ANY 1 (one, two)", ["one", "two"]);
         lab.state("p", NodeState::Exited(Some(137)));
         promote_s1(&mut lab);
-        assert_eq!(lab.model.first_group().primary, Some(name("p")), "what s2 has isn't known yet");
+        assert_eq!(
+            lab.model.first_group().primary,
+            Some(name("p")),
+            "what s2 has isn't known yet"
+        );
         let effects = lab.observe("s2", following("p", "two", s2_has));
         assert!(effects.contains(&Effect::Heartbeat(Some(name("s1")))), "{effects:?}");
         let group = lab.model.first_group();
-        assert_eq!((&group.primary, &group.writer.plan.target), (&Some(name("s1")), &Some(name("s1"))));
+        assert_eq!(
+            (&group.primary, &group.writer.plan.target),
+            (&Some(name("s1")), &Some(name("s1")))
+        );
         assert_eq!(group.unsafe_election.as_deref(), risk);
-        assert_eq!(group.timelines.last().map(|t| (t.id, t.fork)), Some((2, Some(Lsn(100)))));
+        assert_eq!(
+            group.timelines.last().map(|t| (t.id, t.fork)),
+            Some((2, Some(Lsn(100))))
+        );
     }
 }
 
@@ -56,8 +99,17 @@ fn a_standby_that_has_followed_already_is_not_ahead() {
     let mut lab = lab(RULE, ["s1", "s2"]);
     lab.state("p", NodeState::Exited(Some(137)));
     promote_s1(&mut lab);
-    let effects = lab.observe("s2", Sample { timeline: 2, ..following("s1", "s2", 300) });
-    assert!(effects.contains(&Effect::Upstream(name("s2"), Some(name("s1")))), "{effects:?}");
+    let effects = lab.observe(
+        "s2",
+        Sample {
+            timeline: 2,
+            ..following("s1", "s2", 300)
+        },
+    );
+    assert!(
+        effects.contains(&Effect::Upstream(name("s2"), Some(name("s1")))),
+        "{effects:?}"
+    );
     let group = lab.model.first_group();
     assert_eq!((&group.primary, &group.unsafe_election), (&Some(name("s1")), &None));
 }
@@ -66,7 +118,13 @@ fn a_standby_that_has_followed_already_is_not_ahead() {
 fn a_standby_that_is_seen_on_the_new_timeline_first_is_not_ahead() {
     let mut lab = lab(RULE, ["s1", "s2"]);
     lab.state("p", NodeState::Exited(Some(137)));
-    lab.observe("s2", Sample { timeline: 2, ..following("s1", "s2", 300) });
+    lab.observe(
+        "s2",
+        Sample {
+            timeline: 2,
+            ..following("s1", "s2", 300)
+        },
+    );
     promote_s1(&mut lab);
     let group = lab.model.first_group();
     assert_eq!((&group.primary, &group.unsafe_election), (&Some(name("s1")), &None));
@@ -78,16 +136,25 @@ fn a_promotion_beside_a_running_primary_is_a_split_brain_until_the_rewind() {
     promote_s1(&mut lab);
     lab.observe("s2", following("p", "s2", 100));
     lab.observe("p", leading(primary("", &[], 0), 1, None));
-    assert_eq!(lab.model.first_group().split_brain_primaries(), Some(vec![&name("s1"), &name("p")]));
+    assert_eq!(
+        lab.model.first_group().split_brain_primaries(),
+        Some(vec![&name("s1"), &name("p")])
+    );
     assert_eq!(lab.log_count("is a primary too"), 1);
 
     // The other way round: the promoted node is rewound, and the old primary is the only one again.
     lab.wait_ms(600);
     let mut rewound = following("p", "s1", 100);
-    rewound.setup.as_mut().unwrap().copy = Some(DataCopy { rewound: true, started: "now".into() });
+    rewound.setup.as_mut().unwrap().copy = Some(DataCopy {
+        rewound: true,
+        started: "now".into(),
+    });
     lab.observe("s1", rewound);
     let group = lab.model.first_group();
-    assert_eq!((&group.primary, group.split_brain_primaries()), (&Some(name("p")), None));
+    assert_eq!(
+        (&group.primary, group.split_brain_primaries()),
+        (&Some(name("p")), None)
+    );
     assert!(!group.has_diverged_from_primary(group.node(&name("s1")).unwrap()));
     assert!(lab.logged("s1 was rewound by pg_rewind"));
 }
@@ -100,7 +167,9 @@ fn a_primary_that_restarts_as_a_standby_leaves_no_primary() {
     for (width, height) in [(80, 24), (160, 45)] {
         let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
         let view = replab::ui::view::View::new(replab::ui::ColourMode::Full, replab::ui::Shade::Dark);
-        terminal.draw(|frame| replab::ui::render(frame, &lab.model, &view)).unwrap();
+        terminal
+            .draw(|frame| replab::ui::render(frame, &lab.model, &view))
+            .unwrap();
     }
     promote_s1(&mut lab);
     lab.observe("s2", following("p", "s2", 100));
@@ -125,9 +194,18 @@ fn an_unknown_address_is_shown_as_unknown_and_reported_once() {
     for _ in 0..2 {
         lab.observe("s2", following("", "s2", 100));
     }
-    assert_eq!((upstream_of(&lab, "s2"), lab.log_count("names relay:1, which is unknown to the lab")), (None, 1));
+    assert_eq!(
+        (
+            upstream_of(&lab, "s2"),
+            lab.log_count("names relay:1, which is unknown to the lab")
+        ),
+        (None, 1)
+    );
     let status = lab.model.first_group().replication_status().pop().unwrap();
-    assert_eq!((status.name, status.link, status.behind), (name("s2"), LinkStatus::Unseen, None));
+    assert_eq!(
+        (status.name, status.link, status.behind),
+        (name("s2"), LinkStatus::Unseen, None)
+    );
 }
 
 #[test]
@@ -135,8 +213,17 @@ fn of_two_standbys_with_one_name_the_one_that_is_down_is_disconnected() {
     let mut lab = lab("", ["walreceiver", "walreceiver"]);
     lab.state("s1", NodeState::Exited(Some(137)));
     lab.observe("p", leading(primary("", &[("walreceiver", "async", 100)], 0), 1, None));
-    let links: Vec<LinkStatus> = lab.model.first_group().replication_status().into_iter().map(|s| s.link).collect();
-    assert_eq!(links, [LinkStatus::Disconnected, LinkStatus::Connected("streaming".into())]);
+    let links: Vec<LinkStatus> = lab
+        .model
+        .first_group()
+        .replication_status()
+        .into_iter()
+        .map(|s| s.link)
+        .collect();
+    assert_eq!(
+        links,
+        [LinkStatus::Disconnected, LinkStatus::Connected("streaming".into())]
+    );
 }
 
 #[test]
@@ -146,10 +233,18 @@ fn connection_strings_lead_to_nodes_and_keep_no_password() {
     book.insert("s1", 5432, &name("s1"));
     for (text, node, application_name) in [
         ("host=localhost port=4001 password=secret", Some("p"), None),
-        (r"password='se\'cret host=s1' host = '127.0.0.1' port= 4001 application_name='a b'", Some("p"), Some("a b")),
+        (
+            r"password='se\'cret host=s1' host = '127.0.0.1' port= 4001 application_name='a b'",
+            Some("p"),
+            Some("a b"),
+        ),
         ("port=4001", Some("p"), None),
         ("host=S1 user=x", Some("s1"), None),
-        ("postgresql://u:se/cret@localhost:4001/lab?application_name=a%20b", Some("p"), Some("a b")),
+        (
+            "postgresql://u:se/cret@localhost:4001/lab?application_name=a%20b",
+            Some("p"),
+            Some("a b"),
+        ),
         ("postgres://s1", Some("s1"), None),
         ("host=s1,localhost port=5432,4001", None, None),
         ("host=localhost port=4002", None, None),
@@ -167,10 +262,22 @@ fn connection_strings_lead_to_nodes_and_keep_no_password() {
 #[test]
 fn passwords_are_hidden_in_log_lines() {
     for (line, shown) in [
-        ("changed to \"host=p password=abc\"", "changed to \"host=p password=(password)\""),
-        ("CONNECTION 'password=''a b'' port=1'", "CONNECTION 'password=''(password)'' port=1'"),
-        ("STATEMENT: CREATE ROLE é PASSWORD 'mine';", "STATEMENT: CREATE ROLE é PASSWORD '(password)';"),
-        ("to \"postgresql://u:p@ss@h:1/db\"", "to \"postgresql://u:(password)@h:1/db\""),
+        (
+            "changed to \"host=p password=abc\"",
+            "changed to \"host=p password=(password)\"",
+        ),
+        (
+            "CONNECTION 'password=''a b'' port=1'",
+            "CONNECTION 'password=''(password)'' port=1'",
+        ),
+        (
+            "STATEMENT: CREATE ROLE é PASSWORD 'mine';",
+            "STATEMENT: CREATE ROLE é PASSWORD '(password)';",
+        ),
+        (
+            "to \"postgresql://u:p@ss@h:1/db\"",
+            "to \"postgresql://u:(password)@h:1/db\"",
+        ),
         ("host=p password = abc port=1", "host=p password = (password) port=1"),
         ("see https://example.org:443/a", "see https://example.org:443/a"),
         ("password authentication failed", "password authentication failed"),

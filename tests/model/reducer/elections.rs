@@ -30,23 +30,46 @@ fn assert_cancelled(lab: &Lab, node: &str) {
 /// Whether a failover began because all standbys had lost p.
 fn failed_over_as_cut_off(lab: &Lab) -> bool {
     let cut_off = HandoverKind::Failover(FailoverCause::CutOff);
-    lab.model.groups[0].handovers.iter().any(|h| h.kind == cut_off && h.old == Some(name("p")))
+    lab.model.groups[0]
+        .handovers
+        .iter()
+        .any(|h| h.kind == cut_off && h.old == Some(name("p")))
 }
 
 #[test]
 fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
     let mut lab = watched("FIRST 1 (s1, s2)", "auto-failover on timeout 3s");
     let effects = dies(&mut lab);
-    let Action::PollStandbys { fence, standbys, .. } = actions(&effects)[0] else { panic!("{effects:?}") };
+    let Action::PollStandbys { fence, standbys, .. } = actions(&effects)[0] else {
+        panic!("{effects:?}")
+    };
     assert_eq!((fence, standbys.len()), (&Some(name("p")), 2));
     assert!(refuses(&mut lab).is_empty(), "one failover at a time");
     let id = lab.model.shared.next_op - 1;
-    let effects = lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])));
+    let effects = lab.done(
+        id,
+        Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])),
+    );
     assert!(matches!(&effects[0], Effect::Writer(plan) if plan.paused && plan.target == Some(name("s2"))));
-    let Action::Failover { node, rule, standbys: followers } = actions(&effects)[0] else { panic!("{effects:?}") };
+    let Action::Failover {
+        node,
+        rule,
+        standbys: followers,
+    } = actions(&effects)[0]
+    else {
+        panic!("{effects:?}")
+    };
     assert_eq!((node, followers), (&name("s2"), &vec![name("s1")]));
-    assert_eq!(rule.as_ref().unwrap().to_string(), "first 1 (s1)", "the rule comes along without its own name");
-    assert_eq!(lab.model.first_group().primary, Some(name("p")), "not before it accepts writes");
+    assert_eq!(
+        rule.as_ref().unwrap().to_string(),
+        "first 1 (s1)",
+        "the rule comes along without its own name"
+    );
+    assert_eq!(
+        lab.model.first_group().primary,
+        Some(name("p")),
+        "not before it accepts writes"
+    );
     let effects = lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
     assert!(matches!(&effects[0], Effect::Writer(plan) if !plan.paused && plan.target == Some(name("s2"))));
     lab.msg(Msg::FirstAck(name("s2")));
@@ -58,10 +81,18 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
         followed: vec![name("s1")],
     };
     lab.done(id, Ok(OpOutput::HandedOver(taken)));
-    assert_eq!(lab.model.first_group().node(&name("s1")).unwrap().upstream, Some(name("s2")));
+    assert_eq!(
+        lab.model.first_group().node(&name("s1")).unwrap().upstream,
+        Some(name("s2"))
+    );
     assert!(lab.logged("from the last good probe to the first acknowledged write (detection"));
     assert_eq!(
-        lab.model.first_group().timelines.iter().map(|t| (t.id, t.parent)).collect::<Vec<_>>(),
+        lab.model
+            .first_group()
+            .timelines
+            .iter()
+            .map(|t| (t.id, t.parent))
+            .collect::<Vec<_>>(),
         [(1, None), (2, Some(1))]
     );
     assert_eq!(lab.model.first_group().unsafe_election, None);
@@ -74,12 +105,21 @@ fn a_paused_writer_is_no_outage() {
     lab.command("pause");
     dies(&mut lab);
     let id = lab.model.shared.next_op - 1;
-    lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])));
+    lab.done(
+        id,
+        Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])),
+    );
     lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
     let (names, followed) = ("FIRST 1 (s1)".into(), vec![name("s1")]);
     lab.done(
         id,
-        Ok(OpOutput::HandedOver(HandoverResult { timeline: 2, fork: Some(Lsn(100)), names, missed: vec![], followed })),
+        Ok(OpOutput::HandedOver(HandoverResult {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names,
+            missed: vec![],
+            followed,
+        })),
     );
     lab.wait_ms(10_000);
     lab.command("resume");
@@ -97,10 +137,19 @@ fn notice(lab: &mut Lab, cause: FailoverCause) {
         FailoverCause::Silent => steps.for_each(|_| lab.wait_ms(100)),
         FailoverCause::CutOff => steps.for_each(|step| {
             lab.wait_ms(100);
-            for (node, role, wal) in
-                [("p", Role::Primary, 200 + step), ("s1", Role::Standby, 100), ("s2", Role::Standby, 100)]
-            {
-                lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(wal), streams: true }));
+            for (node, role, wal) in [
+                ("p", Role::Primary, 200 + step),
+                ("s1", Role::Standby, 100),
+                ("s2", Role::Standby, 100),
+            ] {
+                lab.msg(Msg::Probed(
+                    name(node),
+                    Probe::Answered {
+                        role,
+                        wal: Lsn(wal),
+                        streams: true,
+                    },
+                ));
             }
         }),
         FailoverCause::Ordered => {
@@ -130,10 +179,18 @@ fn timed_from(story: &[&str], noticed: FailoverCause) -> Option<usize> {
         lab.wait_ms(5_000);
     }
     notice(&mut lab, noticed);
-    let handover = lab.model.groups[0].handovers.last().unwrap_or_else(|| panic!("{story:?}: {}", lab.last_message()));
+    let handover = lab.model.groups[0]
+        .handovers
+        .last()
+        .unwrap_or_else(|| panic!("{story:?}: {}", lab.last_message()));
     assert_eq!(handover.kind, HandoverKind::Failover(noticed), "{story:?}");
     let command = moments.iter().position(|at| *at == handover.started_at);
-    assert_eq!(command.is_some(), handover.exact, "{story:?}: {:?} {moments:?}", handover.started_at);
+    assert_eq!(
+        command.is_some(),
+        handover.exact,
+        "{story:?}: {:?} {moments:?}",
+        handover.started_at
+    );
     assert!(
         handover.exact || Some(&handover.started_at) > moments.last(),
         "{story:?}: p was seen well after all of this"
@@ -196,7 +253,10 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     assert!(matches!(actions(&effects)[0], Action::PollStandbys { fence: None, .. }));
     let id = lab.model.shared.next_op - 1;
     let effects = lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
-    assert!(matches!(actions(&effects)[0], Action::PollStandbys { after_ms: 250, .. }), "it asks again");
+    assert!(
+        matches!(actions(&effects)[0], Action::PollStandbys { after_ms: 250, .. }),
+        "it asks again"
+    );
     assert!(lab.logged("the election waits for s1: only 1 of the 2 required standbys answered"));
     let waiting: replab::model::lessons::condition::Condition = "handover = waiting".parse().unwrap();
     assert!(waiting.holds_with_value(lab.model.first_group()).0);
@@ -244,13 +304,19 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     );
     let effects = asked_both(&mut lab, id, 90);
     assert_eq!(fenced(&effects), Some(name("p")));
-    assert!(matches!(actions(&effects)[..], [Action::PollStandbys { after_ms: 0, .. }]));
+    assert!(matches!(
+        actions(&effects)[..],
+        [Action::PollStandbys { after_ms: 0, .. }]
+    ));
     assert!(
         lab.model.first_group().waiting_election().is_none() && lab.model.first_group().handovers[0].elected.is_none()
     );
     // What p wrote until the fence counts.
     let effects = asked_both(&mut lab, id, 120);
-    assert!(matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s1")), "{effects:?}");
+    assert!(
+        matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s1")),
+        "{effects:?}"
+    );
     // If s1 goes silent just then, the cost is reported.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
@@ -267,7 +333,10 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     assert_eq!(fenced(&refuses(&mut lab)), Some(name("p")));
     let id = lab.model.shared.next_op - 1;
     let effects = asked_both(&mut lab, id, 90);
-    assert!(matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s2")), "{effects:?}");
+    assert!(
+        matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s2")),
+        "{effects:?}"
+    );
 }
 
 #[test]
@@ -296,9 +365,24 @@ fn rejected_manual_failover_fences_nothing() {
 #[test]
 fn manual_promotion_ends_a_waiting_election() {
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
-    assert!(matches!(actions(&lab.command("promote s2"))[..], [Action::Promote(_)]), "{}", lab.last_message());
-    assert_eq!(fenced(&asked_both(&mut lab, id, 120)), None, "no second primary is elected");
-    lab.done(id + 1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    assert!(
+        matches!(actions(&lab.command("promote s2"))[..], [Action::Promote(_)]),
+        "{}",
+        lab.last_message()
+    );
+    assert_eq!(
+        fenced(&asked_both(&mut lab, id, 120)),
+        None,
+        "no second primary is elected"
+    );
+    lab.done(
+        id + 1,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: None,
+            names: String::new(),
+        }),
+    );
     let effects = asked_both(&mut lab, id, 120);
     assert!(actions(&effects).is_empty(), "{effects:?}");
     assert_cancelled(&lab, "s2");
@@ -308,7 +392,10 @@ fn manual_promotion_ends_a_waiting_election() {
     lab.command("promote s2");
     lab.done(id + 1, Err("the node burns".into()));
     let effects = asked_both(&mut lab, id, 120);
-    assert!(matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s1")), "{effects:?}");
+    assert!(
+        matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s1")),
+        "{effects:?}"
+    );
 }
 
 #[test]
@@ -338,15 +425,28 @@ fn manual_promotion_is_rejected_during_a_handover() {
 fn a_loss_may_be_allowed_while_the_election_waits() {
     for allowed in ["failover allow-loss", "auto-failover on timeout 3s allow-loss"] {
         let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
-        assert!(lab.logged("could be lost (`failover allow-loss` continues without them)"), "{}", lab.last_message());
+        assert!(
+            lab.logged("could be lost (`failover allow-loss` continues without them)"),
+            "{}",
+            lab.last_message()
+        );
         lab.command("failover");
-        assert!(lab.last_message().contains("is in progress"), "waiting for the same once more brings nothing");
-        assert!(matches!(actions(&asked_s2(&mut lab, id))[0], Action::PollStandbys { .. }), "it keeps waiting");
+        assert!(
+            lab.last_message().contains("is in progress"),
+            "waiting for the same once more brings nothing"
+        );
+        assert!(
+            matches!(actions(&asked_s2(&mut lab, id))[0], Action::PollStandbys { .. }),
+            "it keeps waiting"
+        );
         lab.command(allowed);
         assert!(!lab.last_message().contains("in progress"), "{}", lab.last_message());
         assert_eq!(lab.model.shared.ops.len(), 1, "the same election continues");
         let effects = asked_s2(&mut lab, id);
-        assert!(matches!(actions(&effects)[0], Action::Failover { node, .. } if *node == name("s2")), "{effects:?}");
+        assert!(
+            matches!(actions(&effects)[0], Action::Failover { node, .. } if *node == name("s2")),
+            "{effects:?}"
+        );
         lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
         assert!(
             lab.model.first_group().unsafe_election.is_some(),
@@ -357,7 +457,10 @@ fn a_loss_may_be_allowed_while_the_election_waits() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::StandbysPolled(vec![])));
-    assert_eq!(lab.model.first_group().waiting_election().unwrap().waits_for, ["s1", "s2"]);
+    assert_eq!(
+        lab.model.first_group().waiting_election().unwrap().waits_for,
+        ["s1", "s2"]
+    );
     assert!(!lab.logged("continues without them"));
 }
 
@@ -367,7 +470,11 @@ fn primary_returning_during_the_election_stays_primary() {
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
     lab.command("start p");
     lab.msg(state(NodeState::Running));
-    assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "it is coming up: it isn't killed, and no node is promoted");
+    assert_eq!(
+        fenced(&asked_s2(&mut lab, id)),
+        None,
+        "it is coming up: it isn't killed, and no node is promoted"
+    );
     assert_eq!(fenced(&asked_both(&mut lab, id, 100)), None);
     lab.observe("p", primary("ANY 1 (s1, s2)", &BOTH, 0));
     let effects = asked_s2(&mut lab, id);
@@ -377,14 +484,28 @@ fn primary_returning_during_the_election_stays_primary() {
     assert!(lab.model.shared.ops.is_empty() && lab.model.first_group().primary == Some(name("p")));
     // A last refusal in flight is nothing new; that it dies again is.
     assert!(actions(&refuses(&mut lab)).is_empty());
-    lab.msg(Msg::Probed(name("p"), Probe::Answered { role: Role::Primary, wal: Lsn(100), streams: true }));
-    assert!(matches!(actions(&refuses(&mut lab))[..], [Action::PollStandbys { after_ms: 0, .. }]));
+    lab.msg(Msg::Probed(
+        name("p"),
+        Probe::Answered {
+            role: Role::Primary,
+            wal: Lsn(100),
+            streams: true,
+        },
+    ));
+    assert!(matches!(
+        actions(&refuses(&mut lab))[..],
+        [Action::PollStandbys { after_ms: 0, .. }]
+    ));
     // One that doesn't come up is fenced after all.
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
     lab.command("start p");
     lab.msg(state(NodeState::Running));
     lab.wait_ms(11_000);
-    assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "not for an election that keeps waiting");
+    assert_eq!(
+        fenced(&asked_s2(&mut lab, id)),
+        None,
+        "not for an election that keeps waiting"
+    );
     assert_eq!(fenced(&asked_both(&mut lab, id, 100)), Some(name("p")));
 }
 
@@ -393,8 +514,19 @@ fn primary_returning_during_the_election_stays_primary() {
 fn a_cut_off_primary_is_back_when_a_standby_hears_it() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 300ms no-fence");
     let probe = |lab: &mut Lab, p: u64, s2: u64| {
-        for (node, role, wal) in [("p", Role::Primary, p), ("s1", Role::Standby, 100), ("s2", Role::Standby, s2)] {
-            lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(wal), streams: true }));
+        for (node, role, wal) in [
+            ("p", Role::Primary, p),
+            ("s1", Role::Standby, 100),
+            ("s2", Role::Standby, s2),
+        ] {
+            lab.msg(Msg::Probed(
+                name(node),
+                Probe::Answered {
+                    role,
+                    wal: Lsn(wal),
+                    streams: true,
+                },
+            ));
         }
     };
     for step in 0..10 {
@@ -403,7 +535,12 @@ fn a_cut_off_primary_is_back_when_a_standby_hears_it() {
     }
     assert!(failed_over_as_cut_off(&lab), "{}", lab.last_message());
     let id = lab.model.shared.next_op - 1;
-    let waits = |lab: &mut Lab| matches!(actions(&asked_s2(lab, id))[..], [Action::PollStandbys { after_ms: 250, .. }]);
+    let waits = |lab: &mut Lab| {
+        matches!(
+            actions(&asked_s2(lab, id))[..],
+            [Action::PollStandbys { after_ms: 250, .. }]
+        )
+    };
     assert!(waits(&mut lab));
     lab.observe("p", primary("ANY 1 (s1, s2)", &BOTH, 0));
     assert!(waits(&mut lab), "that it answers is nothing new");
@@ -423,8 +560,14 @@ fn broken_standbys_are_no_evidence_against_the_primary() {
         if forked {
             let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
             for standby in ["s1", "s2"] {
-                let line = LogLine { severity: "LOG".into(), text: text.into() };
-                lab.msg(Msg::Observed(Observation::Node(name(standby), NodeObservation::Log(vec![line]))));
+                let line = LogLine {
+                    severity: "LOG".into(),
+                    text: text.into(),
+                };
+                lab.msg(Msg::Observed(Observation::Node(
+                    name(standby),
+                    NodeObservation::Log(vec![line]),
+                )));
             }
         }
         if lost {
@@ -434,10 +577,19 @@ fn broken_standbys_are_no_evidence_against_the_primary() {
         }
         for step in 0..10 {
             lab.wait_ms(50);
-            for (node, role, wal) in
-                [("p", Role::Primary, 200 + step), ("s1", Role::Standby, 100), ("s2", Role::Standby, 100)]
-            {
-                lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(wal), streams: false }));
+            for (node, role, wal) in [
+                ("p", Role::Primary, 200 + step),
+                ("s1", Role::Standby, 100),
+                ("s2", Role::Standby, 100),
+            ] {
+                lab.msg(Msg::Probed(
+                    name(node),
+                    Probe::Answered {
+                        role,
+                        wal: Lsn(wal),
+                        streams: false,
+                    },
+                ));
             }
         }
         assert_eq!(failed_over_as_cut_off(&lab), fails_over, "{forked} {lost}");

@@ -29,8 +29,14 @@ fn heal_undoes_every_fault_by_its_own_verb() {
     lab.command("freeze s2");
     lab.done(2, Ok(OpOutput::Plain));
     let actions: Vec<String> = lab.command("heal").iter().map(|e| format!("{e:?}")).collect();
-    assert!(actions.iter().any(|a| a.contains("Links")) && actions.iter().any(|a| a.contains("Thaw")), "{actions:?}");
-    assert!(lab.command("heal p s2").is_empty(), "a link that isn't cut can't be healed");
+    assert!(
+        actions.iter().any(|a| a.contains("Links")) && actions.iter().any(|a| a.contains("Thaw")),
+        "{actions:?}"
+    );
+    assert!(
+        lab.command("heal p s2").is_empty(),
+        "a link that isn't cut can't be healed"
+    );
 }
 
 #[test]
@@ -38,18 +44,35 @@ fn faults_of_links_add_up_before_the_first_is_done() {
     let mut lab = Lab::with(None);
     lab.command("cut p -> s1");
     assert_eq!(last_faults(&lab.command("slow p s1 80ms")), "p→s1 cut, p–s1 slow 80ms");
-    assert_eq!(last_faults(&lab.command("slow p s1 20ms ±5ms")), "p→s1 cut, p–s1 slow 20ms ±5ms");
-    assert_eq!(last_faults(&lab.command("refuse s1 -> p")), "p→s1 cut, p–s1 slow 20ms ±5ms, s1→p refused");
-    assert_eq!(last_faults(&lab.command("heal p -> s1")), "s1→p refused, s1→p slow 20ms ±5ms");
+    assert_eq!(
+        last_faults(&lab.command("slow p s1 20ms ±5ms")),
+        "p→s1 cut, p–s1 slow 20ms ±5ms"
+    );
+    assert_eq!(
+        last_faults(&lab.command("refuse s1 -> p")),
+        "p→s1 cut, p–s1 slow 20ms ±5ms, s1→p refused"
+    );
+    assert_eq!(
+        last_faults(&lab.command("heal p -> s1")),
+        "s1→p refused, s1→p slow 20ms ±5ms"
+    );
     assert_eq!(
         last_faults(&lab.command("throttle client p 1MB/s")),
         "client–p 1MB/s, s1→p refused, s1→p slow 20ms ±5ms"
     );
     assert_eq!(last_faults(&lab.command("heal s1")), "client–p 1MB/s");
-    assert_eq!(last_faults(&lab.command("cut p | s1 s2")), "client–p 1MB/s, p–s1 cut, p–s2 cut");
+    assert_eq!(
+        last_faults(&lab.command("cut p | s1 s2")),
+        "client–p 1MB/s, p–s1 cut, p–s2 cut"
+    );
     lab.command("remove s2");
     lab.done(9, Ok(OpOutput::Plain));
-    assert_eq!(lab.model.first_group().faults().len(), 2, "{:?}", lab.model.first_group().faults());
+    assert_eq!(
+        lab.model.first_group().faults().len(),
+        2,
+        "{:?}",
+        lab.model.first_group().faults()
+    );
     lab.command("reset");
     lab.done(10, Ok(brought_up([7])));
     assert!(lab.model.shared.links.is_healthy());
@@ -67,7 +90,13 @@ fn an_isolated_node_is_one_fault() {
     lab.command("slow p s1 80ms");
     assert_eq!(lab.model.first_group().faults().len(), 2);
     lab.command("heal client s1");
-    assert!(!lab.model.first_group().faults().iter().any(|f| matches!(f, Fault::Isolated(_))));
+    assert!(
+        !lab.model
+            .first_group()
+            .faults()
+            .iter()
+            .any(|f| matches!(f, Fault::Isolated(_)))
+    );
 }
 
 /// The lab knows the delays it injected: a reply that is late because of them isn't missing.
@@ -81,7 +110,10 @@ fn slow_is_not_silent() {
         sample.senders[0].reply_age_us = Some(1_100_000);
         lab.observe("p", sample);
         assert_eq!(
-            matches!(lab.model.first_group().replication_status()[0].link, LinkStatus::LastKnown { .. }),
+            matches!(
+                lab.model.first_group().replication_status()[0].link,
+                LinkStatus::LastKnown { .. }
+            ),
             silent,
             "{command}"
         );
@@ -98,13 +130,25 @@ fn unsupported_freeze_is_rejected_up_front() {
         system_identifier: 7,
         others: Vec::new(),
         samples: Vec::new(),
-        platform: Platform { no_freezer: Some(why.into()), ..Platform::default() },
+        platform: Platform {
+            no_freezer: Some(why.into()),
+            ..Platform::default()
+        },
     };
     for node in ["p", "s1", "s2"] {
-        lab.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::State(NodeState::Running))));
+        lab.msg(Msg::Observed(Observation::Node(
+            name(node),
+            NodeObservation::State(NodeState::Running),
+        )));
     }
     lab.done(0, Ok(up));
-    assert!(lab.model.shared.journal.entries().any(|e| e.text == format!("nodes can't be frozen here: {why}")));
+    assert!(
+        lab.model
+            .shared
+            .journal
+            .entries()
+            .any(|e| e.text == format!("nodes can't be frozen here: {why}"))
+    );
     lab.observe_both("");
     assert!(lab.command("freeze s1").is_empty());
     assert!(lab.last_message().contains(why), "{}", lab.last_message());
@@ -117,7 +161,11 @@ fn direct_links_have_no_faults_and_say_why() {
     lab.model.shared.platform.direct_links = Some("a firewall".into());
     for text in ["cut p s1", "isolate s1", "slow p s2 80ms"] {
         assert!(lab.command(text).is_empty());
-        assert!(lab.last_message().contains("they are direct: a firewall"), "{}", lab.last_message());
+        assert!(
+            lab.last_message().contains("they are direct: a firewall"),
+            "{}",
+            lab.last_message()
+        );
     }
     assert!(!lab.command("cut client p").is_empty(), "clients are on this side");
 }
@@ -164,7 +212,9 @@ fn a_fault_may_come_before_its_link() {
     ] {
         let mut lab = Lab::with(None);
         let effects = lab.command(text);
-        let [Effect::Run(id, Action::Links(links))] = effects.as_slice() else { panic!("{text}: {effects:?}") };
+        let [Effect::Run(id, Action::Links(links))] = effects.as_slice() else {
+            panic!("{text}: {effects:?}")
+        };
         let (s1, s2) = (LinkEnd::Node(name("s1")), LinkEnd::Node(name("s2")));
         assert!(links.has_fault(&s1, &s2), "{text}");
         assert!(lab.command(text).is_empty(), "it is so already");

@@ -15,7 +15,11 @@ fn guarantee_needs_the_rule_before_and_after() {
         lab.command("sync first 1 (s1)");
         lab.done(1, Ok(OpOutput::Rule { names: rule.into() }));
         lab.observe("p", primary(rule, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
-        let range = IdRange { client: 1, first: 1, last: 10 };
+        let range = IdRange {
+            client: 1,
+            first: 1,
+            last: 10,
+        };
         lab.msg(Msg::Tried(vec![range]));
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         let after = if change_between { "" } else { rule };
@@ -33,21 +37,46 @@ fn losing_a_guaranteed_write_fails_the_verdict() {
     lab.done(1, Ok(OpOutput::Rule { names: rule.into() }));
     let both = [("s1", "sync", 100), ("s2", "sync", 100)];
     lab.observe("p", primary(rule, &both, 0));
-    let range = IdRange { client: 1, first: 1, last: 10 };
+    let range = IdRange {
+        client: 1,
+        first: 1,
+        last: 10,
+    };
     lab.msg(Msg::Tried(vec![range]));
     lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
     lab.observe("p", primary(rule, &both, 0));
     lab.command("kill p");
     lab.done(2, Ok(OpOutput::Plain));
     lab.command("promote s1");
-    lab.done(3, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    lab.done(
+        3,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: None,
+            names: String::new(),
+        }),
+    );
     lab.command("verify");
     let rows = |last| {
         let present = [(1, [(1, last)].into_iter().collect())].into();
-        NodeReading::Rows { present, system_identifier: 7, marker: Some("lab".into()) }
+        NodeReading::Rows {
+            present,
+            system_identifier: 7,
+            marker: Some("lab".into()),
+        }
     };
-    let nodes = [(name("s1"), rows(8)), (name("s2"), rows(9)), (name("p"), NodeReading::Unreadable("down".into()))];
-    lab.done(4, Ok(OpOutput::Verified(ClusterReading { nodes: nodes.into(), ..ClusterReading::default() })));
+    let nodes = [
+        (name("s1"), rows(8)),
+        (name("s2"), rows(9)),
+        (name("p"), NodeReading::Unreadable("down".into())),
+    ];
+    lab.done(
+        4,
+        Ok(OpOutput::Verified(ClusterReading {
+            nodes: nodes.into(),
+            ..ClusterReading::default()
+        })),
+    );
     let v = lab.model.first_group().verification.clone().unwrap();
     assert_eq!((v.lost, v.stranded, v.verdict.word()), (2, 1, "broken"));
 }

@@ -45,14 +45,20 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
         lab.observe("p", primary(rule, &BOTH, 0));
         writes(&mut lab, 1, 10);
         lab.observe("p", primary(rule, &BOTH, 0));
-        assert_eq!(replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed), 10);
+        assert_eq!(
+            replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed),
+            10
+        );
         lab.command("kill p");
         lab.done(1, Ok(OpOutput::Plain));
         taken_over(&mut lab, "s1");
         if caught_up {
             // Every standby has all there was; p is one of them again.
             for _ in 0..3 {
-                lab.observe("s1", primary("ANY 1 (s2)", &[("s2", "quorum", 100), ("p", "async", 100)], 0));
+                lab.observe(
+                    "s1",
+                    primary("ANY 1 (s2)", &[("s2", "quorum", 100), ("p", "async", 100)], 0),
+                );
             }
         }
         taken_over(&mut lab, "s2");
@@ -77,7 +83,14 @@ fn s1_takes_over_in_doubt(lab: &mut Lab, method: &str) {
         "promote s1" => {
             lab.observe("s1", standby(60));
             lab.command(method);
-            lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: names() }));
+            lab.done(
+                lab.model.shared.next_op - 1,
+                Ok(OpOutput::Promoted {
+                    timeline: 2,
+                    fork: None,
+                    names: names(),
+                }),
+            );
         }
         "fence p" => {
             lab.observe("s1", primary("ANY 1 (s2)", &[], 0));
@@ -89,12 +102,22 @@ fn s1_takes_over_in_doubt(lab: &mut Lab, method: &str) {
             let id = lab.model.shared.next_op - 1;
             lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s1", 100)])));
             lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s1"))));
-            let taken =
-                HandoverResult { timeline: 2, fork: None, names: names(), missed: vec![], followed: vec![name("s2")] };
+            let taken = HandoverResult {
+                timeline: 2,
+                fork: None,
+                names: names(),
+                missed: vec![],
+                followed: vec![name("s2")],
+            };
             lab.done(id, Ok(OpOutput::HandedOver(taken)));
         }
     }
-    assert_eq!(lab.model.first_group().primary, Some(name("s1")), "{method}\n{}", lab.last_message());
+    assert_eq!(
+        lab.model.first_group().primary,
+        Some(name("s1")),
+        "{method}\n{}",
+        lab.last_message()
+    );
 }
 
 /// s1 is sampled twice, and has its own rule.
@@ -125,14 +148,24 @@ fn unsafe_election_voids_only_earlier_guarantees() {
         let sound = format!("the rule didn't guarantee the missing writes, because {why}");
         assert_eq!(verdict(&mut lab, "s1", &[(1, 8)]), "sound", "{command}");
         let report = replab::report::Report::from_group(lab.model.first_group());
-        assert_eq!((report.writes.lost, &report.findings), (4, &vec![sound.clone()]), "{command}");
+        assert_eq!(
+            (report.writes.lost, &report.findings),
+            (4, &vec![sound.clone()]),
+            "{command}"
+        );
         assert!(
             lab.last_message().starts_with("4 acknowledged writes are ")
-                && lab.last_message().contains(&format!(". No guarantee was broken: {sound}")),
+                && lab
+                    .last_message()
+                    .contains(&format!(". No guarantee was broken: {sound}")),
             "{}",
             lab.last_message()
         );
-        assert_eq!(verdict(&mut lab, "s1", &[(1, 10)]), "sound", "{command}: the open ones alone");
+        assert_eq!(
+            verdict(&mut lab, "s1", &[(1, 10)]),
+            "sound",
+            "{command}: the open ones alone"
+        );
         // A new rule, new guarantees, and an election that they cover.
         lab.msg(Msg::FirstAck(name("s1")));
         sample_s1(&mut lab);
@@ -145,10 +178,19 @@ fn unsafe_election_voids_only_earlier_guarantees() {
         taken_over(&mut lab, "s2");
         assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 18)]), "broken", "{command}");
         let findings = lab.model.first_group().verification.clone().unwrap().findings();
-        assert_eq!(findings, ["2 lost writes were guaranteed by the synchronous rule"], "{command}");
+        assert_eq!(
+            findings,
+            ["2 lost writes were guaranteed by the synchronous rule"],
+            "{command}"
+        );
         assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 20)]), "sound", "{command}");
         assert_eq!(
-            lab.model.first_group().verification.clone().unwrap().why_not_guaranteed(),
+            lab.model
+                .first_group()
+                .verification
+                .clone()
+                .unwrap()
+                .why_not_guaranteed(),
             Some(sound),
             "{command}"
         );
@@ -217,16 +259,25 @@ fn writes_discarded_by_rejoin_are_no_longer_stranded() {
         let nodes = nodes.iter().map(|(n, r)| (name(n), r.clone())).collect();
         lab.done(
             lab.model.shared.next_op - 1,
-            Ok(OpOutput::Verified(ClusterReading { nodes, ..ClusterReading::default() })),
+            Ok(OpOutput::Verified(ClusterReading {
+                nodes,
+                ..ClusterReading::default()
+            })),
         );
         lab
     };
     let words = |lab: &Lab| lab.model.first_group().verification.as_ref().unwrap().describe_losses();
     let s1 = ("s1", present(&[(1, 7)]));
     let mut lab = evaluated(&[s1.clone(), ("s2", present(&[(1, 8)])), ("p", present(&[(1, 10)]))]);
-    assert_eq!(words(&lab), "3 acknowledged writes are stranded: on p and s2, not on s1");
+    assert_eq!(
+        words(&lab),
+        "3 acknowledged writes are stranded: on p and s2, not on s1"
+    );
     rewound(&mut lab, "p");
-    assert_eq!(words(&lab), "2 acknowledged writes are lost; 1 is stranded: on s2, not on s1");
+    assert_eq!(
+        words(&lab),
+        "2 acknowledged writes are lost; 1 is stranded: on s2, not on s1"
+    );
     let report = replab::report::Report::from_group(lab.model.first_group());
     assert_eq!((report.writes.lost, report.writes.stranded), (3, 1));
     lab.command("remove s2");
@@ -272,20 +323,41 @@ fn several_nodes_rejoin_concurrently() {
         assert!(last.starts_with(command) && last.contains(why), "{command}: {last}");
     }
     // It runs for a while meanwhile, as the standby that it is to be.
-    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s2"),
+        NodeObservation::State(NodeState::Running),
+    )));
     lab.command("promote s2");
-    assert!(lab.last_message().contains("`rejoin s2` is in progress"), "{}", lab.last_message());
+    assert!(
+        lab.last_message().contains("`rejoin s2` is in progress"),
+        "{}",
+        lab.last_message()
+    );
     let before = lab.model.shared.journal.total_entries_written();
     lab.command("heal");
-    let reported: Vec<_> = lab.model.shared.journal.entries_since(before).map(|e| e.text.clone()).collect();
-    assert_eq!((lab.model.shared.ops.len(), reported.len()), (2, 1), "heal leaves them to their return: {reported:?}");
+    let reported: Vec<_> = lab
+        .model
+        .shared
+        .journal
+        .entries_since(before)
+        .map(|e| e.text.clone())
+        .collect();
+    assert_eq!(
+        (lab.model.shared.ops.len(), reported.len()),
+        (2, 1),
+        "heal leaves them to their return: {reported:?}"
+    );
     // A start is a return as well.
     let mut lab = Lab::with(None);
     lab.command("kill s2");
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("start s2");
     lab.command("start s2");
-    assert!(lab.last_message().contains("`start s2` is in progress"), "{}", lab.last_message());
+    assert!(
+        lab.last_message().contains("`start s2` is in progress"),
+        "{}",
+        lab.last_message()
+    );
 }
 
 /// What chaos does next to bring a lab back.
@@ -296,7 +368,10 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
     let mut lab = Lab::with(None);
     let whole = |lab: &Lab, since| repair::check_healthy(lab.model.first_group(), Stamp(since));
     assert_eq!((next(&lab, 9_000), whole(&lab, 0)), (None, Ok(())));
-    assert!(whole(&lab, lab.at + 1).unwrap_err().contains("not been sampled"), "what was seen before proves nothing");
+    assert!(
+        whole(&lab, lab.at + 1).unwrap_err().contains("not been sampled"),
+        "what was seen before proves nothing"
+    );
     lab.command("freeze s1");
     assert_eq!(next(&lab, 0), None, "one thing after another");
     lab.done(1, Ok(OpOutput::Plain));
@@ -307,12 +382,23 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
     assert_eq!(next(&lab, 0), None);
     // s2 is away, and doesn't come automatically.
     lab.observe("p", primary("", &[("s1", "async", 100)], 0));
-    assert_eq!((next(&lab, 0), next(&lab, repair::STUCK_MS).as_deref()), (None, Some("rejoin s2")));
-    assert!(whole(&lab, 0).unwrap_err().contains("s2 doesn't stream from p: disconnected"));
+    assert_eq!(
+        (next(&lab, 0), next(&lab, repair::STUCK_MS).as_deref()),
+        (None, Some("rejoin s2"))
+    );
+    assert!(
+        whole(&lab, 0)
+            .unwrap_err()
+            .contains("s2 doesn't stream from p: disconnected")
+    );
     // p is gone, s1 is the primary: p comes back by rejoin alone, and s2 must be repointed.
     lab.command("kill p");
     lab.done(3, Ok(OpOutput::Plain));
-    assert_eq!(next(&lab, 0).as_deref(), Some("heal"), "the lab's own primary is started");
+    assert_eq!(
+        next(&lab, 0).as_deref(),
+        Some("heal"),
+        "the lab's own primary is started"
+    );
     taken_over(&mut lab, "s1");
     lab.observe("s1", primary("", &[], 0));
     assert_eq!(next(&lab, 0).as_deref(), Some("rejoin p"));
@@ -322,9 +408,16 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
     lab.done(id, Ok(OpOutput::Plain));
     assert_eq!(next(&lab, 0).as_deref(), Some("heal"));
     lab.command("heal");
-    assert_eq!((lab.model.shared.ops.len(), next(&lab, 0).as_deref()), (1, Some("rejoin p")));
+    assert_eq!(
+        (lab.model.shared.ops.len(), next(&lab, 0).as_deref()),
+        (1, Some("rejoin p"))
+    );
     lab.command("rejoin p");
-    assert_eq!((lab.model.shared.ops.len(), next(&lab, repair::STUCK_MS)), (2, None), "both are rejoining");
+    assert_eq!(
+        (lab.model.shared.ops.len(), next(&lab, repair::STUCK_MS)),
+        (2, None),
+        "both are rejoining"
+    );
     lab.command("auto-failover on timeout 1s");
     assert_eq!(next(&lab, 0).as_deref(), Some("auto-failover off"));
 }

@@ -10,7 +10,11 @@ fn on(timeline: u32, sample: Sample) -> Sample {
 
 fn promote(lab: &mut Lab, node: &str, timeline: u32) {
     lab.command(&format!("promote {node}"));
-    let promoted = OpOutput::Promoted { timeline, fork: Some(Lsn(100)), names: String::new() };
+    let promoted = OpOutput::Promoted {
+        timeline,
+        fork: Some(Lsn(100)),
+        names: String::new(),
+    };
     lab.done(lab.model.shared.next_op - 1, Ok(promoted));
     lab.observe(node, on(timeline, primary("", &[], 0)));
 }
@@ -29,12 +33,20 @@ fn rejoined(lab: &mut Lab, node: &str, source: &str, route: RejoinedBy) {
 }
 
 fn line(lab: &Lab, node: &str) -> String {
-    let eras = lab.model.first_group().history_of(lab.model.first_group().node(&name(node)).unwrap());
-    eras.iter().map(|era| format!("{} of {}", era.id, era.by)).collect::<Vec<_>>().join(", ")
+    let eras = lab
+        .model
+        .first_group()
+        .history_of(lab.model.first_group().node(&name(node)).unwrap());
+    eras.iter()
+        .map(|era| format!("{} of {}", era.id, era.by))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn diverged(lab: &Lab, node: &str) -> bool {
-    lab.model.first_group().has_diverged_from_primary(lab.model.first_group().node(&name(node)).unwrap())
+    lab.model
+        .first_group()
+        .has_diverged_from_primary(lab.model.first_group().node(&name(node)).unwrap())
 }
 
 /// p is dead, s1 and s2 are promoted at the same LSN; `c` was added below s1 before.
@@ -61,24 +73,34 @@ fn histories(effects: &[Effect]) -> HistoryPair {
 #[test]
 fn histories_with_one_timeline_id_are_distinguished_up_front() {
     let mut lab = two_promoted();
-    assert_eq!((line(&lab, "s1"), line(&lab, "s2")), ("1 of p, 2 of s1".to_owned(), "1 of p, 2 of s2".to_owned()));
+    assert_eq!(
+        (line(&lab, "s1"), line(&lab, "s2")),
+        ("1 of p, 2 of s1".to_owned(), "1 of p, 2 of s2".to_owned())
+    );
     assert!(lab.logged(
         "s2 is a primary on timeline 2 (s1 started another timeline 2: two histories with one number), forked off at"
     ));
     assert_eq!(line(&lab, "p"), "1 of p");
-    assert!(diverged(&lab, "s1") && !diverged(&lab, "p"), "p went no further as far as anybody knows");
+    assert!(
+        diverged(&lab, "s1") && !diverged(&lab, "p"),
+        "p went no further as far as anybody knows"
+    );
     lab.command("fence s1");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     lab.command("rejoin s1 rewind");
     assert!(
-        lab.last_message().contains("pg_rewind would confuse the timelines: timeline 2 of s1"),
+        lab.last_message()
+            .contains("pg_rewind would confuse the timelines: timeline 2 of s1"),
         "{}",
         lab.last_message()
     );
     let effects = lab.command("rejoin s1");
     let text = "s1 has diverged from s2: timeline 2 of s1 and timeline 2 of s2 are two histories with one number";
     assert!(lab.logged(text), "{}", lab.last_message());
-    assert!(histories(&effects).divergence(2, 2).is_err(), "neither streamed nor rewound");
+    assert!(
+        histories(&effects).divergence(2, 2).is_err(),
+        "neither streamed nor rewound"
+    );
     let how = Rejoined {
         method: RejoinedBy::Rebuilt,
         fallback_reason: None,
@@ -88,9 +110,15 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
         only: Ok(WriteIds::new()),
     };
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Rejoined(how)));
-    assert_eq!((line(&lab, "s1"), diverged(&lab, "s1")), ("1 of p, 2 of s2".to_owned(), false));
+    assert_eq!(
+        (line(&lab, "s1"), diverged(&lab, "s1")),
+        ("1 of p, 2 of s2".to_owned(), false)
+    );
     let effects = lab.command("rejoin p");
-    assert_eq!(histories(&effects).divergence(1, 2), Ok(Divergence::SourceSwitched(Some(Lsn(100)))));
+    assert_eq!(
+        histories(&effects).divergence(1, 2),
+        Ok(Divergence::SourceSwitched(Some(Lsn(100))))
+    );
 }
 
 #[test]
@@ -99,18 +127,28 @@ fn a_cascade_goes_with_its_upstream_and_no_further() {
     assert_eq!(line(&lab, "c"), "1 of p, 2 of s1");
     lab.command("follow c s2");
     assert!(
-        lab.last_message().contains("c has diverged from s2: their histories have forked; `rejoin c`"),
+        lab.last_message()
+            .contains("c has diverged from s2: their histories have forked; `rejoin c`"),
         "{}",
         lab.last_message()
     );
     lab.command("follow all s2");
-    assert!(lab.last_message().contains("every eligible standby already follows s2"), "{}", lab.last_message());
+    assert!(
+        lab.last_message().contains("every eligible standby already follows s2"),
+        "{}",
+        lab.last_message()
+    );
     // It streams well, and yet from the wrong one.
     lab.observe("s1", on(2, primary("", &[("c", "async", 100)], 0)));
     assert!(diverged(&lab, "c"));
     assert!(histories(&lab.command("rejoin c")).divergence(2, 2).is_err());
     // Its position in another history's WAL is meaningless.
-    assert!(lab.model.first_group().nodes_ahead_with_lead_bytes(&name("s2")).is_empty());
+    assert!(
+        lab.model
+            .first_group()
+            .nodes_ahead_with_lead_bytes(&name("s2"))
+            .is_empty()
+    );
 }
 
 /// A standby repointed outside the lab to another primary may stream indefinitely without being a copy of ours.
@@ -131,7 +169,10 @@ fn standby_streaming_another_history_is_diverged() {
     assert_eq!(text.count(), 1);
     assert!(!lab.logged("c can't follow"));
     assert_eq!(
-        lab.model.first_group().standby_status(lab.model.first_group().node(&name("c")).unwrap()).link,
+        lab.model
+            .first_group()
+            .standby_status(lab.model.first_group().node(&name("c")).unwrap())
+            .link,
         LinkStatus::Forked
     );
 }
@@ -145,7 +186,9 @@ fn node_on_another_history_is_not_elected() {
     lab.command("kill s2");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     let effects = lab.command("failover");
-    let Action::PollStandbys { standbys, .. } = actions(&effects)[0] else { panic!("{effects:?}") };
+    let Action::PollStandbys { standbys, .. } = actions(&effects)[0] else {
+        panic!("{effects:?}")
+    };
     assert_eq!(standbys, &[name("d")]);
     lab.done(lab.model.shared.next_op - 1, Err("no".into()));
     lab.command("promote c");
@@ -160,7 +203,10 @@ fn a_switchover_right_after_a_failover_is_one_line() {
     lab.command("kill p");
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("failover");
-    lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s1", 100), answer("s2", 100)])));
+    lab.done(
+        2,
+        Ok(OpOutput::StandbysPolled(vec![answer("s1", 100), answer("s2", 100)])),
+    );
     lab.msg(Msg::Reached(OpId(2), Milestone::Open(name("s1"))));
     let taken = |timeline, followed: &str| HandoverResult {
         timeline,
@@ -171,7 +217,11 @@ fn a_switchover_right_after_a_failover_is_one_line() {
     };
     lab.done(2, Ok(OpOutput::HandedOver(taken(2, "s2"))));
     lab.observe("s1", on(2, primary("", &[("s2", "async", 100)], 0)));
-    assert_eq!(line(&lab, "s2"), "1 of p, 2 of s1", "it was seen to stream, though not sampled");
+    assert_eq!(
+        line(&lab, "s2"),
+        "1 of p, 2 of s1",
+        "it was seen to stream, though not sampled"
+    );
     lab.command("switchover s2");
     lab.msg(Msg::Reached(OpId(3), Milestone::Stopped));
     lab.msg(Msg::Reached(OpId(3), Milestone::Chosen(name("s2"))));
@@ -181,10 +231,16 @@ fn a_switchover_right_after_a_failover_is_one_line() {
     lab.done(3, Ok(OpOutput::HandedOver(taken(3, "s1"))));
     assert_eq!(
         (line(&lab, "s2"), line(&lab, "s1")),
-        ("1 of p, 2 of s1, 3 of s2".to_owned(), "1 of p, 2 of s1, 3 of s2".to_owned())
+        (
+            "1 of p, 2 of s1, 3 of s2".to_owned(),
+            "1 of p, 2 of s1, 3 of s2".to_owned()
+        )
     );
     assert_eq!(lab.model.first_group().timelines.len(), 3);
-    assert_eq!(histories(&lab.command("rejoin p")).divergence(1, 3), Ok(Divergence::SourceSwitched(Some(Lsn(100)))));
+    assert_eq!(
+        histories(&lab.command("rejoin p")).divergence(1, 3),
+        Ok(Divergence::SourceSwitched(Some(Lsn(100))))
+    );
 }
 
 /// Brought back and promoted again, a node begins another history of the same number.
@@ -203,10 +259,21 @@ fn one_node_may_start_two_histories_with_one_id() {
     assert_eq!(line(&lab, "s1"), "1 of p");
     lab.observe("s1", standby(100));
     promote(&mut lab, "s1", 2);
-    assert_eq!((line(&lab, "s1"), lab.model.first_group().timelines.len()), ("1 of p, 2 of s1".to_owned(), 3));
+    assert_eq!(
+        (line(&lab, "s1"), lab.model.first_group().timelines.len()),
+        ("1 of p, 2 of s1".to_owned(), 3)
+    );
     assert!(diverged(&lab, "a"), "a is of the first");
-    let why = lab.model.first_group().history_pair(&name("a"), &name("s1")).describe_timeline_id_clash().unwrap();
-    assert!(why.starts_with("timeline 2 of s1 and timeline 2 of s1 begun later are two histories"), "{why}");
+    let why = lab
+        .model
+        .first_group()
+        .history_pair(&name("a"), &name("s1"))
+        .describe_timeline_id_clash()
+        .unwrap();
+    assert!(
+        why.starts_with("timeline 2 of s1 and timeline 2 of s1 begun later are two histories"),
+        "{why}"
+    );
 }
 
 #[test]
@@ -218,8 +285,14 @@ fn standby_too_far_ahead_is_reported_with_history_names() {
     lab.observe("s1", standby(200));
     assert!(!diverged(&lab, "s1"), "no number hides that: PostgreSQL notices");
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
-    let lines = vec![LogLine { severity: "LOG".into(), text: text.into() }];
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(lines))));
+    let lines = vec![LogLine {
+        severity: "LOG".into(),
+        text: text.into(),
+    }];
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::Log(lines),
+    )));
     assert_eq!(
         lab.last_message(),
         "s1 can't follow s2: s1 has replayed more of timeline 1 of p than s2 had when it started timeline 2. It still serves \
@@ -235,10 +308,16 @@ fn restart_keeps_histories_and_reset_clears_them() {
     lab.command("start s1");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     lab.observe("s1", on(2, primary("", &[], 0)));
-    assert_eq!((line(&lab, "s1"), lab.model.first_group().timelines.len()), ("1 of p, 2 of s1".to_owned(), 3));
+    assert_eq!(
+        (line(&lab, "s1"), lab.model.first_group().timelines.len()),
+        ("1 of p, 2 of s1".to_owned(), 3)
+    );
     lab.command("reset");
     lab.done(lab.model.shared.next_op - 1, Ok(brought_up([8])));
-    assert_eq!((line(&lab, "s1"), line(&lab, "s2")), ("1 of p".to_owned(), "1 of p".to_owned()));
+    assert_eq!(
+        (line(&lab, "s1"), line(&lab, "s2")),
+        ("1 of p".to_owned(), "1 of p".to_owned())
+    );
 }
 
 /// s1 is the primary on timeline 2, and s2 was just repointed to it but not yet sampled.
@@ -260,7 +339,11 @@ fn promotion_right_after_repointing_continues_that_history() {
     // By its end alone, and by a sample that comes first.
     let mut lab = repointed_to_s1();
     lab.command("promote s2");
-    let promoted = || OpOutput::Promoted { timeline: 3, fork: Some(Lsn(200)), names: String::new() };
+    let promoted = || OpOutput::Promoted {
+        timeline: 3,
+        fork: Some(Lsn(200)),
+        names: String::new(),
+    };
     lab.done(lab.model.shared.next_op - 1, Ok(promoted()));
     assert_eq!((line(&lab, "s2"), diverged(&lab, "s1")), (all.to_owned(), false));
     let mut lab = repointed_to_s1();
@@ -268,16 +351,28 @@ fn promotion_right_after_repointing_continues_that_history() {
     lab.observe("s2", on(3, primary("", &[], 0)));
     assert_eq!(line(&lab, "s2"), all);
     lab.done(lab.model.shared.next_op - 1, Ok(promoted()));
-    assert_eq!((line(&lab, "s2"), lab.model.first_group().timelines.len()), (all.to_owned(), 3));
     assert_eq!(
-        (lab.model.first_group().timelines[2].parent, lab.model.first_group().timelines[2].fork),
+        (line(&lab, "s2"), lab.model.first_group().timelines.len()),
+        (all.to_owned(), 3)
+    );
+    assert_eq!(
+        (
+            lab.model.first_group().timelines[2].parent,
+            lab.model.first_group().timelines[2].fork
+        ),
         (Some(2), Some(Lsn(200)))
     );
     // One that could not follow stayed where it was, whatever number comes next.
     let mut lab = repointed_to_s1();
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
-    let lines = vec![LogLine { severity: "LOG".into(), text: text.into() }];
-    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::Log(lines))));
+    let lines = vec![LogLine {
+        severity: "LOG".into(),
+        text: text.into(),
+    }];
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s2"),
+        NodeObservation::Log(lines),
+    )));
     promote(&mut lab, "s2", 3);
     assert_eq!(line(&lab, "s2"), "1 of p, 3 of s2");
 }
@@ -292,7 +387,10 @@ fn history_is_known_after_dying_right_after_repointing() {
     let pair = histories(&lab.command("rejoin s2"));
     assert_eq!(
         (pair.divergence(2, 2), pair.divergence(1, 2)),
-        (Ok(Divergence::Identical), Ok(Divergence::SourceSwitched(Some(Lsn(100)))))
+        (
+            Ok(Divergence::Identical),
+            Ok(Divergence::SourceSwitched(Some(Lsn(100))))
+        )
     );
     assert!(pair.divergence(3, 2).is_err(), "no node started a timeline 3");
     // Where two have that number, it is ambiguous.

@@ -70,9 +70,17 @@ fn an_election_needs_no_answer_of_the_primary_that_is_gone() {
         lab
     };
     let mut lab = dead();
-    let effects = lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])));
-    let Action::Failover { node, rule, .. } = actions(&effects)[0] else { panic!("{effects:?}") };
-    assert_eq!((node, rule.as_ref().map(ToString::to_string)), (&name("s2"), Some("any 1 (p, s1)".to_owned())));
+    let effects = lab.done(
+        2,
+        Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])),
+    );
+    let Action::Failover { node, rule, .. } = actions(&effects)[0] else {
+        panic!("{effects:?}")
+    };
+    assert_eq!(
+        (node, rule.as_ref().map(ToString::to_string)),
+        (&name("s2"), Some("any 1 (p, s1)".to_owned()))
+    );
     assert_eq!(lab.model.first_group().handovers[0].loss_risk, None);
     let mut lab = dead();
     lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
@@ -101,7 +109,11 @@ fn fed(rule: &str, senders: &[(&str, i32, &str, u64)], slots: &[(&str, Option<i3
         ..slot(name, "reserved", 0)
     };
     let (senders, slots) = (senders.iter().map(row).collect(), slots.iter().map(slot).collect());
-    Sample { senders, slots, ..primary(rule, &[], 0) }
+    Sample {
+        senders,
+        slots,
+        ..primary(rule, &[], 0)
+    }
 }
 
 const SLOTS: &[(&str, Option<i32>, bool)] = &[("s1", Some(11), false), ("s2", Some(12), false)];
@@ -112,7 +124,11 @@ fn guaranteed_between(lab: &mut Lab, samples: [Sample; 2], first: u64) -> u64 {
     let guaranteed = |lab: &Lab| replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed);
     lab.observe("p", before);
     let had = guaranteed(lab);
-    let range = IdRange { client: 1, first, last: first + 9 };
+    let range = IdRange {
+        client: 1,
+        first,
+        last: first + 9,
+    };
     lab.msg(Msg::Tried(vec![range]));
     lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
     lab.observe("p", after);
@@ -123,21 +139,42 @@ fn guaranteed_between(lab: &mut Lab, samples: [Sample; 2], first: u64) -> u64 {
 fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
     let rule = "ANY 1 (s1, s2)";
     let both = || fed(rule, &[("s1", 11, "quorum", 100), ("s2", 12, "quorum", 100)], SLOTS);
-    let three = || fed(rule, &[("s1", 11, "quorum", 60), ("S1", 99, "quorum", 100), ("s2", 12, "quorum", 100)], SLOTS);
+    let three = || {
+        fed(
+            rule,
+            &[
+                ("s1", 11, "quorum", 60),
+                ("S1", 99, "quorum", 100),
+                ("s2", 12, "quorum", 100),
+            ],
+            SLOTS,
+        )
+    };
     let mut lab = Lab::with(None);
     lab.observe("p", both());
     assert_eq!(guaranteed_between(&mut lab, [both(), both()], 1), 10);
-    assert_eq!(guaranteed_between(&mut lab, [both(), three()], 11), 0, "it came in between");
+    assert_eq!(
+        guaranteed_between(&mut lab, [both(), three()], 11),
+        0,
+        "it came in between"
+    );
     let text = "Another connection to p is called S1 too, and PostgreSQL counts both. Which of them confirmed a commit isn't known. The \
                 rule doesn't guarantee such commits.";
-    assert!(lab.model.first_group().describe_rule().ends_with(text), "{}", lab.model.first_group().describe_rule());
+    assert!(
+        lab.model.first_group().describe_rule().ends_with(text),
+        "{}",
+        lab.model.first_group().describe_rule()
+    );
     assert_eq!(guaranteed_between(&mut lab, [three(), both()], 21), 0, "and went");
     assert_eq!(lab.model.shared.journal.entries().filter(|e| e.text == text).count(), 1);
     assert!(lab.logged("only standbys of the lab count for the rule of p again"));
     assert_eq!(guaranteed_between(&mut lab, [both(), both()], 31), 10);
     // The metrics of s1 are its own all the while.
     lab.observe("p", three());
-    let status = lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap());
+    let status = lab
+        .model
+        .first_group()
+        .standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!(
         (
             status.stages[3],
@@ -154,18 +191,30 @@ fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
 #[test]
 fn matching_name_alone_does_not_identify_the_standby() {
     let rule = "FIRST 1 (s1)";
-    let slots: [&[(&str, Option<i32>, bool)]; 3] =
-        [&[("s1", None, false)], &[("s1", Some(99), true)], &[("s1", None, false), ("feed", Some(99), true)]];
+    let slots: [&[(&str, Option<i32>, bool)]; 3] = [
+        &[("s1", None, false)],
+        &[("s1", Some(99), true)],
+        &[("s1", None, false), ("feed", Some(99), true)],
+    ];
     for slots in slots {
         let sample = || fed(rule, &[("s1", 99, "sync", 100), ("s2", 12, "async", 100)], slots);
         let mut lab = Lab::with(None);
         let own = standby(100);
-        let receiver = own.receiver.clone().map(|r| ReceiverRow { slot: Some("s1".into()), ..r });
+        let receiver = own.receiver.clone().map(|r| ReceiverRow {
+            slot: Some("s1".into()),
+            ..r
+        });
         lab.observe("s1", Sample { receiver, ..own });
-        lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Exited(Some(0))))));
+        lab.msg(Msg::Observed(Observation::Node(
+            name("s1"),
+            NodeObservation::State(NodeState::Exited(Some(0))),
+        )));
         assert_eq!(guaranteed_between(&mut lab, [sample(), sample()], 1), 0, "{slots:?}");
         assert_eq!(
-            lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap()).link,
+            lab.model
+                .first_group()
+                .standby_status(lab.model.first_group().node(&name("s1")).unwrap())
+                .link,
             LinkStatus::Disconnected,
             "{slots:?}"
         );
@@ -187,14 +236,23 @@ fn standby_is_ambiguous_without_a_slot() {
     assert!(lab.logged(
         "Several connections to p are called s1, and PostgreSQL counts all. Which of them is the standby s1 isn't known"
     ));
-    let status = lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap());
+    let status = lab
+        .model
+        .first_group()
+        .standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!(status.link, LinkStatus::Connected("streaming".into()), "self-reported");
     assert_eq!((status.stages[0], status.sync_state), (None, None));
 }
 
 #[test]
 fn an_asterisk_counts_whatever_connects() {
-    let sample = |rule: &str| fed(rule, &[("pg_receivewal", 99, "quorum", 100), ("s1", 11, "quorum", 100)], SLOTS);
+    let sample = |rule: &str| {
+        fed(
+            rule,
+            &[("pg_receivewal", 99, "quorum", 100), ("s1", 11, "quorum", 100)],
+            SLOTS,
+        )
+    };
     let mut lab = Lab::with(None);
     let any = || sample("ANY 1 (*)");
     assert_eq!(guaranteed_between(&mut lab, [any(), any()], 1), 0);
@@ -204,7 +262,13 @@ fn an_asterisk_counts_whatever_connects() {
     lab.observe("p", listed());
     assert_eq!(guaranteed_between(&mut lab, [listed(), listed()], 11), 10);
     // Named like the primary it counts, where the rule names the primary.
-    let own = || fed("ANY 1 (p, s1)", &[("p", 99, "quorum", 100), ("s1", 11, "quorum", 100)], SLOTS);
+    let own = || {
+        fed(
+            "ANY 1 (p, s1)",
+            &[("p", 99, "quorum", 100), ("s1", 11, "quorum", 100)],
+            SLOTS,
+        )
+    };
     lab.observe("p", own());
     assert_eq!(guaranteed_between(&mut lab, [own(), own()], 21), 0);
 }
@@ -216,7 +280,10 @@ fn all_frozen(rule: &str, senders: &[(&str, i32, &str)]) -> Lab {
         lab.command(&format!("freeze {node}"));
         lab.done(id, Ok(OpOutput::Plain));
     }
-    let senders: Vec<_> = senders.iter().map(|(name, pid, sync)| (*name, *pid, *sync, 100)).collect();
+    let senders: Vec<_> = senders
+        .iter()
+        .map(|(name, pid, sync)| (*name, *pid, *sync, 100))
+        .collect();
     lab.observe("p", fed(rule, &senders, SLOTS));
     lab
 }
@@ -237,21 +304,46 @@ fn commits_return_when_a_namesake_confirms() {
     assert_eq!((needs.as_str(), held), ("another s1", false));
     // Of a FIRST rule's one PostgreSQL says which.
     for (own, other, lead, whom, is_held) in [
-        ("potential", "sync", "A commit returns only after another s1 has flushed it.", "another s1", false),
-        ("sync", "potential", "A commit returns only after s1 has flushed it.", "s1", true),
+        (
+            "potential",
+            "sync",
+            "A commit returns only after another s1 has flushed it.",
+            "another s1",
+            false,
+        ),
+        (
+            "sync",
+            "potential",
+            "A commit returns only after s1 has flushed it.",
+            "s1",
+            true,
+        ),
     ] {
         let senders = [("s1", 11, own), ("s1", 99, other), ("s2", 12, "async")];
         let (words, needs, held) = commit_status(&all_frozen("FIRST 1 (s1)", &senders));
         assert!(words.starts_with(lead), "{words}");
-        assert_eq!(words.contains("s1 is silent but still counts as connected, so commits wait"), is_held, "{words}");
+        assert_eq!(
+            words.contains("s1 is silent but still counts as connected, so commits wait"),
+            is_held,
+            "{words}"
+        );
         assert_eq!((needs.as_str(), held), (whom, is_held));
     }
     // Two of one name are two.
-    let two = || fed("FIRST 2 (s1)", &[("s1", 11, "sync", 100), ("s1", 99, "sync", 100)], SLOTS);
+    let two = || {
+        fed(
+            "FIRST 2 (s1)",
+            &[("s1", 11, "sync", 100), ("s1", 99, "sync", 100)],
+            SLOTS,
+        )
+    };
     let mut lab = Lab::with(None);
     lab.observe("p", two());
     let (words, needs, held) = commit_status(&lab);
-    assert!(words.starts_with("A commit returns only after s1 and another s1 have flushed it."), "{words}");
+    assert!(
+        words.starts_with("A commit returns only after s1 and another s1 have flushed it."),
+        "{words}"
+    );
     assert_eq!((needs.as_str(), held), ("s1 and another s1", false));
 }
 
@@ -260,7 +352,10 @@ fn commits_return_when_a_namesake_confirms() {
 fn commits_return_when_an_external_receiver_confirms() {
     let senders = |sync| [("recv", 99, sync), ("s1", 11, sync), ("s2", 12, sync)];
     let (words, needs, held) = commit_status(&all_frozen("FIRST 1 (recv)", &senders("sync")));
-    assert!(words.starts_with("A commit returns only after recv has flushed it."), "{words}");
+    assert!(
+        words.starts_with("A commit returns only after recv has flushed it."),
+        "{words}"
+    );
     assert!(!words.contains("No standby is called"), "{words}");
     assert_eq!((needs.as_str(), held), ("recv", false));
     let (words, needs, held) = commit_status(&all_frozen("ANY 1 (*)", &senders("quorum")));
@@ -281,7 +376,9 @@ fn commits_return_when_an_external_receiver_confirms() {
     p.senders[0].reply_age_us = Some(20_000_000);
     lab.observe("p", p);
     assert!(
-        commit_status(&lab).0.contains("recv is silent but still counts as connected, so commits wait"),
+        commit_status(&lab)
+            .0
+            .contains("recv is silent but still counts as connected, so commits wait"),
         "{}",
         commit_status(&lab).0
     );
@@ -291,29 +388,63 @@ fn commits_return_when_an_external_receiver_confirms() {
 #[test]
 fn receiver_that_never_flushes_does_not_count() {
     let mut lab = all_frozen("ANY 1 (s1)", &[]);
-    let mut p = fed("ANY 1 (s1)", &[("s1", 11, "quorum", 100), ("s1", 99, "potential", 100)], SLOTS);
+    let mut p = fed(
+        "ANY 1 (s1)",
+        &[("s1", 11, "quorum", 100), ("s1", 99, "potential", 100)],
+        SLOTS,
+    );
     p.senders[1].flush = None;
     lab.observe("p", p);
     let (words, needs, held) = commit_status(&lab);
     assert!(words.contains("s1 does not answer: commits wait."), "{words}");
-    assert!(!words.contains("called s1"), "a connection that confirms nothing voids no guarantee: {words}");
+    assert!(
+        !words.contains("called s1"),
+        "a connection that confirms nothing voids no guarantee: {words}"
+    );
     assert_eq!((needs.as_str(), held), ("s1", true));
     let mut lab = Lab::with(None);
-    let mut p = fed("ANY 1 (*)", &[("s1", 11, "quorum", 100), ("recv", 99, "quorum", 100)], SLOTS);
+    let mut p = fed(
+        "ANY 1 (*)",
+        &[("s1", 11, "quorum", 100), ("recv", 99, "quorum", 100)],
+        SLOTS,
+    );
     p.senders[1].flush = None;
-    assert_eq!(guaranteed_between(&mut lab, [p.clone(), p], 1), 10, "it has confirmed none of them");
+    assert_eq!(
+        guaranteed_between(&mut lab, [p.clone(), p], 1),
+        10,
+        "it has confirmed none of them"
+    );
 }
 
 /// Under FIRST another of the name counts only where PostgreSQL says so, and may be next at any moment.
 #[test]
 fn inactive_namesake_is_not_reported_but_voids_guarantees() {
     let mut lab = Lab::with(None);
-    let p = || fed("FIRST 1 (s1)", &[("s1", 11, "sync", 100), ("s1", 99, "potential", 100)], SLOTS);
+    let p = || {
+        fed(
+            "FIRST 1 (s1)",
+            &[("s1", 11, "sync", 100), ("s1", 99, "potential", 100)],
+            SLOTS,
+        )
+    };
     assert_eq!(guaranteed_between(&mut lab, [p(), p()], 1), 0);
-    assert!(!commit_status(&lab).0.contains("called s1"), "{}", commit_status(&lab).0);
-    lab.observe("p", fed("FIRST 1 (s1)", &[("s1", 11, "potential", 100), ("s1", 99, "sync", 100)], SLOTS));
     assert!(
-        commit_status(&lab).0.contains("A connection to p is called s1 and isn't the standby s1"),
+        !commit_status(&lab).0.contains("called s1"),
+        "{}",
+        commit_status(&lab).0
+    );
+    lab.observe(
+        "p",
+        fed(
+            "FIRST 1 (s1)",
+            &[("s1", 11, "potential", 100), ("s1", 99, "sync", 100)],
+            SLOTS,
+        ),
+    );
+    assert!(
+        commit_status(&lab)
+            .0
+            .contains("A connection to p is called s1 and isn't the standby s1"),
         "{}",
         commit_status(&lab).0
     );
@@ -332,34 +463,78 @@ fn a_name_that_is_listed_twice_counts_once() {
 #[test]
 fn connected_receivers_are_not_reported_as_absent() {
     let mut lab = Lab::with(None);
-    lab.observe("p", fed("", &[("recv", 99, "async", 100), ("s1", 11, "async", 100)], SLOTS));
+    lab.observe(
+        "p",
+        fed("", &[("recv", 99, "async", 100), ("s1", 11, "async", 100)], SLOTS),
+    );
     lab.command("sync first 1 (recv)");
-    assert!(!lab.logged("no standby is called") && !lab.logged("never connects"), "{}", lab.last_message());
-    lab.done(1, Ok(OpOutput::Rule { names: "FIRST 1 (recv)".into() }));
+    assert!(
+        !lab.logged("no standby is called") && !lab.logged("never connects"),
+        "{}",
+        lab.last_message()
+    );
+    lab.done(
+        1,
+        Ok(OpOutput::Rule {
+            names: "FIRST 1 (recv)".into(),
+        }),
+    );
     let words = "the rule is in force. A commit returns only after recv has flushed it.";
     assert!(lab.last_message().starts_with(words), "{}", lab.last_message());
     // What bears the server's own name counts, too.
     lab.observe("p", fed("FIRST 1 (p)", &[("p", 99, "sync", 100)], SLOTS));
     let (words, needs, held) = commit_status(&lab);
-    assert!(words.starts_with("A commit returns only after another p has flushed it."), "{words}");
-    assert_eq!((needs.as_str(), held, words.contains("p never counts")), ("another p", false, false));
+    assert!(
+        words.starts_with("A commit returns only after another p has flushed it."),
+        "{words}"
+    );
+    assert_eq!(
+        (needs.as_str(), held, words.contains("p never counts")),
+        ("another p", false, false)
+    );
 }
 
 /// What a dead server saw last says nothing about where its standbys went since.
 #[test]
 fn a_standby_that_was_moved_is_no_impostor_on_the_dead_primary() {
     let mut lab = Lab::with(None);
-    lab.observe("p", fed("ANY 1 (s1, s2)", &[("s1", 11, "quorum", 100), ("s2", 12, "quorum", 100)], SLOTS));
+    lab.observe(
+        "p",
+        fed(
+            "ANY 1 (s1, s2)",
+            &[("s1", 11, "quorum", 100), ("s2", 12, "quorum", 100)],
+            SLOTS,
+        ),
+    );
     lab.command("kill p");
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("follow s2 s1");
     lab.done(2, Ok(OpOutput::Plain));
     let below = fed("", &[("s2", 21, "async", 100)], &[("s2", Some(21), false)]);
-    lab.observe("s1", Sample { senders: below.senders, slots: below.slots, ..standby(100) });
+    lab.observe(
+        "s1",
+        Sample {
+            senders: below.senders,
+            slots: below.slots,
+            ..standby(100)
+        },
+    );
     lab.command("failover");
-    let effects = lab.done(3, Ok(OpOutput::StandbysPolled(vec![answer("s1", 100), answer("s2", 100)])));
-    assert!(actions(&effects).iter().any(|action| matches!(action, Action::Failover { .. })), "{effects:?}");
-    assert!(lab.logged("s1 is elected") && !lab.logged("a connection called"), "{}", lab.last_message());
+    let effects = lab.done(
+        3,
+        Ok(OpOutput::StandbysPolled(vec![answer("s1", 100), answer("s2", 100)])),
+    );
+    assert!(
+        actions(&effects)
+            .iter()
+            .any(|action| matches!(action, Action::Failover { .. })),
+        "{effects:?}"
+    );
+    assert!(
+        lab.logged("s1 is elected") && !lab.logged("a connection called"),
+        "{}",
+        lab.last_message()
+    );
 }
 
 /// Its old connection lives on behind a cut, and is its own.
@@ -371,8 +546,22 @@ fn stale_connection_behind_a_cut_belongs_to_the_standby() {
         lab.done(id, Ok(OpOutput::Plain));
     }
     let below = fed("", &[("s2", 21, "async", 100)], &[("s2", Some(21), false)]);
-    lab.observe("s1", Sample { senders: below.senders, slots: below.slots, ..standby(100) });
-    lab.observe("p", fed("ANY 1 (s2)", &[("s1", 11, "async", 100), ("s2", 12, "quorum", 100)], SLOTS));
+    lab.observe(
+        "s1",
+        Sample {
+            senders: below.senders,
+            slots: below.slots,
+            ..standby(100)
+        },
+    );
+    lab.observe(
+        "p",
+        fed(
+            "ANY 1 (s2)",
+            &[("s1", 11, "async", 100), ("s2", 12, "quorum", 100)],
+            SLOTS,
+        ),
+    );
     assert!(
         !lab.model.first_group().describe_rule().contains("isn't the standby s2"),
         "{}",
@@ -391,14 +580,20 @@ fn report_of_a_frozen_or_cut_off_standby_is_stale() {
         }
         lab.observe("p", p);
         let own = standby(100);
-        let receiver = own.receiver.clone().map(|r| ReceiverRow { last_msg_age_us: Some(own_age_ms * 1_000), ..r });
+        let receiver = own.receiver.clone().map(|r| ReceiverRow {
+            last_msg_age_us: Some(own_age_ms * 1_000),
+            ..r
+        });
         lab.observe("s1", Sample { receiver, ..own });
         if !command.is_empty() {
             lab.command(command);
             lab.done(1, Ok(OpOutput::Plain));
         }
         lab.wait_ms(2_000);
-        lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap()).link
+        lab.model
+            .first_group()
+            .standby_status(lab.model.first_group().node(&name("s1")).unwrap())
+            .link
     };
     let streams = LinkStatus::Connected("streaming".into());
     assert_eq!(link("", 10, [10, 9_000]), streams);

@@ -8,19 +8,32 @@ const LIMITS: [u64; 5] = [150, 40, 40, 0, 64];
 fn limited(sample: Sample, max_connections: u64, paused: bool) -> Sample {
     let mut limits = LIMITS;
     limits[0] = max_connections;
-    Sample { limits: Some(limits), replay_paused: paused, ..sample }
+    Sample {
+        limits: Some(limits),
+        replay_paused: paused,
+        ..sample
+    }
 }
 
 fn observe(lab: &mut Lab, p: u64, s1: u64, paused: bool) {
-    lab.observe("p", limited(primary("", &[("s1", "async", 100), ("s2", "async", 100)], 0), p, false));
+    lab.observe(
+        "p",
+        limited(primary("", &[("s1", "async", 100), ("s2", "async", 100)], 0), p, false),
+    );
     lab.observe("s1", limited(standby(100), s1, paused));
 }
 
 fn logged(lab: &mut Lab, severity: &str, text: &str) {
     let detail = "max_connections = 150 is a lower setting than on the primary server, where its value was 300.";
-    let line = |severity: &str, text: &str| LogLine { severity: severity.into(), text: text.into() };
+    let line = |severity: &str, text: &str| LogLine {
+        severity: severity.into(),
+        text: text.into(),
+    };
     let lines = vec![line(severity, text), line("DETAIL", detail)];
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(lines))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::Log(lines),
+    )));
 }
 
 fn stopped() -> Fault {
@@ -36,7 +49,10 @@ fn raises(effects: &[Effect]) -> bool {
 fn pause_without_a_low_setting_is_manual() {
     let mut lab = Lab::with(None);
     observe(&mut lab, 150, 150, true);
-    assert!(lab.model.first_group().faults().is_empty(), "PostgreSQL's own line in the log may not have arrived yet");
+    assert!(
+        lab.model.first_group().faults().is_empty(),
+        "PostgreSQL's own line in the log may not have arrived yet"
+    );
     observe(&mut lab, 150, 150, true);
     assert_eq!(lab.model.first_group().faults(), [Fault::ReplayPaused(name("s1"))]);
     // p has more now; what s1 has not replayed pauses nothing.
@@ -49,7 +65,11 @@ fn pause_without_a_low_setting_is_manual() {
 fn automatic_pause_is_detected_from_log_or_settings() {
     let mut lab = Lab::with(None);
     observe(&mut lab, 150, 150, true);
-    logged(&mut lab, "WARNING", "hot standby is not possible because of insufficient parameter settings");
+    logged(
+        &mut lab,
+        "WARNING",
+        "hot standby is not possible because of insufficient parameter settings",
+    );
     assert_eq!(lab.model.first_group().faults(), [stopped()]);
     assert!(lab.logged("s1 has stopped replaying: max_connections 150 < 300 on p. PostgreSQL paused it"));
     assert!(lab.command("replay resume s1").is_empty() && lab.last_message().contains("resumed, it would shut down"));
@@ -75,8 +95,15 @@ fn automatic_pause_is_detected_from_log_or_settings() {
 fn a_standby_that_shuts_down_for_a_setting_is_raised_by_heal() {
     let mut lab = Lab::with(None);
     observe(&mut lab, 150, 150, false);
-    logged(&mut lab, "FATAL", "recovery aborted because of insufficient parameter settings");
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Exited(Some(1))))));
+    logged(
+        &mut lab,
+        "FATAL",
+        "recovery aborted because of insufficient parameter settings",
+    );
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::State(NodeState::Exited(Some(1))),
+    )));
     assert!(lab.logged("s1 shuts down, because it can't replay: max_connections 150 < 300 on p. `raise s1`"));
     assert!(raises(&lab.command("heal")));
 }
@@ -86,13 +113,29 @@ fn a_standby_that_shuts_down_for_a_setting_is_raised_by_heal() {
 fn failover_skips_a_standby_that_stopped_replaying() {
     let mut lab = Lab::with(None);
     observe(&mut lab, 150, 150, true);
-    logged(&mut lab, "WARNING", "hot standby is not possible because of insufficient parameter settings");
+    logged(
+        &mut lab,
+        "WARNING",
+        "hot standby is not possible because of insufficient parameter settings",
+    );
     lab.command("kill p");
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("failover");
-    let effects = lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s1", 100), answer("s2", 90)])));
-    assert!(!actions(&effects).iter().any(|action| matches!(action, Action::Failover { .. })), "{effects:?}");
-    assert!(lab.logged("s1 has the most WAL, but PostgreSQL can't promote it"), "{}", lab.last_message());
+    let effects = lab.done(
+        2,
+        Ok(OpOutput::StandbysPolled(vec![answer("s1", 100), answer("s2", 90)])),
+    );
+    assert!(
+        !actions(&effects)
+            .iter()
+            .any(|action| matches!(action, Action::Failover { .. })),
+        "{effects:?}"
+    );
+    assert!(
+        lab.logged("s1 has the most WAL, but PostgreSQL can't promote it"),
+        "{}",
+        lab.last_message()
+    );
     assert!(lab.logged("`raise s1`, then `failover`"));
 }
 
@@ -104,24 +147,80 @@ fn low_setting_is_reported_with_the_server_that_had_more() {
     lab.command("kill p");
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("promote s2");
-    lab.done(2, Ok(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
-    lab.observe("s2", limited(Sample { timeline: 2, ..primary("", &[], 0) }, 150, false));
+    lab.done(
+        2,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names: String::new(),
+        }),
+    );
+    lab.observe(
+        "s2",
+        limited(
+            Sample {
+                timeline: 2,
+                ..primary("", &[], 0)
+            },
+            150,
+            false,
+        ),
+    );
     lab.command("follow s1 s2");
     lab.done(3, Ok(OpOutput::Plain));
-    logged(&mut lab, "WARNING", "hot standby is not possible because of insufficient parameter settings");
-    assert!(lab.logged("s1 has stopped replaying: max_connections 150 < 300 on p."), "{}", lab.last_message());
-    lab.observe("s1", limited(Sample { timeline: 2, ..standby(100) }, 150, true));
+    logged(
+        &mut lab,
+        "WARNING",
+        "hot standby is not possible because of insufficient parameter settings",
+    );
+    assert!(
+        lab.logged("s1 has stopped replaying: max_connections 150 < 300 on p."),
+        "{}",
+        lab.last_message()
+    );
+    lab.observe(
+        "s1",
+        limited(
+            Sample {
+                timeline: 2,
+                ..standby(100)
+            },
+            150,
+            true,
+        ),
+    );
     assert_eq!(lab.model.first_group().faults(), [Fault::Down(name("p")), stopped()]);
 
     // Logged while p was the primary, and still reported afterwards.
     let mut lab = Lab::with(None);
     observe(&mut lab, 300, 150, true);
-    logged(&mut lab, "WARNING", "hot standby is not possible because of insufficient parameter settings");
+    logged(
+        &mut lab,
+        "WARNING",
+        "hot standby is not possible because of insufficient parameter settings",
+    );
     lab.command("kill p");
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("promote s2");
-    lab.done(2, Ok(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
-    lab.observe("s2", limited(Sample { timeline: 2, ..primary("", &[], 0) }, 150, false));
+    lab.done(
+        2,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names: String::new(),
+        }),
+    );
+    lab.observe(
+        "s2",
+        limited(
+            Sample {
+                timeline: 2,
+                ..primary("", &[], 0)
+            },
+            150,
+            false,
+        ),
+    );
     lab.command("follow s1 s2");
     lab.done(3, Ok(OpOutput::Plain));
     assert_eq!(lab.model.first_group().faults(), [Fault::Down(name("p")), stopped()]);
@@ -134,7 +233,10 @@ fn pause_during_primary_startup_is_not_yet_attributed() {
     observe(&mut lab, 150, 150, false);
     lab.command("stop p");
     lab.done(1, Ok(OpOutput::Plain));
-    lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Unreachable("connection refused".into()))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("p"),
+        NodeObservation::Unreachable("connection refused".into()),
+    )));
     lab.command("start p");
     lab.done(2, Ok(OpOutput::Plain));
     for _ in 0..3 {

@@ -15,24 +15,53 @@ enum Kind {
 }
 
 fn observe_standby(lab: &mut Lab, node: &str, kind: Kind, wal: u64) {
-    let peer = Peer { address: "p:5432".into(), node: Some(name("p")) };
-    let source = Some(Source { peer, application_name: node.into(), slot: None });
-    let (mut setup, mut sample) = (Setup { source, ..Setup::default() }, standby(wal));
+    let peer = Peer {
+        address: "p:5432".into(),
+        node: Some(name("p")),
+    };
+    let source = Some(Source {
+        peer,
+        application_name: node.into(),
+        slot: None,
+    });
+    let (mut setup, mut sample) = (
+        Setup {
+            source,
+            ..Setup::default()
+        },
+        standby(wal),
+    );
     match kind {
         Kind::Plain => {}
         Kind::Delayed => (setup.apply_delay_ms, sample.replayed) = (Some(3_600_000), Some(Lsn(50))),
         Kind::AtTarget => {
             let (setting, value) = ("recovery_target_name".into(), "here".into());
-            setup.recovery_target = Some(RecoveryTarget { setting, value, action: "pause".into() });
+            setup.recovery_target = Some(RecoveryTarget {
+                setting,
+                value,
+                action: "pause".into(),
+            });
             (sample.replay_paused, sample.replayed) = (true, Some(Lsn(50)));
         }
     }
-    lab.observe(node, Sample { setup: Some(setup), ..sample });
+    lab.observe(
+        node,
+        Sample {
+            setup: Some(setup),
+            ..sample
+        },
+    );
 }
 
 fn log(lab: &mut Lab, node: &str, text: &str) {
-    let lines = vec![LogLine { severity: "LOG".into(), text: text.into() }];
-    lab.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::Log(lines))));
+    let lines = vec![LogLine {
+        severity: "LOG".into(),
+        text: text.into(),
+    }];
+    lab.msg(Msg::Observed(Observation::Node(
+        name(node),
+        NodeObservation::Log(lines),
+    )));
 }
 
 /// The lab after a failover's poll, and the standby that it promotes.
@@ -40,12 +69,20 @@ fn elect(rule: &str, command: &str, standbys: [(Kind, u64); 2]) -> (Lab, Option<
     let mut lab = Lab::with(None);
     lab.observe_both(rule);
     let all = ["s1", "s2"].into_iter().zip(standbys);
-    all.clone().for_each(|(node, (kind, wal))| observe_standby(&mut lab, node, kind, wal));
+    all.clone()
+        .for_each(|(node, (kind, wal))| observe_standby(&mut lab, node, kind, wal));
     lab.command_ok("kill p");
     lab.command(command);
-    let effects = lab.complete_last(OpOutput::StandbysPolled(all.map(|(node, (_, wal))| answer(node, wal)).collect()));
-    let promoted =
-        |action: &Action| if let Action::Failover { node, .. } = action { Some(node.to_string()) } else { None };
+    let effects = lab.complete_last(OpOutput::StandbysPolled(
+        all.map(|(node, (_, wal))| answer(node, wal)).collect(),
+    ));
+    let promoted = |action: &Action| {
+        if let Action::Failover { node, .. } = action {
+            Some(node.to_string())
+        } else {
+            None
+        }
+    };
     let elected = actions(&effects).into_iter().find_map(promoted);
     (lab, elected)
 }
@@ -54,14 +91,62 @@ fn elect(rule: &str, command: &str, standbys: [(Kind, u64); 2]) -> (Lab, Option<
 fn election_prefers_an_undelayed_standby_only_among_equals() {
     use Kind::{AtTarget, Delayed, Plain};
     for (rule, command, standbys, expected, reason) in [
-        ("", "failover", [(Delayed, 100), (Plain, 100)], Some("s2"), "s1 has the same WAL, but is delayed by 1h"),
-        ("FIRST 1 (s1)", "failover", [(Delayed, 100), (Plain, 100)], Some("s2"), "s1 has the same WAL"),
-        ("", "failover", [(Delayed, 100), (Plain, 99)], Some("s1"), "is no longer a delayed copy"),
-        ("", "failover", [(Delayed, 100), (Delayed, 100)], Some("s1"), "is no longer a delayed copy"),
-        ("", "failover", [(AtTarget, 100), (Plain, 100)], Some("s2"), "s1 at 0/32"),
-        ("FIRST 1 (s1)", "failover", [(AtTarget, 100), (Plain, 99)], None, "only s1 has the last WAL"),
-        ("FIRST 1 (s1)", "failover allow-loss", [(AtTarget, 100), (Plain, 99)], Some("s2"), "may be lost: only s1"),
-        ("FIRST 1 (s1)", "failover allow-loss", [(AtTarget, 100), (Plain, 40)], Some("s1"), "may be lost: only s1"),
+        (
+            "",
+            "failover",
+            [(Delayed, 100), (Plain, 100)],
+            Some("s2"),
+            "s1 has the same WAL, but is delayed by 1h",
+        ),
+        (
+            "FIRST 1 (s1)",
+            "failover",
+            [(Delayed, 100), (Plain, 100)],
+            Some("s2"),
+            "s1 has the same WAL",
+        ),
+        (
+            "",
+            "failover",
+            [(Delayed, 100), (Plain, 99)],
+            Some("s1"),
+            "is no longer a delayed copy",
+        ),
+        (
+            "",
+            "failover",
+            [(Delayed, 100), (Delayed, 100)],
+            Some("s1"),
+            "is no longer a delayed copy",
+        ),
+        (
+            "",
+            "failover",
+            [(AtTarget, 100), (Plain, 100)],
+            Some("s2"),
+            "s1 at 0/32",
+        ),
+        (
+            "FIRST 1 (s1)",
+            "failover",
+            [(AtTarget, 100), (Plain, 99)],
+            None,
+            "only s1 has the last WAL",
+        ),
+        (
+            "FIRST 1 (s1)",
+            "failover allow-loss",
+            [(AtTarget, 100), (Plain, 99)],
+            Some("s2"),
+            "may be lost: only s1",
+        ),
+        (
+            "FIRST 1 (s1)",
+            "failover allow-loss",
+            [(AtTarget, 100), (Plain, 40)],
+            Some("s1"),
+            "may be lost: only s1",
+        ),
     ] {
         let (lab, elected) = elect(rule, command, standbys);
         assert_eq!(elected.as_deref(), expected, "{rule} {command} {standbys:?}");
@@ -78,7 +163,11 @@ fn heal_never_resumes_a_standby_with_a_recovery_target() {
         lab.observe("p", primary("", &[("s1", "async", 50), ("s2", "async", 100)], 0));
         observe_standby(&mut lab, "s1", Kind::AtTarget, 100);
     }
-    assert_eq!(lab.model.first_group().faults(), [Fault::ReplayPaused(name("s1"))], "its log has not arrived yet");
+    assert_eq!(
+        lab.model.first_group().faults(),
+        [Fault::ReplayPaused(name("s1"))],
+        "its log has not arrived yet"
+    );
     assert!(actions(&lab.command("heal")).is_empty());
     log(&mut lab, "s1", "pausing at the end of recovery");
     assert_eq!(lab.model.first_group().faults(), [Fault::AtRecoveryTarget(name("s1"))]);
@@ -91,11 +180,18 @@ fn heal_never_resumes_a_standby_with_a_recovery_target() {
 #[test]
 fn heal_does_not_start_a_standby_that_would_promote_itself() {
     let mut lab = Lab::with(None);
-    for command in ["stop s1", "stop s2", "file s1 postgresql.conf recovery_target_action = promote"] {
+    for command in [
+        "stop s1",
+        "stop s2",
+        "file s1 postgresql.conf recovery_target_action = promote",
+    ] {
         lab.command_ok(command);
     }
     let effects = lab.command("heal");
-    assert!(matches!(actions(&effects)[..], [Action::Power(_, node)] if *node == name("s2")), "{effects:?}");
+    assert!(
+        matches!(actions(&effects)[..], [Action::Power(_, node)] if *node == name("s2")),
+        "{effects:?}"
+    );
 }
 
 #[test]
@@ -119,7 +215,11 @@ fn shutdown_at_the_recovery_target_is_not_blamed_on_a_person() {
     lab.state("s1", NodeState::Exited(Some(0)));
     log(&mut lab, "s1", "shutdown at recovery target");
     lab.wait_ms(2_000);
-    assert!(lab.logged("s1 has shut down at its recovery target") && !lab.logged("by hand"), "{}", lab.last_message());
+    assert!(
+        lab.logged("s1 has shut down at its recovery target") && !lab.logged("by hand"),
+        "{}",
+        lab.last_message()
+    );
 }
 
 #[test]
@@ -127,5 +227,9 @@ fn promotion_of_a_delayed_standby_warns_that_it_replays_everything() {
     let mut lab = Lab::with(None);
     observe_standby(&mut lab, "s1", Kind::Delayed, 100);
     lab.command("promote s1");
-    assert!(lab.logged("a promotion first replays all WAL"), "{}", lab.last_message());
+    assert!(
+        lab.logged("a promotion first replays all WAL"),
+        "{}",
+        lab.last_message()
+    );
 }

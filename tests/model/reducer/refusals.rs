@@ -4,9 +4,17 @@ use super::*;
 
 /// What is done first, what is refused then, and what the refusal names.
 const REFUSED: [(&[&str], &str, &str); 10] = [
-    (&["freeze s1", "kill s2", "kill p"], "failover", "`thaw s1` or `start s2` first"),
+    (
+        &["freeze s1", "kill s2", "kill p"],
+        "failover",
+        "`thaw s1` or `start s2` first",
+    ),
     (&["remove s1", "remove s2"], "failover", "`add NODE` creates one"),
-    (&["remove s1", "remove s2", "kill p"], "failover", "`start p` first, then `add NODE` creates one"),
+    (
+        &["remove s1", "remove s2", "kill p"],
+        "failover",
+        "`start p` first, then `add NODE` creates one",
+    ),
     (&[], "follow p s1", "`switchover s1` makes it the standby"),
     (&["follow s2 s1"], "follow s1 s2", "`follow s2 p` first"),
     (&["cut p s1"], "switchover s1", "`heal p s1` first"),
@@ -25,7 +33,13 @@ fn refusal_suggests_a_working_command() {
             lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
         }
         if before == ["follow s2 s1"] {
-            lab.observe("s1", Sample { senders: primary("", &[("s2", "async", 100)], 0).senders, ..standby(100) });
+            lab.observe(
+                "s1",
+                Sample {
+                    senders: primary("", &[("s2", "async", 100)], 0).senders,
+                    ..standby(100)
+                },
+            );
             lab.observe("s2", standby(100));
         }
         lab.wait_ms(2_500);

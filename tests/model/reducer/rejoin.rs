@@ -17,33 +17,70 @@ use replab::report::Report;
 #[test]
 fn foreign_system_identifier_aborts_the_run() {
     let mut lab = Lab::with(None);
-    let other = Sample { system_identifier: 8, ..standby(100) };
-    let text =
-        |lab: &Lab| lab.model.shared.journal.entries().filter(|e| e.text.contains("is another cluster now")).count();
+    let other = Sample {
+        system_identifier: 8,
+        ..standby(100)
+    };
+    let text = |lab: &Lab| {
+        lab.model
+            .shared
+            .journal
+            .entries()
+            .filter(|e| e.text.contains("is another cluster now"))
+            .count()
+    };
     lab.command("add x fresh");
-    lab.observe("x", Sample { system_identifier: 9, ..primary("", &[], 0) });
+    lab.observe(
+        "x",
+        Sample {
+            system_identifier: 9,
+            ..primary("", &[], 0)
+        },
+    );
     lab.done(1, Ok(OpOutput::Plain));
-    lab.observe("x", Sample { system_identifier: 9, ..primary("", &[], 0) });
-    assert_eq!((text(&lab), Report::from_group(lab.model.first_group()).error), (0, None));
+    lab.observe(
+        "x",
+        Sample {
+            system_identifier: 9,
+            ..primary("", &[], 0)
+        },
+    );
+    assert_eq!(
+        (text(&lab), Report::from_group(lab.model.first_group()).error),
+        (0, None)
+    );
     for _ in 0..2 {
         lab.observe("s1", other.clone());
     }
     let report = Report::from_group(lab.model.first_group());
     assert_eq!(text(&lab), 1, "{}", lab.last_message());
-    assert!(report.error.is_some_and(|why| why.starts_with("s1 is another cluster now")));
+    assert!(
+        report
+            .error
+            .is_some_and(|why| why.starts_with("s1 is another cluster now"))
+    );
     // With a reset everything is new, and what is still seen of the old nodes says nothing.
     lab.command("reset");
     lab.observe("s2", other);
     lab.done(2, Ok(brought_up([7])));
-    assert_eq!((text(&lab), Report::from_group(lab.model.first_group()).error), (1, None));
+    assert_eq!(
+        (text(&lab), Report::from_group(lab.model.first_group()).error),
+        (1, None)
+    );
 }
 
 /// Where none of the writer's rows is on its own branch, there may still be others: the sentence doesn't say that nothing was there.
 #[test]
 fn wal_without_writer_rows_is_reported() {
     for (end, words) in [
-        (Lsn(200), "continued to 0/C8, 100 bytes: WAL beyond the fork, but no row of the writer"),
-        (Lsn(100), "pg_rewind rewound s1; s1 had no row of the writer that p lacks"),
+        (
+            Lsn(200),
+            "continued to 0/C8, 100 bytes: WAL beyond the fork, but no row of the writer",
+        ),
+        (
+            Lsn(100),
+            "pg_rewind rewound s1; s1 had no row of the writer that p lacks",
+        ),
     ] {
         let mut lab = Lab::with(None);
         lab.command("kill s1");
@@ -52,7 +89,17 @@ fn wal_without_writer_rows_is_reported() {
         lab.command("rejoin s1");
         let (route, source, only) = (RejoinedBy::Rewound, name("p"), Ok(WriteIds::new()));
         let (fork, end) = (Some(Lsn(100)), Some(end));
-        lab.done(2, Ok(OpOutput::Rejoined(Rejoined { method: route, source, only, fallback_reason: None, fork, end })));
+        lab.done(
+            2,
+            Ok(OpOutput::Rejoined(Rejoined {
+                method: route,
+                source,
+                only,
+                fallback_reason: None,
+                fork,
+                end,
+            })),
+        );
         assert!(lab.last_message().ends_with(words), "{}", lab.last_message());
     }
 }
@@ -61,7 +108,11 @@ fn wal_without_writer_rows_is_reported() {
 #[test]
 fn wal_left_by_failover_is_reported_with_external_writers() {
     let verified = |lab: &mut Lab| {
-        let rows = NodeReading::Rows { present: WriteIds::new(), system_identifier: 7, marker: Some("lab".into()) };
+        let rows = NodeReading::Rows {
+            present: WriteIds::new(),
+            system_identifier: 7,
+            marker: Some("lab".into()),
+        };
         lab.command("verify");
         lab.complete_last(OpOutput::Verified(ClusterReading {
             nodes: [(name("s1"), rows)].into(),
@@ -82,16 +133,30 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
     let fails_over = |at: u64, programs| {
         let mut lab = Lab::with(None);
         lab.msg(Msg::Observed(Observation::Traffic(vec![wrote(programs)])));
-        lab.observe("p", Sample { wal: Lsn(at), ..primary("", &[], 0) });
+        lab.observe(
+            "p",
+            Sample {
+                wal: Lsn(at),
+                ..primary("", &[], 0)
+            },
+        );
         lab.command_ok("kill p");
         lab.command("promote s1");
-        lab.complete_last(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() });
+        lab.complete_last(OpOutput::Promoted {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names: String::new(),
+        });
         lab
     };
     let none = "every acknowledged write of the lab's clients is on s1; ";
     let others = "of the WAL that p wrote, and whatever other programs committed in it";
     for (at, programs, text) in [
-        (100 + 48 * 1024, true, format!("{none}the primary s1 lacks at least 48 kB {others}")),
+        (
+            100 + 48 * 1024,
+            true,
+            format!("{none}the primary s1 lacks at least 48 kB {others}"),
+        ),
         (100, true, format!("{none}s1 0 present")),
         (100 + 48 * 1024, false, format!("{none}s1 0 present")),
     ] {
@@ -114,18 +179,36 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
     let gone = "but no row of the writer; whatever other programs committed there is discarded, too";
     assert!(lab.last_message().ends_with(gone), "{}", lab.last_message());
     let words = verified(&mut lab);
-    assert!(words.contains(&format!("{none}the primary s1 lacks 50 kB {others}")), "{words}");
+    assert!(
+        words.contains(&format!("{none}the primary s1 lacks 50 kB {others}")),
+        "{words}"
+    );
 }
 
 /// Writes that would be discarded are reported while they still exist.
 #[test]
 fn stranded_writes_are_reported_before_rejoin_completes() {
     let mut lab = Lab::with(None);
-    lab.msg(Msg::Tried(vec![IdRange { client: 1, first: 1, last: 9 }]));
-    lab.msg(Msg::Wrote(vec![(IdRange { client: 1, first: 1, last: 8 }, Ack::Acked)]));
+    lab.msg(Msg::Tried(vec![IdRange {
+        client: 1,
+        first: 1,
+        last: 9,
+    }]));
+    lab.msg(Msg::Wrote(vec![(
+        IdRange {
+            client: 1,
+            first: 1,
+            last: 8,
+        },
+        Ack::Acked,
+    )]));
     for (id, command) in [(1, "kill p"), (2, "promote s1"), (3, "rejoin p")] {
         lab.command(command);
-        let promoted = OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() };
+        let promoted = OpOutput::Promoted {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names: String::new(),
+        };
         if id < 3 {
             lab.done(id, Ok(if id == 1 { OpOutput::Plain } else { promoted }));
         }
@@ -134,13 +217,26 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
     assert!(!lab.logged("stranded"), "{}", lab.last_message());
     let only = WriteIds::from([(1, [(5, 9)].into_iter().collect())]);
     lab.msg(Msg::Reached(OpId(3), Milestone::Counted(only)));
-    assert_eq!(lab.last_message(), "5 rows of the writer are only on p: stranded (1: 5-9), 4 of them acknowledged");
-    assert!(!lab.model.shared.ops.is_empty() && lab.model.first_group().rejoins.is_empty(), "it is still rejoining");
+    assert_eq!(
+        lab.last_message(),
+        "5 rows of the writer are only on p: stranded (1: 5-9), 4 of them acknowledged"
+    );
+    assert!(
+        !lab.model.shared.ops.is_empty() && lab.model.first_group().rejoins.is_empty(),
+        "it is still rejoining"
+    );
     let one: WriteIds = [(1, [(7, 7)].into_iter().collect())].into();
     let (route, source, only) = (RejoinedBy::Rewound, name("s1"), Ok(one.clone()));
     lab.done(
         3,
-        Ok(OpOutput::Rejoined(Rejoined { method: route, source, only, fallback_reason: None, fork: None, end: None })),
+        Ok(OpOutput::Rejoined(Rejoined {
+            method: route,
+            source,
+            only,
+            fallback_reason: None,
+            fork: None,
+            end: None,
+        })),
     );
     let end = lab.last_message();
     assert!(
@@ -173,7 +269,12 @@ fn pointless_handover_is_rejected() {
         lab.command(fault);
         lab.done(id, Ok(OpOutput::Plain));
         assert!(lab.command(&format!("switchover {other}")).is_empty(), "{fault}");
-        assert!(lab.last_message().contains("would wait for it until wal_sender_timeout"), "{}", lab.last_message());
+        assert!(
+            lab.last_message()
+                .contains("would wait for it until wal_sender_timeout"),
+            "{}",
+            lab.last_message()
+        );
         lab.command(fix);
         lab.done(id + 1, Ok(OpOutput::Plain));
         lab.observe_both("");
@@ -183,7 +284,8 @@ fn pointless_handover_is_rejected() {
     lab.model.groups[0].nodes.truncate(1);
     assert!(lab.command("failover").is_empty());
     assert!(
-        lab.last_message().contains("there is no standby to fail over to; `add NODE` creates one"),
+        lab.last_message()
+            .contains("there is no standby to fail over to; `add NODE` creates one"),
         "{}",
         lab.last_message()
     );

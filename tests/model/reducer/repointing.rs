@@ -21,7 +21,13 @@ fn handed_to_s1(lab: &mut Lab, followed: &[&str]) {
     lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s1", 100)])));
     lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s1"))));
     let followed = followed.iter().map(|n| name(n)).collect();
-    let taken = HandoverResult { timeline: 2, fork: Some(Lsn(100)), names: String::new(), missed: vec![], followed };
+    let taken = HandoverResult {
+        timeline: 2,
+        fork: Some(Lsn(100)),
+        names: String::new(),
+        missed: vec![],
+        followed,
+    };
     lab.done(id, Ok(OpOutput::HandedOver(taken)));
 }
 
@@ -38,14 +44,24 @@ fn standby_absent_at_failover_is_repointed_on_return() {
     let mut lab = Lab::with(None);
     lab.command("freeze s2");
     lab.done(1, Ok(OpOutput::Plain));
-    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::Unreachable("no answer".into()))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s2"),
+        NodeObservation::Unreachable("no answer".into()),
+    )));
     handed_to_s1(&mut lab, &[]);
     assert!(lab.logged("s2 still follows p (it is frozen); it will be repointed to s1 as soon as it answers"));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it doesn't hear yet");
     lab.command("thaw s2");
     let id = lab.model.shared.next_op - 1;
-    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
-    assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "the last sample predates its outage");
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s2"),
+        NodeObservation::State(NodeState::Running),
+    )));
+    assert_eq!(
+        follows(&lab.msg(Msg::Tick)),
+        [""; 0],
+        "the last sample predates its outage"
+    );
     lab.observe("s2", standby(90));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it is still being thawed");
     lab.done(id, Ok(OpOutput::Plain));
@@ -58,7 +74,10 @@ fn standby_absent_at_failover_is_repointed_on_return() {
     lab.done(1, Ok(OpOutput::Plain));
     handed_to_s1(&mut lab, &[]);
     lab.model.groups[0].nodes[2].upstream = Some(name("s1"));
-    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s2"),
+        NodeObservation::State(NodeState::Running),
+    )));
     lab.observe("s2", standby(90));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0]);
     assert!(lab.model.first_group().late_standbys.is_empty());
@@ -69,17 +88,37 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
     let mut lab = Lab::with(None);
     for (node, fork) in [("s1", 90), ("s2", 100)] {
         lab.command(&format!("promote {node}"));
-        let promoted = OpOutput::Promoted { timeline: 2, fork: Some(Lsn(fork)), names: String::new() };
+        let promoted = OpOutput::Promoted {
+            timeline: 2,
+            fork: Some(Lsn(fork)),
+            names: String::new(),
+        };
         lab.done(lab.model.shared.next_op - 1, Ok(promoted));
-        lab.observe(node, Sample { timeline: 2, ..primary("", &[], 0) });
+        lab.observe(
+            node,
+            Sample {
+                timeline: 2,
+                ..primary("", &[], 0)
+            },
+        );
     }
     // A third one follows neither: it continues from the first, whatever its number, and is promoted outside the lab.
     lab.observe("p", standby(100));
-    lab.observe("p", Sample { timeline: 3, ..primary("", &[], 0) });
+    lab.observe(
+        "p",
+        Sample {
+            timeline: 3,
+            ..primary("", &[], 0)
+        },
+    );
     let timelines = |t: &replab::model::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
     let all: Vec<_> = lab.model.first_group().timelines.iter().map(timelines).collect();
     let of = |id, parent, fork: Option<u64>, node: &str| (id, parent, fork.map(Lsn), node.to_owned());
-    let (first, s1, s2) = (of(1, None, None, "p"), of(2, Some(1), Some(90), "s1"), of(2, Some(1), Some(100), "s2"));
+    let (first, s1, s2) = (
+        of(1, None, None, "p"),
+        of(2, Some(1), Some(90), "s1"),
+        of(2, Some(1), Some(100), "s2"),
+    );
     assert_eq!(all, [first, s1, s2, of(3, Some(1), None, "p")]);
 }
 
@@ -90,16 +129,43 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     lab.command("target p");
     lab.command("promote s1");
     let id = lab.model.shared.next_op - 1;
-    lab.done(id, Ok(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
+    lab.done(
+        id,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names: String::new(),
+        }),
+    );
     lab.observe("p", primary("", &[], 0));
     lab.observe("p", primary("", &[], 0));
-    let text =
-        lab.model.shared.journal.entries().filter(|e| e.text.contains("p is a primary too, alongside s1")).count();
+    let text = lab
+        .model
+        .shared
+        .journal
+        .entries()
+        .filter(|e| e.text.contains("p is a primary too, alongside s1"))
+        .count();
     assert_eq!(text, 1, "once");
-    assert!(lab.model.first_group().describe_split_brain().unwrap().contains("The writer writes to p."));
+    assert!(
+        lab.model
+            .first_group()
+            .describe_split_brain()
+            .unwrap()
+            .contains("The writer writes to p.")
+    );
     lab.command("rejoin s1");
-    assert!(lab.last_message().contains("s1 is the lab's primary, and p is a primary too"), "{}", lab.last_message());
-    assert!(lab.last_message().contains("to keep p, `fence s1` first"), "{}", lab.last_message());
+    assert!(
+        lab.last_message()
+            .contains("s1 is the lab's primary, and p is a primary too"),
+        "{}",
+        lab.last_message()
+    );
+    assert!(
+        lab.last_message().contains("to keep p, `fence s1` first"),
+        "{}",
+        lab.last_message()
+    );
     // A running one must always be fenced first.
     assert!(lab.command("rejoin p").is_empty());
     assert_eq!(
@@ -120,10 +186,16 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     let nodes = [(name("p"), rows(&[(1, 15)])), (name("s1"), rows(&[(1, 10), (16, 20)]))].into();
     lab.done(
         lab.model.shared.next_op - 1,
-        Ok(OpOutput::Verified(ClusterReading { nodes, ..ClusterReading::default() })),
+        Ok(OpOutput::Verified(ClusterReading {
+            nodes,
+            ..ClusterReading::default()
+        })),
     );
     let words = lab.last_message();
-    assert!(words.contains("two primaries. Keep p: 5 acknowledged writes of s1 are lost. Keep s1: 5 of p"), "{words}");
+    assert!(
+        words.contains("two primaries. Keep p: 5 acknowledged writes of s1 are lost. Keep s1: 5 of p"),
+        "{words}"
+    );
     assert!(
         words.contains("only p has 5 rows of the writer (1: 11-15); only s1 has 5 rows of the writer (1: 16-20)"),
         "{words}"
@@ -143,15 +215,32 @@ fn a_former_primary_is_no_rival_before_it_has_answered() {
     lab.done(1, Ok(OpOutput::Plain));
     taken_over(&mut lab, "s1");
     lab.msg(state(NodeState::Running));
-    assert_eq!((lab.model.first_group().rival_primaries().count(), lab.model.first_group().faults()), (0, vec![]));
+    assert_eq!(
+        (
+            lab.model.first_group().rival_primaries().count(),
+            lab.model.first_group().faults()
+        ),
+        (0, vec![])
+    );
     lab.observe("p", standby(100));
     assert_eq!(lab.model.first_group().rival_primaries().count(), 0);
     lab.observe("p", primary("", &[], 0));
     assert_eq!(
-        (lab.model.first_group().rival_primaries().count(), lab.model.first_group().faults()),
+        (
+            lab.model.first_group().rival_primaries().count(),
+            lab.model.first_group().faults()
+        ),
         (1, vec![Fault::Rival(name("p"))])
     );
-    assert!(lab.model.first_group().fault_log.iter().filter(|f| f.kind == "second-primary").count() == 1);
+    assert!(
+        lab.model
+            .first_group()
+            .fault_log
+            .iter()
+            .filter(|f| f.kind == "second-primary")
+            .count()
+            == 1
+    );
 }
 
 /// The elected one went down while the others were being repointed: it is the primary, and no standby followed it.
@@ -184,10 +273,15 @@ fn damage_is_never_shown_as_success() {
         ("start s2", Tone::Good),
         ("kill p", Tone::Warn),
     ] {
-        let id =
-            lab.command(order).iter().find_map(|e| if let Effect::Run(id, _) = e { Some(id.0) } else { None }).unwrap();
+        let id = lab
+            .command(order)
+            .iter()
+            .find_map(|e| if let Effect::Run(id, _) = e { Some(id.0) } else { None })
+            .unwrap();
         let done = match order {
-            "sync first 1 (s2)" => OpOutput::Rule { names: "FIRST 1 (s2)".into() },
+            "sync first 1 (s2)" => OpOutput::Rule {
+                names: "FIRST 1 (s2)".into(),
+            },
             _ => OpOutput::Plain,
         };
         lab.done(id, Ok(done));
@@ -200,15 +294,20 @@ fn damage_is_never_shown_as_success() {
 #[test]
 fn asynchronous_loss_is_explained_by_guarantees() {
     use replab::model::lab::journal::Tone;
-    for (rule, why) in
-        [("", "asynchronous commits are not guaranteed"), ("FIRST 1 (s1)", "no rule guaranteed the missing writes")]
-    {
+    for (rule, why) in [
+        ("", "asynchronous commits are not guaranteed"),
+        ("FIRST 1 (s1)", "no rule guaranteed the missing writes"),
+    ] {
         let mut lab = Lab::with(None);
         // A rule that was in force for a while, and isn't any more.
         for rule in [rule, ""] {
             lab.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "async", 100)], 0));
         }
-        let range = IdRange { client: 1, first: 1, last: 10 };
+        let range = IdRange {
+            client: 1,
+            first: 1,
+            last: 10,
+        };
         lab.msg(Msg::Tried(vec![range]));
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         lab.observe_both("");
@@ -228,7 +327,14 @@ fn replab_stall_is_not_blamed_on_nodes() {
     lab.wait_ms(3_000);
     let probed = |lab: &mut Lab| {
         for (node, role) in [("p", Role::Primary), ("s1", Role::Standby), ("s2", Role::Standby)] {
-            lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(100), streams: true }));
+            lab.msg(Msg::Probed(
+                name(node),
+                Probe::Answered {
+                    role,
+                    wal: Lsn(100),
+                    streams: true,
+                },
+            ));
         }
     };
     probed(&mut lab);
@@ -263,7 +369,13 @@ fn replab_stall_is_not_blamed_on_nodes() {
         probed(&mut lab);
         lab.wait_ms(100);
     }
-    let reported: Vec<&str> = lab.model.shared.journal.entries_since(text).map(|e| e.text.as_str()).collect();
+    let reported: Vec<&str> = lab
+        .model
+        .shared
+        .journal
+        .entries_since(text)
+        .map(|e| e.text.as_str())
+        .collect();
     let own = "replab was stalled for 20 s. Meanwhile it sampled no node";
     assert!(reported.len() == 1 && reported[0].starts_with(own), "{reported:#?}");
     assert!(
@@ -272,7 +384,11 @@ fn replab_stall_is_not_blamed_on_nodes() {
     // Problems that persist are reported.
     lab.wait_ms(2_000);
     lab.observe("p", silent(24_300_000, &both[..1]));
-    for part in ["s1 has not answered p", "s2 is not connected to p any more", "1 commit waits for"] {
+    for part in [
+        "s1 has not answered p",
+        "s2 is not connected to p any more",
+        "1 commit waits for",
+    ] {
         assert!(lab.logged(part), "{part}");
     }
 }

@@ -21,7 +21,13 @@ impl Lab {
     /// A backup that ends at this position and this transaction id.
     fn back_up(&mut self, end: u64) {
         self.command("backup");
-        let contents = BackupContents { timeline: 1, start: Lsn(end - 1), end: Lsn(end), xmin: end, bytes: 1 };
+        let contents = BackupContents {
+            timeline: 1,
+            start: Lsn(end - 1),
+            end: Lsn(end),
+            xmin: end,
+            bytes: 1,
+        };
         self.complete_last(OpOutput::Restore(Box::new(RestoreOutput::BackedUp {
             contents,
             clock_us: self.clock_us(),
@@ -38,11 +44,32 @@ impl Lab {
 
 /// A restored copy: paused at a target, or promoted without one.
 fn copy(has_target: bool) -> Sample {
-    let target = RecoveryTarget { setting: "recovery_target_lsn".into(), value: "0/32".into(), action: "pause".into() };
-    let copy = Some(DataCopy { rewound: false, started: "noon 0/31".into() });
-    let setup = Setup { is_restored: true, copy, recovery_target: has_target.then_some(target), ..Setup::default() };
-    let (role, timeline) = if has_target { (Role::Standby, 1) } else { (Role::Primary, 2) };
-    Sample { setup: Some(setup), replay_paused: has_target, timeline, ..sample(role, 500) }
+    let target = RecoveryTarget {
+        setting: "recovery_target_lsn".into(),
+        value: "0/32".into(),
+        action: "pause".into(),
+    };
+    let copy = Some(DataCopy {
+        rewound: false,
+        started: "noon 0/31".into(),
+    });
+    let setup = Setup {
+        is_restored: true,
+        copy,
+        recovery_target: has_target.then_some(target),
+        ..Setup::default()
+    };
+    let (role, timeline) = if has_target {
+        (Role::Standby, 1)
+    } else {
+        (Role::Primary, 2)
+    };
+    Sample {
+        setup: Some(setup),
+        replay_paused: has_target,
+        timeline,
+        ..sample(role, 500)
+    }
 }
 
 fn reading(clock_us: i64, reached_us: i64, rows: &[(u32, u64, u64)]) -> CopyReading {
@@ -50,7 +77,13 @@ fn reading(clock_us: i64, reached_us: i64, rows: &[(u32, u64, u64)]) -> CopyRead
     for (client, first, last) in rows {
         ids.entry(*client).or_default().insert(*first, *last);
     }
-    CopyReading { clock_us, reached_us: Some(reached_us), end: Some((1, Lsn(500))), locked: Vec::new(), rows: Ok(ids) }
+    CopyReading {
+        clock_us,
+        reached_us: Some(reached_us),
+        end: Some((1, Lsn(500))),
+        locked: Vec::new(),
+        rows: Ok(ids),
+    }
 }
 
 #[test]
@@ -64,13 +97,18 @@ fn targets_are_read_as_people_write_them() {
         ("to 1:02:03.50", "to 1:02:03.5"),
         ("to 2026-01-02 03:04:05.678 GMT", "to 2026-01-02 03:04:05.678+00"),
         ("to '2026-01-02 03:04:05+02'", "to 2026-01-02 01:04:05+00"),
-        ("to 2026-01-02T03:04Z timeline 2", "to 2026-01-02 03:04:00+00 timeline 2"),
+        (
+            "to 2026-01-02T03:04Z timeline 2",
+            "to 2026-01-02 03:04:00+00 timeline 2",
+        ),
         ("to 0/3000a28", "to 0/3000A28"),
         ("to point deploy", "to deploy"),
         ("from b1 before xid 745", "from b1 to before 745"),
         ("archive on timeline latest to before drop", "to before drop archive on"),
     ] {
-        let command: Command = format!("restore r {text}").parse().unwrap_or_else(|why| panic!("{text}: {why}"));
+        let command: Command = format!("restore r {text}")
+            .parse()
+            .unwrap_or_else(|why| panic!("{text}: {why}"));
         assert_eq!(command.to_string(), format!("restore r {canonical}"));
         assert_eq!(command.to_string().parse::<Command>(), Ok(command));
     }
@@ -102,7 +140,10 @@ fn newest_backup_before_the_target_is_chosen() {
         ("to 0/C8", "b2 0/C8"),
         ("before 199", "b1 before 199"),
         ("to unknown", "b1 unknown"),
-        ("to 25s ago", "the backup b1 is newer than the target: it ends at 00:10.0 (0/64)"),
+        (
+            "to 25s ago",
+            "the backup b1 is newer than the target: it ends at 00:10.0 (0/64)",
+        ),
         ("from b2 to 00:15", "only goes forward. Use `from b1`"),
         ("to 00:31", "is in the future"),
         ("from b3", "the backups are b1, b2"),
@@ -113,13 +154,17 @@ fn newest_backup_before_the_target_is_chosen() {
             lab.back_up(end);
         }
         lab.wait_ms(10_000);
-        let planned = lab.command(&format!("restore r {arguments}")).into_iter().find_map(|effect| match effect {
-            Effect::Run(_, Action::Restore(RestoreAction::Restore(plan))) => Some(plan),
-            _ => None,
-        });
+        let planned = lab
+            .command(&format!("restore r {arguments}"))
+            .into_iter()
+            .find_map(|effect| match effect {
+                Effect::Run(_, Action::Restore(RestoreAction::Restore(plan))) => Some(plan),
+                _ => None,
+            });
         assert_eq!(lab.model.first_group().node(&name("r")).is_some(), planned.is_some());
-        let found = planned
-            .map_or(lab.last_message(), |plan| format!("{} {}", plan.backups.last().unwrap().0, plan.request.target));
+        let found = planned.map_or(lab.last_message(), |plan| {
+            format!("{} {}", plan.backups.last().unwrap().0, plan.request.target)
+        });
         assert!(found.contains(expected), "{arguments}: {found}");
     }
 }
@@ -145,11 +190,19 @@ fn absent_writes_are_left_out_only_after_a_target() {
         let reading = reading(lab.clock_us(), reached_us, rows);
         lab.ack(1, 21, 21);
         lab.observe("r", copy(has_target));
-        lab.complete_last(OpOutput::Restore(Box::new(RestoreOutput::Restored { backup: name("b1"), reading })));
+        lab.complete_last(OpOutput::Restore(Box::new(RestoreOutput::Restored {
+            backup: name("b1"),
+            reading,
+        })));
         let model = lab.model.first_group();
         let writes = model.restored_writes(model.node(&name("r")).unwrap()).unwrap();
         assert_eq!([writes.present, writes.left_out, writes.missing], expected, "{rows:?}");
-        assert_eq!(lab.last_message().contains("are missing on r"), expected[2] > 0, "{}", lab.last_message());
+        assert_eq!(
+            lab.last_message().contains("are missing on r"),
+            expected[2] > 0,
+            "{}",
+            lab.last_message()
+        );
     }
 }
 
@@ -161,7 +214,9 @@ fn copy_that_was_restored_by_hand_is_no_member() {
         lab.ack(1, 1, 10);
         lab.command_ok("add r empty");
         let counts = |effects: Vec<Effect>| {
-            effects.iter().any(|e| matches!(e, Effect::Run(_, Action::Restore(RestoreAction::Count(_)))))
+            effects
+                .iter()
+                .any(|e| matches!(e, Effect::Run(_, Action::Restore(RestoreAction::Count(_)))))
         };
         assert!(counts(lab.observe("r", copy(has_target))));
         let reading = reading(lab.clock_us(), lab.clock_us(), &[(1, 1, 6)]);
@@ -170,7 +225,10 @@ fn copy_that_was_restored_by_hand_is_no_member() {
         assert!(lab.logged("r is a restored copy: it runs archive recovery from the backup b1"));
         lab.observe_both("");
         let model = lab.model.first_group();
-        assert_eq!((model.primary.clone(), model.faults(), model.timelines.len()), (Some(name("p")), vec![], 1));
+        assert_eq!(
+            (model.primary.clone(), model.faults(), model.timelines.len()),
+            (Some(name("p")), vec![], 1)
+        );
         let screen = picture(&lab.model, &view(), (80, 24));
         assert!(screen.contains("lacks 4 writes"), "{screen}");
         for command in [
@@ -204,17 +262,26 @@ fn failed_restore_is_explained_by_its_log_and_leaves_nothing() {
     let mut lab = Lab::with(None);
     lab.back_up(50);
     lab.command("restore r to nowhere");
-    let line = |severity: &str, text: &str| LogLine { severity: severity.into(), text: text.into() };
+    let line = |severity: &str, text: &str| LogLine {
+        severity: severity.into(),
+        text: text.into(),
+    };
     let lines = vec![
         line("LOG", "redo done at 0/64 system usage: none"),
         line("FATAL", "recovery ended before configured recovery target was reached"),
         line("FATAL", "the database system is shutting down"),
     ];
     lab.msg(Msg::Observed(Observation::Node(name("r"), NodeObservation::Log(lines))));
-    lab.done(lab.model.shared.next_op - 1, Err("the server ended during recovery".into()));
-    for part in
-        ["the archived WAL ends before it at 0/64", "Archiving is off", "no point of that name", "r was not created"]
-    {
+    lab.done(
+        lab.model.shared.next_op - 1,
+        Err("the server ended during recovery".into()),
+    );
+    for part in [
+        "the archived WAL ends before it at 0/64",
+        "Archiving is off",
+        "no point of that name",
+        "r was not created",
+    ] {
         assert!(lab.last_message().contains(part), "{}", lab.last_message());
     }
     let model = lab.model.first_group();
@@ -224,15 +291,30 @@ fn failed_restore_is_explained_by_its_log_and_leaves_nothing() {
 #[test]
 fn lesson_check_follows_backups_and_restores() {
     for (commands, refusal) in [
-        ("backup; restore r to 30s ago; promote r; count r; switchover s1; remove r", None),
-        ("restore-point a; backup; restore r from b1 to a; kill p; failover; promote r", None),
+        (
+            "backup; restore r to 30s ago; promote r; count r; switchover s1; remove r",
+            None,
+        ),
+        (
+            "restore-point a; backup; restore r from b1 to a; kill p; failover; promote r",
+            None,
+        ),
         ("restore r", Some("there is no base backup")),
         ("backup; restore r from b2", Some("there is no backup b2")),
         ("backup; restore r; promote r", Some("r is already a primary")),
-        ("backup; restore r before drop; switchover r", Some("r is a restored copy")),
+        (
+            "backup; restore r before drop; switchover r",
+            Some("r is a restored copy"),
+        ),
     ] {
-        let steps: Vec<String> = commands.split("; ").map(|command| format!("[[step]]\ndo = '{command}'\n")).collect();
-        let text = format!("title = 'x'\nsummary = 'x'\n{}[[step]]\nexpect = 'backups = 1'\n", steps.concat());
+        let steps: Vec<String> = commands
+            .split("; ")
+            .map(|command| format!("[[step]]\ndo = '{command}'\n"))
+            .collect();
+        let text = format!(
+            "title = 'x'\nsummary = 'x'\n{}[[step]]\nexpect = 'backups = 1'\n",
+            steps.concat()
+        );
         match (replab::scenario::parse("test", &text), refusal) {
             (Ok(_), None) => {}
             (Err(why), Some(part)) => assert!(format!("{why:?}").contains(part), "{commands}: {why:?}"),

@@ -21,9 +21,15 @@ fn full_disk_pauses_the_writer_until_space_is_freed() {
     assert!(lab.logged("write 5: the disk of the nodes' data has only 800 MB free"));
     assert!(lab.msg(disk(None)).is_empty(), "what can't be seen changes nothing");
     assert!(lab.model.shared.disk_low);
-    assert!(lab.msg(disk(Some(1 << 30))).is_empty(), "at the edge it doesn't stop and go");
+    assert!(
+        lab.msg(disk(Some(1 << 30))).is_empty(),
+        "at the edge it doesn't stop and go"
+    );
     let effects = lab.msg(disk(Some(2 << 30)));
-    assert!(matches!(&effects[..], [Effect::Writer(plan)] if !plan.paused && plan.clients == 8), "{effects:?}");
+    assert!(
+        matches!(&effects[..], [Effect::Writer(plan)] if !plan.paused && plan.clients == 8),
+        "{effects:?}"
+    );
     assert!(lab.logged("the writer resumes"));
 }
 
@@ -54,7 +60,10 @@ fn endangered_slots_are_reported_once() {
         "nothing is kept any more"
     );
     let summary = lab.model.shared.journal.total_entries_written();
-    assert_eq!(lab.model.first_group().fault_log.last().map(|f| f.kind.as_str()), Some("slot-lost"));
+    assert_eq!(
+        lab.model.first_group().fault_log.last().map(|f| f.kind.as_str()),
+        Some("slot-lost")
+    );
     see(&mut lab, slot("lost", 9_000));
     assert_eq!(lab.model.shared.journal.total_entries_written(), summary);
 }
@@ -62,21 +71,48 @@ fn endangered_slots_are_reported_once() {
 /// `rejoin` repairs a standby's own slot. An orphaned slot, or one on a server that the standby left, is dropped by SQL.
 #[test]
 fn orphaned_slot_is_dropped_not_rejoined() {
-    for (name, on, logical, unowned) in
-        [("s1", "p", false, false), ("x", "p", false, true), ("s1", "p", true, true), ("s1", "s2", false, true)]
-    {
+    for (name, on, logical, unowned) in [
+        ("s1", "p", false, false),
+        ("x", "p", false, true),
+        ("s1", "p", true, true),
+        ("s1", "s2", false, true),
+    ] {
         let mut lab = Lab::with(None);
-        let row = SlotRow { logical, ..slot(name, "unreserved", 5_000) };
+        let row = SlotRow {
+            logical,
+            ..slot(name, "unreserved", 5_000)
+        };
         let see = |lab: &mut Lab, row: &SlotRow| {
             let sample = if on == "p" { primary("", &[], 0) } else { standby(100) };
-            lab.observe(on, Sample { slots: vec![row.clone()], ..sample });
+            lab.observe(
+                on,
+                Sample {
+                    slots: vec![row.clone()],
+                    ..sample
+                },
+            );
         };
         see(&mut lab, &row);
         let who = if unowned { "its consumer" } else { name };
-        assert!(lab.logged(&format!("it is lost unless {who} catches up")), "{}", lab.last_message());
-        see(&mut lab, &SlotRow { wal_status: Some("lost".into()), ..row });
+        assert!(
+            lab.logged(&format!("it is lost unless {who} catches up")),
+            "{}",
+            lab.last_message()
+        );
+        see(
+            &mut lab,
+            &SlotRow {
+                wal_status: Some("lost".into()),
+                ..row
+            },
+        );
         let drop = format!("`sql {on} SELECT pg_drop_replication_slot('{name}')` drops it");
-        assert_eq!((lab.logged(&drop), lab.logged("`rejoin")), (unowned, !unowned), "{}", lab.last_message());
+        assert_eq!(
+            (lab.logged(&drop), lab.logged("`rejoin")),
+            (unowned, !unowned),
+            "{}",
+            lab.last_message()
+        );
     }
 }
 

@@ -10,7 +10,13 @@ use replab::model::replication::status::LinkStatus;
 #[test]
 fn idle_is_not_lagging_whatever_replay_lag_says() {
     let lab = Lab::with(None);
-    let status = lab.model.first_group().replication_status().into_iter().find(|r| r.name.as_str() == "s1").unwrap();
+    let status = lab
+        .model
+        .first_group()
+        .replication_status()
+        .into_iter()
+        .find(|r| r.name.as_str() == "s1")
+        .unwrap();
     assert_eq!((status.behind, status.lag_us, status.idle), (Some(0), Some(0), true));
     assert_eq!(status.link, LinkStatus::Connected("streaming".into()));
 }
@@ -32,8 +38,15 @@ fn external_writes_are_not_idle() {
         assert_eq!(status.behind, Some(0));
         status.idle
     };
-    assert_eq!([600, 1_000, 68_952, 600, 500].map(&mut after), [true; 5], "heartbeats, and a checkpoint among them");
-    assert_eq!([3_000, 3_000, 50_000, 3_000].map(&mut after), [true, false, false, false]);
+    assert_eq!(
+        [600, 1_000, 68_952, 600, 500].map(&mut after),
+        [true; 5],
+        "heartbeats, and a checkpoint among them"
+    );
+    assert_eq!(
+        [3_000, 3_000, 50_000, 3_000].map(&mut after),
+        [true, false, false, false]
+    );
     assert_eq!([600, 600].map(&mut after), [true, true]);
 }
 
@@ -46,8 +59,12 @@ fn upstream_writes_are_not_idle_down_the_cascade() {
     let mut s1 = standby(100);
     s1.senders = primary("", &[("s2", "async", 100)], 0).senders;
     lab.observe("s1", s1);
-    let idle =
-        |lab: &Lab| lab.model.first_group().standby_status(lab.model.first_group().node(&name("s2")).unwrap()).idle;
+    let idle = |lab: &Lab| {
+        lab.model
+            .first_group()
+            .standby_status(lab.model.first_group().node(&name("s2")).unwrap())
+            .idle
+    };
     assert!(idle(&lab));
     for wal in [20_000, 40_000] {
         let mut sample = primary("", &[("s1", "async", 100)], 0);
@@ -67,7 +84,11 @@ fn a_silent_standby_is_last_known_and_then_disconnected() {
     let link = |lab: &Lab| lab.model.first_group().replication_status()[0].link.clone();
     assert!(matches!(link(&lab), LinkStatus::LastKnown { ms, .. } if ms >= 900));
     assert!(lab.logged("s1 has not answered p for 0.9 s; PostgreSQL still calls it \"streaming\""));
-    assert_eq!(lab.model.first_group().replication_status()[0].lag_us, None, "a lag that isn't known is not shown");
+    assert_eq!(
+        lab.model.first_group().replication_status()[0].lag_us,
+        None,
+        "a lag that isn't known is not shown"
+    );
     lab.observe("p", primary("", &[("s2", "async", 100)], 0));
     assert_eq!(link(&lab), LinkStatus::Disconnected);
 }
@@ -90,14 +111,27 @@ fn standby_without_heartbeats_is_not_silent() {
     let mut s1 = standby(100);
     s1.senders = quiet(primary("", &[("s2", "async", 100)], 0)).senders;
     lab.observe("s1", s1);
-    let links =
-        |lab: &Lab| lab.model.first_group().replication_status().into_iter().map(|r| r.link).collect::<Vec<_>>();
+    let links = |lab: &Lab| {
+        lab.model
+            .first_group()
+            .replication_status()
+            .into_iter()
+            .map(|r| r.link)
+            .collect::<Vec<_>>()
+    };
     assert!(matches!(links(&lab)[0], LinkStatus::LastKnown { .. }));
     assert_eq!(links(&lab)[1], LinkStatus::Connected("streaming".into()));
 
     let mut lab = Lab::with(None);
     lab.command("promote s2");
-    lab.done(1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    lab.done(
+        1,
+        Ok(OpOutput::Promoted {
+            timeline: 2,
+            fork: None,
+            names: String::new(),
+        }),
+    );
     lab.wait_ms(5_000);
     lab.observe("p", quiet(primary("", &[("s1", "async", 100)], 0)));
     assert_eq!(links(&lab), [LinkStatus::Connected("streaming".into())]);
@@ -107,7 +141,13 @@ fn standby_without_heartbeats_is_not_silent() {
 #[test]
 fn port_taken_by_another_program_is_reported() {
     let mut lab = Lab::with(None);
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::PortChanged { from: 15_001, to: 15_002 })));
+    lab.msg(Msg::Observed(Observation::Node(
+        name("s1"),
+        NodeObservation::PortChanged {
+            from: 15_001,
+            to: 15_002,
+        },
+    )));
     assert!(lab.logged("another program has port 15001 of this machine: s1 listens on 15002 from now on"));
 }
 
@@ -115,10 +155,16 @@ fn port_taken_by_another_program_is_reported() {
 fn firewall_is_reported_when_it_appears_and_disappears() {
     let mut lab = Lab::with(None);
     let mut observe = |why: Option<&str>| {
-        lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::HostUnreachable(why.map(str::to_owned)))));
+        lab.msg(Msg::Observed(Observation::Node(
+            name("s1"),
+            NodeObservation::HostUnreachable(why.map(str::to_owned)),
+        )));
         lab.last_message()
     };
-    assert_eq!(observe(Some("a firewall drops what s1 sends")), "a firewall drops what s1 sends");
+    assert_eq!(
+        observe(Some("a firewall drops what s1 sends")),
+        "a firewall drops what s1 sends"
+    );
     assert_eq!(observe(None), "connections of s1 reach this host again");
 }
 
@@ -136,18 +182,41 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
     // s1 was connected and knows that it isn't any more; s2 still takes itself to be.
     lab.observe("s1", sample(Role::Standby, 100));
     lab.observe("s2", standby(100));
-    let links: Vec<LinkStatus> =
-        lab.model.first_group().replication_status().into_iter().map(|status| status.link).collect();
-    assert!(matches!(links[..], [LinkStatus::Disconnected, LinkStatus::LastKnown { .. }]), "{links:?}");
-    assert!(!lab.logged("not connected to p any more"), "p's death is reported instead");
+    let links: Vec<LinkStatus> = lab
+        .model
+        .first_group()
+        .replication_status()
+        .into_iter()
+        .map(|status| status.link)
+        .collect();
+    assert!(
+        matches!(links[..], [LinkStatus::Disconnected, LinkStatus::LastKnown { .. }]),
+        "{links:?}"
+    );
+    assert!(
+        !lab.logged("not connected to p any more"),
+        "p's death is reported instead"
+    );
     // Whatever becomes of them later, and whatever s2 had noticed.
     lab.state("s1", NodeState::Frozen);
-    assert_eq!(lab.model.first_group().replication_status()[0].link, LinkStatus::Disconnected);
+    assert_eq!(
+        lab.model.first_group().replication_status()[0].link,
+        LinkStatus::Disconnected
+    );
     lab.state("s1", NodeState::Exited(Some(0)));
     lab.state("s2", NodeState::Exited(Some(0)));
-    let links: Vec<LinkStatus> =
-        lab.model.first_group().replication_status().into_iter().map(|status| status.link).collect();
-    assert_eq!(links, [LinkStatus::Disconnected, LinkStatus::Disconnected], "two dead servers have no connection");
+    let links: Vec<LinkStatus> = lab
+        .model
+        .first_group()
+        .replication_status()
+        .into_iter()
+        .map(|status| status.link)
+        .collect();
+    assert_eq!(
+        links,
+        [LinkStatus::Disconnected, LinkStatus::Disconnected],
+        "two dead servers have no connection"
+    );
 }
 
 /// A throttle delays a standby's confirmations, so an outstanding one doesn't mean silence.
@@ -162,7 +231,10 @@ fn throttled_is_not_silent() {
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
         lab.observe("p", owes.clone());
         assert_eq!(
-            matches!(lab.model.first_group().replication_status()[0].link, LinkStatus::LastKnown { .. }),
+            matches!(
+                lab.model.first_group().replication_status()[0].link,
+                LinkStatus::LastKnown { .. }
+            ),
             silent,
             "{command}"
         );

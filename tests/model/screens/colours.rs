@@ -17,14 +17,24 @@ fn ascii_means_ascii() {
         crate::support::models::links(),
     ];
     for model in models {
-        let view = View { glyphs: Glyphs::Ascii, ..view() };
+        let view = View {
+            glyphs: Glyphs::Ascii,
+            ..view()
+        };
         for size in [(80, 24), (160, 45)] {
             assert!(picture(&model, &view, size).is_ascii());
         }
     }
     assert_snapshot!(
         "ascii_120x36",
-        picture(&crate::support::models::frozen(), &View { glyphs: Glyphs::Ascii, ..view() }, (120, 36))
+        picture(
+            &crate::support::models::frozen(),
+            &View {
+                glyphs: Glyphs::Ascii,
+                ..view()
+            },
+            (120, 36)
+        )
     );
 }
 
@@ -45,7 +55,11 @@ fn every_theme() {
         assert_snapshot!(format!("theme_{name}"), replab::ui::render_svg(&drawn, &view.theme));
         for size in crate::readable::SIZES {
             let model = crate::support::models::lesson();
-            assert_eq!(picture(&model, &view, size), picture(&model, &self::view(), size), "{name} at {size:?}");
+            assert_eq!(
+                picture(&model, &view, size),
+                picture(&model, &self::view(), size),
+                "{name} at {size:?}"
+            );
         }
     }
 }
@@ -53,8 +67,17 @@ fn every_theme() {
 #[test]
 fn without_colours_nothing_has_one() {
     use ratatui::style::{Color, Modifier};
-    let buffer = buffer(&crate::support::models::frozen(), &View::new(ColourMode::None, Shade::Dark), (160, 45));
-    assert!(buffer.content.iter().all(|c| c.fg == Color::Reset && c.bg == Color::Reset));
+    let buffer = buffer(
+        &crate::support::models::frozen(),
+        &View::new(ColourMode::None, Shade::Dark),
+        (160, 45),
+    );
+    assert!(
+        buffer
+            .content
+            .iter()
+            .all(|c| c.fg == Color::Reset && c.bg == Color::Reset)
+    );
     assert!(buffer.content.iter().any(|c| c.modifier.contains(Modifier::BOLD)));
 }
 
@@ -63,7 +86,11 @@ fn contrast(one: [u8; 3], other: [u8; 3]) -> f64 {
     let light = |colour: [u8; 3]| {
         let [red, green, blue] = colour.map(|part| {
             let part = f64::from(part) / 255.0;
-            if part <= 0.04 { part / 12.92 } else { ((part + 0.055) / 1.055).powf(2.4) }
+            if part <= 0.04 {
+                part / 12.92
+            } else {
+                ((part + 0.055) / 1.055).powf(2.4)
+            }
         });
         0.05 + 0.2126 * red + 0.7152 * green + 0.0722 * blue
     };
@@ -82,13 +109,22 @@ fn light_theme_is_readable() {
     for colours in [ColourMode::Full, ColourMode::Sixteen] {
         let light = || View::new(colours, Shade::Light);
         let plain = all_models().iter().cloned().map(|model| (model, light()));
-        let windows = windows()
-            .into_iter()
-            .map(|window| (crate::support::models::frozen(), View { windows: vec![window], ..light() }));
+        let windows = windows().into_iter().map(|window| {
+            (
+                crate::support::models::frozen(),
+                View {
+                    windows: vec![window],
+                    ..light()
+                },
+            )
+        });
         for (model, view) in plain.chain(windows) {
             for size in [(80, 24), (120, 36), (160, 45)] {
                 let drawn = buffer(&model, &view, size);
-                let words = drawn.content.iter().filter(|c| c.symbol().contains(char::is_alphanumeric));
+                let words = drawn
+                    .content
+                    .iter()
+                    .filter(|c| c.symbol().contains(char::is_alphanumeric));
                 let marks = drawn.content.iter().filter(|_| colours == ColourMode::Sixteen);
                 let found = words.chain(marks).find(|c| !readable(c.fg, c.bg));
                 assert_eq!(found, None, "{colours:?} {size:?}\n{}", text(&drawn));
@@ -113,7 +149,16 @@ fn stale_data_is_grey() {
     use ratatui::style::Modifier;
     let (fresh, mut gone) = (crate::support::models::loaded(), crate::support::models::loaded());
     gone.shared.engine_down = Some((crate::support::models::at(180.0), "refused".into()));
-    let large = ["0/5A1BE78", "1.4 kB behind", "900 µs", "███", "48,203", "⠤", "⠒", "clients 8"];
+    let large = [
+        "0/5A1BE78",
+        "1.4 kB behind",
+        "900 µs",
+        "███",
+        "48,203",
+        "⠤",
+        "⠒",
+        "clients 8",
+    ];
     let small = ["0/5A1BE78", "9.0 kB", "███", "48,203"];
     for (size, values) in [((160, 45), &large[..]), ((80, 24), &small)] {
         let [fresh, gone] = [&fresh, &gone].map(|model| buffer(model, &view(), size));
@@ -121,7 +166,10 @@ fn stale_data_is_grey() {
             let [fresh, gone] = [&fresh, &gone].map(|buffer| style_of(buffer, value));
             let grey = gone.fg == view().theme.dim.fg && gone.add_modifier.contains(Modifier::DIM);
             assert!(grey, "{value} at {size:?} is {gone:?}");
-            assert!(!fresh.add_modifier.contains(Modifier::DIM), "{value} at {size:?} is {fresh:?} without need");
+            assert!(
+                !fresh.add_modifier.contains(Modifier::DIM),
+                "{value} at {size:?} is {fresh:?} without need"
+            );
         }
     }
 }

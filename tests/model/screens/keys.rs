@@ -54,8 +54,14 @@ fn keys_give_commands() {
     assert_eq!(command(&broken, "s1", 'f').as_deref(), Some("thaw s1"));
     assert_eq!(command(&broken, "s1", 'B').as_deref(), Some("heal"));
     assert_eq!(command(&broken, "p", 'c').as_deref(), Some("cancel"));
-    assert_eq!(command(&crate::support::models::killed(), "p", 'o').as_deref(), Some("start p"));
-    assert_eq!(command(&crate::support::models::busy(), "s1", 'x').as_deref(), Some("heal p s1"));
+    assert_eq!(
+        command(&crate::support::models::killed(), "p", 'o').as_deref(),
+        Some("start p")
+    );
+    assert_eq!(
+        command(&crate::support::models::busy(), "s1", 'x').as_deref(),
+        Some("heal p s1")
+    );
 }
 
 #[test]
@@ -75,7 +81,15 @@ fn rule_key_cycles() {
             })
             .unwrap();
     }
-    assert_eq!(seen, ["sync first 1 (s1, s2)", "sync first 2 (s1, s2)", "sync any 1 (s1, s2)", "sync off"]);
+    assert_eq!(
+        seen,
+        [
+            "sync first 1 (s1, s2)",
+            "sync first 2 (s1, s2)",
+            "sync any 1 (s1, s2)",
+            "sync off"
+        ]
+    );
 }
 
 #[test]
@@ -86,27 +100,59 @@ fn windows_take_keys() {
     let typed = |text: &str| text.chars().map(Key::Char).collect::<Vec<_>>();
 
     assert_eq!(keys(&mut view, &[Key::Char('R'), Key::Enter]), []); // no is the default
-    assert_eq!(keys(&mut view, &[Key::Char('R'), Key::Char('y')]), [Intent::Command(Command::RESET)]);
-    assert_eq!(keys(&mut view, &[Key::Char('q'), Key::Char('k')]), [Intent::Quit(QuitMode::Keep)]);
-    assert_eq!(keys(&mut view, &[Key::Ctrl('c'), Key::Ctrl('c')]), [Intent::Quit(QuitMode::Destroy)]);
+    assert_eq!(
+        keys(&mut view, &[Key::Char('R'), Key::Char('y')]),
+        [Intent::Command(Command::RESET)]
+    );
+    assert_eq!(
+        keys(&mut view, &[Key::Char('q'), Key::Char('k')]),
+        [Intent::Quit(QuitMode::Keep)]
+    );
+    assert_eq!(
+        keys(&mut view, &[Key::Ctrl('c'), Key::Ctrl('c')]),
+        [Intent::Quit(QuitMode::Destroy)]
+    );
     view.windows.clear();
     view.keep = true;
-    assert_eq!(keys(&mut view, &[Key::Char('q'), Key::Enter]), [Intent::Quit(QuitMode::Keep)]);
-    assert_eq!(keys(&mut view, &[Key::Char('q'), Key::Char('d')]), [Intent::Quit(QuitMode::Destroy)]);
+    assert_eq!(
+        keys(&mut view, &[Key::Char('q'), Key::Enter]),
+        [Intent::Quit(QuitMode::Keep)]
+    );
+    assert_eq!(
+        keys(&mut view, &[Key::Char('q'), Key::Char('d')]),
+        [Intent::Quit(QuitMode::Destroy)]
+    );
     view.keep = false;
 
     let mut palette = typed(":fre");
     palette.extend([Key::Tab, Key::Char('s'), Key::Char('1'), Key::Enter]);
-    assert_eq!(keys(&mut view, &palette), [Intent::Command("freeze s1".parse().unwrap())]);
+    assert_eq!(
+        keys(&mut view, &palette),
+        [Intent::Command("freeze s1".parse().unwrap())]
+    );
 
     // any 2 (s2), s1 taken off the list
-    let rule = [Key::Char('s'), Key::Right, Key::Down, Key::Right, Key::Down, Key::Char(' '), Key::Enter];
-    assert_eq!(keys(&mut view, &rule), [Intent::Command("sync any 2 (s2)".parse().unwrap())]);
+    let rule = [
+        Key::Char('s'),
+        Key::Right,
+        Key::Down,
+        Key::Right,
+        Key::Down,
+        Key::Char(' '),
+        Key::Enter,
+    ];
+    assert_eq!(
+        keys(&mut view, &rule),
+        [Intent::Command("sync any 2 (s2)".parse().unwrap())]
+    );
 
     let writer = [Key::Char('w'), Key::Right, Key::Down, Key::Left];
     assert_eq!(
         keys(&mut view, &writer),
-        [Intent::Command("clients 12".parse().unwrap()), Intent::Command("rate 5000".parse().unwrap())]
+        [
+            Intent::Command("clients 12".parse().unwrap()),
+            Intent::Command("rate 5000".parse().unwrap())
+        ]
     );
     assert_eq!(keys(&mut view, &[Key::Esc]), []);
     assert!(view.windows.is_empty());
@@ -115,7 +161,10 @@ fn windows_take_keys() {
     let mut link = vec![Key::Char('n'), Key::Tab];
     link.extend([Key::Down; 4]);
     link.extend([Key::Right, Key::Enter]);
-    assert_eq!(keys(&mut view, &link), [Intent::Command("slow s2 p 150ms ±20ms".parse().unwrap())]);
+    assert_eq!(
+        keys(&mut view, &link),
+        [Intent::Command("slow s2 p 150ms ±20ms".parse().unwrap())]
+    );
     // What can't be done now is refused with the reason, and the window is gone.
     assert_eq!(
         keys(
@@ -136,9 +185,16 @@ fn windows_take_keys() {
         ),
         []
     );
-    assert!(view.toast.take().is_some_and(|t| t.text.contains("nothing is wrong with the link between s1 and p")));
+    assert!(
+        view.toast
+            .take()
+            .is_some_and(|t| t.text.contains("nothing is wrong with the link between s1 and p"))
+    );
 
-    assert_eq!(keys(&mut view, &[Key::Down, Key::Char('k')]), [Intent::Command("kill s1".parse().unwrap())]);
+    assert_eq!(
+        keys(&mut view, &[Key::Down, Key::Char('k')]),
+        [Intent::Command("kill s1".parse().unwrap())]
+    );
 }
 
 #[test]
@@ -148,7 +204,12 @@ fn clicks_find_what_is_drawn() {
         let mut view = View { size, ..view() };
         let drawn = picture(&model, &view, size);
         let left = |line: &str| line.chars().take(usize::from(size.0) / 3).collect::<String>();
-        let (y, line) = drawn.lines().map(left).enumerate().find(|(_, l)| l.contains("◇ s2")).unwrap();
+        let (y, line) = drawn
+            .lines()
+            .map(left)
+            .enumerate()
+            .find(|(_, l)| l.contains("◇ s2"))
+            .unwrap();
         let x = line.chars().position(|c| c == '◇').unwrap();
         view.handle_input(&model, KeyInput::Click(x as u16, y as u16));
         assert_eq!(view.node, Some(name("s2")), "{size:?}");

@@ -53,7 +53,9 @@ fn at_step(lesson: &str, is_wanted: impl Fn(&Step) -> bool) -> Lab {
 }
 
 fn at_turn(lesson: &str, command: &str) -> Lab {
-    at_step(lesson, |step| step.by_learner && step.commands()[0].to_string().contains(command))
+    at_step(lesson, |step| {
+        step.by_learner && step.commands()[0].to_string().contains(command)
+    })
 }
 
 fn changes_something(intent: &Intent) -> bool {
@@ -62,13 +64,26 @@ fn changes_something(intent: &Intent) -> bool {
 
 #[test]
 fn a_command_that_is_typed_outside_the_shell_changes_nothing() {
-    for lab in [at_step("35", Step::is_text), at_turn("02", "CREATE ROLE"), at_turn("35", "pg_dump")] {
-        for (command, ms_per_key) in COMMON_COMMANDS.iter().flat_map(|command| [(command, 60), (command, 600)]) {
-            let mut view = View { node: Some(name("s2")), ..view() };
+    for lab in [
+        at_step("35", Step::is_text),
+        at_turn("02", "CREATE ROLE"),
+        at_turn("35", "pg_dump"),
+    ] {
+        for (command, ms_per_key) in COMMON_COMMANDS
+            .iter()
+            .flat_map(|command| [(command, 60), (command, 600)])
+        {
+            let mut view = View {
+                node: Some(name("s2")),
+                ..view()
+            };
             for (n, key) in (1..).zip(command.chars().map(Key::Char).chain([Key::Enter])) {
                 view.key_pressed_at_ms = Some(n * ms_per_key);
                 let intents = press(&mut view, &lab, key);
-                assert!(!intents.iter().any(changes_something), "{command}, key {n}: {intents:?}");
+                assert!(
+                    !intents.iter().any(changes_something),
+                    "{command}, key {n}: {intents:?}"
+                );
             }
         }
     }
@@ -77,17 +92,31 @@ fn a_command_that_is_typed_outside_the_shell_changes_nothing() {
 #[test]
 fn a_key_needs_a_confirmation_unless_the_step_asks_for_it() {
     let lab = at_turn("08", "stop s1");
-    let selecting = |node| View { node: Some(name(node)), ..view() };
-    assert!(press(&mut selecting("s1"), &lab, Key::Char('o')).iter().any(changes_something));
+    let selecting = |node| View {
+        node: Some(name(node)),
+        ..view()
+    };
+    assert!(
+        press(&mut selecting("s1"), &lab, Key::Char('o'))
+            .iter()
+            .any(changes_something)
+    );
 
     let mut view = selecting("s2");
     assert_eq!(press(&mut view, &lab, Key::Char('o')), []);
     assert!(flatten(&picture(&lab, &view, SMALL)).contains("The lesson asks for stop s1, not for this."));
     assert_eq!(press(&mut view, &lab, Key::Char('y')), []);
-    assert_eq!(press(&mut view, &lab, Key::Enter), [Intent::Command("stop s2".parse().unwrap())]);
+    assert_eq!(
+        press(&mut view, &lab, Key::Enter),
+        [Intent::Command("stop s2".parse().unwrap())]
+    );
 
     let sandbox = models::loaded();
-    assert!(press(&mut selecting("s2"), &sandbox, Key::Char('o')).iter().any(changes_something));
+    assert!(
+        press(&mut selecting("s2"), &sandbox, Key::Char('o'))
+            .iter()
+            .any(changes_something)
+    );
 }
 
 #[test]
@@ -95,8 +124,14 @@ fn the_key_line_has_the_keys_of_the_step() {
     let keys = |lab: &Lab| picture(lab, &view(), SMALL).lines().last().unwrap().to_owned();
     let reading = keys(&at_step("08", Step::is_text));
     let turn = keys(&at_turn("08", "stop s1"));
-    assert!(reading.contains("$ shell") && !reading.contains("kill") && !reading.contains("stop"), "{reading}");
-    assert!(turn.contains("$ shell") && turn.contains("o stop") && !turn.contains("kill"), "{turn}");
+    assert!(
+        reading.contains("$ shell") && !reading.contains("kill") && !reading.contains("stop"),
+        "{reading}"
+    );
+    assert!(
+        turn.contains("$ shell") && turn.contains("o stop") && !turn.contains("kill"),
+        "{turn}"
+    );
 }
 
 #[test]
@@ -109,11 +144,16 @@ fn an_idle_shell_gives_way_to_what_the_text_points_at() {
     view.leave_shell();
 
     let pointing = picture(
-        &at_step("06", |step| step.is_text() && format!("{:?}", step.highlights).contains("Lag")),
+        &at_step("06", |step| {
+            step.is_text() && format!("{:?}", step.highlights).contains("Lag")
+        }),
         &view,
         SMALL,
     );
-    assert!(pointing.contains("look here") && !pointing.contains("Shell on"), "{pointing}");
+    assert!(
+        pointing.contains("look here") && !pointing.contains("Shell on"),
+        "{pointing}"
+    );
     let other = picture(&at_step("02", Step::is_text), &view, SMALL);
     assert!(other.contains("Shell on s1"), "{other}");
 }
@@ -124,5 +164,8 @@ fn the_sql_window_leaves_the_statement_visible() {
     let mut view = View { size: SMALL, ..view() };
     press(&mut view, &lab, Key::Char('i'));
     let drawn = picture(&lab, &view, SMALL);
-    assert!(!view.windows.is_empty() && flatten(&drawn).contains("SELECT words FROM greeting"), "{drawn}");
+    assert!(
+        !view.windows.is_empty() && flatten(&drawn).contains("SELECT words FROM greeting"),
+        "{drawn}"
+    );
 }

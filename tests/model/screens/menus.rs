@@ -44,8 +44,14 @@ fn the_list_of_steps_spoils_nothing() {
     let fresh = at(&model);
     assert!(!fresh.contains("nothing returns any more"), "{fresh}");
     let asks = at(&crate::support::models::lesson_asks());
-    assert!(asks.contains("ask     What will the commits do?") && asks.contains("answer  to step 4"), "{asks}");
-    assert!(!asks.contains("hears nothing") && !asks.contains("Connected, but silent"), "{asks}");
+    assert!(
+        asks.contains("ask     What will the commits do?") && asks.contains("answer  to step 4"),
+        "{asks}"
+    );
+    assert!(
+        !asks.contains("hears nothing") && !asks.contains("Connected, but silent"),
+        "{asks}"
+    );
 }
 
 /// Enter in the list goes to the step under the cursor, but not to the one where the lesson is.
@@ -55,7 +61,9 @@ fn the_list_of_steps_leads_to_each() {
     let model = crate::support::models::lesson_asks();
     let go = |keys: &[Key]| {
         let mut view = with(ContentsWindow { selected: None });
-        keys.iter().flat_map(|key| press(&mut view, &model, *key)).collect::<Vec<_>>()
+        keys.iter()
+            .flat_map(|key| press(&mut view, &model, *key))
+            .collect::<Vec<_>>()
     };
     assert_eq!(go(&[Key::Enter]), []);
     assert_eq!(
@@ -73,49 +81,127 @@ fn the_list_of_steps_leads_to_each() {
 fn windows() {
     let model = crate::support::models::frozen();
     both("help", &model, &with(HelpWindow::new(TABLE)));
-    both("help_words", &model, &with(HelpWindow { shows_glossary: true, ..HelpWindow::new(TABLE) }));
-    both("help_found", &model, &with(HelpWindow { filter: InputLine::with_text("freeze"), ..HelpWindow::new(TABLE) }));
+    both(
+        "help_words",
+        &model,
+        &with(HelpWindow {
+            shows_glossary: true,
+            ..HelpWindow::new(TABLE)
+        }),
+    );
+    both(
+        "help_found",
+        &model,
+        &with(HelpWindow {
+            filter: InputLine::with_text("freeze"),
+            ..HelpWindow::new(TABLE)
+        }),
+    );
     both(
         "palette",
         &model,
-        &with(CommandWindow { input: InputLine::with_text("fr"), selected: Some(0), recalled: None }),
+        &with(CommandWindow {
+            input: InputLine::with_text("fr"),
+            selected: Some(0),
+            recalled: None,
+        }),
     );
     both("palette_why", &model, &with(CommandWindow::with_text("promote p")));
-    both("confirm", &model, &with(ConfirmWindow { question: Confirmation::Run(Command::RESET), choice: 1 }));
+    both(
+        "confirm",
+        &model,
+        &with(ConfirmWindow {
+            question: Confirmation::Run(Command::RESET),
+            choice: 1,
+        }),
+    );
     both(
         "laggard",
         &crate::support::models::laggard(),
-        &with(ConfirmWindow { question: Confirmation::Run("promote s1".parse().unwrap()), choice: 1 }),
+        &with(ConfirmWindow {
+            question: Confirmation::Run("promote s1".parse().unwrap()),
+            choice: 1,
+        }),
     );
     both("large", &model, &View { large: true, ..view() });
-    both("large_asks", &crate::support::models::lesson_asks(), &View { large: true, ..view() });
-    both("quit", &model, &with(ConfirmWindow { question: Confirmation::Quit, choice: 0 }));
+    both(
+        "large_asks",
+        &crate::support::models::lesson_asks(),
+        &View { large: true, ..view() },
+    );
+    both(
+        "quit",
+        &model,
+        &with(ConfirmWindow {
+            question: Confirmation::Quit,
+            choice: 0,
+        }),
+    );
     both("rule", &model, &with(RuleWindow::new(model.first_group())));
     both("writer", &model, &with(WriterWindow { line: 1 }));
-    both("follow", &model, &with(FollowWindow { standby: name("s2"), choice: 1 }));
+    both(
+        "follow",
+        &model,
+        &with(FollowWindow {
+            standby: name("s2"),
+            choice: 1,
+        }),
+    );
     both(
         "link",
         &crate::support::models::links(),
-        &with(LinkWindow { list: CommandList { with: 0, line: 4 }, ..LinkWindow::new(name("s1")) }),
+        &with(LinkWindow {
+            list: CommandList { with: 0, line: 4 },
+            ..LinkWindow::new(name("s1"))
+        }),
     );
     let mut sidecar = model.clone();
     sidecar.shared.platform.sidecar_reason = Some("containers do not reach this host".to_owned());
     both("link_beside", &sidecar, &with(LinkWindow::new(name("s1"))));
     both("steps", &model, &with(StepsWindow { entry: 0, scroll: 0 }));
-    let files = FilesWindow { node: name("s1"), scroll: 0 };
-    both("files", &crate::support::models::with_files(model.clone()), &with(files));
-    let logs = LogsWindow { node: name("p"), filter: InputLine::default(), typing: false, up: 0 };
+    let files = FilesWindow {
+        node: name("s1"),
+        scroll: 0,
+    };
+    both(
+        "files",
+        &crate::support::models::with_files(model.clone()),
+        &with(files),
+    );
+    let logs = LogsWindow {
+        node: name("p"),
+        filter: InputLine::default(),
+        typing: false,
+        up: 0,
+    };
     both("logs", &crate::support::models::with_logs(model.clone()), &with(logs));
-    both("sql", &model, &with(SqlWindow { input: InputLine::with_text("SELECT 1"), ..SqlWindow::new(name("s2")) }));
+    both(
+        "sql",
+        &model,
+        &with(SqlWindow {
+            input: InputLine::with_text("SELECT 1"),
+            ..SqlWindow::new(name("s2"))
+        }),
+    );
 }
 
 #[test]
 fn small_and_zoomed() {
-    assert_snapshot!("too_small", picture(&crate::support::models::frozen(), &view(), (48, 10)));
+    assert_snapshot!(
+        "too_small",
+        picture(&crate::support::models::frozen(), &view(), (48, 10))
+    );
     assert_snapshot!("narrow", picture(&crate::support::models::frozen(), &view(), (62, 18)));
     for panel in [Panel::Replication, Panel::Latency, Panel::Journal] {
-        let view = View { zoom: true, focus: panel, ..view() };
-        assert_snapshot!(format!("zoom_{panel:?}"), picture(&crate::support::models::frozen(), &view, (100, 30)));
+        let view = View {
+            zoom: true,
+            focus: panel,
+            ..view()
+        };
+        assert_snapshot!(
+            format!("zoom_{panel:?}"),
+            picture(&crate::support::models::frozen(), &view, (100, 30))
+        );
     }
 }
 
@@ -184,13 +270,21 @@ fn menu() -> StartMenu {
 fn the_start_screen() {
     for size in crate::readable::SIZES {
         let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
-        terminal.draw(|frame| ui::start_menu::render(frame, &menu(), &view())).unwrap();
-        assert_snapshot!(format!("start_{}x{}", size.0, size.1), text(terminal.backend().buffer()));
+        terminal
+            .draw(|frame| ui::start_menu::render(frame, &menu(), &view()))
+            .unwrap();
+        assert_snapshot!(
+            format!("start_{}x{}", size.0, size.1),
+            text(terminal.backend().buffer())
+        );
     }
     let mut menu = menu();
     let press = |menu: &mut StartMenu, key| menu.handle_input((80, 24), &KeyInput::Key(key));
     assert_eq!(press(&mut menu, Key::Home), None);
-    assert_eq!(press(&mut menu, Key::Enter), Some(StartIntent::Open(MenuTarget::Sandbox)));
+    assert_eq!(
+        press(&mut menu, Key::Enter),
+        Some(StartIntent::Open(MenuTarget::Sandbox))
+    );
     for (keys, picked) in [("10", 3), ("3", 2), ("01", 1), ("7", 1), ("03", 2)] {
         keys.chars().for_each(|key| drop(press(&mut menu, Key::Char(key))));
         assert_eq!(menu.selected, picked, "{keys}");
@@ -200,7 +294,9 @@ fn the_start_screen() {
     assert_eq!(press(&mut menu, Key::Esc), None, "that leaves windows, not the program");
     assert_eq!(press(&mut menu, Key::Char('?')), Some(StartIntent::Help));
     let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
-    terminal.draw(|frame| ui::start_menu::render(frame, &menu, &with(HelpWindow::new(TABLE)))).unwrap();
+    terminal
+        .draw(|frame| ui::start_menu::render(frame, &menu, &with(HelpWindow::new(TABLE))))
+        .unwrap();
     assert_snapshot!("start_help_80x24", text(terminal.backend().buffer()));
 }
 
@@ -213,7 +309,9 @@ fn the_picked_entry_is_explained_in_full() {
     for (picked, size) in (0..menu.entries.len()).flat_map(|n| [(80, 24), (120, 30), (160, 45)].map(|size| (n, size))) {
         (menu.selected, menu.entries[picked].line) = (picked, long.to_owned());
         let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
-        terminal.draw(|frame| ui::start_menu::render(frame, &menu, &view())).unwrap();
+        terminal
+            .draw(|frame| ui::start_menu::render(frame, &menu, &view()))
+            .unwrap();
         let shown = text(terminal.backend().buffer());
         let words: Vec<&str> = shown.split_whitespace().collect();
         assert!(words.join(" ").contains(long), "{size:?}\n{shown}");

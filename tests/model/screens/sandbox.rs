@@ -31,7 +31,15 @@ fn assert_shows(lab: &Lab, view: &View, parts: &[&str]) {
 /// The commands that these keys give.
 fn commands(lab: &Lab, view: &mut View, keys: impl IntoIterator<Item = Key>) -> Vec<String> {
     let intents = keys.into_iter().flat_map(|key| press(view, lab, key));
-    intents.map(|intent| if let Intent::Command(c) = intent { c.to_string() } else { format!("{intent:?}") }).collect()
+    intents
+        .map(|intent| {
+            if let Intent::Command(c) = intent {
+                c.to_string()
+            } else {
+                format!("{intent:?}")
+            }
+        })
+        .collect()
 }
 
 fn typed(text: &str) -> impl Iterator<Item = Key> {
@@ -39,7 +47,10 @@ fn typed(text: &str) -> impl Iterator<Item = Key> {
 }
 
 fn selecting(node: &str) -> View {
-    View { node: Some(name(node)), ..view() }
+    View {
+        node: Some(name(node)),
+        ..view()
+    }
 }
 
 fn sample_of(lab: &mut Lab, node: usize) -> &mut Sample {
@@ -86,13 +97,19 @@ fn key_line_starts_with_the_next_step_and_its_key_does_it() {
 fn a_key_that_works_on_the_selected_node_stays_with_it() {
     let line = |lab: &Lab, node| key_line(lab, &selecting(node), (80, 24));
     assert!(line(&orphaned(), "s3").starts_with(" ↑↓ select s2 to repoint "));
-    assert_eq!(commands(&orphaned(), &mut selecting("s3"), typed("F\n")), ["follow s3 s1"]);
+    assert_eq!(
+        commands(&orphaned(), &mut selecting("s3"), typed("F\n")),
+        ["follow s3 s1"]
+    );
     assert!(!key_line(&orphaned(), &selecting("s2"), (160, 45)).contains("promote"));
     assert!(line(&models::loaded(), "s2").contains("z lag s2"));
     assert!(line(&models::split_brain(), "s1").starts_with(" ↑↓ select p to kill "));
     assert!(line(&models::waiting_election(), "p").starts_with(" ↑↓ select s2 to start "));
     let blocked = line(&models::frozen(), "p");
-    assert!(blocked.contains("c cancel") && blocked.contains("B heal all") && !blocked.contains("lag"), "{blocked}");
+    assert!(
+        blocked.contains("c cancel") && blocked.contains("B heal all") && !blocked.contains("lag"),
+        "{blocked}"
+    );
     assert!(command(&models::killed(), "p", 'p').unwrap().contains("O fails over"));
 }
 
@@ -112,7 +129,9 @@ fn a_cut_is_healed_before_a_rejoin() {
     let mut lab = models::promoted();
     let cut: Command = "cut p s1".parse().unwrap();
     let (kind, which) = cut.link_fault().unwrap();
-    lab.shared.links.inject(which.directed_pairs(lab.groups[0].node_names()), kind);
+    lab.shared
+        .links
+        .inject(which.directed_pairs(lab.groups[0].node_names()), kind);
     let line = key_line(&lab, &view(), (80, 24));
     assert!(line.starts_with(" B heal all ") && !line.contains("rejoin"), "{line}");
 }
@@ -123,13 +142,21 @@ fn a_lesson_gets_no_advice() {
     lab.shared.script = models::lesson().shared.script;
     for size in SIZES {
         let drawn = picture(&lab, &view(), size);
-        assert!(["failover", "most WAL"].iter().all(|advice| !drawn.contains(advice)), "{drawn}");
+        assert!(
+            ["failover", "most WAL"].iter().all(|advice| !drawn.contains(advice)),
+            "{drawn}"
+        );
     }
 }
 
 #[test]
 fn standbys_are_compared_while_the_primary_is_down() {
-    let rows = ["s1 disconnected 0/5A1C198", "most WAL", "s2 disconnected 0/5A1A0C8", "8.2 kB"];
+    let rows = [
+        "s1 disconnected 0/5A1C198",
+        "most WAL",
+        "s2 disconnected 0/5A1A0C8",
+        "8.2 kB",
+    ];
     assert_shows(&models::killed(), &view(), &rows);
     assert_shows(&models::killed(), &view(), &["p is down: a failover would promote s1"]);
 }
@@ -141,11 +168,18 @@ fn written(rule: &str, positions: [u64; 2]) -> simulated::Lab {
     lab.model.groups[0].writer.arrived = Some(name("p"));
     for round in 0..=4 {
         if round > 0 {
-            let range = IdRange { client: 1, first: round * 100 - 99, last: round * 100 };
+            let range = IdRange {
+                client: 1,
+                first: round * 100 - 99,
+                last: round * 100,
+            };
             lab.msg(Msg::Tried(vec![range]));
             lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         }
-        let mut p = Sample { wal: Lsn(round * 10_000), ..simulated::primary_with_rule(rule) };
+        let mut p = Sample {
+            wal: Lsn(round * 10_000),
+            ..simulated::primary_with_rule(rule)
+        };
         for (node, at) in ["s1", "s2"].into_iter().zip(positions.map(|at| at.min(round * 10_000))) {
             p.senders.push(simulated::sender(node, "async", at, 1));
             lab.observe(node, simulated::standby(at));
@@ -165,15 +199,30 @@ fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
     let none = "If p died now: s1 would take over; it lacks no acknowledged write";
     assert_shows(&written("", [40_000, 5_000]).model, &view(), &[none]);
     // Writes that the lab hasn't counted are never called none.
-    assert_shows(&orphaned(), &view(), &["If s1 died now: s2 would take over; it lacks 3.9 kB of WAL"]);
+    assert_shows(
+        &orphaned(),
+        &view(),
+        &["If s1 died now: s2 would take over; it lacks 3.9 kB of WAL"],
+    );
     // What a synchronous standby lacks isn't acknowledged yet.
     let mut lab = written("FIRST 1 (s1)", [35_000, 5_000]);
     assert_shows(&lab.model, &view(), &[none]);
     lab.state("s1", NodeState::Exited(None));
     assert_shows(&lab.model, &view(), &["If p died now: a failover would wait for s1"]);
     // Without the rule s2 is elected, and lacks what only s1 had confirmed.
-    lab.observe("p", Sample { wal: Lsn(40_000), ..simulated::primary_with_rule("") });
-    let expected = Takeover::By { node: name("s2"), missing_writes: 350, may_lack_more: false, missing_bytes: 35_000 };
+    lab.observe(
+        "p",
+        Sample {
+            wal: Lsn(40_000),
+            ..simulated::primary_with_rule("")
+        },
+    );
+    let expected = Takeover::By {
+        node: name("s2"),
+        missing_writes: 350,
+        may_lack_more: false,
+        missing_bytes: 35_000,
+    };
     assert_eq!(lab.model.first_group().takeover(), Some(expected));
 }
 
@@ -182,7 +231,10 @@ fn lag_is_shown_against_the_primary_and_conditions_keep_their_meaning() {
     let lab = orphaned();
     let model = lab.first_group();
     let s3 = model.node(&name("s3")).unwrap();
-    assert_eq!((model.standby_status(s3).behind, model.lag_of(s3).behind), (Some(0), Some(4_000)));
+    assert_eq!(
+        (model.standby_status(s3).behind, model.lag_of(s3).behind),
+        (Some(0), Some(4_000))
+    );
     for size in SIZES {
         let drawn = picture(&lab, &view(), size);
         let row = drawn.lines().find(|line| line.contains("s3←")).unwrap();
@@ -227,9 +279,20 @@ fn rule_key_is_labelled_with_the_next_value() {
 #[test]
 fn rule_window_never_applies_off_by_surprise() {
     let (lab, mut view) = (models::live(2, ""), view());
-    assert_eq!(commands(&lab, &mut view, [Key::Char('s'), Key::Right, Key::Enter]), ["sync first 1 (s1, s2)"]);
-    let untick =
-        [Key::Char('s'), Key::Right, Key::Down, Key::Down, Key::Char(' '), Key::Down, Key::Char(' '), Key::Enter];
+    assert_eq!(
+        commands(&lab, &mut view, [Key::Char('s'), Key::Right, Key::Enter]),
+        ["sync first 1 (s1, s2)"]
+    );
+    let untick = [
+        Key::Char('s'),
+        Key::Right,
+        Key::Down,
+        Key::Down,
+        Key::Char(' '),
+        Key::Down,
+        Key::Char(' '),
+        Key::Enter,
+    ];
     assert!(commands(&lab, &mut view, untick).is_empty());
     assert_shows(&lab, &view, &["No standby is ticked"]);
 }
@@ -239,19 +302,27 @@ fn prompt_recalls_earlier_commands() {
     let (lab, mut view) = (models::loaded(), view());
     commands(&lab, &mut view, typed(":freeze s1\n:verify\n"));
     let mut recall = |text: &str, keys: &[Key]| {
-        commands(&lab, &mut view, typed(text).chain(keys.iter().copied()).chain([Key::Enter]))
+        commands(
+            &lab,
+            &mut view,
+            typed(text).chain(keys.iter().copied()).chain([Key::Enter]),
+        )
     };
     assert_eq!(recall(":", &[Key::Up]), ["verify"]);
     assert_eq!(recall(":", &[Key::Up; 5]), ["freeze s1"]);
-    assert_eq!(recall(":", &[Key::Up, Key::Up, Key::Down, Key::Backspace, Key::Char('2')]), ["freeze s2"]);
+    assert_eq!(
+        recall(":", &[Key::Up, Key::Up, Key::Down, Key::Backspace, Key::Char('2')]),
+        ["freeze s2"]
+    );
     assert_eq!(recall(":kill s2", &[Key::Up, Key::Down]), ["kill s2"]);
 }
 
 #[test]
 fn help_finds_commands_and_keys() {
-    for (word, parts) in
-        [("failover", ["O fail over", ":failover [allow-loss]"]), ("lag", ["z create lag", "(creates lag)"])]
-    {
+    for (word, parts) in [
+        ("failover", ["O fail over", ":failover [allow-loss]"]),
+        ("lag", ["z create lag", "(creates lag)"]),
+    ] {
         let (lab, mut view) = (models::killed(), view());
         commands(&lab, &mut view, typed(&format!("?{word}")));
         assert_shows(&lab, &view, &parts);
@@ -260,7 +331,13 @@ fn help_finds_commands_and_keys() {
 
 #[test]
 fn zoom_shows_what_the_lesson_marks_and_space_returns_to_the_text() {
-    let (mut lab, mut view) = (models::lesson(), View { size: (160, 45), ..view() });
+    let (mut lab, mut view) = (
+        models::lesson(),
+        View {
+            size: (160, 45),
+            ..view()
+        },
+    );
     lab.shared.script.as_mut().unwrap().steps[3].highlights = vec![HighlightTarget::Part(ScreenPart::Replication)];
     press(&mut view, &lab, Key::Char('+'));
     assert_shows(&lab, &view, &["▸Replication", "Esc back to the lesson"]);
@@ -271,7 +348,13 @@ fn zoom_shows_what_the_lesson_marks_and_space_returns_to_the_text() {
 
 #[test]
 fn refusal_to_continue_goes_with_its_reason() {
-    let (mut lab, mut view) = (models::lesson_waits(), View { size: (160, 45), ..view() });
+    let (mut lab, mut view) = (
+        models::lesson_waits(),
+        View {
+            size: (160, 45),
+            ..view()
+        },
+    );
     press(&mut view, &lab, Key::Char(' '));
     view.sync_with_lesson(&lab);
     assert!(view.toast.is_some());
@@ -289,16 +372,25 @@ fn latency_labels_are_the_same_factor_apart() {
     for height in 24..60 {
         let drawn = picture(&models::frozen(), &view, (100, height));
         let label = |line: &str| Some(line.strip_prefix('│')?.split_once('┤')?.0.trim().to_owned());
-        let at: Vec<usize> =
-            drawn.lines().filter_map(label).filter_map(|l| LABELS.iter().position(|x| *x == l)).collect();
-        assert!(at.len() > 1 && at.windows(2).all(|pair| pair[1] - pair[0] == at[1] - at[0]), "{drawn}");
+        let at: Vec<usize> = drawn
+            .lines()
+            .filter_map(label)
+            .filter_map(|l| LABELS.iter().position(|x| *x == l))
+            .collect();
+        assert!(
+            at.len() > 1 && at.windows(2).all(|pair| pair[1] - pair[0] == at[1] - at[0]),
+            "{drawn}"
+        );
     }
 }
 
 #[test]
 fn three_standbys_have_boxes_and_bars_on_a_small_screen() {
     let drawn = picture(&models::live(3, ""), &view(), (80, 24));
-    assert!(drawn.contains("◇ s3 standby─") && drawn.matches("  ██████████").count() == 3, "{drawn}");
+    assert!(
+        drawn.contains("◇ s3 standby─") && drawn.matches("  ██████████").count() == 3,
+        "{drawn}"
+    );
     both("three_standbys", &models::live(3, ""), &view());
 }
 
@@ -308,6 +400,9 @@ fn graphs_take_the_space_of_an_empty_panel() {
     for (size, graph) in [((80, 24), "╭ Lag ·"), ((160, 45), "╭ Commit latency")] {
         let [calm, blocked] = [models::loaded(), models::frozen()].map(|model| picture(&model, &view(), size));
         assert!(calm.contains(graph) && !calm.contains("Commits waiting"), "{calm}");
-        assert!(!blocked.contains(graph) && blocked.contains("Commits waiting: 8"), "{blocked}");
+        assert!(
+            !blocked.contains(graph) && blocked.contains("Commits waiting: 8"),
+            "{blocked}"
+        );
     }
 }

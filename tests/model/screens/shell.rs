@@ -26,7 +26,10 @@ fn typing(lab: &Lab, size: (u16, u16)) -> View {
 fn shell_pane_beside_cluster_and_lesson() {
     for (label, lab) in [("sandbox", models::loaded()), ("lesson", models::lesson())] {
         for size in [(80, 24), (160, 45)] {
-            assert_snapshot!(format!("{label}_{}x{}", size.0, size.1), picture(&lab, &typing(&lab, size), size));
+            assert_snapshot!(
+                format!("{label}_{}x{}", size.0, size.1),
+                picture(&lab, &typing(&lab, size), size)
+            );
         }
     }
 }
@@ -34,10 +37,18 @@ fn shell_pane_beside_cluster_and_lesson() {
 #[test]
 fn shell_prompt_is_visible_at_every_size() {
     for lab in [models::loaded(), models::lesson(), models::many()] {
-        for size in [60, 80, 110, 150, 250].into_iter().flat_map(|w| [16, 20, 24, 31, 32, 70].map(|h| (w, h))) {
+        for size in [60, 80, 110, 150, 250]
+            .into_iter()
+            .flat_map(|w| [16, 20, 24, 31, 32, 70].map(|h| (w, h)))
+        {
             let mut view = typing(&lab, size);
             let drawn = picture(&lab, &view, size);
-            assert!([" p ", "line 30", "s1$", "Ctrl-]"].iter().all(|part| drawn.contains(part)), "{drawn}");
+            assert!(
+                [" p ", "line 30", "s1$", "Ctrl-]"]
+                    .iter()
+                    .all(|part| drawn.contains(part)),
+                "{drawn}"
+            );
             view.leave_shell();
             let drawn = picture(&lab, &view, size);
             assert!(drawn.contains("s1$") && !drawn.contains("Ctrl-]"), "{drawn}");
@@ -78,7 +89,10 @@ fn standout_is_drawn_in_reverse() {
     let mut view = typing(&lab, (80, 24));
     view.shell.screens[0].process_output("\x1b[3m§\x1b[23m".as_bytes());
     let drawn = replab::ui::render_to_buffer(&lab, &view);
-    assert_eq!(drawn.content.iter().find(|cell| cell.symbol() == "§").unwrap().modifier, Modifier::REVERSED);
+    assert_eq!(
+        drawn.content.iter().find(|cell| cell.symbol() == "§").unwrap().modifier,
+        Modifier::REVERSED
+    );
 }
 
 #[derive(Clone, Debug)]

@@ -17,24 +17,40 @@ fn details_refer_to_the_last_action() {
     let mut model = crate::support::models::live(2, "");
     let calls = ["docker pause replab-s1"];
     crate::support::models::log(&mut model, 1.0, Actor::User, Tone::Plain, "freeze s1", &[]);
-    crate::support::models::log(&mut model, 1.1, Actor::Lab, Tone::Warn, "s1 is frozen: connected but silent.", &calls);
+    crate::support::models::log(
+        &mut model,
+        1.1,
+        Actor::Lab,
+        Tone::Warn,
+        "s1 is frozen: connected but silent.",
+        &calls,
+    );
     crate::support::models::log(&mut model, 1.9, Actor::Lab, Tone::Warn, "s1 is silent", &[]);
     let mut view = view();
     press(&mut view, &model, Key::Char('J'));
     for _ in 0..3 {
         let drawn = picture(&model, &view, (160, 45));
-        assert!(drawn.contains("▸ docker pause replab-s1") && !drawn.contains("no SQL, file"), "{drawn}");
+        assert!(
+            drawn.contains("▸ docker pause replab-s1") && !drawn.contains("no SQL, file"),
+            "{drawn}"
+        );
         crate::support::models::log(&mut model, 2.5, Actor::Lab, Tone::Plain, "p is asked", &["SELECT 1"]);
     }
     press(&mut view, &model, Key::Esc);
-    assert_eq!(press(&mut view, &model, Key::Char('y')), [Intent::Copy("# SELECT 1\n".into())]);
+    assert_eq!(
+        press(&mut view, &model, Key::Char('y')),
+        [Intent::Copy("# SELECT 1\n".into())]
+    );
     // The cursor in the journal stays on its entry, too.
     view.focus_on(Panel::Journal);
     for _ in 0..5 {
         press(&mut view, &model, Key::Up);
     }
     crate::support::models::log(&mut model, 3.0, Actor::Lab, Tone::Plain, "p is asked", &["SELECT 2"]);
-    assert_eq!(press(&mut view, &model, Key::Char('y')), [Intent::Copy(format!("# {}\n", calls[0]))]);
+    assert_eq!(
+        press(&mut view, &model, Key::Char('y')),
+        [Intent::Copy(format!("# {}\n", calls[0]))]
+    );
 }
 
 /// What isn't done, and why: on the second line, or over what is below; in the journal over as many lines as it takes.
@@ -43,9 +59,11 @@ fn refusal_is_shown_in_full() {
     let why = "failover failed: only 1 of the 2 required standbys answered. s1 is missing. `failover allow-loss` goes on \
                without, and then acknowledged writes that only s1 has are lost with its promotion, whoever asked for them";
     for size in [(60, 16), (80, 24), (160, 45)] {
-        for model in
-            [crate::support::models::busy(), crate::support::models::split_brain(), crate::support::models::stale()]
-        {
+        for model in [
+            crate::support::models::busy(),
+            crate::support::models::split_brain(),
+            crate::support::models::stale(),
+        ] {
             let mut view = view();
             view.show_toast(Tone::Warn, why);
             let drawn = flatten(&picture(&model, &view, size));
@@ -67,10 +85,16 @@ fn refusal_is_shown_in_full() {
         // The mouse finds the same entry on each of its lines.
         view.size = size;
         let inside = buffer(&model, &view, size);
-        let below = (0..size.1).rev().find(|y| (0..size.0).any(|x| inside[(x, *y)].symbol() == "✖"));
+        let below = (0..size.1)
+            .rev()
+            .find(|y| (0..size.0).any(|x| inside[(x, *y)].symbol() == "✖"));
         for y in below.into_iter().flat_map(|y| [y, y + 1]) {
             view.handle_input(&model, KeyInput::Click(size.0 / 2, y));
-            assert_eq!(view.journal, Some(model.shared.journal.total_entries_written() - 1), "{size:?} {y}");
+            assert_eq!(
+                view.journal,
+                Some(model.shared.journal.total_entries_written() - 1),
+                "{size:?} {y}"
+            );
         }
     }
 }
@@ -96,7 +120,11 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
         (KeyCode::Down, Mods::CONTROL),
         (KeyCode::Backspace, Mods::ALT),
     ] {
-        assert_eq!(typed(code, modifiers), Some(KeyInput::Key(Key::Other)), "{modifiers:?}-{code:?}");
+        assert_eq!(
+            typed(code, modifiers),
+            Some(KeyInput::Key(Key::Other)),
+            "{modifiers:?}-{code:?}"
+        );
     }
     let mut view = view();
     assert_eq!(press(&mut view, &model, Key::Other), []);
@@ -107,8 +135,15 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
     }
     press(&mut view, &model, Key::Char(':'));
     assert_eq!(view.handle_input(&model, KeyInput::Burst("kill p\n".into())), None);
-    assert_eq!(view.top_window().map(|window: &CommandWindow| window.input.text.as_str()), Some("kill p"));
-    assert_eq!(press(&mut view, &model, Key::Enter), [Intent::Command("kill p".parse().unwrap())]);
+    assert_eq!(
+        view.top_window()
+            .map(|window: &CommandWindow| window.input.text.as_str()),
+        Some("kill p")
+    );
+    assert_eq!(
+        press(&mut view, &model, Key::Enter),
+        [Intent::Command("kill p".parse().unwrap())]
+    );
     assert_eq!(press(&mut view, &model, Key::Ctrl('z')), [Intent::Suspend]);
 }
 
@@ -121,7 +156,14 @@ fn the_console_gets_what_its_fonts_have() {
         crate::support::models::busy(),
         crate::support::models::links(),
     ] {
-        let drawn = picture(&model, &View { glyphs: Glyphs::Console, ..view() }, (160, 45));
+        let drawn = picture(
+            &model,
+            &View {
+                glyphs: Glyphs::Console,
+                ..view()
+            },
+            (160, 45),
+        );
         assert!(drawn.contains('═') && drawn.contains('│'), "{drawn}");
         let strange = |c: &char| "╭╮╰╯━┃╍┏┓▶▸✔✖❄…–┣⠋".contains(*c) || ('\u{2800}'..='\u{28ff}').contains(c);
         assert_eq!(drawn.chars().find(strange), None, "{drawn}");
@@ -133,10 +175,21 @@ fn the_console_gets_what_its_fonts_have() {
 fn words_on_the_screen_are_explained() {
     use replab::ui::glossary::{TEXT, terms};
     let entries = TEXT.lines().filter(|line| line.starts_with("- "));
-    assert_eq!(terms().count(), entries.count(), "a line of docs/glossary.md is no entry");
+    assert_eq!(
+        terms().count(),
+        entries.count(),
+        "a line of docs/glossary.md is no entry"
+    );
     for term in terms() {
-        let sentences: Vec<&str> = term.meaning.split(['.', ';', ':']).filter(|s| !s.trim().is_empty()).collect();
-        assert!(term.meaning.ends_with('.') && term.meaning.matches(". ").count() < 3, "{term:?}");
+        let sentences: Vec<&str> = term
+            .meaning
+            .split(['.', ';', ':'])
+            .filter(|s| !s.trim().is_empty())
+            .collect();
+        assert!(
+            term.meaning.ends_with('.') && term.meaning.matches(". ").count() < 3,
+            "{term:?}"
+        );
         assert!(sentences.iter().all(|s| s.split_whitespace().count() <= 20), "{term:?}");
     }
     let words: Vec<&str> = terms().flat_map(|term| term.word.split(", ")).collect();
@@ -145,24 +198,37 @@ fn words_on_the_screen_are_explained() {
                      unreserved, last known, heartbeat, synchronous_commit, asynchronous, acked, warned, unknown, lost, stranded";
     let of_columns = "newest, not arrived, missing, errors, no row, origin differs, stale, lacks, oldest, back, 99% see it, p50, p99, max, \
                       tried, failed, pending, present, median, near, expected, trips, 1 down, unseen, per row, abroad, at risk";
-    for wanted in [of_the_manual, of_panels, of_columns].iter().flat_map(|words| words.split(", ")) {
+    for wanted in [of_the_manual, of_panels, of_columns]
+        .iter()
+        .flat_map(|words| words.split(", "))
+    {
         assert!(words.contains(&wanted), "{wanted} is not explained");
     }
     // Tab goes there and back; a search looks through keys and words.
     let model = crate::support::models::loaded();
-    let mut view = View { size: (80, 24), ..view() };
+    let mut view = View {
+        size: (80, 24),
+        ..view()
+    };
     let drawn = |view: &View| picture(&model, view, (80, 24));
     press(&mut view, &model, Key::Char('?'));
     assert!(!drawn(&view).contains("• primary: "));
     press(&mut view, &model, Key::Tab);
-    assert!(drawn(&view).contains("• primary: The server that accepts writes."), "{}", drawn(&view));
+    assert!(
+        drawn(&view).contains("• primary: The server that accepts writes."),
+        "{}",
+        drawn(&view)
+    );
     press(&mut view, &model, Key::Tab);
     assert!(drawn(&view).contains("The selected node"));
     for c in "strand".chars() {
         press(&mut view, &model, Key::Char(c));
     }
     let found = drawn(&view);
-    assert!(found.contains("read every node") && found.contains("• stranded: "), "{found}");
+    assert!(
+        found.contains("read every node") && found.contains("• stranded: "),
+        "{found}"
+    );
 }
 
 /// Metrics that grow while two primaries write carry a timestamp. Our explanation of a stall comes first, and no commit waits on a server that
@@ -174,19 +240,38 @@ fn write_metrics_name_their_time_and_server() {
     let v = model.groups[0].verification.as_mut().unwrap();
     v.sides = [
         (name("p"), SplitBrainSide::default()),
-        (name("s1"), SplitBrainSide { acked_only: 7, ..SplitBrainSide::default() }),
+        (
+            name("s1"),
+            SplitBrainSide {
+                acked_only: 7,
+                ..SplitBrainSide::default()
+            },
+        ),
     ]
     .into();
     let drawn = flatten(&picture(&model, &view(), (80, 24)));
-    assert!(drawn.contains("Read at 03:12: ✖ Two primaries. Keep p: 7 acknowledged writes of s1 are lost"), "{drawn}");
+    assert!(
+        drawn.contains("Read at 03:12: ✖ Two primaries. Keep p: 7 acknowledged writes of s1 are lost"),
+        "{drawn}"
+    );
     let drawn = picture(&crate::support::models::killed(), &view(), (80, 24));
-    assert!(drawn.contains("▲ no connection to p: connection to p refused"), "{drawn}");
+    assert!(
+        drawn.contains("▲ no connection to p: connection to p refused"),
+        "{drawn}"
+    );
     let drawn = picture(
         &crate::support::models::killed(),
-        &replab::ui::View { focus: replab::ui::Panel::Commits, zoom: true, ..view() },
+        &replab::ui::View {
+            focus: replab::ui::Panel::Commits,
+            zoom: true,
+            ..view()
+        },
         (160, 45),
     );
-    assert!(drawn.contains("p is down. The commits that waited there got no answer."), "{drawn}");
+    assert!(
+        drawn.contains("p is down. The commits that waited there got no answer."),
+        "{drawn}"
+    );
 }
 
 /// The lesson itself explains a refusal of its own action, so the top of the screen is unchanged. Other refusals are shown in full.
@@ -207,8 +292,14 @@ fn a_lessons_own_refusal_covers_nothing() {
 fn essentials_are_not_truncated_on_small_screens() {
     for (model, legend) in [
         (crate::support::models::lesson(), "█ replayed ░ sent"),
-        (crate::support::models::loaded(), "█ replayed ▓ flushed ▒ written ░ sent"),
-        (crate::support::models::frozen(), "█ replayed ▓ flushed ▒ written ░ sent"),
+        (
+            crate::support::models::loaded(),
+            "█ replayed ▓ flushed ▒ written ░ sent",
+        ),
+        (
+            crate::support::models::frozen(),
+            "█ replayed ▓ flushed ▒ written ░ sent",
+        ),
     ] {
         let drawn = picture(&model, &view(), (80, 24));
         assert!(drawn.contains(legend), "{drawn}");
@@ -220,11 +311,17 @@ fn essentials_are_not_truncated_on_small_screens() {
     let drawn = picture(&model, &view(), (80, 24));
     assert!(drawn.contains("╰ cut↓ ─") && !drawn.contains("±…"), "{drawn}");
     let drawn = picture(&crate::support::models::lesson_over(), &view(), (80, 24));
-    assert!(drawn.contains("✔ Finished: 0 of 1 questions right.") && drawn.contains("X leaves"), "{drawn}");
+    assert!(
+        drawn.contains("✔ Finished: 0 of 1 questions right.") && drawn.contains("X leaves"),
+        "{drawn}"
+    );
     let mut failed = crate::support::models::lesson_over();
     failed.shared.script.as_mut().unwrap().results[4].ok = false;
     let drawn = picture(&failed, &view(), (80, 24));
-    assert!(drawn.contains("✖ Finished: ") && drawn.contains("checks passed, 0 of 1 questions right."), "{drawn}");
+    assert!(
+        drawn.contains("✖ Finished: ") && drawn.contains("checks passed, 0 of 1 questions right."),
+        "{drawn}"
+    );
     let drawn = picture(&crate::support::models::lesson_stopped(), &view(), (80, 24));
     assert!(drawn.contains("it is 8 (after 8004 ms)"), "{drawn}");
     let mut model = crate::support::models::stale();
@@ -245,5 +342,8 @@ fn essentials_are_not_truncated_on_small_screens() {
     }
     let drawn = picture(&model, &view(), (80, 24));
     let status = drawn.lines().nth(1).unwrap();
-    assert!(status.contains("the writer is on s1") && status.contains("3 faults"), "{drawn}");
+    assert!(
+        status.contains("the writer is on s1") && status.contains("3 faults"),
+        "{drawn}"
+    );
 }

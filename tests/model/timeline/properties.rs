@@ -19,25 +19,49 @@ fn axis_covers_its_period_with_evenly_spaced_round_ticks() {
     for seed in 0..2_000 {
         let mut rng = Rng::with_seed(seed);
         let [from, length] = [rng.u32(0..44), rng.u32(0..44)].map(|bits| rng.u64(0..=1 << bits));
-        let (from, to, columns, apart) = (Stamp(from), Stamp(from + length), rng.usize(20..1_000), rng.usize(8..20));
+        let (from, to, columns, apart) = (
+            Stamp(from),
+            Stamp(from + length),
+            rng.usize(20..1_000),
+            rng.usize(8..20),
+        );
         let axis = TimeAxis::covering(from, to, columns, apart);
         let (first, last) = (axis.column(from).expect("from"), axis.column(to).expect("to"));
-        assert!(length < 1_000_000 || (last - first + 2) * 8 >= columns * 7, "seed {seed}: it wastes the width");
+        assert!(
+            length < 1_000_000 || (last - first + 2) * 8 >= columns * 7,
+            "seed {seed}: it wastes the width"
+        );
         let ticks: Vec<(usize, Stamp)> = axis.ticks().collect();
         for (column, at) in &ticks {
-            assert!(axis.column(*at) == Some(*column) && at.0.is_multiple_of(1_000_000), "seed {seed}");
+            assert!(
+                axis.column(*at) == Some(*column) && at.0.is_multiple_of(1_000_000),
+                "seed {seed}"
+            );
         }
-        let steps: Vec<_> = ticks.windows(2).map(|two| (two[1].0 - two[0].0, two[1].1.us_since(two[0].1))).collect();
-        assert!(steps.iter().all(|step| *step == steps[0] && step.0 >= apart), "seed {seed}: {ticks:?}");
+        let steps: Vec<_> = ticks
+            .windows(2)
+            .map(|two| (two[1].0 - two[0].0, two[1].1.us_since(two[0].1)))
+            .collect();
+        assert!(
+            steps.iter().all(|step| *step == steps[0] && step.0 >= apart),
+            "seed {seed}: {ticks:?}"
+        );
         let period = axis.period();
         let ends = [period.start, Stamp(period.end.0 - 1), period.end].map(|at| axis.column(at));
         assert_eq!(ends, [Some(0), Some(columns - 1), None], "seed {seed}");
         // Scrolling moves all moments by the same number of columns.
         let by = rng.u64(0..=length);
         let later = TimeAxis::covering(Stamp(from.0 + by), Stamp(to.0 + by), columns, apart);
-        assert_eq!(later.position(to, 1) - later.position(from, 1), (last - first).cast_signed() as i64, "seed {seed}");
+        assert_eq!(
+            later.position(to, 1) - later.position(from, 1),
+            (last - first).cast_signed() as i64,
+            "seed {seed}"
+        );
     }
-    assert_eq!(TimeAxis::covering(Stamp(0), Stamp(u64::MAX), 0, 9).ticks().next(), Some((0, Stamp(0))));
+    assert_eq!(
+        TimeAxis::covering(Stamp(0), Stamp(u64::MAX), 0, 9).ticks().next(),
+        Some((0, Stamp(0)))
+    );
 }
 
 #[test]
@@ -48,13 +72,21 @@ fn ack_log_is_bounded_counts_exactly_and_is_exact_at_events() {
         let (first, last) = (rng.u64(0..batches / 2), rng.u64(batches / 2..batches));
         let time = |batch: u64| Stamp(batch * 20_000);
         // Half of the losses begin and end at an event.
-        let events = if seed % 2 == 0 { vec![time(first), time(last)] } else { Vec::new() };
+        let events = if seed % 2 == 0 {
+            vec![time(first), time(last)]
+        } else {
+            Vec::new()
+        };
         let (mut log, mut next, mut missing, mut count) = (AckLog::default(), BTreeMap::new(), WriteIds::new(), 0);
         for batch in 0..batches {
             let mut ranges = Vec::new();
             for client in rng.u32(0..clients)..clients {
                 let seq = next.entry(client).or_insert(1);
-                let range = IdRange { client, first: *seq, last: *seq + rng.u64(0..3) };
+                let range = IdRange {
+                    client,
+                    first: *seq,
+                    last: *seq + rng.u64(0..3),
+                };
                 *seq = range.last + 1;
                 if (first..=last).contains(&batch) {
                     missing.entry(client).or_default().insert(range.first, range.last);
@@ -62,19 +94,37 @@ fn ack_log_is_bounded_counts_exactly_and_is_exact_at_events() {
                 }
                 ranges.push(range);
             }
-            log.record(time(batch), ranges, || events.iter().copied().filter(|at| *at <= time(batch)).collect());
+            log.record(time(batch), ranges, || {
+                events.iter().copied().filter(|at| *at <= time(batch)).collect()
+            });
             assert!(log.batch_count() <= MAX_BATCHES, "seed {seed}");
         }
-        let [period] = log.periods_of(&missing)[..] else { panic!("seed {seed}: {:?}", log.periods_of(&missing)) };
-        assert!(period.writes == count && period.from <= time(first) && period.to >= time(last), "seed {seed}");
-        let (excess, whole) = (time(first).us_since(period.from) + period.to.us_since(time(last)), time(batches).0);
-        assert!(excess <= if events.is_empty() { whole / 20 } else { 0 }, "seed {seed}: {excess} of {whole} µs");
+        let [period] = log.periods_of(&missing)[..] else {
+            panic!("seed {seed}: {:?}", log.periods_of(&missing))
+        };
+        assert!(
+            period.writes == count && period.from <= time(first) && period.to >= time(last),
+            "seed {seed}"
+        );
+        let (excess, whole) = (
+            time(first).us_since(period.from) + period.to.us_since(time(last)),
+            time(batches).0,
+        );
+        assert!(
+            excess <= if events.is_empty() { whole / 20 } else { 0 },
+            "seed {seed}: {excess} of {whole} µs"
+        );
     }
 }
 
 fn check_diagram(diagram: &Diagram, seed: u64) {
     for row in &diagram.rows {
-        assert!(row.bars.windows(2).all(|two| two[0].columns.end <= two[1].columns.start), "seed {seed}: {row:?}");
+        assert!(
+            row.bars
+                .windows(2)
+                .all(|two| two[0].columns.end <= two[1].columns.start),
+            "seed {seed}: {row:?}"
+        );
         for bar in &row.bars {
             let [from, to] = [bar.span.from, bar.to].map(|at| diagram.axis.clamped_column(at));
             let is_in_place = bar.columns.start.abs_diff(from) <= 1 && bar.columns.end.abs_diff(to) <= 1;
@@ -113,9 +163,18 @@ fn lanes_follow_the_nodes_through_random_faults() {
             let log = &group.incidents;
             for (node, lane) in group.nodes.iter().zip(&log.lanes) {
                 let is = [LaneState::Down, LaneState::Frozen, LaneState::Primary].map(|state| lane.state() == state);
-                assert_eq!(is, [node.is_down(), node.is_frozen(), node.accepts_writes()], "seed {seed}: {lane:?}");
+                assert_eq!(
+                    is,
+                    [node.is_down(), node.is_frozen(), node.accepts_writes()],
+                    "seed {seed}: {lane:?}"
+                );
             }
-            assert!(log.lanes.iter().all(|lane| lane.spans.is_sorted_by(|a, b| a.from < b.from)), "seed {seed}");
+            assert!(
+                log.lanes
+                    .iter()
+                    .all(|lane| lane.spans.is_sorted_by(|a, b| a.from < b.from)),
+                "seed {seed}"
+            );
             check_diagram(&log.diagram(log.incidents.last(), None, rng.usize(2..200), 9), seed);
             let panel = [Panel::Timeline, Panel::Lag][rng.usize(0..2)];
             zoomed(lab, panel, (rng.u16(60..120), rng.u16(16..30)));
@@ -129,10 +188,15 @@ fn lanes_follow_the_nodes_through_random_faults() {
 fn lanes_are_bounded() {
     let mut story = Story::new(1);
     for _ in 0..MAX_SPANS {
-        story.set_state("s1", NodeState::Frozen).set_state("s1", NodeState::Exited(None));
+        story
+            .set_state("s1", NodeState::Frozen)
+            .set_state("s1", NodeState::Exited(None));
         story.lab.wait_ms(400_000);
     }
     let log = &story.lab.model.groups[0].incidents;
-    assert_eq!((log.lanes[1].spans.len(), log.lanes[1].state()), (MAX_SPANS, LaneState::Down));
+    assert_eq!(
+        (log.lanes[1].spans.len(), log.lanes[1].state()),
+        (MAX_SPANS, LaneState::Down)
+    );
     assert!(log.incidents.len() < MAX_SPANS / 2);
 }

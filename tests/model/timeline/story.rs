@@ -28,7 +28,10 @@ impl Story {
     pub fn new(standbys: u32) -> Self {
         let mut lab = Lab::opened(standbys, None, 0);
         lab.finish_startup();
-        let rows = lab.model.groups[0].node_names().map(|node| (node.clone(), Vec::new())).collect();
+        let rows = lab.model.groups[0]
+            .node_names()
+            .map(|node| (node.clone(), Vec::new()))
+            .collect();
         let timelines = BTreeMap::from([(name("p"), 1)]);
         let mut story = Self {
             lab,
@@ -73,9 +76,16 @@ impl Story {
 
     fn write(&mut self) {
         let model = self.lab.model.first_group();
-        let target = model.write_target_node().filter(|node| node.is_running()).map(|node| node.name.clone());
+        let target = model
+            .write_target_node()
+            .filter(|node| node.is_running())
+            .map(|node| node.name.clone());
         let is_paused = model.writer.plan.paused;
-        let range = |seq| IdRange { client: 1, first: seq, last: seq };
+        let range = |seq| IdRange {
+            client: 1,
+            first: seq,
+            last: seq,
+        };
         let Some(target) = target else {
             if self.waiting_since.take().is_some() {
                 self.lab.msg(Msg::Wrote(vec![(range(self.sent), Ack::Unknown)]));
@@ -87,7 +97,11 @@ impl Story {
             self.lab.msg(Msg::Tried(vec![range(self.sent)]));
             self.rows.get_mut(&target).unwrap().push(self.sent);
         }
-        let copies: Vec<Node> = self.nodes().into_iter().filter(|n| n.follows(&target) && self.streams(n)).collect();
+        let copies: Vec<Node> = self
+            .nodes()
+            .into_iter()
+            .filter(|n| n.follows(&target) && self.streams(n))
+            .collect();
         for node in &copies {
             self.rows.insert(node.name.clone(), self.rows[&target].clone());
         }
@@ -98,31 +112,54 @@ impl Story {
     }
 
     fn report(&mut self) {
-        let flight = |since| InFlight { client: 1, seq: self.sent, age_us: self.lab.at - since };
+        let flight = |since| InFlight {
+            client: 1,
+            seq: self.sent,
+            age_us: self.lab.at - since,
+        };
         let (commits, waiting) = (std::mem::take(&mut self.commits), self.waiting_since.map(flight));
         let latency = |us| (commits > 0).then_some(us);
         let (p50_us, p99_us, max_us) = (latency(900), latency(4_000), latency(5_000));
         let (waiting, interval_us) = (waiting.into_iter().collect(), 250_000);
-        let pulse =
-            WriterPulse { interval_us, commits, p50_us, p99_us, max_us, waiting, connected: 1, last_error: None };
+        let pulse = WriterPulse {
+            interval_us,
+            commits,
+            p50_us,
+            p99_us,
+            max_us,
+            waiting,
+            connected: 1,
+            last_error: None,
+        };
         self.lab.msg(Msg::Pulse(pulse));
     }
 
     fn sample_all(&mut self) {
-        let (nodes, wal) =
-            (self.nodes(), |node: &Node| self.bytes_per_write * (1 + self.rows[&node.name].len() as u64));
+        let (nodes, wal) = (self.nodes(), |node: &Node| {
+            self.bytes_per_write * (1 + self.rows[&node.name].len() as u64)
+        });
         let sample_of = |node: &Node| match self.timelines.get(&node.name) {
             Some(&timeline) => {
-                let listed = nodes.iter().filter(|other| other.follows(&node.name) && !other.is_down());
+                let listed = nodes
+                    .iter()
+                    .filter(|other| other.follows(&node.name) && !other.is_down());
                 let row = |other: &Node| SenderRow {
                     replay_lag_us: Some((wal(node) - wal(other).min(wal(node))).cast_signed() * 50),
                     ..sender(other.name.as_str(), "async", wal(other), 1)
                 };
-                Sample { timeline, senders: listed.map(row).collect(), ..sample(Role::Primary, wal(node)) }
+                Sample {
+                    timeline,
+                    senders: listed.map(row).collect(),
+                    ..sample(Role::Primary, wal(node))
+                }
             }
             None => standby(wal(node)),
         };
-        let samples: Vec<_> = nodes.iter().filter(|node| node.is_running()).map(|n| (&n.name, sample_of(n))).collect();
+        let samples: Vec<_> = nodes
+            .iter()
+            .filter(|node| node.is_running())
+            .map(|n| (&n.name, sample_of(n)))
+            .collect();
         for (node, sample) in samples {
             self.lab.observe(node.as_str(), sample);
         }
@@ -138,7 +175,13 @@ impl Story {
         let next = self.lab.model.shared.next_op;
         self.lab.command(text);
         self.sample_all();
-        let runs = self.lab.model.shared.ops.iter().any(|(id, op)| id.0 == next && !op.deferred);
+        let runs = self
+            .lab
+            .model
+            .shared
+            .ops
+            .iter()
+            .any(|(id, op)| id.0 == next && !op.deferred);
         if runs {
             self.lab.done(next, Ok(output));
         }
@@ -151,9 +194,15 @@ impl Story {
     }
 
     pub fn promote(&mut self, node: &str) -> &mut Self {
-        let (timeline, fork) =
-            (self.timelines.len() as u32 + 1, self.bytes_per_write * (1 + self.rows[node].len() as u64));
-        let output = OpOutput::Promoted { timeline, fork: Some(Lsn(fork)), names: String::new() };
+        let (timeline, fork) = (
+            self.timelines.len() as u32 + 1,
+            self.bytes_per_write * (1 + self.rows[node].len() as u64),
+        );
+        let output = OpOutput::Promoted {
+            timeline,
+            fork: Some(Lsn(fork)),
+            names: String::new(),
+        };
         if self.command_with(&format!("promote {node}"), output) {
             self.timelines.insert(name(node), timeline);
             self.is_synchronous = false;
@@ -164,18 +213,38 @@ impl Story {
     pub fn verify(&mut self) -> &mut Self {
         let read = |node: &Node| {
             let present = WriteIds::from([(1, self.rows[&node.name].iter().map(|seq| (*seq, *seq)).collect())]);
-            let rows = NodeReading::Rows { present, system_identifier: 7, marker: Some("lab".into()) };
-            (node.name.clone(), if node.is_running() { rows } else { NodeReading::Unreadable("down".into()) })
+            let rows = NodeReading::Rows {
+                present,
+                system_identifier: 7,
+                marker: Some("lab".into()),
+            };
+            (
+                node.name.clone(),
+                if node.is_running() {
+                    rows
+                } else {
+                    NodeReading::Unreadable("down".into())
+                },
+            )
         };
         let nodes = self.nodes().iter().map(read).collect();
-        self.command_with("verify", OpOutput::Verified(ClusterReading { nodes, ..ClusterReading::default() }));
+        self.command_with(
+            "verify",
+            OpOutput::Verified(ClusterReading {
+                nodes,
+                ..ClusterReading::default()
+            }),
+        );
         self
     }
 }
 
 /// p is cut off for three seconds and dies; two seconds later s1 is promoted.
 pub fn failover(standbys: u32, is_synchronous: bool) -> Story {
-    let mut story = Story { is_synchronous, ..Story::new(standbys) };
+    let mut story = Story {
+        is_synchronous,
+        ..Story::new(standbys)
+    };
     story.run(4).command("isolate p").command("heal client p").run(3);
     story.command("kill p").run(2).promote("s1").run(4).verify();
     story
@@ -184,7 +253,13 @@ pub fn failover(standbys: u32, is_synchronous: bool) -> Story {
 /// s1 is promoted while p still serves the clients, which move to s1 later.
 pub fn split_brain() -> Story {
     let mut story = Story::new(2);
-    story.run(4).command("target p").command("cut p | s1 s2").run(3).promote("s1").run(3);
+    story
+        .run(4)
+        .command("target p")
+        .command("cut p | s1 s2")
+        .run(3)
+        .promote("s1")
+        .run(3);
     story.command("target s1").run(5).command("pause").run(1).verify();
     story
 }

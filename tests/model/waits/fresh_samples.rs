@@ -19,13 +19,21 @@ fn handed_over() -> Lab {
     let id = lab.model.shared.next_op - 1;
     lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s1"))));
     let followed = vec![name("s2"), name("p")];
-    let taken = HandoverResult { timeline: 2, fork: Some(Lsn(100)), names: String::new(), missed: vec![], followed };
+    let taken = HandoverResult {
+        timeline: 2,
+        fork: Some(Lsn(100)),
+        names: String::new(),
+        missed: vec![],
+        followed,
+    };
     lab.done(id, Ok(OpOutput::HandedOver(taken)));
     lab
 }
 
 fn runs(effects: &[Effect], what: fn(&Action) -> bool) -> bool {
-    effects.iter().any(|e| matches!(e, Effect::Run(_, action) if what(action)))
+    effects
+        .iter()
+        .any(|e| matches!(e, Effect::Run(_, action) if what(action)))
 }
 
 /// The samples of p and s1 predate the handover, so switching back waits for new ones.
@@ -34,11 +42,24 @@ fn immediate_switchback_waits_for_a_sample() {
     let mut lab = handed_over();
     let begun = lab.model.shared.next_op;
     assert_eq!(lab.command("switchover p"), [], "{}", lab.last_message());
-    assert!(lab.model.shared.ops.get(&OpId(begun)).is_some_and(|op| op.deferred), "{}", lab.last_message());
-    lab.observe("p", Sample { timeline: 2, ..standby(100) });
+    assert!(
+        lab.model.shared.ops.get(&OpId(begun)).is_some_and(|op| op.deferred),
+        "{}",
+        lab.last_message()
+    );
+    lab.observe(
+        "p",
+        Sample {
+            timeline: 2,
+            ..standby(100)
+        },
+    );
     assert!(lab.model.shared.ops.contains_key(&OpId(begun)));
-    let s1 =
-        Sample { timeline: 2, senders: vec![row("s2", "async", 1), row("p", "async", 1)], ..primary_with_rule("") };
+    let s1 = Sample {
+        timeline: 2,
+        senders: vec![row("s2", "async", 1), row("p", "async", 1)],
+        ..primary_with_rule("")
+    };
     let effects = lab.observe("s1", s1);
     assert!(
         runs(
@@ -76,9 +97,15 @@ fn commands_after_sql_wait_for_a_sample() {
     lab.command("sql s1 SELECT pg_wal_replay_pause()");
     lab.complete_last(OpOutput::Sql(SqlResult::default()));
     assert_eq!(lab.command("replay resume s1"), []);
-    let paused = Sample { replay_paused: true, ..standby(100) };
+    let paused = Sample {
+        replay_paused: true,
+        ..standby(100)
+    };
     let effects = lab.observe("s1", paused);
-    assert!(runs(&effects, |action| matches!(action, Action::Replay { pause: false, .. })), "{effects:?}");
+    assert!(
+        runs(&effects, |action| matches!(action, Action::Replay { pause: false, .. })),
+        "{effects:?}"
+    );
 }
 
 /// A node that just came back isn't brought back again because of what it was before.
@@ -87,7 +114,13 @@ fn rejoined_node_is_not_rejoined_twice() {
     let mut lab = Lab::live(2);
     lab.command_ok("kill p");
     lab.promote("s1");
-    lab.observe("s1", Sample { timeline: 2, ..primary_with_rule("") });
+    lab.observe(
+        "s1",
+        Sample {
+            timeline: 2,
+            ..primary_with_rule("")
+        },
+    );
     lab.command("rejoin p");
     let back = replab::model::failover::lineage::Rejoined {
         method: replab::model::failover::lineage::RejoinedBy::Straight,
@@ -99,10 +132,23 @@ fn rejoined_node_is_not_rejoined_twice() {
     };
     lab.complete_last(OpOutput::Rejoined(back));
     assert_eq!(lab.command("rejoin p"), []);
-    lab.observe("p", Sample { timeline: 2, ..standby(100) });
-    let s1 = Sample { timeline: 2, senders: vec![row("p", "async", 1)], ..primary_with_rule("") };
+    lab.observe(
+        "p",
+        Sample {
+            timeline: 2,
+            ..standby(100)
+        },
+    );
+    let s1 = Sample {
+        timeline: 2,
+        senders: vec![row("p", "async", 1)],
+        ..primary_with_rule("")
+    };
     lab.observe("s1", s1);
-    assert_eq!(lab.last_message(), "rejoin p: p is a healthy standby: it streams from s1");
+    assert_eq!(
+        lab.last_message(),
+        "rejoin p: p is a healthy standby: it streams from s1"
+    );
 }
 
 /// Nothing streams across a cut: a manual failover needs no sample to know that.
@@ -112,7 +158,10 @@ fn failover_right_after_a_cut_ignores_stale_samples() {
     assert!(lab.command("failover").is_empty() && lab.last_message().contains("p answers and s1 streams from it"));
     lab.command_ok("cut p | s1 s2");
     assert!(
-        runs(&lab.command("failover"), |action| matches!(action, Action::PollStandbys { .. })),
+        runs(&lab.command("failover"), |action| matches!(
+            action,
+            Action::PollStandbys { .. }
+        )),
         "{}",
         lab.last_message()
     );
@@ -124,7 +173,10 @@ fn heal_undoes_a_recent_pause() {
     let mut lab = Lab::live(2);
     lab.command_ok("replay pause s1");
     assert!(
-        runs(&lab.command("heal"), |action| matches!(action, Action::Replay { pause: false, .. })),
+        runs(&lab.command("heal"), |action| matches!(
+            action,
+            Action::Replay { pause: false, .. }
+        )),
         "{}",
         lab.last_message()
     );
@@ -139,18 +191,37 @@ fn repointing_is_not_reported_without_other_standbys() {
         lab.command("failover");
         let id = lab.model.shared.next_op - 1;
         let answers = ["s1", "s2"][..=others.len()].iter();
-        let answers = answers.map(|n| PollAnswer { node: name(n), timeline: 1, wal: Lsn(100) }).collect();
+        let answers = answers
+            .map(|n| PollAnswer {
+                node: name(n),
+                timeline: 1,
+                wal: Lsn(100),
+            })
+            .collect();
         lab.done(id, Ok(OpOutput::StandbysPolled(answers)));
         lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s1"))));
         lab.msg(Msg::Reached(OpId(id), Milestone::Followed));
         lab.msg(Msg::FirstAck(name("s1")));
         let followed = others.iter().map(|n| name(n)).collect();
-        let taken =
-            HandoverResult { timeline: 2, fork: Some(Lsn(100)), names: String::new(), missed: vec![], followed };
+        let taken = HandoverResult {
+            timeline: 2,
+            fork: Some(Lsn(100)),
+            names: String::new(),
+            missed: vec![],
+            followed,
+        };
         lab.done(id, Ok(OpOutput::HandedOver(taken)));
-        assert_eq!(lab.log_count("to the first acknowledged write"), 1, "{}", lab.last_message());
+        assert_eq!(
+            lab.log_count("to the first acknowledged write"),
+            1,
+            "{}",
+            lab.last_message()
+        );
         assert_eq!(lab.logged("the others followed"), reported, "{others:?}");
-        assert_eq!(lab.model.first_group().handovers[0].phase_times().repoint_ms.is_some(), reported);
+        assert_eq!(
+            lab.model.first_group().handovers[0].phase_times().repoint_ms.is_some(),
+            reported
+        );
     }
 }
 
@@ -161,7 +232,11 @@ fn deferred_command_is_not_in_progress() {
         let mut lab = handed_over();
         let begun = lab.model.shared.next_op;
         lab.command(command);
-        assert!(lab.model.shared.ops[&OpId(begun)].deferred, "{command}: {}", lab.last_message());
+        assert!(
+            lab.model.shared.ops[&OpId(begun)].deferred,
+            "{command}: {}",
+            lab.last_message()
+        );
         assert_eq!(lab.model.first_group().active_commands().count(), 0, "{command}");
         lab
     };
@@ -170,14 +245,21 @@ fn deferred_command_is_not_in_progress() {
     assert!(!lab.model.first_group().is_promoting());
     lab.command("verify");
     let rows = |node: &str| {
-        let read = NodeReading::Rows { present: WriteIds::new(), system_identifier: 7, marker: Some("lab".into()) };
+        let read = NodeReading::Rows {
+            present: WriteIds::new(),
+            system_identifier: 7,
+            marker: Some("lab".into()),
+        };
         (name(node), read)
     };
     lab.complete_last(OpOutput::Verified(ClusterReading {
         nodes: [rows("p"), rows("s1"), rows("s2")].into(),
         ..ClusterReading::default()
     }));
-    assert_eq!(lab.model.first_group().verification.as_ref().map(|v| v.verdict.word()), Some("sound"));
+    assert_eq!(
+        lab.model.first_group().verification.as_ref().map(|v| v.verdict.word()),
+        Some("sound")
+    );
     // A node that goes down is treated as having failed on its own.
     let mut lab = put_off("rejoin p");
     assert_eq!(lab.model.first_group().pending_start_of(&name("p")), None);
@@ -190,15 +272,41 @@ fn deferred_command_is_not_in_progress() {
     assert_eq!(lab.last_message(), "p went down unexpectedly (exit code 1)");
     // Others aren't refused for its sake; its own turn comes with the sample.
     let mut lab = put_off("switchover p");
-    lab.observe("s1", Sample { timeline: 2, senders: vec![row("s2", "async", 1)], ..primary_with_rule("") });
-    lab.observe("s2", Sample { timeline: 2, ..standby(100) });
+    lab.observe(
+        "s1",
+        Sample {
+            timeline: 2,
+            senders: vec![row("s2", "async", 1)],
+            ..primary_with_rule("")
+        },
+    );
+    lab.observe(
+        "s2",
+        Sample {
+            timeline: 2,
+            ..standby(100)
+        },
+    );
     assert!(
-        runs(&lab.command("switchover s2"), |action| matches!(action, Action::Switchover { .. })),
+        runs(&lab.command("switchover s2"), |action| matches!(
+            action,
+            Action::Switchover { .. }
+        )),
         "{}",
         lab.last_message()
     );
-    lab.observe("p", Sample { timeline: 2, ..standby(100) });
-    assert!(lab.logged("switchover p: `switchover s2` is in progress"), "{}", lab.last_message());
+    lab.observe(
+        "p",
+        Sample {
+            timeline: 2,
+            ..standby(100)
+        },
+    );
+    assert!(
+        lab.logged("switchover p: `switchover s2` is in progress"),
+        "{}",
+        lab.last_message()
+    );
 }
 
 /// Rejoining the stopped primary keeps the running one.
@@ -207,9 +315,18 @@ fn running_one_of_two_primaries_is_followed() {
     let mut lab = two_primaries();
     lab.command_ok("heal s1 p");
     lab.command_ok("stop s1");
-    assert_eq!(lab.model.first_group().primary, Some(name("s1")), "it may be started again");
+    assert_eq!(
+        lab.model.first_group().primary,
+        Some(name("s1")),
+        "it may be started again"
+    );
     let effects = lab.command("rejoin s1");
-    assert_eq!(lab.model.first_group().primary, Some(name("p")), "{}", lab.last_message());
+    assert_eq!(
+        lab.model.first_group().primary,
+        Some(name("p")),
+        "{}",
+        lab.last_message()
+    );
     let follows = |e: &Effect| matches!(e, Effect::Run(_, Action::Rejoin { source, node, .. }) if (source, node) == (&name("p"), &name("s1")));
     assert!(effects.iter().any(follows), "{effects:?}");
 }
@@ -227,7 +344,10 @@ fn reads_move_to_the_freshest_standby() {
     lab.observe("s2", standby(100));
     for (route, nodes) in [("standbys", &["s1", "s2"][..]), ("freshest", &["s2"])] {
         lab.command(&format!("readers 2 at 10/s from {route}"));
-        assert_eq!(lab.model.first_group().readers.targets.nodes, nodes.iter().map(|n| name(n)).collect::<Vec<_>>());
+        assert_eq!(
+            lab.model.first_group().readers.targets.nodes,
+            nodes.iter().map(|n| name(n)).collect::<Vec<_>>()
+        );
     }
 }
 
@@ -239,6 +359,12 @@ fn command_lists_its_steps() {
     let asked = lab.model.shared.journal.total_entries_written() - 1;
     let killed = ExactStep::Engine("docker kill replab-x-s1".to_owned());
     let (id, steps) = (OpId(lab.model.shared.next_op - 1), vec![killed.clone()]);
-    lab.msg(Msg::Done(id, OpOutcome { result: Ok(OpOutput::Plain), steps }));
+    lab.msg(Msg::Done(
+        id,
+        OpOutcome {
+            result: Ok(OpOutput::Plain),
+            steps,
+        },
+    ));
     assert_eq!(lab.model.shared.journal.steps_of_entry(asked), [killed]);
 }

@@ -17,7 +17,10 @@ fn peer_is_not_reported_to_know_what_cannot_reach_it() {
         lab.last_message()
     };
     for (actions, words) in [
-        (&["kill s1"][..], "s1 is killed: its connections closed at once, so p knows"),
+        (
+            &["kill s1"][..],
+            "s1 is killed: its connections closed at once, so p knows",
+        ),
         (
             &["cut p s1", "kill s1"],
             "s1 is killed: behind the cut p isn't notified, and still counts it as connected until wal_sender_timeout",
@@ -27,9 +30,18 @@ fn peer_is_not_reported_to_know_what_cannot_reach_it() {
             "s1 is killed: behind the cut p isn't notified, and still counts it as connected until wal_sender_timeout",
         ),
         // What comes from s1 still passes.
-        (&["cut p -> s1", "kill s1"], "s1 is killed: its connections closed at once, so p knows"),
-        (&["slow p s1 80ms", "kill s1"], "s1 is killed: its connections closed at once, and p hears of it 80ms later"),
-        (&["freeze p", "kill s1"], "s1 is killed: p is frozen and learns of it when it is thawed"),
+        (
+            &["cut p -> s1", "kill s1"],
+            "s1 is killed: its connections closed at once, so p knows",
+        ),
+        (
+            &["slow p s1 80ms", "kill s1"],
+            "s1 is killed: its connections closed at once, and p hears of it 80ms later",
+        ),
+        (
+            &["freeze p", "kill s1"],
+            "s1 is killed: p is frozen and learns of it when it is thawed",
+        ),
         (&["kill p", "kill s1"], "s1 is killed"),
         (&["stop s1"], "s1 is shut down cleanly"),
         (&["stop p"], "p is shut down cleanly: all its WAL reached s1, s2"),
@@ -37,11 +49,26 @@ fn peer_is_not_reported_to_know_what_cannot_reach_it() {
             &["cut p s1", "stop p"],
             "p is shut down cleanly: all its WAL reached s2; its last WAL may not have reached s1",
         ),
-        (&["cut p | s1 s2", "stop p"], "p is shut down cleanly: its last WAL may not have reached s1, s2"),
-        (&["kill p"], "p is killed: no server accepts writes until p is started or a standby is promoted"),
-        (&["cut p -> s1"], "the link from p to s1 is cut, silently: s1 hears nothing from p, and p still hears s1"),
-        (&["cut s1 -> p", "cut p -> s1"], "the link from p to s1 is cut, silently: neither side is notified"),
-        (&["freeze p", "cut p -> s1"], "the link from p to s1 is cut, silently: s1 hears nothing from p"),
+        (
+            &["cut p | s1 s2", "stop p"],
+            "p is shut down cleanly: its last WAL may not have reached s1, s2",
+        ),
+        (
+            &["kill p"],
+            "p is killed: no server accepts writes until p is started or a standby is promoted",
+        ),
+        (
+            &["cut p -> s1"],
+            "the link from p to s1 is cut, silently: s1 hears nothing from p, and p still hears s1",
+        ),
+        (
+            &["cut s1 -> p", "cut p -> s1"],
+            "the link from p to s1 is cut, silently: neither side is notified",
+        ),
+        (
+            &["freeze p", "cut p -> s1"],
+            "the link from p to s1 is cut, silently: s1 hears nothing from p",
+        ),
         (
             &["refuse s1 -> p"],
             "connections are refused on the link from s1 to p: open ones are reset, so both sides know at once",
@@ -96,7 +123,10 @@ fn peer_is_not_reported_to_know_what_cannot_reach_it() {
             &["throttle p s1 1MB/s", "kill s1"],
             "s1 is killed: its connections closed at once, and p learns of it after the data that is already on the slow link",
         ),
-        (&["freeze s1"], "s1 is frozen: connected but silent. The others give up on it only after a timeout"),
+        (
+            &["freeze s1"],
+            "s1 is frozen: connected but silent. The others give up on it only after a timeout",
+        ),
         // What a dead primary saw last is over.
         (&["kill p", "freeze s1"], "s1 is frozen: it doesn't respond"),
     ] {
@@ -110,8 +140,17 @@ fn standby_dropped_behind_a_cut_is_unaware() {
     let mut lab = Lab::live(2);
     lab.command_ok("cut p s1");
     lab.observe_all("", &[("s1", 5_000)]);
-    lab.observe("p", Sample { senders: vec![row("s2", "async", 1)], ..primary_with_rule("") });
-    assert_eq!(lab.last_message(), "p gave up on s1 and closed the connection; behind the cut s1 isn't notified");
+    lab.observe(
+        "p",
+        Sample {
+            senders: vec![row("s2", "async", 1)],
+            ..primary_with_rule("")
+        },
+    );
+    assert_eq!(
+        lab.last_message(),
+        "p gave up on s1 and closed the connection; behind the cut s1 isn't notified"
+    );
 }
 
 #[test]
@@ -126,7 +165,13 @@ fn killing_one_of_two_primaries_leaves_a_writable_one() {
 fn a_fenced_primary_leaves_only_those_that_run() {
     let fenced = |actions: &[&str]| {
         let mut lab = two_primaries();
-        lab.observe("s1", Sample { timeline: 2, ..primary_with_rule("") });
+        lab.observe(
+            "s1",
+            Sample {
+                timeline: 2,
+                ..primary_with_rule("")
+            },
+        );
         for action in actions {
             lab.command_ok(action);
         }
@@ -147,10 +192,16 @@ fn a_fenced_primary_leaves_only_those_that_run() {
 fn stopped_or_frozen_primary_is_not_split_brain() {
     for action in ["kill s1", "freeze s1"] {
         let mut lab = two_primaries();
-        assert_eq!(lab.model.first_group().split_brain_primaries().map(|all| all.len()), Some(2));
+        assert_eq!(
+            lab.model.first_group().split_brain_primaries().map(|all| all.len()),
+            Some(2)
+        );
         lab.command_ok(action);
         assert_eq!(
-            (lab.model.first_group().split_brain_primaries(), lab.model.first_group().describe_split_brain()),
+            (
+                lab.model.first_group().split_brain_primaries(),
+                lab.model.first_group().describe_split_brain()
+            ),
             (None, None),
             "{action}"
         );

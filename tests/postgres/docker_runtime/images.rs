@@ -14,13 +14,26 @@ use tokio::sync::mpsc;
 
 /// The recipe's own check: what the official image guarantees, and that this one is of the present recipe.
 async fn image_keeps_the_contract(major: u32) {
-    let Some((engine, image)) = engine_or_skip(major).await else { return };
+    let Some((engine, image)) = engine_or_skip(major).await else {
+        return;
+    };
     let mut check = tokio::process::Command::new("bash");
-    check.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/assets/image/check.sh")).arg(&image.name);
-    check.env("DOCKER_HOST", format!("unix://{}", engine.socket().display())).kill_on_drop(true);
+    check
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/assets/image/check.sh"))
+        .arg(&image.name);
+    check
+        .env("DOCKER_HOST", format!("unix://{}", engine.socket().display()))
+        .kill_on_drop(true);
     let out = check.output().await.expect("bash");
-    let reported = format!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
-    assert!(out.status.success() && reported.contains(" kept, 0 broken"), "{reported}");
+    let reported = format!(
+        "{}{}",
+        String::from_utf8_lossy(&out.stdout),
+        String::from_utf8_lossy(&out.stderr)
+    );
+    assert!(
+        out.status.success() && reported.contains(" kept, 0 broken"),
+        "{reported}"
+    );
     println!("{}", reported.lines().last().unwrap_or_default());
 }
 
@@ -46,7 +59,9 @@ async fn the_image_of_19_keeps_the_contract() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn hung_engine_is_reported_in_time() {
-    let Some((engine, image)) = engine_or_skip(18).await else { return };
+    let Some((engine, image)) = engine_or_skip(18).await else {
+        return;
+    };
     let (mut lab, mut proxy, p) = behind_proxy(&engine, &image).await;
     let mut first = Duration::MAX;
     for _ in 0..3 {
@@ -67,11 +82,18 @@ async fn hung_engine_is_reported_in_time() {
 
 #[tokio::test]
 async fn unreachable_registry_fails_fast() {
-    let Some((engine, _)) = engine_or_skip(17).await else { return };
-    let choice = ImageChoice { explicit: Some("127.0.0.1:1/nothing".into()), major: 17 };
+    let Some((engine, _)) = engine_or_skip(17).await else {
+        return;
+    };
+    let choice = ImageChoice {
+        explicit: Some("127.0.0.1:1/nothing".into()),
+        major: 17,
+    };
     let (progress, _phases) = mpsc::unbounded_channel();
     let begun = Instant::now();
-    let err = docker::pull(&engine, &choice, &progress).await.expect_err("no registry");
+    let err = docker::pull(&engine, &choice, &progress)
+        .await
+        .expect_err("no registry");
     assert!(begun.elapsed() < Duration::from_secs(11));
     assert!(err.why.contains("refused") && err.hint.is_some(), "{err}");
     assert_eq!(docker::find_image(&engine, &choice).await.expect("asked"), None);
@@ -80,7 +102,9 @@ async fn unreachable_registry_fails_fast() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn template_builder_is_confined() {
-    let Some((engine, image)) = engine_or_skip(18).await else { return };
+    let Some((engine, image)) = engine_or_skip(18).await else {
+        return;
+    };
     let lab = Lab::new(&engine, &image, &engine);
     let ((), (left, found)) = tokio::join!(lab.prepare(), lab.helper_from(&image.id));
     assert!(left.alive && left.owner.is_some(), "{left:?}");
@@ -92,10 +116,15 @@ async fn template_builder_is_confined() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn version_probe_is_confined_and_cleanable() {
-    let Some((engine, image)) = engine_or_skip(18).await else { return };
+    let Some((engine, image)) = engine_or_skip(18).await else {
+        return;
+    };
     let mut lab = Lab::new(&engine, &image, &engine);
     let (id, name) = lab.slow_image(&image.id).await;
-    let choice = ImageChoice { explicit: Some(name), major: 18 };
+    let choice = ImageChoice {
+        explicit: Some(name),
+        major: 18,
+    };
     let asking = tokio::spawn(async move { docker::find_image(&engine, &choice).await });
     let (left, found) = lab.helper_from(&id).await;
     asking.abort();
@@ -103,8 +132,15 @@ async fn version_probe_is_confined_and_cleanable() {
     lab.bare.inspect_container(&left.id, None).await.expect("left behind");
     docker::remove(&lab.engine, &left).await.expect("removed");
     let gone = lab.bare.inspect_container(&left.id, None).await.is_err();
-    lab.bare.remove_image(&id, None::<bollard::query_parameters::RemoveImageOptions>, None).await.expect("removed");
-    assert!(gone && left.owner.is_some_and(|owner| owner.uid == rustix::process::geteuid().as_raw()));
+    lab.bare
+        .remove_image(&id, None::<bollard::query_parameters::RemoveImageOptions>, None)
+        .await
+        .expect("removed");
+    assert!(
+        gone && left
+            .owner
+            .is_some_and(|owner| owner.uid == rustix::process::geteuid().as_raw())
+    );
     assert_confined(&found);
 }
 
@@ -112,22 +148,39 @@ async fn version_probe_is_confined_and_cleanable() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn taken_port_is_replaced() {
-    let Some((engine, image)) = engine_or_skip(17).await else { return };
+    let Some((engine, image)) = engine_or_skip(17).await else {
+        return;
+    };
     let mut lab = Lab::new(&engine, &image, &engine);
     lab.prepare().await;
     let nodes: Vec<NodeName> = ["p", "s1", "s2", "s3"].map(name).into();
-    let made = nodes.iter().map(|node| lab.runtime.create(node, DataOrigin::Template(0), &[]));
+    let made = nodes
+        .iter()
+        .map(|node| lab.runtime.create(node, DataOrigin::Template(0), &[]));
     futures_util::future::try_join_all(made).await.expect("created");
     let ports = futures_util::future::join_all(nodes.iter().map(|node| lab.port(node))).await;
-    assert_eq!(ports.iter().collect::<std::collections::BTreeSet<_>>().len(), nodes.len(), "{ports:?}");
+    assert_eq!(
+        ports.iter().collect::<std::collections::BTreeSet<_>>().len(),
+        nodes.len(),
+        "{ports:?}"
+    );
 
     let _squatter = std::net::TcpListener::bind(("127.0.0.1", ports[0])).expect("it was free");
-    let text = NodeFile { path: NodePath::Private("early".into()), text: "before the first start".into() };
-    lab.runtime.write_files(&nodes[0], std::slice::from_ref(&text)).await.expect("kept for the first start");
+    let text = NodeFile {
+        path: NodePath::Private("early".into()),
+        text: "before the first start".into(),
+    };
+    lab.runtime
+        .write_files(&nodes[0], std::slice::from_ref(&text))
+        .await
+        .expect("kept for the first start");
     lab.runtime.start(&nodes[0]).await.expect("started elsewhere");
     assert_ne!(lab.port(&nodes[0]).await, ports[0]);
     query(lab.port(&nodes[0]).await, "SELECT 1").await;
-    assert_eq!(lab.runtime.read(&nodes[0], &text.path).await.expect("read").as_deref(), Some(text.text.as_str()));
+    assert_eq!(
+        lab.runtime.read(&nodes[0], &text.path).await.expect("read").as_deref(),
+        Some(text.text.as_str())
+    );
     lab.until_state(&nodes[0], NodeState::Running).await;
     lab.runtime.destroy_all().await.expect("all gone");
     assert_eq!(lab.left().await, 0);

@@ -10,14 +10,19 @@ const NOT_REACHED: Option<i32> = Some(11);
 
 /// Runs a script in its own network namespace, so that nothing else is counted.
 fn exit_code(script: &str) -> Option<i32> {
-    let ran = Command::new("unshare").args(["--user", "--map-root-user", "--net", "sh", "-c", script]).status();
+    let ran = Command::new("unshare")
+        .args(["--user", "--map-root-user", "--net", "sh", "-c", script])
+        .status();
     ran.ok().and_then(|status| status.code())
 }
 
 /// A connection to a closed port is detected, however it got there, and nothing is detected without one.
 #[test]
 fn watch_script_detects_refused_connections() {
-    if !require(exit_code("ip link set lo up") == Some(0), "needs a user namespace and the program ip") {
+    if !require(
+        exit_code("ip link set lo up") == Some(0),
+        "needs a user namespace and the program ip",
+    ) {
         return;
     }
     let watch = |command: &str| exit_code(&format!("ip link set lo up && {{ {command} & }}\n{WATCH}"));

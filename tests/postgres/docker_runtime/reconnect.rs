@@ -14,7 +14,9 @@ use replab::runtime::{Power as _, Provision as _, RuntimeEvent};
 pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab, EngineProxy, NodeName) {
     let mut proxy = EngineProxy::new(engine.socket());
     proxy.open(true);
-    let through = Engine::connect_to_socket(&proxy.socket()).await.expect("the engine behind the proxy");
+    let through = Engine::connect_to_socket(&proxy.socket())
+        .await
+        .expect("the engine behind the proxy");
     let mut lab = Lab::new(engine, image, &through);
     let p = name("p");
     lab.prepare().await;
@@ -26,7 +28,9 @@ pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn lost_engine_is_reported_and_states_refresh_afterwards() {
-    let Some((engine, image)) = engine_or_skip(17).await else { return };
+    let Some((engine, image)) = engine_or_skip(17).await else {
+        return;
+    };
     let (mut lab, mut proxy, p) = behind_proxy(&engine, &image).await;
     let away = |event: &RuntimeEvent| matches!(event, RuntimeEvent::Engine(Some(_)));
     for answers in [true, false] {
@@ -40,11 +44,18 @@ async fn lost_engine_is_reported_and_states_refresh_afterwards() {
         assert!(cut.elapsed() < Duration::from_secs(2), "too late: {:?}", cut.elapsed());
         if !answers {
             proxy.cut();
-            lab.bare.kill_container(&lab.container(&p), None).await.expect("killed meanwhile");
+            lab.bare
+                .kill_container(&lab.container(&p), None)
+                .await
+                .expect("killed meanwhile");
         }
         proxy.open(true);
         lab.until(|event| *event == RuntimeEvent::Engine(None)).await;
-        let now = if answers { NodeState::Running } else { NodeState::Exited(Some(137)) };
+        let now = if answers {
+            NodeState::Running
+        } else {
+            NodeState::Exited(Some(137))
+        };
         lab.until_state(&p, now).await;
     }
     lab.runtime.start(&p).await.expect("started");

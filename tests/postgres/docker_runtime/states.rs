@@ -10,14 +10,20 @@ pub(super) async fn states_are_reported(lab: &mut Lab) {
     let s1 = name("s1");
     let port = lab.port(&s1).await;
     let logged = |event: &RuntimeEvent| match event {
-        RuntimeEvent::Log(_, lines) => lines.iter().any(|line| line.severity == "LOG" && line.text.contains("ready")),
+        RuntimeEvent::Log(_, lines) => lines
+            .iter()
+            .any(|line| line.severity == "LOG" && line.text.contains("ready")),
         _ => false,
     };
     lab.until(logged).await;
     lab.runtime.freeze(&s1).await.expect("frozen");
     lab.runtime.freeze(&s1).await.expect("again is fine");
     lab.until_state(&s1, NodeState::Frozen).await;
-    let version = lab.runtime.read(&s1, &NodePath::Data("PG_VERSION".into())).await.expect("read while frozen");
+    let version = lab
+        .runtime
+        .read(&s1, &NodePath::Data("PG_VERSION".into()))
+        .await
+        .expect("read while frozen");
     assert!(version.is_some_and(|version| version.starts_with('1')));
     let err = lab.runtime.stop(&s1, Duration::from_secs(1)).await.expect_err("frozen");
     assert!(err.hint.is_some_and(|hint| hint.contains("thaw")));
@@ -46,13 +52,20 @@ pub(super) async fn states_are_reported(lab: &mut Lab) {
 
 pub(super) async fn files_round_trip(lab: &Lab) {
     let s1 = name("s1");
-    let file = |path, text: &str| NodeFile { path, text: text.into() };
+    let file = |path, text: &str| NodeFile {
+        path,
+        text: text.into(),
+    };
     let paths = [
         NodePath::Private("passfile".into()),
         NodePath::Data("standby.signal".into()),
         NodePath::Data("d/e.conf".into()),
     ];
-    let files = [file(paths[0].clone(), "a:b\n"), file(paths[1].clone(), ""), file(paths[2].clone(), "x")];
+    let files = [
+        file(paths[0].clone(), "a:b\n"),
+        file(paths[1].clone(), ""),
+        file(paths[2].clone(), "x"),
+    ];
     for node in [&s1, &name("p")] {
         lab.runtime.write_files(node, &files).await.expect("put");
         for NodeFile { path, text } in &files {
@@ -61,8 +74,21 @@ pub(super) async fn files_round_trip(lab: &Lab) {
     }
     let missing = lab.runtime.read(&s1, &NodePath::Data("none".into())).await;
     assert_eq!(missing.expect("read"), None);
-    let summary = job(lab, &s1, "stat", &["-c", "%a %U %n", "{private}/passfile", "{data}/d/e.conf", "{data}"]).await;
+    let summary = job(
+        lab,
+        &s1,
+        "stat",
+        &["-c", "%a %U %n", "{private}/passfile", "{data}/d/e.conf", "{data}"],
+    )
+    .await;
     let path = |at: usize| lab.runtime.server_side_path(&s1, &paths[at]);
-    assert_eq!(summary, format!("600 postgres {}\n600 postgres {}\n700 postgres /replab/data", path(0), path(2)));
+    assert_eq!(
+        summary,
+        format!(
+            "600 postgres {}\n600 postgres {}\n700 postgres /replab/data",
+            path(0),
+            path(2)
+        )
+    );
     job(lab, &s1, "rm", &["{data}/standby.signal"]).await;
 }

@@ -11,9 +11,19 @@ use tokio_postgres::{Client, NoTls};
 
 /// Takes every session that the server has left.
 async fn fill<R: Runtime>(harness: &Harness<R>, node: &str) -> Vec<Client> {
-    let address = harness.session.context.runtime.control_address(&name(node)).await.unwrap();
+    let address = harness
+        .session
+        .context
+        .runtime
+        .control_address(&name(node))
+        .await
+        .unwrap();
     let mut config = tokio_postgres::Config::new();
-    config.host(address.ip().to_string()).port(address.port()).user(CONTROL_ROLE).dbname(DATABASE);
+    config
+        .host(address.ip().to_string())
+        .port(address.port())
+        .user(CONTROL_ROLE)
+        .dbname(DATABASE);
     config.password(harness.session.context.passwords.control.reveal());
     let mut clients = Vec::new();
     loop {
@@ -30,8 +40,13 @@ async fn fill<R: Runtime>(harness: &Harness<R>, node: &str) -> Vec<Client> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_primary_counts_as_alive() {
-    let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), quiet).await else { return };
+    let quiet = WriterPlan {
+        paused: true,
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), quiet).await else {
+        return;
+    };
     for setting in ["max_connections = 20", "superuser_reserved_connections = 0"] {
         harness.command(&format!("file p postgresql.conf {setting}")).await;
     }
@@ -40,12 +55,20 @@ async fn a_full_primary_counts_as_alive() {
     assert!(clients.len() > 5, "{}", clients.len());
     harness.command("auto-failover on timeout 1s").await;
     harness
-        .until_true("the detector to say so", |m| m.shared.journal.entries().any(|e| e.text.starts_with("p is full")))
+        .until_true("the detector to say so", |m| {
+            m.shared.journal.entries().any(|e| e.text.starts_with("p is full"))
+        })
         .await;
     // Twice its timeout.
-    harness.during(tokio::time::sleep(Duration::from_secs(2)), |m| assert!(m.handovers.is_empty())).await;
+    harness
+        .during(tokio::time::sleep(Duration::from_secs(2)), |m| {
+            assert!(m.handovers.is_empty())
+        })
+        .await;
     harness.command("kill p").await;
-    harness.until_true("s1 to take over", |m| m.primary == Some(name("s1"))).await;
+    harness
+        .until_true("s1 to take over", |m| m.primary == Some(name("s1")))
+        .await;
     drop(clients);
     harness.close().await;
 }

@@ -26,18 +26,35 @@ async fn missing_wal_includes_external_writes<R: Runtime>(mut harness: Harness<R
     quiesce(&mut harness).await;
     let position = "SELECT pg_current_wal_lsn()";
     let before = harness.psql("p", position).await;
-    harness.psql("p", "CREATE TABLE mine AS SELECT generate_series(1, 1000) AS i").await;
+    harness
+        .psql("p", "CREATE TABLE mine AS SELECT generate_series(1, 1000) AS i")
+        .await;
     let after = harness.psql("p", position).await;
-    let wrote = harness.psql("p", &format!("SELECT pg_wal_lsn_diff('{after}', '{before}')")).await;
+    let wrote = harness
+        .psql("p", &format!("SELECT pg_wal_lsn_diff('{after}', '{before}')"))
+        .await;
     let seen = |m: Model| m.node(&name("p")).and_then(|node| Some(node.sample.as_ref()?.wal));
     harness.command("kill p").await;
     harness.command("promote s1").await;
-    let fork = fork_in(&harness.psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')").await).unwrap();
+    let fork = fork_in(
+        &harness
+            .psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')")
+            .await,
+    )
+    .unwrap();
     let last = seen(harness.model()).unwrap();
-    let lacks = harness.psql("s1", &format!("SELECT pg_wal_lsn_diff('{last}', '{fork}')")).await;
+    let lacks = harness
+        .psql("s1", &format!("SELECT pg_wal_lsn_diff('{last}', '{fork}')"))
+        .await;
     let missing = harness.model().missing_wal().unwrap();
-    assert_eq!((missing.by.as_str(), missing.bytes.to_string(), missing.is_exact), ("p", lacks, false));
-    assert!(missing.bytes >= wrote.parse().unwrap(), "{missing:?}, and {wrote} of the program");
+    assert_eq!(
+        (missing.by.as_str(), missing.bytes.to_string(), missing.is_exact),
+        ("p", lacks, false)
+    );
+    assert!(
+        missing.bytes >= wrote.parse().unwrap(),
+        "{missing:?}, and {wrote} of the program"
+    );
     // Its end position is read before it rejoins.
     harness.command("heal").await;
     harness.command("rejoin p").await;
@@ -55,15 +72,19 @@ async fn two_primaries<R: Runtime>(mut harness: Harness<R>) {
     assert_refused(&mut harness, "fence p", "the only primary").await;
     harness.command("target p").await;
     harness.command("promote s1").await;
-    harness.until_true("both to be seen", |m| m.rival_primaries().count() == 1).await;
+    harness
+        .until_true("both to be seen", |m| m.rival_primaries().count() == 1)
+        .await;
     wait_for_writes(&mut harness, 200).await;
     harness.command("target primary").await;
     wait_for_writes(&mut harness, 200).await;
     quiesce(&mut harness).await;
     harness.command("verify").await;
     let rows = |a: &str| format!("SELECT count(*) FROM replab.writes {a}");
-    let (p, s1): (u64, u64) =
-        (harness.psql("p", &rows("")).await.parse().unwrap(), harness.psql("s1", &rows("")).await.parse().unwrap());
+    let (p, s1): (u64, u64) = (
+        harness.psql("p", &rows("")).await.parse().unwrap(),
+        harness.psql("s1", &rows("")).await.parse().unwrap(),
+    );
     let sides = harness.model().verification.clone().unwrap().sides;
     let (ours, theirs) = (&sides[&name("s1")], &sides[&name("p")]);
     let (only_s1, only_p) = (count(&ours.only), count(&theirs.only));
@@ -93,15 +114,31 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
     for command in ["kill p", "promote s1", "promote s2", "rejoin p", "add d from s2"] {
         harness.command(command).await;
     }
-    assert_ne!(last_rejoin(harness.model()).method, RejoinedBy::Rebuilt, "no number hides p's history");
+    assert_ne!(
+        last_rejoin(harness.model()).method,
+        RejoinedBy::Rebuilt,
+        "no number hides p's history"
+    );
     for (node, row) in [("s1", "only s1"), ("s2", "only s2")] {
-        harness.psql(node, &format!("CREATE TABLE own AS SELECT '{row}'::text AS t")).await;
-        assert_eq!(harness.psql(node, "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)").await, "00000002");
+        harness
+            .psql(node, &format!("CREATE TABLE own AS SELECT '{row}'::text AS t"))
+            .await;
+        assert_eq!(
+            harness
+                .psql(node, "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)")
+                .await,
+            "00000002"
+        );
     }
     let own = "SELECT string_agg(t, ', ') FROM own";
     harness.until_psql("c", own, "only s1").await;
     harness.until_psql("d", own, "only s2").await;
-    assert_refused(&mut harness, "follow c s2", "c has diverged from s2: their histories have forked").await;
+    assert_refused(
+        &mut harness,
+        "follow c s2",
+        "c has diverged from s2: their histories have forked",
+    )
+    .await;
     assert_refused(
         &mut harness,
         "rejoin c rewind",
@@ -117,23 +154,40 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
     )
     .await;
     assert_eq!(
-        (last_rejoin(harness.model()).method, last_rejoin(harness.model()).only.as_ref().map(count)),
+        (
+            last_rejoin(harness.model()).method,
+            last_rejoin(harness.model()).only.as_ref().map(count)
+        ),
         (RejoinedBy::Rebuilt, Ok(0))
     );
     assert_standby_of(&mut harness, "s1", "s2").await;
     harness.until_psql("s1", own, "only s2").await;
-    until_logged(&mut harness, "c has diverged from s1: timeline 2 of s1 and timeline 2 of s2").await;
+    until_logged(
+        &mut harness,
+        "c has diverged from s1: timeline 2 of s1 and timeline 2 of s2",
+    )
+    .await;
     // The number of the next timeline hides it from pg_rewind, which looks for the last that both have.
     harness.command("switchover s1").await;
     harness.command("rejoin c").await;
     assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Rebuilt);
-    assert!(last_rejoin(harness.model()).fallback_reason.as_ref().unwrap().contains("two histories with one number"));
+    assert!(
+        last_rejoin(harness.model())
+            .fallback_reason
+            .as_ref()
+            .unwrap()
+            .contains("two histories with one number")
+    );
     for standby in ["c", "d", "p", "s2"] {
         harness.until_psql(standby, own, "only s2").await;
         assert_standby_of(&mut harness, standby, "s1").await;
     }
     assert!(
-        harness.model().nodes.iter().all(|n| !harness.model().has_diverged_from_primary(n)),
+        harness
+            .model()
+            .nodes
+            .iter()
+            .all(|n| !harness.model().has_diverged_from_primary(n)),
         "{}",
         harness.journal()
     );

@@ -19,17 +19,27 @@ const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";
 const STARTED: &str = "SELECT pg_postmaster_start_time()";
 
 async fn delay<R: Runtime>(harness: &mut Harness<R>, node: &str) {
-    harness.command(&format!("set recovery_min_apply_delay 1h on {node}")).await;
+    harness
+        .command(&format!("set recovery_min_apply_delay 1h on {node}"))
+        .await;
     let waits = "SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'";
     harness.until_psql(node, waits, "RecoveryApplyDelay").await;
-    harness.until_true("the delay", |m| m.node(&name(node)).unwrap().apply_delay_ms() == Some(3_600_000)).await;
+    harness
+        .until_true("the delay", |m| {
+            m.node(&name(node)).unwrap().apply_delay_ms() == Some(3_600_000)
+        })
+        .await;
 }
 
 async fn pause_at_target<R: Runtime>(harness: &mut Harness<R>, node: &str) {
-    harness.command(&format!("file {node} postgresql.conf recovery_target_name = 'here'")).await;
+    harness
+        .command(&format!("file {node} postgresql.conf recovery_target_name = 'here'"))
+        .await;
     harness.command(&format!("restart {node}")).await;
     harness.psql("p", "SELECT pg_create_restore_point('here')").await;
-    harness.until_true("the target", |m| m.faults() == [Fault::AtRecoveryTarget(name(node))]).await;
+    harness
+        .until_true("the target", |m| m.faults() == [Fault::AtRecoveryTarget(name(node))])
+        .await;
 }
 
 async fn assert_switchover_is_refused<R: Runtime>(harness: &mut Harness<R>, node: &str, why: &str) {
@@ -46,8 +56,16 @@ async fn equalize<R: Runtime>(harness: &mut Harness<R>) {
 }
 
 async fn delayed_standby_survives_handovers<R: Runtime>(mut harness: Harness<R>) {
-    harness.psql("p", "CREATE UNLOGGED TABLE public.basket AS SELECT generate_series(1, 1000) AS id").await;
-    harness.psql_in("postgres", "p", "CREATE UNLOGGED TABLE cache (id int)", |_| ()).await.unwrap();
+    harness
+        .psql(
+            "p",
+            "CREATE UNLOGGED TABLE public.basket AS SELECT generate_series(1, 1000) AS id",
+        )
+        .await;
+    harness
+        .psql_in("postgres", "p", "CREATE UNLOGGED TABLE cache (id int)", |_| ())
+        .await
+        .unwrap();
     delay(&mut harness, "s1").await;
     assert_switchover_is_refused(&mut harness, "s1", "recovery_min_apply_delay").await;
     equalize(&mut harness).await;
@@ -55,14 +73,27 @@ async fn delayed_standby_survives_handovers<R: Runtime>(mut harness: Harness<R>)
     assert_eq!(harness.psql("s1", IN_RECOVERY).await, "t");
     assert_eq!(harness.psql("s2", "SELECT count(*) FROM basket").await, "0");
     let report = Report::from_lab(&harness.session.lab);
-    assert_eq!(report.handovers[1].unlogged_tables, ["basket", "cache (database postgres)"]);
+    assert_eq!(
+        report.handovers[1].unlogged_tables,
+        ["basket", "cache (database postgres)"]
+    );
     let journal = harness.journal();
-    assert!(journal.contains("s1 delays replay by 1h") && !journal.contains("firewall"), "{journal}");
-    assert!(harness.model().node(&name("s1")).unwrap().follows(&name("s2")), "{journal}");
+    assert!(
+        journal.contains("s1 delays replay by 1h") && !journal.contains("firewall"),
+        "{journal}"
+    );
+    assert!(
+        harness.model().node(&name("s1")).unwrap().follows(&name("s2")),
+        "{journal}"
+    );
     // The advice works.
     harness.command("set recovery_min_apply_delay 0 on s1").await;
     assert_standby_of(&mut harness, "s1", "s2").await;
-    harness.until_true("s1 to stream", |m| m.standby_status(m.node(&name("s1")).unwrap()).sync_state.is_some()).await;
+    harness
+        .until_true("s1 to stream", |m| {
+            m.standby_status(m.node(&name("s1")).unwrap()).sync_state.is_some()
+        })
+        .await;
     harness.psql("s2", "INSERT INTO basket VALUES (1)").await;
     harness.command("switchover s1").await;
     assert_eq!(harness.psql("s1", "SELECT count(*) FROM basket").await, "0");
@@ -74,12 +105,18 @@ async fn delayed_standby_survives_handovers<R: Runtime>(mut harness: Harness<R>)
 async fn heal_leaves_a_standby_at_its_recovery_target<R: Runtime>(mut harness: Harness<R>) {
     pause_at_target(&mut harness, "s1").await;
     harness.command("heal").await;
-    assert_eq!(harness.psql("s1", "SELECT pg_get_wal_replay_pause_state()").await, "paused");
+    assert_eq!(
+        harness.psql("s1", "SELECT pg_get_wal_replay_pause_state()").await,
+        "paused"
+    );
     assert_switchover_is_refused(&mut harness, "s1", "recovery_target_name = 'here'").await;
     harness.command("replay pause s2").await;
     assert_switchover_is_refused(&mut harness, "s2", "replay on s2 is paused").await;
     harness.command("heal").await;
-    assert_eq!(harness.psql("s2", "SELECT pg_get_wal_replay_pause_state()").await, "not paused");
+    assert_eq!(
+        harness.psql("s2", "SELECT pg_get_wal_replay_pause_state()").await,
+        "not paused"
+    );
     assert_eq!(harness.psql("s1", IN_RECOVERY).await, "t");
     harness.close().await;
 }

@@ -39,13 +39,24 @@ async fn rejoin_reports_first<R: Runtime>(harness: &mut Harness<R>, only: u64) {
     let at = |m: Model, part: &str| m.shared.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
     harness.session.submit("rejoin p".parse().unwrap(), CommandOrigin::User);
     let phase = |m: Model| m.node(&name("p")).unwrap().phase.clone();
-    let phase = harness.until("the finding", |m| at(m, &finding).map(|_| phase(m))).await;
-    assert!(["counting, cut off", "pg_rewind"].map(str::to_owned).map(Some).contains(&phase), "{phase:?}");
+    let phase = harness
+        .until("the finding", |m| at(m, &finding).map(|_| phase(m)))
+        .await;
+    assert!(
+        ["counting, cut off", "pg_rewind"]
+            .map(str::to_owned)
+            .map(Some)
+            .contains(&phase),
+        "{phase:?}"
+    );
     assert!(harness.model().rejoins.is_empty());
     harness.until_true("the end of it", |m| m.shared.ops.is_empty()).await;
     let text = harness.journal();
     assert!(text.contains(&format!("{only} of them acknowledged")), "{text}");
-    assert!(at(harness.model(), &finding) < at(harness.model(), "are discarded"), "{text}");
+    assert!(
+        at(harness.model(), &finding) < at(harness.model(), "are discarded"),
+        "{text}"
+    );
 }
 
 async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
@@ -62,14 +73,19 @@ async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
     let acknowledged =
         replab::model::work::ledger::ids_intersection(&found.only.unwrap(), &harness.model().ledger.acked);
     assert_eq!(count(&acknowledged), only, "they were all acknowledged");
-    let fork = harness.psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')").await;
+    let fork = harness
+        .psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')")
+        .await;
     assert_eq!(fork_in(&fork), found.fork, "{fork}");
     assert!(found.end > found.fork);
     assert_rejoined(&mut harness, "p").await;
     assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB");
     assert_eq!(
         harness
-            .psql("p", "SELECT count(*) FROM pg_hba_file_rules WHERE database = '{replication}' AND type = 'host'")
+            .psql(
+                "p",
+                "SELECT count(*) FROM pg_hba_file_rules WHERE database = '{replication}' AND type = 'host'"
+            )
             .await,
         "1"
     );
@@ -93,7 +109,12 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     harness.psql_in("postgres", "s1", &revoke, |_| ()).await.unwrap();
     // Nor may a base backup be made: p is left as pg_rewind left it, and nothing else is reported about it.
     harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;
-    assert_refused(&mut harness, "rejoin p", "pg_rewind already ran on p, so its data has changed").await;
+    assert_refused(
+        &mut harness,
+        "rejoin p",
+        "pg_rewind already ran on p, so its data has changed",
+    )
+    .await;
     harness.psql("s1", "ALTER ROLE replab_repl REPLICATION").await;
     assert_refused(&mut harness, "rejoin p rewind", "pg_rewind was interrupted").await;
     assert_refused(&mut harness, "rejoin p rewind", "`rejoin p rebuild` rebuilds it").await;
@@ -102,9 +123,18 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     assert!(there.is_some(), "started as it is, it must not be a primary");
     // Whatever state is left, it must not start as a second primary.
     harness.session.context.runtime.start(&name("p")).await.unwrap();
-    let log = |m: Model| m.node(&name("p")).unwrap().logs.iter().any(|l| l.line.text.contains("entering standby mode"));
+    let log = |m: Model| {
+        m.node(&name("p"))
+            .unwrap()
+            .logs
+            .iter()
+            .any(|l| l.line.text.contains("entering standby mode"))
+    };
     harness.until_true("p to enter standby mode", log).await;
-    assert_ne!(harness.try_psql("p", "SELECT pg_is_in_recovery()").await.as_deref(), Ok("f"));
+    assert_ne!(
+        harness.try_psql("p", "SELECT pg_is_in_recovery()").await.as_deref(),
+        Ok("f")
+    );
     assert_eq!(harness.model().rival_primaries().count(), 0);
     harness.command("kill p").await;
     harness.command("rejoin p").await;
@@ -112,12 +142,19 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     assert_eq!(found.method, RejoinedBy::Rebuilt);
     assert!(found.fallback_reason.unwrap().contains("pg_rewind was interrupted") && found.only.is_err());
     assert_rejoined(&mut harness, "p").await;
-    assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB", "a copy of s1, with its own settings");
+    assert_eq!(
+        harness.psql("p", "SHOW work_mem").await,
+        "7MB",
+        "a copy of s1, with its own settings"
+    );
     // A requested rebuild, with no writes of its own.
     harness.command("kill p").await;
     harness.command("rejoin p rebuild").await;
     let found = last_rejoin(harness.model()).clone();
-    assert_eq!((found.method, found.only.as_ref().map(count)), (RejoinedBy::Rebuilt, Ok(0)));
+    assert_eq!(
+        (found.method, found.only.as_ref().map(count)),
+        (RejoinedBy::Rebuilt, Ok(0))
+    );
     assert_rejoined(&mut harness, "p").await;
     assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB");
     assert_ne!(harness.psql("s1", "SHOW work_mem").await, "7MB", "which s1 hasn't");
@@ -139,9 +176,19 @@ async fn failed_base_backup_keeps_settings<R: Runtime>(harness: &mut Harness<R>)
     harness.command("stop p").await;
     harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;
     assert_refused(harness, "rejoin p rebuild", "pg_basebackup: ").await;
-    assert_refused(harness, "rejoin p rebuild", "p keeps the data that it had. p stays down").await;
+    assert_refused(
+        harness,
+        "rejoin p rebuild",
+        "p keeps the data that it had. p stays down",
+    )
+    .await;
     harness.command("start p").await;
-    assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery(), current_setting('work_mem')").await, "t|9MB");
+    assert_eq!(
+        harness
+            .psql("p", "SELECT pg_is_in_recovery(), current_setting('work_mem')")
+            .await,
+        "t|9MB"
+    );
     harness.command("stop p").await;
     harness.psql("s1", "ALTER ROLE replab_repl REPLICATION").await;
     harness.command("rejoin p rebuild").await;

@@ -56,8 +56,14 @@ async fn node_without_wal_for_rewind_is_rebuilt<R: Runtime>(mut harness: Harness
     harness.command("rejoin p").await;
     let found = last_rejoin(harness.model()).clone();
     println!("{:?}", found.fallback_reason);
-    assert_eq!((found.method, found.only.as_ref().map(count)), (RejoinedBy::Rebuilt, Ok(only)));
-    assert!(found.fallback_reason.unwrap().contains("could not"), "pg_rewind's own words");
+    assert_eq!(
+        (found.method, found.only.as_ref().map(count)),
+        (RejoinedBy::Rebuilt, Ok(only))
+    );
+    assert!(
+        found.fallback_reason.unwrap().contains("could not"),
+        "pg_rewind's own words"
+    );
     harness.command("resume").await;
     assert_rejoined(&mut harness, "p").await;
     assert_eq!(lost(&mut harness).await, only);
@@ -68,9 +74,16 @@ async fn node_without_wal_for_rewind_is_rebuilt<R: Runtime>(mut harness: Harness
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn node_killed_during_counting_keeps_its_rows() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), steady()).await else { return };
-    let path =
-        |file: &str| harness.session.context.runtime.server_side_path(&name("p"), &NodePath::Data(file.to_owned()));
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), steady()).await else {
+        return;
+    };
+    let path = |file: &str| {
+        harness
+            .session
+            .context
+            .runtime
+            .server_side_path(&name("p"), &NodePath::Data(file.to_owned()))
+    };
     let (lock, conf) = (path("postmaster.pid"), path("postgresql.auto.conf"));
     wait_for_writes(&mut harness, 100).await;
     harness.command("cut p | s1 s2").await;
@@ -96,18 +109,33 @@ async fn node_killed_during_counting_keeps_its_rows() {
     let pid: i32 = harness.until("a server that is counted", pid).await;
     harness.kill_process_of("p", pid).await;
     harness.until_true("its end", |m| !m.shared.ops.contains_key(&op)).await;
-    let why = harness.model().shared.finished_ops.get(&op).cloned().flatten().expect("it came to nothing");
-    assert!(why.contains("could not be counted") && why.contains("p stays down with its data intact"), "{why}");
+    let why = harness
+        .model()
+        .shared
+        .finished_ops
+        .get(&op)
+        .cloned()
+        .flatten()
+        .expect("it came to nothing");
+    assert!(
+        why.contains("could not be counted") && why.contains("p stays down with its data intact"),
+        "{why}"
+    );
     assert!(harness.model().rejoins.is_empty(), "{:?}", harness.model().rejoins);
     let own = fs::read_to_string(&conf).unwrap();
     fs::write(
         &conf,
-        own.lines().filter(|l| !l.contains("pre_auth_delay")).fold(String::new(), |text, l| text + l + "\n"),
+        own.lines()
+            .filter(|l| !l.contains("pre_auth_delay"))
+            .fold(String::new(), |text, l| text + l + "\n"),
     )
     .unwrap();
     harness.command("rejoin p").await;
     let found = last_rejoin(harness.model());
-    assert_eq!((found.method, found.only.as_ref().map(count)), (RejoinedBy::Rewound, Ok(only)));
+    assert_eq!(
+        (found.method, found.only.as_ref().map(count)),
+        (RejoinedBy::Rewound, Ok(only))
+    );
     harness.close().await;
 }
 
@@ -115,9 +143,10 @@ async fn node_killed_during_counting_keeps_its_rows() {
 async fn absent_standby_is_repointed<R: Runtime>(mut harness: Harness<R>) {
     // A heartbeat between catching up and the kill could reach the absent standby but not the elected one.
     harness.command("heartbeat off").await;
-    for (old, new, fault, cure, back) in
-        [("p", "s1", "freeze s2", "thaw s2", true), ("s1", "p", "stop s2", "start s2", false)]
-    {
+    for (old, new, fault, cure, back) in [
+        ("p", "s1", "freeze s2", "thaw s2", true),
+        ("s1", "p", "stop s2", "start s2", false),
+    ] {
         wait_for_writes(&mut harness, 100).await;
         harness.command(fault).await;
         // The elected one must have all that the one away has, also what lies in a frozen one's socket: else that one is ahead,
@@ -132,7 +161,11 @@ async fn absent_standby_is_repointed<R: Runtime>(mut harness: Harness<R>) {
         harness.command(cure).await;
         assert_standby_of(&mut harness, "s2", new).await;
         until_logged(&mut harness, &format!("s2 is back and still follows {old}")).await;
-        harness.until_true("the model to know", |m| m.node(&name("s2")).unwrap().upstream == Some(name(new))).await;
+        harness
+            .until_true("the model to know", |m| {
+                m.node(&name("s2")).unwrap().upstream == Some(name(new))
+            })
+            .await;
         if back {
             harness.command(&format!("rejoin {old}")).await;
             assert_standby_of(&mut harness, old, new).await;
@@ -153,9 +186,15 @@ async fn a_standby_that_is_ahead_cannot_follow<R: Runtime>(mut harness: Harness<
     }
     until_logged(&mut harness, "s2 can't follow s1").await;
     let (ahead, new) = (harness.psql("s2", ROWS).await, harness.psql("s1", ROWS).await);
-    assert!(ahead.parse::<u64>().unwrap() >= new.parse::<u64>().unwrap() + 100, "{ahead} on s2, {new} on s1");
+    assert!(
+        ahead.parse::<u64>().unwrap() >= new.parse::<u64>().unwrap() + 100,
+        "{ahead} on s2, {new} on s1"
+    );
     harness.command("stop s2").await;
-    harness.try_command("start s2").await.expect_err("its history is no part of its upstream's");
+    harness
+        .try_command("start s2")
+        .await
+        .expect_err("its history is no part of its upstream's");
     until_logged(&mut harness, "s2: requested timeline").await;
     until_logged(&mut harness, "`rejoin s2` fixes it").await;
     harness.command("rejoin s2").await;
@@ -170,10 +209,19 @@ async fn promotion_overrides_what_holds_replay_back<R: Runtime>(mut harness: Har
     harness.command("replay pause s1").await;
     wait_for_writes(&mut harness, 200).await;
     quiesce(&mut harness).await;
-    let (all, end) = (harness.psql("p", ROWS).await, harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await);
+    let (all, end) = (
+        harness.psql("p", ROWS).await,
+        harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await,
+    );
     for standby in ["s1", "s2"] {
-        harness.until_psql(standby, &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t").await;
-        assert_ne!(harness.psql(standby, ROWS).await, all, "{standby} is behind in what it shows");
+        harness
+            .until_psql(standby, &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t")
+            .await;
+        assert_ne!(
+            harness.psql(standby, ROWS).await,
+            all,
+            "{standby} is behind in what it shows"
+        );
     }
     harness.command("kill p").await;
     // Promoting both creates two primaries, which doesn't matter here.
@@ -189,18 +237,31 @@ async fn promotion_overrides_what_holds_replay_back<R: Runtime>(mut harness: Har
 #[ignore = "long: the extended suite runs it"]
 async fn no_promotion_without_fencing() {
     let topology = replab::model::nodes::topology::Topology::primary_with_standbys(2);
-    let Some((mut harness, mut proxy)) = Harness::in_docker_via_proxy(18, topology, steady()).await else { return };
+    let Some((mut harness, mut proxy)) = Harness::in_docker_via_proxy(18, topology, steady()).await else {
+        return;
+    };
     harness.command("auto-failover on timeout 1s").await;
     proxy.cut();
-    harness.until_true("the engine to be gone", |m| m.shared.engine_down.is_some()).await;
-    harness.session.submit("cut p | s1 s2".parse().unwrap(), replab::model::commands::CommandOrigin::User);
+    harness
+        .until_true("the engine to be gone", |m| m.shared.engine_down.is_some())
+        .await;
+    harness.session.submit(
+        "cut p | s1 s2".parse().unwrap(),
+        replab::model::commands::CommandOrigin::User,
+    );
     until_logged(&mut harness, "p could not be fenced, so no node is promoted").await;
     for standby in ["s1", "s2"] {
         assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");
     }
-    assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery()").await, "f", "it was left alone");
+    assert_eq!(
+        harness.psql("p", "SELECT pg_is_in_recovery()").await,
+        "f",
+        "it was left alone"
+    );
     proxy.open(true);
-    harness.until_true("the engine to be back", |m| m.shared.engine_down.is_none()).await;
+    harness
+        .until_true("the engine to be back", |m| m.shared.engine_down.is_none())
+        .await;
     harness.command("auto-failover off").await;
     harness.command("heal").await;
     harness.close().await;

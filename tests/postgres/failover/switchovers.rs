@@ -31,17 +31,31 @@ async fn switchover_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
     harness.command("switchover s1").await;
     check_timings(&mut harness).await;
     assert_eq!(harness.model().primary, Some(name("s1")));
-    assert_eq!(harness.psql("s1", "SHOW synchronous_standby_names").await, "FIRST 1 (s2)", "the rule was carried over");
+    assert_eq!(
+        harness.psql("s1", "SHOW synchronous_standby_names").await,
+        "FIRST 1 (s2)",
+        "the rule was carried over"
+    );
     for standby in ["p", "s2"] {
         assert_standby_of(&mut harness, standby, "s1").await;
     }
-    assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB", "it keeps its own settings");
-    assert_eq!(harness.psql("p", "SELECT count(*) FROM pg_replication_slots").await, "0", "no slot holds back its WAL");
+    assert_eq!(
+        harness.psql("p", "SHOW work_mem").await,
+        "7MB",
+        "it keeps its own settings"
+    );
+    assert_eq!(
+        harness.psql("p", "SELECT count(*) FROM pg_replication_slots").await,
+        "0",
+        "no slot holds back its WAL"
+    );
     wait_for_writes(&mut harness, 200).await;
     assert_eq!(lost(&mut harness).await, 0);
     let timeline = harness.model().timelines.last().unwrap().clone();
     assert_eq!((timeline.id, timeline.parent), (2, Some(1)));
-    let file = harness.psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')").await;
+    let file = harness
+        .psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')")
+        .await;
     assert_eq!(fork_in(&file), timeline.fork, "{file}");
     harness.command("switchover p").await;
     assert_standby_of(&mut harness, "s1", "p").await;
@@ -56,9 +70,18 @@ async fn falls_behind<R: Runtime>(harness: &mut Harness<R>, rate: &str) {
     harness.command(&format!("throttle p -> s1 {rate}")).await;
     // In small commits: a standby confirms whole messages, and one that is long in flight makes it look silent.
     let message = "PERFORM pg_logical_emit_message(true, 'replab', repeat('x', 4000)); COMMIT";
-    harness.psql("p", &format!("DO $$ BEGIN FOR n IN 1..100 LOOP {message}; END LOOP; END $$")).await;
+    harness
+        .psql(
+            "p",
+            &format!("DO $$ BEGIN FOR n IN 1..100 LOOP {message}; END LOOP; END $$"),
+        )
+        .await;
     let switchover: Command = "switchover s1".parse().unwrap();
-    harness.until_true("s1 to be one to switch over to", |m| check_admission(m, &switchover).is_ok()).await;
+    harness
+        .until_true("s1 to be one to switch over to", |m| {
+            check_admission(m, &switchover).is_ok()
+        })
+        .await;
     let received = harness.psql("s1", "SELECT pg_last_wal_receive_lsn()").await;
     let behind = format!("SELECT pg_wal_lsn_diff(pg_current_wal_flush_lsn(), '{received}')::bigint");
     let behind: u64 = harness.psql("p", &behind).await.parse().unwrap();
@@ -77,7 +100,10 @@ async fn switchover_waits_for_one_that_is_behind<R: Runtime>(mut harness: Harnes
     assert_eq!(lost(&mut harness).await, 0);
     quiesce(&mut harness).await;
     let rows = harness.psql("s1", ROWS).await;
-    assert!(rows.parse::<u64>().unwrap() >= acked_before + 100, "{rows} rows, {acked_before} were acknowledged before");
+    assert!(
+        rows.parse::<u64>().unwrap() >= acked_before + 100,
+        "{rows} rows, {acked_before} were acknowledged before"
+    );
     harness.until_psql("p", ROWS, &rows).await;
     harness.close().await;
 }
@@ -85,18 +111,30 @@ async fn switchover_waits_for_one_that_is_behind<R: Runtime>(mut harness: Harnes
 /// s1 is lost while p stops, and lacks what p has: p is started again, and no node is promoted.
 async fn lossy_switchover_is_aborted<R: Runtime>(mut harness: Harness<R>) {
     falls_behind(&mut harness, "50kB/s").await;
-    harness.session.submit("switchover s1".parse().unwrap(), CommandOrigin::User);
+    harness
+        .session
+        .submit("switchover s1".parse().unwrap(), CommandOrigin::User);
     let stops = |m: Model| m.node(&name("p")).unwrap().phase.as_deref() == Some("stopping");
     harness.until_true("p to be stopping", stops).await;
     harness.command("refuse s1 -> p").await;
-    harness.until_true("the end of it", |m| m.active_handover().is_none()).await;
+    harness
+        .until_true("the end of it", |m| m.active_handover().is_none())
+        .await;
     let why = last_handover(harness.model()).failed.clone().expect("it failed");
-    let words = ["s1 has replayed up to ", " only; p's last record is at ", "p is started again and stays the primary"];
+    let words = [
+        "s1 has replayed up to ",
+        " only; p's last record is at ",
+        "p is started again and stays the primary",
+    ];
     assert!(words.iter().all(|part| why.contains(part)), "{why}");
     until_logged(&mut harness, &why).await;
     assert_eq!(harness.model().primary, Some(name("p")));
     for (node, standby) in [("p", "f"), ("s1", "t"), ("s2", "t")] {
-        assert_eq!(harness.psql(node, "SELECT pg_is_in_recovery()").await, standby, "{node}");
+        assert_eq!(
+            harness.psql(node, "SELECT pg_is_in_recovery()").await,
+            standby,
+            "{node}"
+        );
     }
     wait_for_writes(&mut harness, 100).await;
     harness.command("heal").await;
@@ -104,7 +142,12 @@ async fn lossy_switchover_is_aborted<R: Runtime>(mut harness: Harness<R>) {
         assert_standby_of(&mut harness, standby, "p").await;
     }
     assert_eq!(lost(&mut harness).await, 0);
-    assert_eq!(harness.psql("p", "SELECT timeline_id FROM pg_control_checkpoint()").await, "1");
+    assert_eq!(
+        harness
+            .psql("p", "SELECT timeline_id FROM pg_control_checkpoint()")
+            .await,
+        "1"
+    );
     harness.close().await;
 }
 
@@ -116,19 +159,32 @@ async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut harness: Harness<R
     let all = harness.psql("p", ROWS).await;
     harness.until_psql("s2", ROWS, &all).await;
     harness.command("kill p").await;
-    harness.until_true("the lab to see it", |m| !m.nodes_ahead_with_lead_bytes(&name("s1")).is_empty()).await;
-    harness.command("promote s1").await;
-    until_logged(&mut harness, "more WAL than s1. If s1 is promoted, s1 lacks these changes, and s2 can't follow s1")
+    harness
+        .until_true("the lab to see it", |m| {
+            !m.nodes_ahead_with_lead_bytes(&name("s1")).is_empty()
+        })
         .await;
+    harness.command("promote s1").await;
+    until_logged(
+        &mut harness,
+        "more WAL than s1. If s1 is promoted, s1 lacks these changes, and s2 can't follow s1",
+    )
+    .await;
     harness.command("follow all s1").await;
     until_logged(&mut harness, "s2 can't follow s1").await;
     let only = all.parse::<u64>().unwrap() - harness.psql("s1", ROWS).await.parse::<u64>().unwrap();
-    assert!(only >= 100, "s1 was cut off while 200 writes were made, and lacks only {only}");
+    assert!(
+        only >= 100,
+        "s1 was cut off while 200 writes were made, and lacks only {only}"
+    );
     healthy_primary_is_not_replaced(&mut harness).await;
     // One that is ahead of the promoted one comes back by a rewind.
     harness.command("rejoin s2").await;
     assert_eq!(
-        (last_rejoin(harness.model()).method, last_rejoin(harness.model()).only.as_ref().map(count)),
+        (
+            last_rejoin(harness.model()).method,
+            last_rejoin(harness.model()).only.as_ref().map(count)
+        ),
         (RejoinedBy::Rewound, Ok(only))
     );
     assert_standby_of(&mut harness, "s2", "s1").await;
@@ -143,7 +199,9 @@ async fn healthy_primary_is_not_replaced<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("resume").await;
     wait_for_writes(harness, 50).await;
     let (from, handovers) = (harness.model().shared.now, harness.model().handovers.len());
-    harness.until_true("four timeouts", |m| m.shared.now.ms_since(from) > 4_000).await;
+    harness
+        .until_true("four timeouts", |m| m.shared.now.ms_since(from) > 4_000)
+        .await;
     wait_for_writes(harness, 50).await;
     assert_eq!(harness.model().handovers.len(), handovers, "{}", harness.journal());
     harness.command("auto-failover off").await;

@@ -17,11 +17,21 @@ async fn blocking_session_is_reported() {
         return;
     };
     harness.command("sql p:report BEGIN; LOCK TABLE replab.writes").await;
-    harness.until_true("a word of the lock", |m| logged(m, "wait for a lock on replab.writes")).await;
+    harness
+        .until_true("a word of the lock", |m| logged(m, "wait for a lock on replab.writes"))
+        .await;
     let pid = harness.psql("p", "SELECT pid FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND granted AND relation = 'replab.writes'::regclass");
     let pid = pid.await;
-    assert!(logged(harness.model(), &format!("pg_terminate_backend({pid})")), "{}", harness.journal());
+    assert!(
+        logged(harness.model(), &format!("pg_terminate_backend({pid})")),
+        "{}",
+        harness.journal()
+    );
     harness.command("sql p:report ROLLBACK").await;
-    harness.until_true("that this is over", |m| logged(m, "no session on p waits for a lock any more")).await;
+    harness
+        .until_true("that this is over", |m| {
+            logged(m, "no session on p waits for a lock any more")
+        })
+        .await;
     harness.close().await;
 }

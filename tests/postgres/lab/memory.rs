@@ -9,11 +9,19 @@ const LARGE: &str = "SELECT length(string_agg(repeat('x', 1000), '')) FROM gener
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn out_of_memory_query_is_reported() {
-    let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(0), quiet).await else { return };
+    let quiet = WriterPlan {
+        paused: true,
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(0), quiet).await else {
+        return;
+    };
     assert!(harness.try_psql("p", LARGE).await.is_err(), "512 MB are too few for it");
     let text = |m: replab::model::Model| {
-        m.shared.journal.entries().any(|e| e.text.contains("has used up its 512 MB of memory"))
+        m.shared
+            .journal
+            .entries()
+            .any(|e| e.text.contains("has used up its 512 MB of memory"))
     };
     harness.until_true("the cause", text).await;
     harness.until_psql("p", "SELECT 1", "1").await;

@@ -28,7 +28,9 @@ async fn writers_and_settings<R: Runtime>(mut harness: Harness<R>) {
     no_commit_waits(&mut harness).await;
     harness.command("rate 50").await;
     harness.command("target s1").await;
-    harness.until_true("refused writes", |m| m.ledger.counts().failed > 0).await;
+    harness
+        .until_true("refused writes", |m| m.ledger.counts().failed > 0)
+        .await;
     harness.until_psql("p", writers, "0").await;
     harness.command("target primary").await;
     no_commit_waits(&mut harness).await;
@@ -86,8 +88,18 @@ async fn idle_means_no_writes<R: Runtime>(harness: &mut Harness<R>) {
         }
     };
     harness.psql_while("p", OTHER_WRITER, on_sample).await.unwrap();
-    let counted = |wanted| samples.iter().filter(|(_, level, idle)| (*level, *idle) == wanted).count();
-    println!("{} samples: {} level, {} idle", samples.len(), counted((true, false)), counted((true, true)));
+    let counted = |wanted| {
+        samples
+            .iter()
+            .filter(|(_, level, idle)| (*level, *idle) == wanted)
+            .count()
+    };
+    println!(
+        "{} samples: {} level, {} idle",
+        samples.len(),
+        counted((true, false)),
+        counted((true, true))
+    );
     assert!(samples.len() >= 6 && counted((true, false)) > 0, "{samples:?}");
     // Before the writing, across its beginning, across its end.
     assert!(counted((true, true)) <= 3, "{samples:?}");
@@ -114,7 +126,16 @@ async fn shown_steps_match_executed_sql<R: Runtime>(harness: &mut Harness<R>) {
         "set log_filename default on s1",
     ] {
         harness.command(command).await;
-        let steps = harness.model().shared.journal.entries().rev().find(|e| !e.steps.is_empty()).unwrap().steps.clone();
+        let steps = harness
+            .model()
+            .shared
+            .journal
+            .entries()
+            .rev()
+            .find(|e| !e.steps.is_empty())
+            .unwrap()
+            .steps
+            .clone();
         let sql = steps.iter().filter_map(|deed| match deed {
             ExactStep::Sql { node, text } => Some((node.as_str(), text.as_str())),
             _ => None,
@@ -144,9 +165,17 @@ async fn settings_and_sql<R: Runtime>(harness: &mut Harness<R>) {
     }
     harness.command("set work_mem default").await;
     harness.until_psql("s2", "SHOW work_mem", &at_first).await;
-    assert!(harness.try_command("set work_mem lots").await.is_err(), "PostgreSQL refuses that");
-    assert!(harness.try_command("set nosuch_setting 1").await.is_err(), "PostgreSQL knows no such setting");
-    harness.command("sql p CREATE TABLE seen AS SELECT 40 + 2 AS answer").await;
+    assert!(
+        harness.try_command("set work_mem lots").await.is_err(),
+        "PostgreSQL refuses that"
+    );
+    assert!(
+        harness.try_command("set nosuch_setting 1").await.is_err(),
+        "PostgreSQL knows no such setting"
+    );
+    harness
+        .command("sql p CREATE TABLE seen AS SELECT 40 + 2 AS answer")
+        .await;
     harness.until_psql("s1", "SELECT answer FROM seen", "42").await;
     harness.command("sql s1 SELECT answer FROM seen").await;
     let (node, result) = harness.model().shared.sql.clone().unwrap();

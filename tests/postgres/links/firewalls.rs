@@ -21,21 +21,44 @@ async fn firewalled_containers_use_sidecar_relays() {
     if !Firewall::is_available() {
         return;
     }
-    let walled =
-        Harness::in_docker_firewalled(18, RelayMode::Auto, Topology::primary_with_standbys(2), WriterPlan::default())
-            .await;
-    let Some((mut harness, _proxy, _firewall)) = walled else { return };
-    let why = harness.model().shared.platform.sidecar_reason.clone().expect("the relays run as a sidecar");
-    assert!(why.contains("reaches this host at") && harness.model().shared.platform.direct_links.is_none(), "{why}");
+    let walled = Harness::in_docker_firewalled(
+        18,
+        RelayMode::Auto,
+        Topology::primary_with_standbys(2),
+        WriterPlan::default(),
+    )
+    .await;
+    let Some((mut harness, _proxy, _firewall)) = walled else {
+        return;
+    };
+    let why = harness
+        .model()
+        .shared
+        .platform
+        .sidecar_reason
+        .clone()
+        .expect("the relays run as a sidecar");
+    assert!(
+        why.contains("reaches this host at") && harness.model().shared.platform.direct_links.is_none(),
+        "{why}"
+    );
     harness.command("heartbeat off").await;
     harness.command("cut p s1").await;
     blocked(&mut harness, &["s1"]).await;
     let helper = format!("replab-{}-relay-helper", harness.model().shared.lab);
     let kill = KillContainerOptionsBuilder::new().signal("SIGKILL").build();
-    raw_engine().await.expect("an engine").kill_container(&helper, Some(kill)).await.unwrap();
+    raw_engine()
+        .await
+        .expect("an engine")
+        .kill_container(&helper, Some(kill))
+        .await
+        .unwrap();
     harness
         .until_true("they are back", |m| {
-            m.shared.journal.entries().any(|e| e.text.contains("a new relay container is running"))
+            m.shared
+                .journal
+                .entries()
+                .any(|e| e.text.contains("a new relay container is running"))
         })
         .await;
     blocked(&mut harness, &["s1"]).await;
@@ -51,13 +74,34 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     if !Firewall::is_available() {
         return;
     }
-    let walled =
-        Harness::in_docker_firewalled(17, RelayMode::Host, Topology::primary_with_standbys(2), WriterPlan::default())
-            .await;
-    let Some((mut harness, _proxy, firewall)) = walled else { return };
-    let why = harness.model().shared.platform.direct_links.clone().expect("the links are direct");
-    assert!(why.contains("reaches this host at") && why.contains("Allow TCP from the lab's network"), "{why}");
-    assert!(harness.journal().contains("links between nodes are direct and can't be faulted"), "{}", harness.journal());
+    let walled = Harness::in_docker_firewalled(
+        17,
+        RelayMode::Host,
+        Topology::primary_with_standbys(2),
+        WriterPlan::default(),
+    )
+    .await;
+    let Some((mut harness, _proxy, firewall)) = walled else {
+        return;
+    };
+    let why = harness
+        .model()
+        .shared
+        .platform
+        .direct_links
+        .clone()
+        .expect("the links are direct");
+    assert!(
+        why.contains("reaches this host at") && why.contains("Allow TCP from the lab's network"),
+        "{why}"
+    );
+    assert!(
+        harness
+            .journal()
+            .contains("links between nodes are direct and can't be faulted"),
+        "{}",
+        harness.journal()
+    );
     harness.command("heartbeat off").await;
     arrives(&mut harness, &["s1", "s2"]).await;
     for fault in ["cut p s1", "isolate s1", "slow p s1 80ms"] {
@@ -66,14 +110,20 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     }
     // Traffic from the host to containers still passes, so client link faults work.
     harness.command("slow client p 80ms").await;
-    harness.until_true("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| us > 160_000)).await;
+    harness
+        .until_true("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| us > 160_000))
+        .await;
     harness.command("heal").await;
     harness.command("follow s2 s1").await;
     arrives(&mut harness, &["s2"]).await;
     drop(firewall);
     harness.command("reset").await;
     harness.command("heartbeat off").await;
-    assert_eq!(harness.model().shared.platform.direct_links, None, "once they can, they have relays");
+    assert_eq!(
+        harness.model().shared.platform.direct_links,
+        None,
+        "once they can, they have relays"
+    );
     harness.command("cut p s1").await;
     blocked(&mut harness, &["s1"]).await;
     harness.close().await;
@@ -95,7 +145,10 @@ async fn late_firewall_is_reported() {
     harness.command("failover").await;
     let why = "no connection of s2 has reached this host, though nothing is wrong with its link to s1; a firewall";
     let journal = harness.journal();
-    assert!(journal.contains(why) && journal.contains("sudo iptables -I INPUT"), "{journal}");
+    assert!(
+        journal.contains(why) && journal.contains("sudo iptables -I INPUT"),
+        "{journal}"
+    );
     drop(firewall);
     harness.close().await;
 }
@@ -111,7 +164,11 @@ async fn frozen_upstream_is_not_a_firewall() {
     harness.command("set wal_receiver_timeout 2s").await;
     let given_up = |m: Model| {
         let node = m.node(&name("s1"));
-        node.is_some_and(|n| n.logs.iter().any(|l| l.line.text.contains("terminating walreceiver due to timeout")))
+        node.is_some_and(|n| {
+            n.logs
+                .iter()
+                .any(|l| l.line.text.contains("terminating walreceiver due to timeout"))
+        })
     };
     harness.until_psql("s1", "SHOW wal_receiver_timeout", "2s").await;
     harness.command("freeze p").await;
@@ -120,7 +177,11 @@ async fn frozen_upstream_is_not_a_firewall() {
     harness.during(tokio::time::sleep(Duration::from_secs(9)), |_| ()).await;
     let connecting = "SELECT count(*) FROM pg_stat_activity WHERE lower(wait_event) = 'libpqwalreceiverconnect'";
     harness.until_psql("s1", connecting, "1").await;
-    assert!(!harness.journal().contains("has reached this host"), "{}", harness.journal());
+    assert!(
+        !harness.journal().contains("has reached this host"),
+        "{}",
+        harness.journal()
+    );
     harness.command("thaw p").await;
     harness.close().await;
 }

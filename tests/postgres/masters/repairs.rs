@@ -22,7 +22,9 @@ async fn assert_refused(servers: &mut Servers, command: &str, reason: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
-    let Some(mut servers) = Servers::start(18).await else { return };
+    let Some(mut servers) = Servers::start(18).await else {
+        return;
+    };
     servers
         .must(
             "ddl CREATE TABLE doc (id int PRIMARY KEY, v text); CREATE TABLE memo (note text, PRIMARY KEY (id)) INHERITS (doc); \
@@ -32,22 +34,46 @@ async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
         .await;
     servers
         .lab
-        .psql("a", "INSERT INTO memo VALUES (1, 'x', 'kept'), (2, 'y', 'same'); INSERT INTO doc VALUES (1, 'own')")
+        .psql(
+            "a",
+            "INSERT INTO memo VALUES (1, 'x', 'kept'), (2, 'y', 'same'); INSERT INTO doc VALUES (1, 'own')",
+        )
         .await;
     let change = |node| format!("UPDATE doc SET v = '{node}' WHERE v = 'x'");
     write_behind_a_cut(&mut servers, &change("a"), &change("b")).await;
     let untouched = "SELECT string_agg(xmin::text, ' ' ORDER BY v) FROM doc WHERE v IN ('y', 'own')";
     let versions = servers.on_both(untouched).await;
     servers.must("resolve a b keep a doc").await;
-    assert_eq!(servers.on_both("SELECT v, note FROM memo WHERE id = 1").await, ["b|kept", "b|kept"]);
-    assert_eq!(servers.on_both(untouched).await, versions, "identical rows were rewritten");
+    assert_eq!(
+        servers.on_both("SELECT v, note FROM memo WHERE id = 1").await,
+        ["b|kept", "b|kept"]
+    );
+    assert_eq!(
+        servers.on_both(untouched).await,
+        versions,
+        "identical rows were rewritten"
+    );
     servers.assert_identical("resolve").await;
 
-    servers.write_unreplicated("a", "INSERT INTO head VALUES (1); INSERT INTO line VALUES (1, 1)").await;
-    servers.write_unreplicated("b", "INSERT INTO head VALUES (2); INSERT INTO line VALUES (1, 2)").await;
+    servers
+        .write_unreplicated("a", "INSERT INTO head VALUES (1); INSERT INTO line VALUES (1, 1)")
+        .await;
+    servers
+        .write_unreplicated("b", "INSERT INTO head VALUES (2); INSERT INTO line VALUES (1, 2)")
+        .await;
     for table in ["head", "line"] {
-        assert_refused(&mut servers, &format!("resolve a b keep a {table}"), "would violate line_head_fkey").await;
-        assert_eq!(servers.on_both("SELECT h.id FROM line JOIN head h ON h.id = head").await, ["1", "2"]);
+        assert_refused(
+            &mut servers,
+            &format!("resolve a b keep a {table}"),
+            "would violate line_head_fkey",
+        )
+        .await;
+        assert_eq!(
+            servers
+                .on_both("SELECT h.id FROM line JOIN head h ON h.id = head")
+                .await,
+            ["1", "2"]
+        );
     }
     servers.must("diff a b all").await;
     let found = servers.lab.model().shared.copies.clone().unwrap().1;
@@ -56,7 +82,12 @@ async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
         (3, vec!["public.head_0".to_owned(), "public.line".to_owned()])
     );
     servers.must("resolve a b keep a public.line,public.head").await;
-    assert_eq!(servers.on_both("SELECT h.id FROM line JOIN head h ON h.id = head").await, ["1", "1"]);
+    assert_eq!(
+        servers
+            .on_both("SELECT h.id FROM line JOIN head h ON h.id = head")
+            .await,
+        ["1", "1"]
+    );
     servers.assert_identical("resolve").await;
     servers.lab.close().await;
 }
@@ -64,8 +95,13 @@ async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn ddl_creates_and_truncates_over_a_slow_link() {
-    let Some(mut servers) = Servers::start(18).await else { return };
-    for (delay, text) in [("200ms", "CREATE TABLE t (id int PRIMARY KEY, v text)"), ("30ms", "TRUNCATE t")] {
+    let Some(mut servers) = Servers::start(18).await else {
+        return;
+    };
+    for (delay, text) in [
+        ("200ms", "CREATE TABLE t (id int PRIMARY KEY, v text)"),
+        ("30ms", "TRUNCATE t"),
+    ] {
         servers.lab.command(&format!("slow a b {delay}")).await;
         let load = servers.start_load(vec!["t".to_owned()], 1).await;
         servers.must(&format!("ddl {text}")).await;
@@ -82,23 +118,54 @@ async fn ddl_creates_and_truncates_over_a_slow_link() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn ddl_keeps_filters_and_reads_replica_identities() {
-    let Some(mut servers) = Servers::start(18).await else { return };
-    servers.must("ddl CREATE TABLE t (id int PRIMARY KEY, v text, secret text)").await;
+    let Some(mut servers) = Servers::start(18).await else {
+        return;
+    };
+    servers
+        .must("ddl CREATE TABLE t (id int PRIMARY KEY, v text, secret text)")
+        .await;
     let filter = "ALTER PUBLICATION replab DROP TABLE t; ALTER PUBLICATION replab ADD TABLE t (id, v) WHERE (id < 100)";
-    servers.lab.psql("a", &format!("{filter}; INSERT INTO t VALUES (100, 'x', 's'), (1, 'x', 's')")).await;
+    servers
+        .lab
+        .psql(
+            "a",
+            &format!("{filter}; INSERT INTO t VALUES (100, 'x', 's'), (1, 'x', 's')"),
+        )
+        .await;
     servers.must("ddl CREATE INDEX ON replab.orders (item)").await;
     let report = servers.must("ddl ALTER TABLE t ADD COLUMN n int DEFAULT 0").await;
-    assert!(report.contains("the rows of public.t differ") && report.contains("public.t.n (not in"), "{report}");
-    assert_refused(&mut servers, "ddl ALTER TABLE t DROP COLUMN v CASCADE", "row filter or column list").await;
-    assert_refused(&mut servers, "ddl ALTER TABLE t ADD COLUMN r float DEFAULT random()", "can't be compared").await;
+    assert!(
+        report.contains("the rows of public.t differ") && report.contains("public.t.n (not in"),
+        "{report}"
+    );
+    assert_refused(
+        &mut servers,
+        "ddl ALTER TABLE t DROP COLUMN v CASCADE",
+        "row filter or column list",
+    )
+    .await;
+    assert_refused(
+        &mut servers,
+        "ddl ALTER TABLE t ADD COLUMN r float DEFAULT random()",
+        "can't be compared",
+    )
+    .await;
     assert_refused(&mut servers, "resolve a b keep b t", "row filter or column list").await;
-    servers.lab.psql("a", "INSERT INTO t VALUES (101, 'x', 's'), (2, 'x', 's')").await;
+    servers
+        .lab
+        .psql("a", "INSERT INTO t VALUES (101, 'x', 's'), (2, 'x', 's')")
+        .await;
     servers.drain().await;
     let rows = "SELECT string_agg(concat(id, secret), ' ' ORDER BY id) FROM t";
     assert_eq!(servers.on_both(rows).await, ["1s 2s 100s 101s", "1 2"]);
 
-    servers.must("ddl CREATE TABLE whole (i int, v text); ALTER TABLE whole REPLICA IDENTITY FULL").await;
-    servers.lab.psql("a", "INSERT INTO whole VALUES (1, 'x'); UPDATE whole SET v = 'y'").await;
+    servers
+        .must("ddl CREATE TABLE whole (i int, v text); ALTER TABLE whole REPLICA IDENTITY FULL")
+        .await;
+    servers
+        .lab
+        .psql("a", "INSERT INTO whole VALUES (1, 'x'); UPDATE whole SET v = 'y'")
+        .await;
     servers.lab.until_psql("b", "SELECT v FROM whole", "y").await;
     for text in [
         "CREATE TABLE u (id int PRIMARY KEY DEFERRABLE)",
@@ -114,8 +181,12 @@ async fn ddl_keeps_filters_and_reads_replica_identities() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn diff_says_when_row_security_hides_rows() {
-    let Some(mut servers) = Servers::start(18).await else { return };
-    servers.must("ddl CREATE TABLE t (id int PRIMARY KEY, v text); ALTER TABLE t OWNER TO replab_lesson").await;
+    let Some(mut servers) = Servers::start(18).await else {
+        return;
+    };
+    servers
+        .must("ddl CREATE TABLE t (id int PRIMARY KEY, v text); ALTER TABLE t OWNER TO replab_lesson")
+        .await;
     servers.lab.psql("a", "INSERT INTO t VALUES (1, 'x')").await;
     write_behind_a_cut(&mut servers, "UPDATE t SET v = 'a'", "UPDATE t SET v = 'b'").await;
     servers
@@ -135,7 +206,9 @@ async fn diff_says_when_row_security_hides_rows() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn last_writer_converges_for_large_values() {
-    let Some(mut servers) = Servers::start(18).await else { return };
+    let Some(mut servers) = Servers::start(18).await else {
+        return;
+    };
     servers.must("conflict-policy last-writer").await;
     servers.must("ddl ALTER TABLE replab.items ADD COLUMN note text").await;
     let insert =
@@ -161,33 +234,58 @@ async fn last_writer_converges_for_large_values() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn waiting_statements_name_their_lock_and_sampling_continues() {
-    let Some(mut servers) = Servers::start(18).await else { return };
+    let Some(mut servers) = Servers::start(18).await else {
+        return;
+    };
     let holder = servers.client("a").await;
     let pid: i32 = holder.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
     let named = format!("a lock of process {pid} (test client)");
     for command in ["conflict-policy last-writer", "diff a b"] {
         holder.batch_execute("BEGIN; LOCK replab.items").await.unwrap();
-        servers.lab.session.submit(command.parse().unwrap(), replab::model::commands::CommandOrigin::User);
         servers
             .lab
-            .until_true("the wait", |m| m.nodes[0].phase.as_ref().is_some_and(|text| text.contains(&named)))
+            .session
+            .submit(command.parse().unwrap(), replab::model::commands::CommandOrigin::User);
+        servers
+            .lab
+            .until_true("the wait", |m| {
+                m.nodes[0].phase.as_ref().is_some_and(|text| text.contains(&named))
+            })
             .await;
         // Longer than a call on the control connection may take.
         let sampler =
             "SELECT pid FROM pg_stat_activity WHERE application_name = 'replab control' ORDER BY backend_start LIMIT 1";
         let (before, since) = (servers.lab.psql("a", sampler).await, servers.lab.model().shared.now);
-        servers.lab.until_true("three seconds", |m| m.shared.now.ms_since(since) > 3_000).await;
-        assert_eq!(servers.lab.psql("a", sampler).await, before, "{command} cost the sampler its connection");
+        servers
+            .lab
+            .until_true("three seconds", |m| m.shared.now.ms_since(since) > 3_000)
+            .await;
+        assert_eq!(
+            servers.lab.psql("a", sampler).await,
+            before,
+            "{command} cost the sampler its connection"
+        );
         holder.batch_execute("COMMIT").await.unwrap();
         servers.lab.until_true(command, |m| m.shared.ops.is_empty()).await;
-        assert_eq!(servers.lab.model().shared.finished_ops.values().last(), Some(&None), "{}", servers.lab.journal());
+        assert_eq!(
+            servers.lab.model().shared.finished_ops.values().last(),
+            Some(&None),
+            "{}",
+            servers.lab.journal()
+        );
     }
     let before = servers.assert_identical("the policy").await.schema;
-    holder.batch_execute("BEGIN; INSERT INTO replab.items (id, value) VALUES (1, 'open')").await.unwrap();
+    holder
+        .batch_execute("BEGIN; INSERT INTO replab.items (id, value) VALUES (1, 'open')")
+        .await
+        .unwrap();
     assert_refused(&mut servers, "ddl ALTER TABLE replab.items ADD COLUMN n int", &named).await;
     servers
         .lab
-        .during(tokio::time::timeout(Duration::from_secs(5), holder.batch_execute("COMMIT")), |_| ())
+        .during(
+            tokio::time::timeout(Duration::from_secs(5), holder.batch_execute("COMMIT")),
+            |_| (),
+        )
         .await
         .unwrap()
         .unwrap();
@@ -207,9 +305,13 @@ async fn follow_advice(servers: &mut Servers, error: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn ddl_that_fails_halfway_says_how_to_finish() {
-    let Some(mut servers) = Servers::start(18).await else { return };
+    let Some(mut servers) = Servers::start(18).await else {
+        return;
+    };
     // A cursor WITH HOLD runs at the commit.
-    servers.on_both("CREATE UNLOGGED TABLE divisor AS SELECT (current_setting('cluster_name') = 'a')::int AS n").await;
+    servers
+        .on_both("CREATE UNLOGGED TABLE divisor AS SELECT (current_setting('cluster_name') = 'a')::int AS n")
+        .await;
     let text =
         "ddl CREATE TABLE public.t (id int PRIMARY KEY); DECLARE c CURSOR WITH HOLD FOR SELECT 1 / n FROM divisor";
     let error = servers.run(text).await.unwrap_err();
@@ -221,13 +323,25 @@ async fn ddl_that_fails_halfway_says_how_to_finish() {
     let fail = "CREATE FUNCTION fail() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''not now''; END'; \
                 CREATE EVENT TRIGGER fail ON ddl_command_start WHEN TAG IN ('ALTER SUBSCRIPTION') EXECUTE FUNCTION fail()";
     servers.lab.psql("a", fail).await;
-    let error = servers.run("ddl CREATE TABLE u (id int PRIMARY KEY)").await.unwrap_err();
-    assert!(error.starts_with("every server has the change, but a: not now"), "{error}");
+    let error = servers
+        .run("ddl CREATE TABLE u (id int PRIMARY KEY)")
+        .await
+        .unwrap_err();
+    assert!(
+        error.starts_with("every server has the change, but a: not now"),
+        "{error}"
+    );
     servers.lab.psql("a", "DROP FUNCTION fail CASCADE").await;
     follow_advice(&mut servers, &error).await;
 
-    servers.lab.psql("a", "INSERT INTO t VALUES (1); INSERT INTO u VALUES (1)").await;
-    servers.lab.psql("b", "INSERT INTO t VALUES (2); INSERT INTO u VALUES (2)").await;
+    servers
+        .lab
+        .psql("a", "INSERT INTO t VALUES (1); INSERT INTO u VALUES (1)")
+        .await;
+    servers
+        .lab
+        .psql("b", "INSERT INTO t VALUES (2); INSERT INTO u VALUES (2)")
+        .await;
     servers.assert_identical("the advice").await;
     servers.lab.close().await;
 }

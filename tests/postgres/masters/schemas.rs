@@ -42,8 +42,14 @@ const SHAPES: [Shape; 10] = [
         &["@"],
     ),
     shape("CREATE UNLOGGED TABLE @ (id int PRIMARY KEY, v text)", &["@"]),
-    shape("CREATE TABLE @ (id int PRIMARY KEY DEFERRABLE, v text); ALTER TABLE @ REPLICA IDENTITY FULL", &["@"]),
-    shape("CREATE TABLE @ (id int, v text); ALTER TABLE @ REPLICA IDENTITY FULL", &["@"]),
+    shape(
+        "CREATE TABLE @ (id int PRIMARY KEY DEFERRABLE, v text); ALTER TABLE @ REPLICA IDENTITY FULL",
+        &["@"],
+    ),
+    shape(
+        "CREATE TABLE @ (id int, v text); ALTER TABLE @ REPLICA IDENTITY FULL",
+        &["@"],
+    ),
     shape(
         "CREATE TABLE @ (id int NOT NULL, v text); CREATE UNIQUE INDEX @_key ON @ (id); ALTER TABLE @ REPLICA IDENTITY USING INDEX @_key",
         &["@"],
@@ -113,7 +119,14 @@ impl Run {
             "ALTER PUBLICATION replab DROP TABLE {FILTERED}; ALTER PUBLICATION replab ADD TABLE {FILTERED} WHERE (id > 0)"
         );
         servers.on_both(&filter).await;
-        let mut run = Self { servers, rng, roots, tables, schema: Vec::new(), written: 0 };
+        let mut run = Self {
+            servers,
+            rng,
+            roots,
+            tables,
+            schema: Vec::new(),
+            written: 0,
+        };
         run.insert_first_rows().await;
         run.schema = run.check_identical("creating the tables").await.schema;
         Some(run)
@@ -129,27 +142,50 @@ impl Run {
             )
         };
         let inserts: String = self.tables.iter().map(insert).collect();
-        self.servers.lab.psql("a", &format!("DO $$ BEGIN {inserts} END $$")).await;
+        self.servers
+            .lab
+            .psql("a", &format!("DO $$ BEGIN {inserts} END $$"))
+            .await;
     }
 
     /// Also checks that the row filter holds, and that every table takes updates.
     async fn check_identical(&mut self, after: &str) -> Dump {
         self.servers.drain().await;
-        let updates: String =
-            self.tables.iter().map(|table| format!("UPDATE {table} SET v = v WHERE id = 1;")).collect();
+        let updates: String = self
+            .tables
+            .iter()
+            .map(|table| format!("UPDATE {table} SET v = v WHERE id = 1;"))
+            .collect();
         let local = format!("SET search_path = public; {updates} INSERT INTO {FILTERED} (id, v) VALUES (0, 'local')");
         self.servers.lab.psql("a", &local).await;
         let [mut a, b] = self.servers.dumps().await;
         assert_eq!(a.rows.extract_if(.., |row| row.contains("'local'")).count(), 1);
-        assert!(a == b, "a and b differ after {after}: {:#?}\n{}", a.differences(&b), self.servers.lab.journal());
-        self.servers.lab.psql("a", &format!("DELETE FROM {FILTERED} WHERE id = 0")).await;
+        assert!(
+            a == b,
+            "a and b differ after {after}: {:#?}\n{}",
+            a.differences(&b),
+            self.servers.lab.journal()
+        );
+        self.servers
+            .lab
+            .psql("a", &format!("DELETE FROM {FILTERED} WHERE id = 0"))
+            .await;
         a
     }
 
     async fn under_load(&mut self, command: &str, new_table: Option<&String>) -> Result<String, String> {
         // The table that the command names gets half of the writes.
-        let named = self.tables.iter().chain(new_table).filter(|table| command.contains(table.as_str()));
-        let tables = self.tables.iter().chain(named.cycle().take(self.tables.len())).cloned().collect();
+        let named = self
+            .tables
+            .iter()
+            .chain(new_table)
+            .filter(|table| command.contains(table.as_str()));
+        let tables = self
+            .tables
+            .iter()
+            .chain(named.cycle().take(self.tables.len()))
+            .cloned()
+            .collect();
         let load = self.servers.start_load(tables, self.rng.u64(..)).await;
         let result = self.servers.run(command).await;
         self.written += self.servers.stop_load(load).await;
@@ -160,7 +196,12 @@ impl Run {
     async fn change_schema(&mut self, number: u32, is_safe: bool) {
         let operations = if is_safe { &SAFE[..] } else { &RISKY[..] };
         let table = self.rng.choice(&self.roots).unwrap();
-        let text = self.rng.choice(operations).unwrap().replace('@', table).replace('#', &number.to_string());
+        let text = self
+            .rng
+            .choice(operations)
+            .unwrap()
+            .replace('@', table)
+            .replace('#', &number.to_string());
         let new_table = Some(format!("new{number}")).filter(|name| text.contains(name));
         let result = self.under_load(&format!("ddl {text}"), new_table.as_ref()).await;
         self.tables.extend(new_table.filter(|_| result.is_ok()));
@@ -180,7 +221,12 @@ impl Run {
         for node in NODES {
             let table = self
                 .rng
-                .choice(self.tables.iter().filter(|table| table.starts_with(&root)).collect::<Vec<_>>())
+                .choice(
+                    self.tables
+                        .iter()
+                        .filter(|table| table.starts_with(&root))
+                        .collect::<Vec<_>>(),
+                )
                 .unwrap();
             let id = self.rng.u32(1..6);
             let change = match self.rng.u32(0..3) {
@@ -202,14 +248,24 @@ impl Run {
         }
         let before = self.servers.dumps().await;
         self.servers.must("diff a b all").await;
-        let truth = if before[0] == before[1] { "converged" } else { "diverged" };
+        let truth = if before[0] == before[1] {
+            "converged"
+        } else {
+            "diverged"
+        };
         assert_eq!(self.servers.copies(), truth, "{:#?}", before[0].differences(&before[1]));
         let keep = self.rng.usize(0..2);
-        let result = self.under_load(&format!("resolve a b keep {} all", NODES[keep]), None).await;
+        let result = self
+            .under_load(&format!("resolve a b keep {} all", NODES[keep]), None)
+            .await;
         result.unwrap_or_else(|why| panic!("{why}\n{}", self.servers.lab.journal()));
         let after = self.check_identical("resolve").await;
         // The load touches only the rows that it inserts itself.
-        let lost: Vec<_> = before[keep].rows.iter().filter(|row| after.rows.binary_search(row).is_err()).collect();
+        let lost: Vec<_> = before[keep]
+            .rows
+            .iter()
+            .filter(|row| after.rows.binary_search(row).is_err())
+            .collect();
         assert!(lost.is_empty(), "rows of the kept server are gone: {lost:.200?}");
         assert!(after.schema == self.schema, "resolve changed the schema");
     }
@@ -217,7 +273,9 @@ impl Run {
 
 async fn run(major: u32, seed: u64, operations: u32) {
     println!("seed {seed}");
-    let Some(mut run) = Run::start(major, seed).await else { return };
+    let Some(mut run) = Run::start(major, seed).await else {
+        return;
+    };
     for number in 1..=operations {
         match number % 4 {
             0 => run.diverge_and_resolve().await,
@@ -226,7 +284,10 @@ async fn run(major: u32, seed: u64, operations: u32) {
         }
     }
     assert!(run.written > operations, "the clients wrote only {} times", run.written);
-    let errors = run.servers.on_both("SELECT sum(apply_error_count) FROM pg_stat_subscription_stats").await;
+    let errors = run
+        .servers
+        .on_both("SELECT sum(apply_error_count) FROM pg_stat_subscription_stats")
+        .await;
     assert_eq!(errors, ["0", "0"], "{}", run.servers.lab.journal());
     run.servers.lab.close().await;
 }

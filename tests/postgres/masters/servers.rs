@@ -55,29 +55,56 @@ pub struct Servers {
 
 impl Servers {
     pub async fn start(major: u32) -> Option<Self> {
-        let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
+        let quiet = WriterPlan {
+            paused: true,
+            ..WriterPlan::default()
+        };
         let lab = Harness::in_docker(major, Topology::with_primaries(2, 0), quiet).await?;
-        Some(Self { lab, next_key: FIRST_LOAD_KEY })
+        Some(Self {
+            lab,
+            next_key: FIRST_LOAD_KEY,
+        })
     }
 
     /// Runs a command, and returns the journal since then, or its error. The harness would take a refusal at admission for a success.
     pub async fn run(&mut self, command: &str) -> Result<String, String> {
         let is_healthy = |m: replab::model::Model| m.shared.subscription_status.iter().all(|s| s.state.is_healthy());
         self.lab.until_true("both subscriptions", is_healthy).await;
-        let (id, since) = (replab::model::OpId(self.lab.model().shared.next_op), self.lab.model().shared.now);
+        let (id, since) = (
+            replab::model::OpId(self.lab.model().shared.next_op),
+            self.lab.model().shared.now,
+        );
         self.lab.try_command(command).await?;
         let shared = self.lab.model().shared;
-        assert!(shared.finished_ops.contains_key(&id), "{command} didn't start\n{}", self.lab.journal());
-        Ok(shared.journal.entries().filter(|entry| entry.at > since).map(|entry| format!("{}\n", entry.text)).collect())
+        assert!(
+            shared.finished_ops.contains_key(&id),
+            "{command} didn't start\n{}",
+            self.lab.journal()
+        );
+        Ok(shared
+            .journal
+            .entries()
+            .filter(|entry| entry.at > since)
+            .map(|entry| format!("{}\n", entry.text))
+            .collect())
     }
 
     pub async fn must(&mut self, command: &str) -> String {
-        self.run(command).await.unwrap_or_else(|why| panic!("{command}: {why}\n{}", self.lab.journal()))
+        self.run(command)
+            .await
+            .unwrap_or_else(|why| panic!("{command}: {why}\n{}", self.lab.journal()))
     }
 
     /// The label of the last comparison.
     pub fn copies(&self) -> &'static str {
-        self.lab.model().shared.copies.as_ref().expect("a comparison").1.convergence_label()
+        self.lab
+            .model()
+            .shared
+            .copies
+            .as_ref()
+            .expect("a comparison")
+            .1
+            .convergence_label()
     }
 
     pub async fn on_both(&mut self, sql: &str) -> [String; 2] {
@@ -89,9 +116,15 @@ impl Servers {
         let origin = "SELECT pg_replication_origin_create('test') WHERE pg_replication_origin_oid('test') IS NULL";
         let client = self.client(node).await;
         for text in [origin, "SELECT pg_replication_origin_session_setup('test')", sql] {
-            self.lab.during(client.batch_execute(text), |_| ()).await.unwrap_or_else(|why| panic!("{text}: {why:?}"));
+            self.lab
+                .during(client.batch_execute(text), |_| ())
+                .await
+                .unwrap_or_else(|why| panic!("{text}: {why:?}"));
         }
-        client.batch_execute("SELECT pg_replication_origin_session_reset()").await.unwrap();
+        client
+            .batch_execute("SELECT pg_replication_origin_session_reset()")
+            .await
+            .unwrap();
     }
 
     /// Waits until each server has what the other has written.
@@ -101,7 +134,10 @@ impl Servers {
         let clients = [self.client("a").await, self.client("b").await];
         let arrived = async {
             for (client, id) in clients.iter().zip(key..) {
-                client.batch_execute(&format!("INSERT INTO replab.orders VALUES ({id}, 'marker')")).await.unwrap();
+                client
+                    .batch_execute(&format!("INSERT INTO replab.orders VALUES ({id}, 'marker')"))
+                    .await
+                    .unwrap();
             }
             let both = format!("SELECT FROM replab.orders WHERE id >= {key} HAVING count(*) = 2");
             for client in &clients {
@@ -110,7 +146,10 @@ impl Servers {
                 }
             }
         };
-        let arrived = self.lab.during(tokio::time::timeout(Duration::from_secs(30), arrived), |_| ()).await;
+        let arrived = self
+            .lab
+            .during(tokio::time::timeout(Duration::from_secs(30), arrived), |_| ())
+            .await;
         assert!(arrived.is_ok(), "replication has stopped\n{}", self.lab.journal());
     }
 
@@ -124,7 +163,12 @@ impl Servers {
     /// Returns the dump that both have.
     pub async fn assert_identical(&mut self, after: &str) -> Dump {
         let [a, b] = self.dumps().await;
-        assert!(a == b, "a and b differ after {after}: {:#?}\n{}", a.differences(&b), self.lab.journal());
+        assert!(
+            a == b,
+            "a and b differ after {after}: {:#?}\n{}",
+            a.differences(&b),
+            self.lab.journal()
+        );
         a
     }
 
@@ -132,8 +176,14 @@ impl Servers {
         let context = &self.lab.session.context;
         let address = context.runtime.control_address(&name(node)).await.unwrap();
         let mut config = tokio_postgres::Config::new();
-        config.host(address.ip().to_string()).port(address.port()).user("replab").dbname("lab");
-        config.password(context.passwords.control.reveal()).application_name("test client");
+        config
+            .host(address.ip().to_string())
+            .port(address.port())
+            .user("replab")
+            .dbname("lab");
+        config
+            .password(context.passwords.control.reveal())
+            .application_name("test client");
         let (client, connection) = config.options("-c search_path=public").connect(NoTls).await.unwrap();
         tokio::spawn(connection);
         client
@@ -170,7 +220,10 @@ impl Servers {
     /// Returns how many statements succeeded.
     pub async fn stop_load(&mut self, load: Load) -> u32 {
         load.stop.cancel();
-        let ended = self.lab.during(futures_util::future::join_all(load.clients), |_| ()).await;
+        let ended = self
+            .lab
+            .during(futures_util::future::join_all(load.clients), |_| ())
+            .await;
         ended.into_iter().map(Result::unwrap).sum()
     }
 }
@@ -191,11 +244,21 @@ async fn dump(container: String) -> Dump {
     let StartExecResults::Attached { output, .. } = engine.start_exec(&exec.id, None).await.unwrap() else {
         panic!("pg_dump is detached")
     };
-    let chunks: Vec<_> = output.map(|chunk| LogOutput::into_bytes(chunk.unwrap())).collect().await;
+    let chunks: Vec<_> = output
+        .map(|chunk| LogOutput::into_bytes(chunk.unwrap()))
+        .collect()
+        .await;
     let text = String::from_utf8(chunks.concat()).unwrap();
     assert!(text.contains("database dump complete"), "{text}");
-    let is_own = |line: &&str| ["--", "\\", "SELECT pg_catalog.setval"].iter().any(|start| line.starts_with(start));
-    let lines = text.lines().filter(|line| !line.is_empty() && !is_own(line)).map(str::to_owned);
+    let is_own = |line: &&str| {
+        ["--", "\\", "SELECT pg_catalog.setval"]
+            .iter()
+            .any(|start| line.starts_with(start))
+    };
+    let lines = text
+        .lines()
+        .filter(|line| !line.is_empty() && !is_own(line))
+        .map(str::to_owned);
     let (mut rows, schema): (Vec<_>, _) = lines.partition(|line| line.starts_with("INSERT INTO "));
     rows.sort();
     Dump { schema, rows }

@@ -78,19 +78,35 @@ pub async fn play(backend: Backend, fault_key: &str, mode_name: &str) -> Option<
     let mode = mode(mode_name);
     let row = fault(fault_key, mode)?;
     let topology = || {
-        let mut topology =
-            if mode.has_masters() { Topology::with_primaries(3, 0) } else { Topology::primary_with_standbys(2) };
+        let mut topology = if mode.has_masters() {
+            Topology::with_primaries(3, 0)
+        } else {
+            Topology::primary_with_standbys(2)
+        };
         for setting in ["wal_sender_timeout", "wal_receiver_timeout"] {
             topology.settings.insert(setting.to_owned(), TIMEOUT.to_owned());
         }
         if matches!(row.injection, Injection::Slot) {
             let limits = [("wal_keep_size", "0"), ("max_slot_wal_keep_size", "16MB")];
-            topology.settings.extend(limits.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            topology
+                .settings
+                .extend(limits.map(|(name, value)| (name.to_owned(), value.to_owned())));
         }
         topology
     };
-    let writer = || WriterPlan { clients: CLIENTS, rate: Rate::PerSecond(200), ..WriterPlan::default() };
-    let mut on = CellRun { backend, row, mode, proxy: None, client: RefCell::default(), sessions: None };
+    let writer = || WriterPlan {
+        clients: CLIENTS,
+        rate: Rate::PerSecond(200),
+        ..WriterPlan::default()
+    };
+    let mut on = CellRun {
+        backend,
+        row,
+        mode,
+        proxy: None,
+        client: RefCell::default(),
+        sessions: None,
+    };
     match (backend, &row.injection) {
         _ if !page::exists(backend, row, mode) => None,
         (Backend::Process, _) => {
@@ -158,10 +174,20 @@ impl CellRun {
             recovery_ms,
         };
         println!("{cell:?}");
-        assert_eq!(symptom, self.row.symptom(mode), "{}, {}: {cell:#?}", self.row.key, mode.name);
+        assert_eq!(
+            symptom,
+            self.row.symptom(mode),
+            "{}, {}: {cell:#?}",
+            self.row.key,
+            mode.name
+        );
         self.assert_messages(&cell, mode);
         let is_logged = |group: Model| group.fault_log.iter().any(|span| span.from >= began);
-        assert!(harness.session.lab.iter().any(is_logged), "no fault for the report\n{}", harness.journal());
+        assert!(
+            harness.session.lab.iter().any(is_logged),
+            "no fault for the report\n{}",
+            harness.journal()
+        );
         harness.close().await;
         cell
     }
@@ -170,11 +196,27 @@ impl CellRun {
     fn assert_messages(&self, cell: &Cell, mode: &Mode) {
         let reported = |words: &str| cell.messages.iter().any(|text| text.contains(words));
         for words in self.row.says {
-            assert!(reported(words), "{}, {}: \"{words}\" isn't reported: {:#?}", cell.fault, mode.name, cell.messages);
+            assert!(
+                reported(words),
+                "{}, {}: \"{words}\" isn't reported: {:#?}",
+                cell.fault,
+                mode.name,
+                cell.messages
+            );
         }
-        assert!(!reported("can't apply a change"), "no primary wrote what another can't have: {:#?}", cell.messages);
+        assert!(
+            !reported("can't apply a change"),
+            "no primary wrote what another can't have: {:#?}",
+            cell.messages
+        );
         let waits = reported("wait for a synchronous standby");
-        assert!(mode.guarantees || !waits, "{}, {}: {:#?}", cell.fault, mode.name, cell.messages);
+        assert!(
+            mode.guarantees || !waits,
+            "{}, {}: {:#?}",
+            cell.fault,
+            mode.name,
+            cell.messages
+        );
         // Of a primary that is frozen or away itself nothing can be known.
         let known = self.row.recovery == HEAL || self.row.loses;
         let must = known && mode.guarantees && matches!(cell.symptom, Symptom::Waits | Symptom::Pauses);
@@ -187,13 +229,22 @@ impl CellRun {
             harness.command(command).await;
         }
         // The heartbeat must have come for a while before silence means anything.
-        harness.until_true("the heartbeat to warm up", |m| m.shared.now.ms_since(m.heartbeat_since) > 1_600).await;
-        self.until_healthy(harness, mode.guarantees || mode.name == "local").await;
+        harness
+            .until_true("the heartbeat to warm up", |m| {
+                m.shared.now.ms_since(m.heartbeat_since) > 1_600
+            })
+            .await;
+        self.until_healthy(harness, mode.guarantees || mode.name == "local")
+            .await;
     }
 
     /// The node that the observed clients write to, and the node that receives those writes.
     fn nodes(&self) -> [&'static str; 2] {
-        if self.mode.has_masters() { ["a", "b"] } else { ["p", "s1"] }
+        if self.mode.has_masters() {
+            ["a", "b"]
+        } else {
+            ["p", "s1"]
+        }
     }
 
     async fn until_healthy<R: Runtime>(&self, harness: &mut Harness<R>, counts: bool) {
@@ -202,12 +253,16 @@ impl CellRun {
                 m.shared.subscription_status.len() == 6
                     && m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy())
             };
-            harness.until_true("all primaries to get each other's writes", all_streaming).await;
+            harness
+                .until_true("all primaries to get each other's writes", all_streaming)
+                .await;
         } else {
             all_stream(harness, counts).await;
         }
         let before = harness.model().ledger.counts().acked;
-        harness.until_true("acknowledged writes", |m| m.ledger.counts().acked > before + 60).await;
+        harness
+            .until_true("acknowledged writes", |m| m.ledger.counts().acked > before + 60)
+            .await;
     }
 
     /// Injects the fault. Returns the time from its last action until it is shown.
@@ -228,11 +283,18 @@ impl CellRun {
             }
             Injection::Backend => {
                 let sessions = self.sessions.as_deref().unwrap_or_default();
-                harness.kill_process_of(self.nodes()[0], sessions.split(' ').next().unwrap().parse().unwrap()).await;
+                harness
+                    .kill_process_of(self.nodes()[0], sessions.split(' ').next().unwrap().parse().unwrap())
+                    .await;
             }
             Injection::Slot => {
                 let on_sample = |m: Model| self.client.borrow_mut().observe(m);
-                drop(harness.psql_while(self.nodes()[0], "CHECKPOINT", on_sample).await.unwrap());
+                drop(
+                    harness
+                        .psql_while(self.nodes()[0], "CHECKPOINT", on_sample)
+                        .await
+                        .unwrap(),
+                );
             }
             Injection::Engine => self.proxy.as_mut().expect("the engine proxy").cut(),
         }
@@ -251,7 +313,9 @@ impl CellRun {
         };
         harness.until_true("the fault to be shown", on_sample).await;
         let took = began.elapsed();
-        harness.until_true("the action to end", |m| m.shared.ops.is_empty()).await;
+        harness
+            .until_true("the action to end", |m| m.shared.ops.is_empty())
+            .await;
         took.as_millis() as u64
     }
 
@@ -263,7 +327,9 @@ impl CellRun {
         let hopeless = self.row.recovery.first() == Some(&"failover");
         let end = Instant::now() + MAX_WINDOW;
         while !hopeless && !self.client.borrow().is_served() && Instant::now() < end {
-            harness.during(tokio::time::sleep(Duration::from_millis(20)), on_sample).await;
+            harness
+                .during(tokio::time::sleep(Duration::from_millis(20)), on_sample)
+                .await;
         }
         let mut symptom = self.client.borrow().symptom();
         if let Some(before) = &self.sessions
@@ -280,14 +346,21 @@ impl CellRun {
         let began = Instant::now();
         if let Some(proxy) = &mut self.proxy {
             proxy.open(true);
-            harness.until_true("the engine", |m| m.shared.engine_down.is_none()).await;
+            harness
+                .until_true("the engine", |m| m.shared.engine_down.is_none())
+                .await;
         }
         for command in self.row.recovery {
             harness.command(command).await;
         }
         self.until_healthy(harness, false).await;
         let took = began.elapsed();
-        assert!(took < RECOVERY_TIMEOUT, "recovered only after {} ms\n{}", took.as_millis(), harness.journal());
+        assert!(
+            took < RECOVERY_TIMEOUT,
+            "recovered only after {} ms\n{}",
+            took.as_millis(),
+            harness.journal()
+        );
         assert_eq!(harness.model().faults(), [], "no fault remains");
         took.as_millis() as u64
     }
@@ -297,14 +370,30 @@ impl CellRun {
         harness.quiesce_writer().await;
         harness.command("verify").await;
         let evaluated = harness.model().verification.clone().unwrap();
-        assert_eq!(evaluated.verdict.word(), "sound", "{:?}\n{}", evaluated.verdict, harness.journal());
-        let acked = flat(&ids_union(&harness.model().ledger.acked, &harness.model().ledger.warned));
+        assert_eq!(
+            evaluated.verdict.word(),
+            "sound",
+            "{:?}\n{}",
+            evaluated.verdict,
+            harness.journal()
+        );
+        let acked = flat(&ids_union(
+            &harness.model().ledger.acked,
+            &harness.model().ledger.warned,
+        ));
         let primary = harness.model().primary.clone().unwrap();
-        let text = harness.psql(primary.as_str(), "SELECT client, seq FROM replab.writes").await;
+        let text = harness
+            .psql(primary.as_str(), "SELECT client, seq FROM replab.writes")
+            .await;
         let there: HashSet<(u32, u64)> = text.lines().map(id).collect();
         let missing = acked.iter().filter(|id| !there.contains(*id)).count() as u64;
         assert_eq!(evaluated.lost, missing, "the lab and the reader differ");
-        assert!(!mode.guarantees || evaluated.lost == 0, "{} lost under {}", evaluated.lost, mode.name);
+        assert!(
+            !mode.guarantees || evaluated.lost == 0,
+            "{} lost under {}",
+            evaluated.lost,
+            mode.name
+        );
         assert!(
             mode.guarantees || !self.row.loses || evaluated.lost > 0,
             "acknowledged behind a cut, and nothing is lost"
@@ -318,18 +407,34 @@ impl CellRun {
         for name in ["a", "b", "c"] {
             harness.command(&format!("pause by {name}")).await;
         }
-        harness.until_true("no write in progress", |m| m.ledger.counts().pending == 0).await;
+        harness
+            .until_true("no write in progress", |m| m.ledger.counts().pending == 0)
+            .await;
         for other in ["b", "c"] {
             harness.command(&format!("diff a {other}")).await;
             let copies = &harness.model().shared.copies.as_ref().expect("a comparison").1;
-            assert_eq!(copies.convergence_label(), "converged", "a and {other}\n{}", harness.journal());
+            assert_eq!(
+                copies.convergence_label(),
+                "converged",
+                "a and {other}\n{}",
+                harness.journal()
+            );
         }
         harness.command("verify").await;
         for number in 0..3 {
             let evaluated = harness.session.lab.group_at(number).verification.clone().unwrap();
-            assert_eq!(evaluated.verdict.word(), "sound", "{:?}\n{}", evaluated.verdict, harness.journal());
+            assert_eq!(
+                evaluated.verdict.word(),
+                "sound",
+                "{:?}\n{}",
+                evaluated.verdict,
+                harness.journal()
+            );
         }
-        let acked = flat(&ids_union(&harness.model().ledger.acked, &harness.model().ledger.warned));
+        let acked = flat(&ids_union(
+            &harness.model().ledger.acked,
+            &harness.model().ledger.warned,
+        ));
         let mut most = 0;
         for other in ["b", "c"] {
             let text = harness.psql(other, "SELECT client, seq FROM replab.writes").await;
@@ -342,7 +447,11 @@ impl CellRun {
                 .iter()
                 .find(|flow| flow.name() == format!("a_to_{other}"))
                 .unwrap();
-            assert_eq!(flow.missing.unwrap().1, missing, "the lab and the reader differ about {other}");
+            assert_eq!(
+                flow.missing.unwrap().1,
+                missing,
+                "the lab and the reader differ about {other}"
+            );
             most = most.max(missing);
         }
         assert_eq!(most > 0, self.row.loses, "{most} are missing\n{}", harness.journal());
@@ -373,7 +482,10 @@ fn id(line: &str) -> (u32, u64) {
 fn flat(ids: &WriteIds) -> Vec<(u32, u64)> {
     let one = |(client, set): (&u32, &replab::model::basics::ranges::Ranges)| {
         let client = *client;
-        set.as_slice().iter().flat_map(move |(a, b)| (*a..=*b).map(move |seq| (client, seq))).collect::<Vec<_>>()
+        set.as_slice()
+            .iter()
+            .flat_map(move |(a, b)| (*a..=*b).map(move |seq| (client, seq)))
+            .collect::<Vec<_>>()
     };
     ids.iter().flat_map(one).collect()
 }
@@ -391,7 +503,10 @@ async fn all_stream<R: Runtime>(harness: &mut Harness<R>, counts: bool) {
         standbys.len() == 2 && standbys.iter().all(one)
     };
     harness.until_true("both standbys to stream", streams).await;
-    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.is_responding() && n.role() == Some(Role::Primary));
+    let is_primary = |m: Model| {
+        m.primary_node()
+            .is_some_and(|n| n.is_responding() && n.role() == Some(Role::Primary))
+    };
     harness.until_true("the primary to answer", is_primary).await;
 }
 
@@ -401,7 +516,13 @@ fn warnings_since(model: Model, since: Stamp) -> Vec<String> {
         e.at >= since && e.actor == Actor::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
     };
     let mut messages: Vec<String> = Vec::new();
-    for text in model.shared.journal.entries().filter(amiss).map(|e| without_numbers(&e.text)) {
+    for text in model
+        .shared
+        .journal
+        .entries()
+        .filter(amiss)
+        .map(|e| without_numbers(&e.text))
+    {
         if !messages.contains(&text) {
             messages.push(text);
         }
@@ -412,7 +533,10 @@ fn warnings_since(model: Model, since: Stamp) -> Vec<String> {
 /// Numbers that stand alone become an ellipsis; those of names stay.
 fn without_numbers(text: &str) -> String {
     let number = |word: &str| word.starts_with(|c: char| c.is_ascii_digit());
-    text.split(' ').map(|word| if number(word) { "…" } else { word }).collect::<Vec<_>>().join(" ")
+    text.split(' ')
+        .map(|word| if number(word) { "…" } else { word })
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// What the clients observed.
@@ -437,7 +561,14 @@ impl ClientObserver {
     fn new(model: Model) -> Self {
         let counts = model.ledger.counts();
         let (unknown_before, acked) = (counts.unknown, counts.acked);
-        Self { unknown_before, acked, at: Instant::now(), silence_ms: 0, unanswered: false, trouble: false }
+        Self {
+            unknown_before,
+            acked,
+            at: Instant::now(),
+            silence_ms: 0,
+            unanswered: false,
+            trouble: false,
+        }
     }
 
     fn observe(&mut self, model: Model) {

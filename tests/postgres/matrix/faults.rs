@@ -11,9 +11,24 @@ pub struct Mode {
 }
 
 pub const MODES: &[Mode] = &[
-    Mode { name: "async", commands: &["sync off"], what: "no synchronous rule", guarantees: false },
-    Mode { name: "FIRST", commands: &["sync first 1 (s1, s2)"], what: "`FIRST 1 (s1, s2)`", guarantees: true },
-    Mode { name: "ANY", commands: &["sync any 1 (s1, s2)"], what: "`ANY 1 (s1, s2)`", guarantees: true },
+    Mode {
+        name: "async",
+        commands: &["sync off"],
+        what: "no synchronous rule",
+        guarantees: false,
+    },
+    Mode {
+        name: "FIRST",
+        commands: &["sync first 1 (s1, s2)"],
+        what: "`FIRST 1 (s1, s2)`",
+        guarantees: true,
+    },
+    Mode {
+        name: "ANY",
+        commands: &["sync any 1 (s1, s2)"],
+        what: "`ANY 1 (s1, s2)`",
+        guarantees: true,
+    },
     Mode {
         name: "local",
         commands: &["sync first 1 (s1, s2)", "commit local"],
@@ -203,7 +218,10 @@ pub const FAULTS: &[MatrixFault] = &[
         "freeze-standby",
         "A standby is frozen",
         &["freeze s1"],
-        &["s1 is frozen: connected but silent", "s1 is silent, and on p PostgreSQL still calls it \"streaming\""],
+        &[
+            "s1 is frozen: connected but silent",
+            "s1 is silent, and on p PostgreSQL still calls it \"streaming\"",
+        ],
     ),
     of_links(
         "cut-standby",
@@ -292,8 +310,20 @@ const fn between(
 
 /// The same faults where `a`, `b` and `c` are primaries that get each other's writes. Replay can't be paused there.
 pub const BETWEEN_MASTERS: &[MatrixFault] = &[
-    between("kill-primary", "a is killed", &["kill a"], ("state(a) = down", Ends), &["a is killed"]),
-    between("freeze-primary", "a is frozen", &["freeze a"], ("state(a) = frozen", Waits), &["a is frozen"]),
+    between(
+        "kill-primary",
+        "a is killed",
+        &["kill a"],
+        ("state(a) = down", Ends),
+        &["a is killed"],
+    ),
+    between(
+        "freeze-primary",
+        "a is frozen",
+        &["freeze a"],
+        ("state(a) = frozen", Waits),
+        &["a is frozen"],
+    ),
     between(
         "cut-primary",
         "a is cut off from all nodes and its clients",
@@ -303,7 +333,13 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
     ),
     MatrixFault {
         shown: Indication::Logged("b is killed"),
-        ..between("kill-standby", "b is killed", &["kill b"], ("", Continues), &["no server of group b accepts writes"])
+        ..between(
+            "kill-standby",
+            "b is killed",
+            &["kill b"],
+            ("", Continues),
+            &["no server of group b accepts writes"],
+        )
     },
     MatrixFault {
         shown: Indication::Logged("b is frozen"),
@@ -353,13 +389,25 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
         shown: Indication::Logged("the slot a_to_b on a is lost"),
         recovery: &["start b", "leave b", "join a b", "join b c"],
         loses: true,
-        ..between("lose-slot", "b's slot on a is lost", &[], ("", Continues), &["b gets nothing more of what a writes"])
+        ..between(
+            "lose-slot",
+            "b's slot on a is lost",
+            &[],
+            ("", Continues),
+            &["b gets nothing more of what a writes"],
+        )
     },
     MatrixFault {
         injection: Injection::Engine,
         shown: Indication::Engine,
         recovery: &[],
-        ..between("lose-engine", "The engine stops answering", &[], ("", Continues), &["the engine stopped answering"])
+        ..between(
+            "lose-engine",
+            "The engine stops answering",
+            &[],
+            ("", Continues),
+            &["the engine stopped answering"],
+        )
     },
 ];
 
@@ -371,5 +419,8 @@ pub fn fault(key: &str, mode: &Mode) -> Option<&'static MatrixFault> {
 
 /// The mode of this name.
 pub fn mode(name: &str) -> &'static Mode {
-    MODES.iter().find(|m| m.name == name).unwrap_or_else(|| panic!("there is no mode {name}"))
+    MODES
+        .iter()
+        .find(|m| m.name == name)
+        .unwrap_or_else(|| panic!("there is no mode {name}"))
 }

@@ -45,7 +45,10 @@ pub fn write(cells: &[Cell]) -> Result<String, String> {
 
 fn section(page: &mut String, fault: &MatrixFault, cells: &[Cell]) -> Result<(), String> {
     let _ = write!(page, "\n## {}\n\n{}\n", fault.name, describe(fault));
-    let between = MODES.iter().filter(|mode| mode.has_masters()).find_map(|mode| self::fault(fault.key, mode));
+    let between = MODES
+        .iter()
+        .filter(|mode| mode.has_masters())
+        .find_map(|mode| self::fault(fault.key, mode));
     let _ = match between {
         Some(between) => write!(page, "\nBetween primaries: {}. {}\n\n", between.name, describe(between)),
         None => write!(page, "\nThis fault doesn't exist between primaries.\n\n"),
@@ -92,7 +95,12 @@ fn section(page: &mut String, fault: &MatrixFault, cells: &[Cell]) -> Result<(),
 
 /// How the fault was injected and healed.
 fn describe(fault: &MatrixFault) -> String {
-    let commands = |list: &[&str]| list.iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", then ");
+    let commands = |list: &[&str]| {
+        list.iter()
+            .map(|c| format!("`{c}`"))
+            .collect::<Vec<_>>()
+            .join(", then ")
+    };
     let done = match &fault.injection {
         Injection::Commands(list) => commands(list),
         Injection::Backend => "SIGKILL to the backend of one client".to_owned(),

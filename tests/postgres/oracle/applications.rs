@@ -63,8 +63,14 @@ impl Application {
         harness.listen();
         let out = NamedTempFile::new().unwrap();
         let mut command = harness.run(SCRIPT);
-        command.stdin(Stdio::null()).stdout(out.reopen().unwrap()).stderr(Stdio::null());
-        Self { child: command.process_group(0).spawn().unwrap(), out }
+        command
+            .stdin(Stdio::null())
+            .stdout(out.reopen().unwrap())
+            .stderr(Stdio::null());
+        Self {
+            child: command.process_group(0).spawn().unwrap(),
+            out,
+        }
     }
 
     /// Its results, oldest first.
@@ -82,7 +88,9 @@ impl Application {
         let before = self.results();
         let more =
             |now: &AppResults| now.rows.len() >= before.rows.len() + 5 && now.reads.len() >= before.reads.len() + 5;
-        harness.until_true("answers to the program", |_| more(&self.results())).await;
+        harness
+            .until_true("answers to the program", |_| more(&self.results()))
+            .await;
     }
 }
 
@@ -127,14 +135,22 @@ pub struct AppCapture {
 
 /// The application metrics as shown on the screen.
 fn programs<R: Runtime>(harness: &Harness<R>) -> Option<[u64; 3]> {
-    let mut view = View { size: (160, 45), zoom: true, ..View::new(ColourMode::None, Shade::Dark) };
+    let mut view = View {
+        size: (160, 45),
+        zoom: true,
+        ..View::new(ColourMode::None, Shade::Dark)
+    };
     view.focus_on(Panel::Writes);
     let picture = ui::render_to_buffer(&harness.session.lab, &view);
     let text: String = picture.content.iter().map(Cell::symbol).collect();
     let (_, summary) = text.split_once("your apps: ")?;
     let number = |part: &str| part.split(' ').next()?.replace(',', "").parse().ok();
     let metrics: Vec<u64> = summary.splitn(4, ", ").take(3).filter_map(number).collect();
-    Some(metrics.try_into().unwrap_or_else(|metrics| panic!("{metrics:?} of {summary}")))
+    Some(
+        metrics
+            .try_into()
+            .unwrap_or_else(|metrics| panic!("{metrics:?} of {summary}")),
+    )
 }
 
 /// Pauses the lab's clients while the application continues, verifies, and queries the servers before and after.
@@ -146,12 +162,17 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, program: &Application
     // The next report may have been counted earlier.
     for _ in 0..2 {
         let (last, end) = (harness.model().shared.traffic.clone(), Instant::now() + REPORT_TIMEOUT);
-        harness.until_true("new counts", |m| m.shared.traffic != last || Instant::now() > end).await;
+        harness
+            .until_true("new counts", |m| m.shared.traffic != last || Instant::now() > end)
+            .await;
     }
     let got = program.results();
     let model: Model = harness.model();
     let verification = model.verification.as_ref().expect("it was asked for");
-    let readable = verification.nodes.iter().filter(|(_, tally)| tally.unreadable.is_none());
+    let readable = verification
+        .nodes
+        .iter()
+        .filter(|(_, tally)| tally.unreadable.is_none());
     let claims = AppClaims {
         primary: model.primary.as_ref().map(ToString::to_string),
         programs: programs(harness),
@@ -161,7 +182,14 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, program: &Application
     let after = snapshot_with(harness, QUERY).await;
     let last = |answers: &[(String, String)]| answers.last().expect("an answer").1.clone();
     let (wrote_to, read_from) = (last(&got.rows), last(&got.reads));
-    AppCapture { before, claims, after, written: got.rows.len() as u64, wrote_to, read_from }
+    AppCapture {
+        before,
+        claims,
+        after,
+        written: got.rows.len() as u64,
+        wrote_to,
+        read_from,
+    }
 }
 
 impl AppCapture {
@@ -174,15 +202,30 @@ impl AppCapture {
             }
         };
         let (claims, wrote_to, read_from) = (&self.claims, &self.wrote_to, &self.read_from);
-        let text = format!("{:?} is reported to be the primary, and the program writes to {wrote_to}", claims.primary);
+        let text = format!(
+            "{:?} is reported to be the primary, and the program writes to {wrote_to}",
+            claims.primary
+        );
         find(claims.primary.as_ref() != Some(wrote_to), "address", text);
         let role = |node: &str| {
             Some(self.before.get(node)?.recovery).filter(|r| Some(*r) == self.after.get(node).map(|s| s.recovery))
         };
-        find(role(wrote_to) == Some(true), "address", format!("{wrote_to} is not a primary"));
-        find(role(read_from) == Some(false), "address", format!("{read_from} is no standby"));
+        find(
+            role(wrote_to) == Some(true),
+            "address",
+            format!("{wrote_to} is not a primary"),
+        );
+        find(
+            role(read_from) == Some(false),
+            "address",
+            format!("{read_from} is no standby"),
+        );
 
-        find(claims.strays > 0, "verify", format!("{} rows are reported as written by no client", claims.strays));
+        find(
+            claims.strays > 0,
+            "verify",
+            format!("{} rows are reported as written by no client", claims.strays),
+        );
         for (node, reported) in &claims.rows {
             let rows = [&self.before, &self.after].map(|answers| answers.get(node).map(|s| s.rows));
             let is_untrue = rows[0] == rows[1] && rows[0].is_some_and(|rows| rows != *reported);
@@ -200,8 +243,15 @@ impl AppCapture {
         let (before, after) = (sessions(&self.before), sessions(&self.after));
         if before == after && !before.is_empty() {
             let [open, waiting, trips] = claims.programs.unwrap_or_default();
-            let text = format!("{:?} is reported, with sessions {before:?} and {} rows", claims.programs, self.written);
-            find(open != before.len() as u64 || waiting > open, "connections", text.clone());
+            let text = format!(
+                "{:?} is reported, with sessions {before:?} and {} rows",
+                claims.programs, self.written
+            );
+            find(
+                open != before.len() as u64 || waiting > open,
+                "connections",
+                text.clone(),
+            );
             // Some were acknowledged since they were counted.
             find(trips + 20 < self.written, "round trips", text);
         }
@@ -218,21 +268,38 @@ fn assert_detected(captured: &AppCapture, kind: &str, inject: impl FnOnce(&mut A
 
 /// A failover while the application writes, with mismatches injected before and after it.
 pub async fn injected_mismatches_are_detected() {
-    let writer = WriterPlan { clients: 2, rate: Rate::PerSecond(100), ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else { return };
+    let writer = WriterPlan {
+        clients: 2,
+        rate: Rate::PerSecond(100),
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else {
+        return;
+    };
     harness.command("sync first 1 (s1, s2)").await;
     let program = Application::start(&mut harness);
     for is_first in [true, false] {
         let captured = capture(&mut harness, &program).await;
-        assert!(captured.findings().is_empty(), "{:?}\n{captured:?}\n{}", captured.findings(), harness.journal());
+        assert!(
+            captured.findings().is_empty(),
+            "{:?}\n{captured:?}\n{}",
+            captured.findings(),
+            harness.journal()
+        );
         assert_detected(&captured, "address", |s| s.primary = Some(captured.read_from.clone()));
         let mut planted = captured.clone();
         planted.read_from.clone_from(&captured.wrote_to);
         assert!(planted.findings().iter().any(|f| f.kind == "address"), "{planted:?}");
         assert_detected(&captured, "connections", |s| s.programs = None);
-        assert_detected(&captured, "connections", |s| s.programs.as_mut().expect("they are shown")[0] += 1);
-        assert_detected(&captured, "round trips", |s| s.programs.as_mut().expect("they are shown")[2] = 0);
-        assert_detected(&captured, "verify", |s| *s.rows.get_mut("s1").expect("it was read") += captured.written);
+        assert_detected(&captured, "connections", |s| {
+            s.programs.as_mut().expect("they are shown")[0] += 1
+        });
+        assert_detected(&captured, "round trips", |s| {
+            s.programs.as_mut().expect("they are shown")[2] = 0
+        });
+        assert_detected(&captured, "verify", |s| {
+            *s.rows.get_mut("s1").expect("it was read") += captured.written
+        });
         assert_detected(&captured, "verify", |s| s.strays = captured.written);
         if is_first {
             harness.command("resume").await;

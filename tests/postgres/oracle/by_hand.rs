@@ -13,10 +13,20 @@ use crate::support::harness::{Harness, name};
 
 /// Plays this many steps on a lab with one primary and its standbys, and closes it. Every fourth step is a promotion.
 pub async fn assert_lab_follows<R: Runtime>(harness: Harness<R>, seed: u64, steps: u32) {
-    let upstreams =
-        harness.model().group.nodes.iter().map(|n| (n.name.to_string(), n.upstream.as_ref().map(ToString::to_string)));
+    let upstreams = harness
+        .model()
+        .group
+        .nodes
+        .iter()
+        .map(|n| (n.name.to_string(), n.upstream.as_ref().map(ToString::to_string)));
     let upstreams = upstreams.collect();
-    let mut run = Run { harness, rng: XorShiftRng::seed_from_u64(seed), upstreams, renamed: BTreeSet::new(), seed };
+    let mut run = Run {
+        harness,
+        rng: XorShiftRng::seed_from_u64(seed),
+        upstreams,
+        renamed: BTreeSet::new(),
+        seed,
+    };
     for step in 0..steps {
         match (step % 4, run.below(3)) {
             (1, kind) => run.promote(kind == 0).await,
@@ -30,7 +40,11 @@ pub async fn assert_lab_follows<R: Runtime>(harness: Harness<R>, seed: u64, step
     harness.quiesce_writer().await;
     harness.command("verify").await;
     let journal = harness.journal();
-    assert_eq!(harness.model().verification.as_ref().unwrap().verdict, Verdict::Sound, "seed {seed}\n{journal}");
+    assert_eq!(
+        harness.model().verification.as_ref().unwrap().verdict,
+        Verdict::Sound,
+        "seed {seed}\n{journal}"
+    );
     assert!(!journal.contains("went down unexpectedly"), "seed {seed}\n{journal}");
     harness.close().await;
 }
@@ -55,7 +69,11 @@ impl<R: Runtime> Run<R> {
     }
 
     fn nodes(&self, wanted: impl Fn(&Self, &str) -> bool) -> Vec<String> {
-        self.upstreams.keys().filter(|node| wanted(self, node)).cloned().collect()
+        self.upstreams
+            .keys()
+            .filter(|node| wanted(self, node))
+            .cloned()
+            .collect()
     }
 
     fn pick(&mut self, wanted: impl Fn(&Self, &str) -> bool) -> String {
@@ -69,11 +87,18 @@ impl<R: Runtime> Run<R> {
 
     /// Whether `node` is `top`, or gets its WAL through it.
     fn is_below(&self, node: &str, top: &str) -> bool {
-        node == top || self.upstreams[node].as_ref().is_some_and(|upstream| self.is_below(upstream, top))
+        node == top
+            || self.upstreams[node]
+                .as_ref()
+                .is_some_and(|upstream| self.is_below(upstream, top))
     }
 
     fn application_name(&self, node: &str) -> String {
-        if self.renamed.contains(node) { format!("as_{node}") } else { node.to_owned() }
+        if self.renamed.contains(node) {
+            format!("as_{node}")
+        } else {
+            node.to_owned()
+        }
     }
 
     async fn shell(&mut self, node: &str, script: &str) {
@@ -104,14 +129,21 @@ impl<R: Runtime> Run<R> {
         if self.below(2) == 0 {
             self.renamed.insert(standby.to_owned());
         }
-        format!("{} user=replab_repl application_name={}", address(upstream), self.application_name(standby))
+        format!(
+            "{} user=replab_repl application_name={}",
+            address(upstream),
+            self.application_name(standby)
+        )
     }
 
     async fn repoint(&mut self, standby: &str, upstream: &str) {
         let conninfo = self.conninfo(standby, upstream);
         let set = format!("ALTER SYSTEM SET primary_conninfo = '{conninfo} passfile=$PGPASSFILE'");
-        self.shell(standby, &format!("psql -c \"{set}\" -c 'ALTER SYSTEM RESET primary_slot_name' && pg_ctl reload"))
-            .await;
+        self.shell(
+            standby,
+            &format!("psql -c \"{set}\" -c 'ALTER SYSTEM RESET primary_slot_name' && pg_ctl reload"),
+        )
+        .await;
     }
 
     /// `split`: the old primary runs on for a while, and its other standbys get ahead of the fork.
@@ -126,7 +158,12 @@ impl<R: Runtime> Run<R> {
         self.await_samples(&self.nodes(|_, node| split || node != old)).await;
         let (model, journal) = (self.harness.model(), self.harness.journal());
         assert_eq!(model.primary, Some(name(&new)), "seed {}\n{journal}", self.seed);
-        assert_eq!(model.split_brain_primaries().is_some(), split, "seed {}\n{journal}", self.seed);
+        assert_eq!(
+            model.split_brain_primaries().is_some(),
+            split,
+            "seed {}\n{journal}",
+            self.seed
+        );
         if split {
             self.shell(&old, "pg_ctl stop").await;
         }
@@ -139,7 +176,8 @@ impl<R: Runtime> Run<R> {
                 self.repoint(&node, &new).await;
             }
         }
-        self.copy_and_start(&old, &new, "pg_rewind -D $PGDATA --source-server").await;
+        self.copy_and_start(&old, &new, "pg_rewind -D $PGDATA --source-server")
+            .await;
     }
 
     /// The copy has its source's `primary_slot_name`, which has to go.
@@ -157,7 +195,11 @@ impl<R: Runtime> Run<R> {
     async fn await_samples(&mut self, nodes: &[String]) {
         for _ in 0..3 {
             let since = Some(self.harness.session.now());
-            self.harness.until_true("samples", |m| nodes.iter().all(|n| m.node(&name(n)).unwrap().seen > since)).await;
+            self.harness
+                .until_true("samples", |m| {
+                    nodes.iter().all(|n| m.node(&name(n)).unwrap().seen > since)
+                })
+                .await;
         }
     }
 
@@ -169,13 +211,23 @@ impl<R: Runtime> Run<R> {
             self.harness.until_psql(&upstream, &query, "streaming").await;
             let timeline = self
                 .harness
-                .psql(&self.primary(), "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int")
+                .psql(
+                    &self.primary(),
+                    "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int",
+                )
                 .await;
-            self.harness.until_psql(&node, "SELECT received_tli FROM pg_stat_wal_receiver", &timeline).await;
+            self.harness
+                .until_psql(&node, "SELECT received_tli FROM pg_stat_wal_receiver", &timeline)
+                .await;
         }
         self.await_samples(&self.nodes(|_, _| true)).await;
         let mut seen = capture(&mut self.harness, &BTreeSet::new()).await;
-        for sender in seen.before.values_mut().chain(seen.after.values_mut()).flat_map(|server| &mut server.senders) {
+        for sender in seen
+            .before
+            .values_mut()
+            .chain(seen.after.values_mut())
+            .flat_map(|server| &mut server.senders)
+        {
             sender.name = sender.name.trim_start_matches("as_").to_owned();
         }
         let context = format!("seed {}\n{:#?}\n{}", self.seed, seen.screen, self.harness.journal());
@@ -187,10 +239,19 @@ impl<R: Runtime> Run<R> {
             assert!(node.upstream.is_none() || is_linked, "{}: {context}", node.name);
         }
         let (model, primary) = (self.harness.model(), name(&self.primary()));
-        assert_eq!((model.primary.as_ref(), model.write_target_name()), (Some(&primary), Some(&primary)), "{context}");
+        assert_eq!(
+            (model.primary.as_ref(), model.write_target_name()),
+            (Some(&primary), Some(&primary)),
+            "{context}"
+        );
         assert!(model.faults().is_empty(), "{:?}\n{context}", model.faults());
-        assert!(!model.nodes.iter().any(|node| model.has_diverged_from_primary(node)), "{context}");
+        assert!(
+            !model.nodes.iter().any(|node| model.has_diverged_from_primary(node)),
+            "{context}"
+        );
         let acked = model.ledger.counts().acked;
-        self.harness.until_true("another write", |m| m.ledger.counts().acked > acked).await;
+        self.harness
+            .until_true("another write", |m| m.ledger.counts().acked > acked)
+            .await;
     }
 }

@@ -41,11 +41,30 @@ pub fn contradictions(
     window_ms: u64,
     ordered: &BTreeSet<String>,
 ) -> Vec<Finding> {
-    let net = Checker { before, after, screen, since, window_ms, ordered };
-    let of_nodes = screen.nodes.iter().filter(|n| n.sampled_us >= since).flat_map(|n| net.node(n));
-    let of_waits = screen.waits.iter().flat_map(|w| [net.wait_is_there(w), net.wait_is_for(w)]);
+    let net = Checker {
+        before,
+        after,
+        screen,
+        since,
+        window_ms,
+        ordered,
+    };
+    let of_nodes = screen
+        .nodes
+        .iter()
+        .filter(|n| n.sampled_us >= since)
+        .flat_map(|n| net.node(n));
+    let of_waits = screen
+        .waits
+        .iter()
+        .flat_map(|w| [net.wait_is_there(w), net.wait_is_for(w)]);
     let of_sessions = screen.sessions.iter().map(|s| net.session(s));
-    of_nodes.chain(of_waits).chain(of_sessions).chain([net.rule(), net.stuck()]).flatten().collect()
+    of_nodes
+        .chain(of_waits)
+        .chain(of_sessions)
+        .chain([net.rule(), net.stuck()])
+        .flatten()
+        .collect()
 }
 
 struct Checker<'a> {
@@ -68,11 +87,16 @@ impl<'a> Checker<'a> {
 
     /// Whether the screen's data for that node was sampled between the two snapshots.
     fn sampled_between(&self, name: &str) -> bool {
-        self.screen.nodes.iter().any(|n| n.name == name && n.answers && n.sampled_us >= self.since)
+        self.screen
+            .nodes
+            .iter()
+            .any(|n| n.name == name && n.answers && n.sampled_us >= self.since)
     }
 
     fn node(&self, node: &NodeClaims) -> Vec<Option<Finding>> {
-        let Some(pair) = self.pair(&node.name).filter(|_| node.answers) else { return Vec::new() };
+        let Some(pair) = self.pair(&node.name).filter(|_| node.answers) else {
+            return Vec::new();
+        };
         let mut all = vec![role(node, pair), timeline(node, pair), self.paused(node, pair)];
         all.extend(slots(node, pair));
         let upstream = node.upstream.as_ref().filter(|up| self.sampled_between(up));
@@ -93,7 +117,10 @@ impl<'a> Checker<'a> {
         let pauses = [pair.before, pair.after].map(|a| a.pause.as_deref().is_some_and(|p| p != "not paused"));
         let upper = node.upstream.as_ref().and_then(|up| self.pair(up));
         let short = upper.is_some_and(|up| {
-            pair.after.limits.iter().any(|(name, limit)| up.after.limits.get(name).is_some_and(|upper| upper > limit))
+            pair.after
+                .limits
+                .iter()
+                .any(|(name, limit)| up.after.limits.get(name).is_some_and(|upper| upper > limit))
         });
         let text = |truth: &str| format!("replay on {}: reported to be paused by {reported}; {truth}", node.name);
         match (reported, pauses) {
@@ -102,9 +129,10 @@ impl<'a> Checker<'a> {
             ("postgresql", [true, true]) if upper.is_some() && !short => {
                 Some(finding("pause", text("no limit is too low")))
             }
-            ("person", [true, true]) if short && !self.ordered.contains(&node.name) => {
-                Some(finding("pause", text("the user didn't pause it, and a limit is too low")))
-            }
+            ("person", [true, true]) if short && !self.ordered.contains(&node.name) => Some(finding(
+                "pause",
+                text("the user didn't pause it, and a limit is too low"),
+            )),
             _ => None,
         }
     }
@@ -113,7 +141,13 @@ impl<'a> Checker<'a> {
         let (server, reported) = self.screen.rule.as_ref()?;
         let pair = self.pair(server).filter(|_| self.sampled_between(server))?;
         (pair.before.rule == pair.after.rule && pair.before.rule != *reported).then(|| {
-            finding("rule", format!("{server} is reported to have `{reported}`, and has `{}`", pair.before.rule))
+            finding(
+                "rule",
+                format!(
+                    "{server} is reported to have `{reported}`, and has `{}`",
+                    pair.before.rule
+                ),
+            )
         })
     }
 
@@ -123,8 +157,10 @@ impl<'a> Checker<'a> {
         let old = wait.age_ms > self.window_ms + GRACE_MS;
         let unseen = !pair.before.waits.contains_key(&wait.pid) && !pair.after.waits.contains_key(&wait.pid);
         (old && unseen).then(|| {
-            let text =
-                format!("pid {} is reported to wait on {} for {} ms; it doesn't", wait.pid, wait.server, wait.age_ms);
+            let text = format!(
+                "pid {} is reported to wait on {} for {} ms; it doesn't",
+                wait.pid, wait.server, wait.age_ms
+            );
             finding("wait", text)
         })
     }
@@ -142,7 +178,10 @@ impl<'a> Checker<'a> {
         let text = |name: &str, truth: &str| {
             Some(finding(
                 "wait",
-                format!("pid {} on {} is reported to wait for {name}, {truth}", wait.pid, wait.server),
+                format!(
+                    "pid {} on {} is reported to wait for {name}, {truth}",
+                    wait.pid, wait.server
+                ),
             ))
         };
         wait.on.iter().find_map(|name| {
@@ -152,14 +191,22 @@ impl<'a> Checker<'a> {
             // One whose history has forked from the server's may be further, and doesn't stream.
             let now = same(pair, name).map(|(_, b)| b).filter(|b| b.state == "streaming");
             let confirmed = now.and_then(|b| b.replay).is_some_and(|at| at >= pair.before.end);
-            if confirmed { text(name, "and it has confirmed all there was") } else { None }
+            if confirmed {
+                text(name, "and it has confirmed all there was")
+            } else {
+                None
+            }
         })
     }
 
     /// Commits aren't stalled if enough standbys confirm the WAL written since the first snapshot and none waits.
     fn stuck(&self) -> Option<Finding> {
         let (server, _) = self.screen.rule.as_ref()?;
-        let claims = self.screen.words.split_inclusive(['.', ';']).find(|sentence| claims_blocked_commits(sentence))?;
+        let claims = self
+            .screen
+            .words
+            .split_inclusive(['.', ';'])
+            .find(|sentence| claims_blocked_commits(sentence))?;
         let pair = self.pair(server).filter(|_| self.sampled_between(server))?;
         let needed: usize = needed(&pair.before.rule);
         let confirms = |s: &&Sender| {
@@ -167,7 +214,12 @@ impl<'a> Checker<'a> {
                 && same(pair, &s.name).is_some_and(|(_, b)| b.replay.is_some_and(|at| at > pair.before.end))
         };
         let enough = pair.before.senders.iter().filter(confirms).count() >= needed;
-        let waits = pair.before.waits.values().chain(pair.after.waits.values()).any(|w| w.age > 500.0);
+        let waits = pair
+            .before
+            .waits
+            .values()
+            .chain(pair.after.waits.values())
+            .any(|w| w.age > 500.0);
         let commits_return = pair.before.rule == pair.after.rule && enough && !waits;
         (commits_return && !pair.before.recovery)
             .then(|| finding("stuck", format!("`{claims}` is shown, and commits return on {server}")))
@@ -176,7 +228,10 @@ impl<'a> Checker<'a> {
     fn session(&self, session: &SessionClaims) -> Option<Finding> {
         let (pair, pid) = (self.pair(&session.node)?, session.pid?);
         let its = |answer: &'a ServerSnapshot| {
-            let backend = answer.backends.get(&pid).filter(|b| session.backend_start.as_ref() == Some(&b.born));
+            let backend = answer
+                .backends
+                .get(&pid)
+                .filter(|b| session.backend_start.as_ref() == Some(&b.born));
             backend.map(|b| b.state.as_str())
         };
         let states = [its(pair.before), its(pair.after)];
@@ -185,7 +240,10 @@ impl<'a> Checker<'a> {
             [None, None] => "closed",
             [Some("idle"), Some("idle")] => "idle",
             [Some("idle in transaction"), Some("idle in transaction")] => "in_transaction",
-            [Some("idle in transaction (aborted)"), Some("idle in transaction (aborted)")] => "failed",
+            [
+                Some("idle in transaction (aborted)"),
+                Some("idle in transaction (aborted)"),
+            ] => "failed",
             _ => return None,
         };
         (session.word != truth && session.word != "running")
@@ -196,8 +254,12 @@ impl<'a> Checker<'a> {
 fn role(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
     let truth = if pair.before.recovery { "standby" } else { "primary" };
     let reported = node.role.as_ref()?;
-    (reported != truth)
-        .then(|| finding("role", format!("{} is reported to be a {reported}, and is a {truth}", node.name)))
+    (reported != truth).then(|| {
+        finding(
+            "role",
+            format!("{} is reported to be a {reported}, and is a {truth}", node.name),
+        )
+    })
 }
 
 fn timeline(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
@@ -211,21 +273,30 @@ fn stream(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<
     let (name, reported) = (&node.name, node.link.as_deref()?);
     let rows = [row(upper.before, name), row(upper.after, name)];
     let text = |truth: String| {
-        format!("{name} is reported to be {reported} from {}; {truth}", node.upstream.as_ref().unwrap())
+        format!(
+            "{name} is reported to be {reported} from {}; {truth}",
+            node.upstream.as_ref().unwrap()
+        )
     };
     match (reported, rows) {
         ("streaming" | "catchup", [None, None]) if pair.before.receiver.is_none() && pair.after.receiver.is_none() => {
             Some(finding("stream", text("no sender serves it".to_owned())))
         }
-        ("streaming", [Some(a), Some(b)]) if is_silent(a, b) && !node.throttled => {
-            Some(finding("stream", text(format!("its last reply is {:.0} ms old", b.reply_age.unwrap_or_default()))))
-        }
-        ("disconnected" | "forked", [Some(a), Some(b)]) if is_responsive(a, b) => {
-            Some(finding("stream", text("a sender serves it and gets its replies".to_owned())))
-        }
-        ("last-known", [Some(a), Some(b)]) if is_responsive(a, b) => {
-            Some(finding("stream", text("it replied just before and in between".to_owned())))
-        }
+        ("streaming", [Some(a), Some(b)]) if is_silent(a, b) && !node.throttled => Some(finding(
+            "stream",
+            text(format!(
+                "its last reply is {:.0} ms old",
+                b.reply_age.unwrap_or_default()
+            )),
+        )),
+        ("disconnected" | "forked", [Some(a), Some(b)]) if is_responsive(a, b) => Some(finding(
+            "stream",
+            text("a sender serves it and gets its replies".to_owned()),
+        )),
+        ("last-known", [Some(a), Some(b)]) if is_responsive(a, b) => Some(finding(
+            "stream",
+            text("it replied just before and in between".to_owned()),
+        )),
         _ => None,
     }
 }
@@ -233,8 +304,12 @@ fn stream(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<
 fn sync_state(node: &NodeClaims, upper: SnapshotPair) -> Option<Finding> {
     let (a, b) = same(upper, &node.name)?;
     let reported = node.sync_state.as_ref()?;
-    (a.sync_state == b.sync_state && *reported != a.sync_state)
-        .then(|| finding("sync_state", format!("{} is reported to be {reported}, and is {}", node.name, a.sync_state)))
+    (a.sync_state == b.sync_state && *reported != a.sync_state).then(|| {
+        finding(
+            "sync_state",
+            format!("{} is reported to be {reported}, and is {}", node.name, a.sync_state),
+        )
+    })
 }
 
 /// WAL and replay positions only grow, so the reported lag must lie between the possible minimum and maximum.
@@ -248,9 +323,16 @@ fn behind(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<
         }
         None => return None,
     };
-    let (least, most) = (upper.before.end.saturating_sub(replays.1), upper.after.end.saturating_sub(replays.0));
-    (!(least..=most).contains(&reported))
-        .then(|| finding("behind", format!("{} is reported to be {reported} B behind: {least} to {most}", node.name)))
+    let (least, most) = (
+        upper.before.end.saturating_sub(replays.1),
+        upper.after.end.saturating_sub(replays.0),
+    );
+    (!(least..=most).contains(&reported)).then(|| {
+        finding(
+            "behind",
+            format!("{} is reported to be {reported} B behind: {least} to {most}", node.name),
+        )
+    })
 }
 
 /// A standby that streams and has replayed what its upstream had, when no client wrote, is a copy. A row whose commit waits for a
@@ -262,7 +344,13 @@ fn rows(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Fi
     let differ = still && replayed && pair.after.rows != upper.after.rows;
     (node.link.as_deref() == Some("streaming") && differ).then(|| {
         let (here, there) = (&pair.after.rows, &upper.after.rows);
-        finding("rows", format!("{} is reported to stream, and is not a copy: {here:?} against {there:?}", node.name))
+        finding(
+            "rows",
+            format!(
+                "{} is reported to stream, and is not a copy: {here:?} against {there:?}",
+                node.name
+            ),
+        )
     })
 }
 
@@ -278,7 +366,9 @@ fn row<'a>(answer: &'a ServerSnapshot, name: &str) -> Option<&'a Sender> {
 
 /// The rows of a standby's sender before and after, where it is one and the same.
 fn same<'a>(pair: SnapshotPair<'a>, name: &str) -> Option<(&'a Sender, &'a Sender)> {
-    row(pair.before, name).zip(row(pair.after, name)).filter(|(a, b)| a.pid == b.pid)
+    row(pair.before, name)
+        .zip(row(pair.after, name))
+        .filter(|(a, b)| a.pid == b.pid)
 }
 
 /// It owes a reply, and none came for long.
@@ -302,15 +392,25 @@ fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
         (steady && !agrees).then(|| {
             finding(
                 "slot",
-                format!("slot {} on {} is reported to be {reported:?}, and is {truth:?}", truth.name, node.name),
+                format!(
+                    "slot {} on {} is reported to be {reported:?}, and is {truth:?}",
+                    truth.name, node.name
+                ),
             )
         })
     };
-    let known = |name: &str| [pair.before, pair.after].iter().any(|a| a.slots.iter().any(|s| s.name == name));
+    let known = |name: &str| {
+        [pair.before, pair.after]
+            .iter()
+            .any(|a| a.slots.iter().any(|s| s.name == name))
+    };
     let invented = node.slots.iter().filter(|s| !known(&s.name)).map(|reported| {
         Some(finding(
             "slot",
-            format!("slot {} on {} is reported to be {reported:?}, and there is none", reported.name, node.name),
+            format!(
+                "slot {} on {} is reported to be {reported:?}, and there is none",
+                reported.name, node.name
+            ),
         ))
     });
     pair.before.slots.iter().map(one).chain(invented).collect()
@@ -318,7 +418,8 @@ fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
 
 /// Whether a rule has that name in its list: words apart, without case.
 fn lists(rule: &str, name: &str) -> bool {
-    rule.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == '-')).any(|word| word.eq_ignore_ascii_case(name))
+    rule.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == '-'))
+        .any(|word| word.eq_ignore_ascii_case(name))
 }
 
 /// How many answers a rule asks for: the number before its list, 1 for a bare list, none without a rule.

@@ -21,8 +21,17 @@ const SILENT: &str =
 async fn clean_capture<R: Runtime>(harness: &mut Harness<R>) -> Capture {
     for _ in 0..20 {
         let captured = capture(harness, &BTreeSet::new()).await;
-        assert!(captured.findings().is_empty(), "{:?}\n{}", captured.findings(), harness.journal());
-        if captured.screen.nodes.iter().all(|n| n.answers && n.sampled_us >= captured.since)
+        assert!(
+            captured.findings().is_empty(),
+            "{:?}\n{}",
+            captured.findings(),
+            harness.journal()
+        );
+        if captured
+            .screen
+            .nodes
+            .iter()
+            .all(|n| n.answers && n.sampled_us >= captured.since)
             && captured.after.len() == 3
         {
             return captured;
@@ -39,8 +48,14 @@ fn assert_detected(captured: &Capture, kind: &str, inject: impl FnOnce(&mut Scre
 }
 
 pub async fn injected_mismatches_are_detected() {
-    let writer = WriterPlan { clients: 2, rate: Rate::PerSecond(50), ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else { return };
+    let writer = WriterPlan {
+        clients: 2,
+        rate: Rate::PerSecond(50),
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else {
+        return;
+    };
     harness.command("sync any 1 (p, s1, s2)").await;
     harness.command(&format!("sql p:open BEGIN; {BACKEND_QUERY}")).await;
     without_faults(&mut harness).await;
@@ -52,29 +67,60 @@ pub async fn injected_mismatches_are_detected() {
 async fn without_faults<R: Runtime>(harness: &mut Harness<R>) {
     let captured = clean_capture(harness).await;
     let pid = captured.screen.sessions[0].pid.expect("its backend");
-    let wait = |on: &str| WaitClaims { server: "p".to_owned(), pid, age_ms: 60_000, on: vec![on.to_owned()] };
+    let wait = |on: &str| WaitClaims {
+        server: "p".to_owned(),
+        pid,
+        age_ms: 60_000,
+        on: vec![on.to_owned()],
+    };
     assert_detected(&captured, "wait", |s| s.waits.push(wait("s2")));
-    assert_detected(&captured, "stuck", |s| "Commits wait for a standby that never connects.".clone_into(&mut s.words));
+    assert_detected(&captured, "stuck", |s| {
+        "Commits wait for a standby that never connects.".clone_into(&mut s.words)
+    });
     assert_detected(&captured, "pause", |s| s.node("s1").paused = Some("person".to_owned()));
-    assert_detected(&captured, "pause", |s| s.node("s1").paused = Some("postgresql".to_owned()));
+    assert_detected(&captured, "pause", |s| {
+        s.node("s1").paused = Some("postgresql".to_owned())
+    });
     assert_detected(&captured, "role", |s| s.node("s1").role = Some("primary".to_owned()));
     assert_detected(&captured, "rule", |s| s.rule = Some(("p".to_owned(), String::new())));
     assert_detected(&captured, "timeline", |s| s.node("s2").timeline = Some(2));
     assert_detected(&captured, "behind", |s| s.node("s1").behind = Some(1 << 30));
-    assert_detected(&captured, "stream", |s| s.node("s1").link = Some("disconnected".to_owned()));
-    assert_detected(&captured, "sync_state", |s| s.node("s2").sync_state = Some("async".to_owned()));
-    assert_detected(&captured, "slot", |s| s.node("p").slots[0].status = Some("lost".to_owned()));
+    assert_detected(&captured, "stream", |s| {
+        s.node("s1").link = Some("disconnected".to_owned())
+    });
+    assert_detected(&captured, "sync_state", |s| {
+        s.node("s2").sync_state = Some("async".to_owned())
+    });
+    assert_detected(&captured, "slot", |s| {
+        s.node("p").slots[0].status = Some("lost".to_owned())
+    });
     assert_detected(&captured, "slot", |s| s.node("p").slots.clear());
-    let invented = SlotClaims { name: "s3".to_owned(), status: Some("reserved".to_owned()), active: true };
+    let invented = SlotClaims {
+        name: "s3".to_owned(),
+        status: Some("reserved".to_owned()),
+        active: true,
+    };
     assert_detected(&captured, "slot", |s| s.node("p").slots.push(invented));
     assert_detected(&captured, "session", |s| "idle".clone_into(&mut s.sessions[0].word));
     false_copy(harness).await;
     // Ended by the server, outside the lab.
     harness.psql("p", &format!("SELECT pg_terminate_backend({pid})")).await;
-    harness.until_psql("p", &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}"), "0").await;
-    harness.until_true("the session's end", |m| m.shared.sessions.values().all(|s| s.state_label() == "closed")).await;
+    harness
+        .until_psql(
+            "p",
+            &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}"),
+            "0",
+        )
+        .await;
+    harness
+        .until_true("the session's end", |m| {
+            m.shared.sessions.values().all(|s| s.state_label() == "closed")
+        })
+        .await;
     let captured = clean_capture(harness).await;
-    assert_detected(&captured, "session", |s| "in_transaction".clone_into(&mut s.sessions[0].word));
+    assert_detected(&captured, "session", |s| {
+        "in_transaction".clone_into(&mut s.sessions[0].word)
+    });
 }
 
 /// A real standby can't be made to differ, so the server's answers are altered instead.
@@ -89,7 +135,11 @@ async fn false_copy<R: Runtime>(harness: &mut Harness<R>) {
         let copy = answers.get_mut("s1").expect("s1");
         copy.rows.1.push('1');
     }
-    assert!(planted.findings().iter().any(|f| f.kind == "rows"), "{:?}", planted.findings());
+    assert!(
+        planted.findings().iter().any(|f| f.kind == "rows"),
+        "{:?}",
+        planted.findings()
+    );
     harness.command("heartbeat on").await;
     harness.command("resume").await;
 }
@@ -100,32 +150,61 @@ async fn behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
     harness.until_psql("p", SILENT, "t").await;
     harness
         .until_true("waits on the screen", |m| {
-            m.blocked_commits().iter().filter(|w| w.listed && w.age_us > 1_000_000).count() == 2
+            m.blocked_commits()
+                .iter()
+                .filter(|w| w.listed && w.age_us > 1_000_000)
+                .count()
+                == 2
         })
         .await;
     let captured = clean_capture(harness).await;
     assert_eq!(captured.screen.waits.len(), 2, "{:?}", captured.screen);
     // Attributed to another server; waiting for an unlisted standby.
-    assert_detected(&captured, "wait", |s| s.waits.iter_mut().for_each(|w| "s1".clone_into(&mut w.server)));
+    assert_detected(&captured, "wait", |s| {
+        s.waits.iter_mut().for_each(|w| "s1".clone_into(&mut w.server))
+    });
     assert_detected(&captured, "wait", |s| s.waits[0].on = vec!["s3".to_owned()]);
-    assert_detected(&captured, "rule", |s| s.rule = Some(("s1".to_owned(), "ANY 1 (p, s1, s2)".to_owned())));
-    assert_detected(&captured, "stream", |s| s.node("s2").link = Some("streaming".to_owned()));
+    assert_detected(&captured, "rule", |s| {
+        s.rule = Some(("s1".to_owned(), "ANY 1 (p, s1, s2)".to_owned()))
+    });
+    assert_detected(&captured, "stream", |s| {
+        s.node("s2").link = Some("streaming".to_owned())
+    });
     harness.command("heal").await;
     let timeout = Duration::from_secs(30);
     let end = std::time::Instant::now() + timeout;
-    harness.until_true("commits", |m| m.commits_awaiting_standby().is_empty() || std::time::Instant::now() > end).await;
+    harness
+        .until_true("commits", |m| {
+            m.commits_awaiting_standby().is_empty() || std::time::Instant::now() > end
+        })
+        .await;
 }
 
 /// Raising a setting on the primary first makes PostgreSQL itself pause replay.
 async fn paused_by_postgresql<R: Runtime>(harness: &mut Harness<R>) {
-    let old: u64 = harness.psql("p", "SHOW max_connections").await.parse().expect("a number");
-    harness.psql("p", &format!("ALTER SYSTEM SET max_connections = {}", old + 5)).await;
+    let old: u64 = harness
+        .psql("p", "SHOW max_connections")
+        .await
+        .parse()
+        .expect("a number");
+    harness
+        .psql("p", &format!("ALTER SYSTEM SET max_connections = {}", old + 5))
+        .await;
     harness.command("stop p").await;
     harness.command("start p").await;
-    harness.until_psql("s1", "SELECT pg_get_wal_replay_pause_state()", "paused").await;
-    let by_postgresql =
-        |s: &Screen| s.nodes.iter().any(|n| n.name == "s1" && n.paused.as_deref() == Some("postgresql"));
-    harness.until_true("PostgreSQL's own pause on the screen", |m| by_postgresql(&Screen::of(m))).await;
+    harness
+        .until_psql("s1", "SELECT pg_get_wal_replay_pause_state()", "paused")
+        .await;
+    let by_postgresql = |s: &Screen| {
+        s.nodes
+            .iter()
+            .any(|n| n.name == "s1" && n.paused.as_deref() == Some("postgresql"))
+    };
+    harness
+        .until_true("PostgreSQL's own pause on the screen", |m| {
+            by_postgresql(&Screen::of(m))
+        })
+        .await;
     let mut captured = clean_capture(harness).await;
     assert!(by_postgresql(&captured.screen), "{:?}", captured.screen);
     assert_detected(&captured, "pause", |s| s.node("s1").paused = Some("nobody".to_owned()));

@@ -65,10 +65,16 @@ struct MeshCapture {
 impl MeshCapture {
     fn findings(&self) -> Vec<Finding> {
         let [a, b] = &self.servers;
-        let keys = a.rows.keys().chain(b.rows.keys().filter(|key| !a.rows.contains_key(*key)));
+        let keys = a
+            .rows
+            .keys()
+            .chain(b.rows.keys().filter(|key| !a.rows.contains_key(*key)));
         let (identical, differ): (Vec<_>, Vec<_>) = keys.partition(|key| a.rows.get(*key) == b.rows.get(*key));
-        let truth =
-            (if differ.is_empty() { "converged" } else { "diverged" }, identical.len() as u64, differ.len() as u64);
+        let truth = (
+            if differ.is_empty() { "converged" } else { "diverged" },
+            identical.len() as u64,
+            differ.len() as u64,
+        );
         let mut all = Vec::new();
         let mut find = |kind, text| all.push(Finding { kind, text });
         if self.copies != truth {
@@ -94,7 +100,10 @@ impl MeshCapture {
                 find("flow", format!("{name} is reported to be {reported}, and is {truth:?}"));
             }
             if truth.is_some_and(|subscription| *conflicts > subscription.conflicts) {
-                find("conflicts", format!("{name} is reported to have {conflicts}, and has {truth:?}"));
+                find(
+                    "conflicts",
+                    format!("{name} is reported to have {conflicts}, and has {truth:?}"),
+                );
             }
         }
         all
@@ -111,11 +120,23 @@ struct Mesh {
 
 impl Mesh {
     async fn new(seed: u64) -> Option<Self> {
-        let writer = WriterPlan { rate: Rate::PerSecond(20), ..WriterPlan::default() };
+        let writer = WriterPlan {
+            rate: Rate::PerSecond(20),
+            ..WriterPlan::default()
+        };
         let harness = Harness::in_docker(18, Topology::with_primaries(2, 0), writer).await?;
-        let mut mesh = Self { harness, rng: fastrand::Rng::with_seed(seed), table: "tea", columns: 0 };
-        mesh.harness.command("ddl CREATE TABLE tea (id int PRIMARY KEY, v text)").await;
-        mesh.harness.psql("a", "INSERT INTO tea SELECT g, 'first' FROM generate_series(1, 20) g").await;
+        let mut mesh = Self {
+            harness,
+            rng: fastrand::Rng::with_seed(seed),
+            table: "tea",
+            columns: 0,
+        };
+        mesh.harness
+            .command("ddl CREATE TABLE tea (id int PRIMARY KEY, v text)")
+            .await;
+        mesh.harness
+            .psql("a", "INSERT INTO tea SELECT g, 'first' FROM generate_series(1, 20) g")
+            .await;
         Some(mesh)
     }
 
@@ -124,7 +145,10 @@ impl Mesh {
         let well = |m: replab::model::Model| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy());
         self.harness.until_true("both to get each other's writes", well).await;
         let word = |m: replab::model::Model| {
-            m.shared.copies.as_ref().map_or("unknown", |(_, copies)| copies.convergence_label())
+            m.shared
+                .copies
+                .as_ref()
+                .map_or("unknown", |(_, copies)| copies.convergence_label())
         };
         for _ in 0..5 {
             self.harness.command(&format!("diff a b {}", self.table)).await;
@@ -139,7 +163,11 @@ impl Mesh {
         let flow = |flow: &replab::model::primaries::subscriptions::SubscriptionStatus| {
             (
                 flow.name(),
-                (usize::from(flow.subscriber.as_str() == "b"), flow.state.word(), flow.conflicts.unwrap_or(0)),
+                (
+                    usize::from(flow.subscriber.as_str() == "b"),
+                    flow.state.word(),
+                    flow.conflicts.unwrap_or(0),
+                ),
             )
         };
         let copies = (copies.convergence_label(), copies.identical, copies.differing);
@@ -160,7 +188,9 @@ impl Mesh {
     async fn ddl(&mut self, text: &str) -> MeshCapture {
         self.harness.command(&format!("ddl {text}")).await;
         let (id, table) = (self.rng.u32(100..1_000_000), self.table);
-        self.harness.psql("b", &format!("INSERT INTO {table} (id, v) VALUES ({id}, 'after')")).await;
+        self.harness
+            .psql("b", &format!("INSERT INTO {table} (id, v) VALUES ({id}, 'after')"))
+            .await;
         let there = format!("SELECT count(*) FROM {table} WHERE id = {id}");
         self.harness.until_psql("a", &there, "1").await;
         self.capture(LastAction::Changed).await
@@ -170,7 +200,12 @@ impl Mesh {
     async fn diverge(&mut self) {
         self.harness.command("cut a b").await;
         for (node, last) in [("a", self.rng.u32(1..20)), ("b", self.rng.u32(1..20))] {
-            self.harness.psql(node, &format!("UPDATE {} SET v = 'of {node}' WHERE id <= {last}", self.table)).await;
+            self.harness
+                .psql(
+                    node,
+                    &format!("UPDATE {} SET v = 'of {node}' WHERE id <= {last}", self.table),
+                )
+                .await;
         }
         self.harness.command("heal").await;
     }
@@ -178,7 +213,9 @@ impl Mesh {
     async fn resolve(&mut self) -> MeshCapture {
         let keep = ["a", "b"][self.rng.usize(0..2)];
         let rows = self.server(keep).await.rows;
-        self.harness.command(&format!("resolve a b keep {keep} {}", self.table)).await;
+        self.harness
+            .command(&format!("resolve a b keep {keep} {}", self.table))
+            .await;
         self.capture(LastAction::Kept(rows)).await
     }
 
@@ -186,11 +223,16 @@ impl Mesh {
         match self.rng.u32(0..5) {
             0 => {
                 self.columns += 1;
-                self.ddl(&format!("ALTER TABLE {} ADD COLUMN c{} int DEFAULT 7", self.table, self.columns)).await
+                self.ddl(&format!(
+                    "ALTER TABLE {} ADD COLUMN c{} int DEFAULT 7",
+                    self.table, self.columns
+                ))
+                .await
             }
             1 if self.columns > 0 => {
                 self.columns -= 1;
-                self.ddl(&format!("ALTER TABLE {} DROP COLUMN c{}", self.table, self.columns + 1)).await
+                self.ddl(&format!("ALTER TABLE {} DROP COLUMN c{}", self.table, self.columns + 1))
+                    .await
             }
             2 => {
                 let new = if self.table == "tea" { "chai" } else { "tea" };
@@ -214,7 +256,11 @@ pub async fn assert_no_mismatch(seed: u64, actions: u32) {
     let Some(mut mesh) = Mesh::new(seed).await else { return };
     for action in 1..=actions {
         let found = mesh.random_action().await.findings();
-        assert!(found.is_empty(), "seed {seed}, action {action}: {found:?}\n{}", mesh.harness.journal());
+        assert!(
+            found.is_empty(),
+            "seed {seed}, action {action}: {found:?}\n{}",
+            mesh.harness.journal()
+        );
     }
     mesh.harness.close().await;
 }
@@ -235,14 +281,22 @@ pub async fn injected_mismatches_are_detected() {
     assert_detected(&captured, "copies", |h| h.copies.0 = "diverged");
     assert_detected(&captured, "copies", |h| h.copies.1 += 1);
     assert_detected(&captured, "copies", |h| h.servers[1].rows.clear());
-    assert_detected(&captured, "columns", |h| drop(h.servers[1].columns.get_mut("tea").and_then(Vec::pop)));
-    assert_detected(&captured, "flow", |h| h.servers[1].subscriptions.get_mut(subscription).expect("it").runs = false);
-    assert_detected(&captured, "flow", |h| h.subscriptions.get_mut(subscription).expect("it").1 = "disabled");
+    assert_detected(&captured, "columns", |h| {
+        drop(h.servers[1].columns.get_mut("tea").and_then(Vec::pop))
+    });
+    assert_detected(&captured, "flow", |h| {
+        h.servers[1].subscriptions.get_mut(subscription).expect("it").runs = false
+    });
+    assert_detected(&captured, "flow", |h| {
+        h.subscriptions.get_mut(subscription).expect("it").1 = "disabled"
+    });
     mesh.diverge().await;
     let captured = mesh.capture(LastAction::Compared).await;
     assert_detected(&captured, "copies", |h| h.copies.0 = "converged");
     assert_detected(&captured, "copies", |h| h.copies.2 -= 1);
-    assert_detected(&captured, "conflicts", |h| h.subscriptions.get_mut(subscription).expect("it").2 += 1_000);
+    assert_detected(&captured, "conflicts", |h| {
+        h.subscriptions.get_mut(subscription).expect("it").2 += 1_000
+    });
     let captured = mesh.resolve().await;
     // A column of the row that was kept is emptied.
     assert_detected(&captured, "kept", |h| {

@@ -49,7 +49,10 @@ pub struct OracleStats {
 
 /// Plays this many rounds; None where the backend is not there.
 pub async fn play(backend: Backend, seed: u64, rounds: u32) -> Option<OracleStats> {
-    let shape = (replab::app::cmd::chaos::chaos_topology(STANDBYS), replab::app::cmd::chaos::paused_writer_plan());
+    let shape = (
+        replab::app::cmd::chaos::chaos_topology(STANDBYS),
+        replab::app::cmd::chaos::paused_writer_plan(),
+    );
     Some(match backend {
         Backend::Process => on(Harness::of_processes(shape.0, shape.1).await?, seed, rounds).await,
         Backend::Docker(major) => on(Harness::in_docker(major, shape.0, shape.1).await?, seed, rounds).await,
@@ -59,7 +62,14 @@ pub async fn play(backend: Backend, seed: u64, rounds: u32) -> Option<OracleStat
 async fn on<R: Runtime>(mut harness: Harness<R>, seed: u64, rounds: u32) -> OracleStats {
     let rng = XorShiftRng::seed_from_u64(seed ^ 0x6e65_7421);
     let program = Application::start(&mut harness);
-    let mut net = OracleRun { harness, program, rng, tally: OracleStats::default(), seed, ordered: BTreeSet::new() };
+    let mut net = OracleRun {
+        harness,
+        program,
+        rng,
+        tally: OracleStats::default(),
+        seed,
+        ordered: BTreeSet::new(),
+    };
     let chaos = Chaos::new(seed, Vec::new());
     for number in 1..=rounds {
         net.round(&chaos, number).await;
@@ -83,7 +93,14 @@ pub struct Capture {
 
 impl Capture {
     pub fn findings(&self) -> Vec<Finding> {
-        let Self { before, screen, after, since, window_ms, ordered } = self;
+        let Self {
+            before,
+            screen,
+            after,
+            since,
+            window_ms,
+            ordered,
+        } = self;
         compare::contradictions(before, screen, after, *since, *window_ms, ordered)
     }
 }
@@ -95,12 +112,21 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, ordered: &BTreeSet<St
     let since = harness.session.now();
     let end = Instant::now() + FRESH_WITHIN;
     harness
-        .until_true("fresh samples", |m| Instant::now() > end || before.keys().all(|name| sampled(m, name, since)))
+        .until_true("fresh samples", |m| {
+            Instant::now() > end || before.keys().all(|name| sampled(m, name, since))
+        })
         .await;
     let window_ms = began.elapsed().as_millis() as u64;
     let screen = Screen::of(harness.model());
     let after = servers::snapshot(harness).await;
-    Capture { before, screen, after, since: since.0, window_ms, ordered: ordered.clone() }
+    Capture {
+        before,
+        screen,
+        after,
+        since: since.0,
+        window_ms,
+        ordered: ordered.clone(),
+    }
 }
 
 fn sampled(model: Model, name: &str, since: Stamp) -> bool {
@@ -142,7 +168,9 @@ impl<R: Runtime> OracleRun<R> {
             self.pass(action.after_ms).await;
             let patience = Instant::now() + Duration::from_millis(action.retry_ms);
             self.harness
-                .until_true("admission", |m| Instant::now() >= patience || check_admission(m, &action.command).is_ok())
+                .until_true("admission", |m| {
+                    Instant::now() >= patience || check_admission(m, &action.command).is_ok()
+                })
                 .await;
             self.send(&action.command);
             self.pass_some(400).await;
@@ -205,20 +233,31 @@ impl<R: Runtime> OracleRun<R> {
             self.check().await;
         }
         if self.chance(50) {
-            let setting = if self.chance(50) { "max_connections" } else { "max_locks_per_transaction" };
+            let setting = if self.chance(50) {
+                "max_connections"
+            } else {
+                "max_locks_per_transaction"
+            };
             self.raise_on_the_primary(setting).await;
         }
     }
 
     /// Its standbys have less of it then: PostgreSQL pauses replay there.
     async fn raise_on_the_primary(&mut self, setting: &str) {
-        let Some(NodeRoles { primary, .. }) = NodeRoles::from_model(self.harness.model()) else { return };
+        let Some(NodeRoles { primary, .. }) = NodeRoles::from_model(self.harness.model()) else {
+            return;
+        };
         let show = format!("SHOW {setting}");
         let old = self.harness.psql_within(PSQL_WITHIN, primary.as_str(), &show).await;
-        let Some(old) = old.and_then(|text| text.trim().parse::<u64>().ok()) else { return };
+        let Some(old) = old.and_then(|text| text.trim().parse::<u64>().ok()) else {
+            return;
+        };
         let alter = format!("ALTER SYSTEM SET {setting} = {}", old + 5);
         drop(self.harness.psql_within(PSQL_WITHIN, primary.as_str(), &alter).await);
-        for command in [PowerAction::Stop.command_for(primary.clone()), PowerAction::Start.command_for(primary)] {
+        for command in [
+            PowerAction::Stop.command_for(primary.clone()),
+            PowerAction::Start.command_for(primary),
+        ] {
             self.send(&command);
             self.until_idle().await;
         }
@@ -252,7 +291,9 @@ impl<R: Runtime> OracleRun<R> {
 
     async fn until_idle(&mut self) {
         let end = Instant::now() + RECOVERY_TIMEOUT;
-        self.harness.until_true("its end", |m| m.shared.ops.is_empty() || Instant::now() > end).await;
+        self.harness
+            .until_true("its end", |m| m.shared.ops.is_empty() || Instant::now() > end)
+            .await;
     }
 
     async fn pass(&mut self, ms: u64) {
@@ -269,8 +310,12 @@ impl<R: Runtime> OracleRun<R> {
     async fn check(&mut self) {
         let captured = capture(&mut self.harness, &self.ordered).await;
         self.tally.captures += 1;
-        self.tally.evaluated +=
-            captured.screen.nodes.iter().filter(|n| n.answers && n.sampled_us >= captured.since).count();
+        self.tally.evaluated += captured
+            .screen
+            .nodes
+            .iter()
+            .filter(|n| n.answers && n.sampled_us >= captured.since)
+            .count();
         self.record_findings(captured.findings(), &captured);
     }
 

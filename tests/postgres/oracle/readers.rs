@@ -98,7 +98,12 @@ struct ReadSnapshotPair<'a> {
 }
 
 fn answering(model: Model) -> BTreeSet<String> {
-    model.nodes.iter().filter(|node| node.is_responding()).map(|node| node.name.to_string()).collect()
+    model
+        .nodes
+        .iter()
+        .filter(|node| node.is_responding())
+        .map(|node| node.name.to_string())
+        .collect()
 }
 
 /// Asks the servers, lets clients read by this route, and asks the servers again.
@@ -109,17 +114,28 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, route: &str) -> ReadC
     let readers = format!("readers 4 at 400/s from {route}").parse().expect("a command");
     harness.session.submit(readers, CommandOrigin::User);
     let end = Instant::now() + READ_WITHIN;
-    harness.until_true("reads", |m| m.readers.total_stats().reads >= ENOUGH || Instant::now() > end).await;
+    harness
+        .until_true("reads", |m| {
+            m.readers.total_stats().reads >= ENOUGH || Instant::now() > end
+        })
+        .await;
     let model = harness.model();
     let claims = ReadClaims {
         route: route.to_owned(),
         answering: &answered & &answering(model),
         from: model.readers.targets.nodes.iter().map(ToString::to_string).collect(),
         remote_apply: model.writer.plan.level == CommitLevel::RemoteApply,
-        nodes: model.readers.nodes.iter().map(|(node, tally)| (node.to_string(), tally.clone())).collect(),
+        nodes: model
+            .readers
+            .nodes
+            .iter()
+            .map(|(node, tally)| (node.to_string(), tally.clone()))
+            .collect(),
     };
     let after = snapshot_with(harness, QUERY).await;
-    harness.session.submit("readers off".parse().expect("a command"), CommandOrigin::User);
+    harness
+        .session
+        .submit("readers off".parse().expect("a command"), CommandOrigin::User);
     ReadCapture { before, claims, after }
 }
 
@@ -133,14 +149,21 @@ impl ReadCapture {
                 wrong.extend(self.check_metrics(name, tally, pair));
             }
             let text = |what| format!("readers from {}, {name}: {what}; reported {tally:?}", self.claims.route);
-            wrong.into_iter().map(|(kind, what)| Finding { kind, text: text(what) }).collect::<Vec<_>>()
+            wrong
+                .into_iter()
+                .map(|(kind, what)| Finding { kind, text: text(what) })
+                .collect::<Vec<_>>()
         };
         read.flat_map(of_node).collect()
     }
 
     /// Of how many servers all metrics were compared.
     pub fn evaluated(&self) -> usize {
-        let read = self.claims.nodes.iter().filter(|(name, tally)| tally.reads > 0 && self.pair(name).is_some());
+        let read = self
+            .claims
+            .nodes
+            .iter()
+            .filter(|(name, tally)| tally.reads > 0 && self.pair(name).is_some());
         if self.primary().is_some() { read.count() } else { 0 }
     }
 
@@ -173,11 +196,17 @@ impl ReadCapture {
     /// The only server that takes writes. Every client has written there since it was promoted: before that, reads lack what was lost with
     /// the old primary.
     fn primary(&self) -> Option<(&String, ReadSnapshotPair<'_>)> {
-        let mut all = self.before.iter().chain(&self.after).filter(|(_, server)| !server.recovery);
+        let mut all = self
+            .before
+            .iter()
+            .chain(&self.after)
+            .filter(|(_, server)| !server.recovery);
         let (name, _) = all.next()?;
         let pair = self.pair(name).filter(|_| all.all(|(other, _)| other == name))?;
         let mut writers = pair.after.writers.keys().map(|client| pair.before.writers.get(client));
-        writers.all(|rows| rows.is_some_and(|rows| rows.at > pair.before.promoted)).then_some((name, pair))
+        writers
+            .all(|rows| rows.is_some_and(|rows| rows.at > pair.before.promoted))
+            .then_some((name, pair))
     }
 
     /// What reads lacked. A read shows at least what was there before, and at most what was there after.
@@ -193,7 +222,9 @@ impl ReadCapture {
             "back",
             "the only server shows nothing less than before",
         );
-        let Some((serving, primary)) = self.primary() else { return wrong };
+        let Some((serving, primary)) = self.primary() else {
+            return wrong;
+        };
         let had = |client: &u32| server.before.writers.get(client).copied().unwrap_or_default();
         let has = |client: &u32| server.after.writers.get(client).copied().unwrap_or_default();
 
@@ -202,20 +233,44 @@ impl ReadCapture {
             lacks = lacks.max(rows.newest.saturating_sub(had(client).newest));
             age = age.max(primary.after.clock - had(client).at);
         }
-        find(reported.most > lacks, "lacks", &format!("at most {lacks} rows were newer"));
-        find(reported.oldest_us as f64 > age * 1e6, "age", &format!("what it had was {age:.3} s old"));
+        find(
+            reported.most > lacks,
+            "lacks",
+            &format!("at most {lacks} rows were newer"),
+        );
+        find(
+            reported.oldest_us as f64 > age * 1e6,
+            "age",
+            &format!("what it had was {age:.3} s old"),
+        );
 
         let is_sync = |at: &ReadSnapshot| at.sync_states.get(name).is_some_and(|state| state == "sync");
         let is_waited_for = self.claims.remote_apply && is_sync(primary.before) && is_sync(primary.after);
         let has_all = name == serving || (is_waited_for && server.before.wal >= primary.before.wal);
-        find(reported.stale > 0 && has_all, "stale", "it had every acknowledged write");
-        find(reported.own > 0 && self.claims.route == "token", "own", "its clients waited for their own writes");
+        find(
+            reported.stale > 0 && has_all,
+            "stale",
+            "it had every acknowledged write",
+        );
+        find(
+            reported.own > 0 && self.claims.route == "token",
+            "own",
+            "its clients waited for their own writes",
+        );
 
         let mut writers = primary.before.writers.iter();
         if reported.reads >= ENOUGH && writers.all(|(client, rows)| rows.count > has(client).count + MAX_UNACKED) {
-            find(reported.stale < reported.reads, "stale", "it lacked writes of every client all the time");
+            find(
+                reported.stale < reported.reads,
+                "stale",
+                "it lacked writes of every client all the time",
+            );
             // Half of the reads ask for the client's own write.
-            find(reported.own * 4 < reported.reads, "own", "it lacked writes of every client all the time");
+            find(
+                reported.own * 4 < reported.reads,
+                "own",
+                "it lacked writes of every client all the time",
+            );
         }
         wrong
     }
@@ -229,13 +284,22 @@ async fn assert_detected<R: Runtime>(harness: &mut Harness<R>, route: &str, case
     let mut missed = Vec::new();
     for _ in 0..20 {
         let captured = capture(harness, route).await;
-        assert!(captured.findings().is_empty(), "{:?}\n{captured:?}\n{}", captured.findings(), harness.journal());
+        assert!(
+            captured.findings().is_empty(),
+            "{:?}\n{captured:?}\n{}",
+            captured.findings(),
+            harness.journal()
+        );
         let is_caught = |(kind, plant): &MismatchCase| {
             let mut planted = captured.clone();
             plant(&mut planted.claims);
             planted.findings().iter().any(|finding| finding.kind == *kind)
         };
-        missed = cases.iter().filter(|plant| !is_caught(plant)).map(|(kind, _)| *kind).collect();
+        missed = cases
+            .iter()
+            .filter(|plant| !is_caught(plant))
+            .map(|(kind, _)| *kind)
+            .collect();
         if missed.is_empty() {
             return;
         }
@@ -245,22 +309,40 @@ async fn assert_detected<R: Runtime>(harness: &mut Harness<R>, route: &str, case
 
 /// Checks that mismatches injected into the read metrics are detected.
 pub async fn injected_mismatches_are_detected() {
-    let writer = WriterPlan { clients: 2, rate: Rate::PerSecond(100), ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else { return };
+    let writer = WriterPlan {
+        clients: 2,
+        rate: Rate::PerSecond(100),
+        ..WriterPlan::default()
+    };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else {
+        return;
+    };
     harness.command("sync first 1 (s1, s2)").await;
     harness.command("commit remote_apply").await;
     harness.until_true("writes", |m| m.ledger.counts().acked >= 50).await;
-    assert_detected(&mut harness, "s1", &[("stale", |s| s.of("s1").stale = 1), ("back", |s| s.of("s1").back = 1)])
-        .await;
+    assert_detected(
+        &mut harness,
+        "s1",
+        &[("stale", |s| s.of("s1").stale = 1), ("back", |s| s.of("s1").back = 1)],
+    )
+    .await;
     assert_detected(
         &mut harness,
         "primary",
-        &[("stale", |s| s.of("p").stale = 1), ("role", |s| *s.of("s2") = s.of("p").clone())],
+        &[
+            ("stale", |s| s.of("p").stale = 1),
+            ("role", |s| *s.of("s2") = s.of("p").clone()),
+        ],
     )
     .await;
     // Such a commit is acknowledged before its WAL is written, and its client waits for it all the same.
     harness.command("commit off").await;
-    assert_detected(&mut harness, "token", &[("own", |s| s.of("s1").own = 1), ("role", |s| s.of("p").reads = 1)]).await;
+    assert_detected(
+        &mut harness,
+        "token",
+        &[("own", |s| s.of("s1").own = 1), ("role", |s| s.of("p").reads = 1)],
+    )
+    .await;
     // A commit that still waits for replay would never return.
     harness.quiesce_writer().await;
     harness.command("commit on").await;
@@ -274,6 +356,11 @@ pub async fn injected_mismatches_are_detected() {
     ];
     assert_detected(&mut harness, "s1", &late).await;
     harness.command("stop s2").await;
-    assert_detected(&mut harness, "standbys", &[("server", |s| *s.of("s2") = s.of("s1").clone())]).await;
+    assert_detected(
+        &mut harness,
+        "standbys",
+        &[("server", |s| *s.of("s2") = s.of("s1").clone())],
+    )
+    .await;
     harness.close().await;
 }

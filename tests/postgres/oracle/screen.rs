@@ -72,7 +72,10 @@ pub const BACKEND_QUERY: &str =
     "SELECT pid, extract(epoch FROM backend_start)::text FROM pg_stat_activity WHERE pid = pg_backend_pid()";
 
 fn asked(model: Model, quantity: &str, of: &NodeName) -> Option<String> {
-    let row = QUANTITIES.iter().find(|q| q.name == quantity).unwrap_or_else(|| panic!("there is no {quantity}"));
+    let row = QUANTITIES
+        .iter()
+        .find(|q| q.name == quantity)
+        .unwrap_or_else(|| panic!("there is no {quantity}"));
     match row.current_value(model, Some(of)) {
         QuantityValue::Unknown => None,
         value => Some(value.to_string()),
@@ -131,14 +134,26 @@ fn node(model: Model, node: &Node) -> NodeClaims {
 /// Those that the screen names, of those that the server lists.
 fn waits(model: Model, server: &str) -> Vec<WaitClaims> {
     let needs = model.required_standbys();
-    let on: Vec<String> = needs.each.into_iter().chain(needs.any.into_iter().flat_map(|(_, names)| names)).collect();
+    let on: Vec<String> = needs
+        .each
+        .into_iter()
+        .chain(needs.any.into_iter().flat_map(|(_, names)| names))
+        .collect();
     let who = |w: &WaitingCommit| match w.application.strip_prefix("replab writer ") {
         Some(client) => format!("client {client}"),
         None => format!("pid {}", w.pid),
     };
     let reported = |w: &WaitingCommit| {
-        let named = model.blocked_commits().into_iter().find(|named| named.listed && named.client == who(w))?;
-        Some(WaitClaims { server: server.to_owned(), pid: w.pid, age_ms: named.age_us / 1_000, on: on.clone() })
+        let named = model
+            .blocked_commits()
+            .into_iter()
+            .find(|named| named.listed && named.client == who(w))?;
+        Some(WaitClaims {
+            server: server.to_owned(),
+            pid: w.pid,
+            age_ms: named.age_us / 1_000,
+            on: on.clone(),
+        })
     };
     model.commits_awaiting_standby().iter().filter_map(reported).collect()
 }

@@ -46,7 +46,10 @@ async fn unexpected_exit_is_detected_and_explained() {
     let node = name("n1");
     let mut events = lab.runtime.take_event_receiver().expect("the stream");
     lab.create(&node).await;
-    let wrong = NodeFile { path: NodePath::Data("postgresql.auto.conf".to_owned()), text: "no_such = 1\n".to_owned() };
+    let wrong = NodeFile {
+        path: NodePath::Data("postgresql.auto.conf".to_owned()),
+        text: "no_such = 1\n".to_owned(),
+    };
     lab.runtime.write_files(&node, &[wrong]).await.expect("written");
     lab.runtime.start(&node).await.expect("the process is there");
     let (mut reported, mut states) = (String::new(), Vec::new());
@@ -74,7 +77,11 @@ async fn port_taken_during_startup_is_replaced() {
             std::os::unix::fs::symlink(program.path(), bin.join(program.file_name())).expect("linked");
         }
     }
-    let [real, text, taken] = [real.path("postgres"), dir.path().join("trigger"), dir.path().join("taken")];
+    let [real, text, taken] = [
+        real.path("postgres"),
+        dir.path().join("trigger"),
+        dir.path().join("taken"),
+    ];
     let [real, text, taken] = [real, text, taken].map(|path| path.display().to_string());
     let script = format!(
         "#!/bin/sh\nif [ -e {text} ]; then\n  echo \"$@\" >{text}.args\n  mv {text} {text}.used\n  \
@@ -85,10 +92,16 @@ async fn port_taken_during_startup_is_replaced() {
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).expect("open");
     // A child that another test made while the script was being written holds it open until it becomes another program.
     let busy = |e: std::io::Error| e.kind() == std::io::ErrorKind::ExecutableFileBusy;
-    while std::process::Command::new(bin.join("postgres")).arg("--version").output().is_err_and(busy) {}
-    let lab =
-        lab_of(owner::this_process_as_owner(owner::new_lab_id()), Programs::find(Some(&bin), None).expect("programs"))
-            .await;
+    while std::process::Command::new(bin.join("postgres"))
+        .arg("--version")
+        .output()
+        .is_err_and(busy)
+    {}
+    let lab = lab_of(
+        owner::this_process_as_owner(owner::new_lab_id()),
+        Programs::find(Some(&bin), None).expect("programs"),
+    )
+    .await;
     let node = name("n1");
     let mut events = lab.runtime.take_event_receiver().expect("the stream");
     lab.create(&node).await;

@@ -11,7 +11,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 fn is_reset(read: &std::io::Result<usize>) -> bool {
-    read.as_ref().is_err_and(|e| e.kind() == std::io::ErrorKind::ConnectionReset)
+    read.as_ref()
+        .is_err_and(|e| e.kind() == std::io::ErrorKind::ConnectionReset)
 }
 
 #[tokio::test]
@@ -24,11 +25,20 @@ async fn a_cut_is_silence_both_ways_with_no_reset() {
     near.write_all(b"up").await.unwrap();
     far.write_all(b"down").await.unwrap();
     let quiet = Duration::from_millis(150);
-    assert!(timeout(quiet, far.read(&mut buffer)).await.is_err(), "something came through a cut");
-    assert!(timeout(quiet, near.read(&mut buffer)).await.is_err(), "something came back through a cut");
+    assert!(
+        timeout(quiet, far.read(&mut buffer)).await.is_err(),
+        "something came through a cut"
+    );
+    assert!(
+        timeout(quiet, near.read(&mut buffer)).await.is_err(),
+        "something came back through a cut"
+    );
     let mut late = TcpStream::connect(relay.address()).await.unwrap();
     late.write_all(b"hello").await.unwrap();
-    assert!(timeout(quiet, late.read(&mut buffer)).await.is_err(), "a new connection got an answer");
+    assert!(
+        timeout(quiet, late.read(&mut buffer)).await.is_err(),
+        "a new connection got an answer"
+    );
     relay.set_faults(RelayFaults::default());
     assert_eq!(far.read(&mut buffer).await.unwrap(), 2);
     assert_eq!(near.read(&mut buffer).await.unwrap(), 4);
@@ -40,7 +50,11 @@ async fn close_during_a_cut_is_delivered_after_the_heal() {
     relay.set_faults(RelayFaults::cut());
     drop(far);
     let mut buffer = [0; 8];
-    assert!(timeout(Duration::from_millis(150), near.read(&mut buffer)).await.is_err());
+    assert!(
+        timeout(Duration::from_millis(150), near.read(&mut buffer))
+            .await
+            .is_err()
+    );
     relay.set_faults(RelayFaults::default());
     assert_eq!(near.read(&mut buffer).await.unwrap_or(0), 0);
 }
@@ -49,21 +63,37 @@ async fn close_during_a_cut_is_delivered_after_the_heal() {
 #[tokio::test]
 async fn data_in_flight_is_lost_on_hang_up() {
     for lane in [
-        DirectionFaults { rate: Some(1_000), ..DirectionFaults::default() },
-        DirectionFaults { cut: true, ..DirectionFaults::default() },
+        DirectionFaults {
+            rate: Some(1_000),
+            ..DirectionFaults::default()
+        },
+        DirectionFaults {
+            cut: true,
+            ..DirectionFaults::default()
+        },
     ] {
         let (relay, mut near, mut far) = connection().await;
-        relay.set_faults(RelayFaults { up: DirectionFaults::default(), down: lane });
+        relay.set_faults(RelayFaults {
+            up: DirectionFaults::default(),
+            down: lane,
+        });
         far.write_all(&bytes(1, 60_000)).await.unwrap();
         drop(far);
         relay.close_all_connections();
         if lane.cut {
-            assert!(timeout(QUIET, near.read(&mut [0])).await.is_err(), "it was heard of through a cut");
+            assert!(
+                timeout(QUIET, near.read(&mut [0])).await.is_err(),
+                "it was heard of through a cut"
+            );
             relay.set_faults(RelayFaults::default());
         }
         let mut got = Vec::new();
         // A reset says the same as an end.
-        drop(timeout(Duration::from_secs(5), near.read_to_end(&mut got)).await.expect("it has ended"));
+        drop(
+            timeout(Duration::from_secs(5), near.read_to_end(&mut got))
+                .await
+                .expect("it has ended"),
+        );
         assert!(got.len() < 1_000, "{} bytes came", got.len());
     }
 }
@@ -72,17 +102,38 @@ async fn data_in_flight_is_lost_on_hang_up() {
 async fn one_way_is_cut_and_the_other_carries() {
     for (up, down) in [(true, false), (false, true)] {
         let (relay, mut near, mut far) = connection().await;
-        let lane = |cut| DirectionFaults { cut, ..DirectionFaults::default() };
-        relay.set_faults(RelayFaults { up: lane(up), down: lane(down) });
+        let lane = |cut| DirectionFaults {
+            cut,
+            ..DirectionFaults::default()
+        };
+        relay.set_faults(RelayFaults {
+            up: lane(up),
+            down: lane(down),
+        });
         near.write_all(b"u").await.unwrap();
         far.write_all(b"d").await.unwrap();
-        assert_eq!((receives(&mut far, b'u', !up).await, receives(&mut near, b'd', !down).await), (!up, !down));
+        assert_eq!(
+            (
+                receives(&mut far, b'u', !up).await,
+                receives(&mut near, b'd', !down).await
+            ),
+            (!up, !down)
+        );
         // A connection needs both directions.
         let mut more = TcpStream::connect(relay.address()).await.unwrap();
-        assert!(timeout(QUIET, more.read(&mut [0])).await.is_err(), "a new connection got an answer");
+        assert!(
+            timeout(QUIET, more.read(&mut [0])).await.is_err(),
+            "a new connection got an answer"
+        );
         assert_eq!(relay.stats().open, 2);
         relay.set_faults(RelayFaults::default());
-        assert_eq!((receives(&mut far, b'u', up).await, receives(&mut near, b'd', down).await), (up, down));
+        assert_eq!(
+            (
+                receives(&mut far, b'u', up).await,
+                receives(&mut near, b'd', down).await
+            ),
+            (up, down)
+        );
     }
 }
 
@@ -91,27 +142,48 @@ async fn one_way_is_cut_and_the_other_carries() {
 async fn close_propagates_only_in_the_open_direction() {
     let (relay, mut near, far) = connection().await;
     relay.set_faults(RelayFaults {
-        up: DirectionFaults { cut: true, ..DirectionFaults::default() },
+        up: DirectionFaults {
+            cut: true,
+            ..DirectionFaults::default()
+        },
         down: DirectionFaults::default(),
     });
     drop(far);
-    assert_eq!(timeout(TIMEOUT, near.read(&mut [0])).await.expect("the end comes").unwrap_or(0), 0);
+    assert_eq!(
+        timeout(TIMEOUT, near.read(&mut [0]))
+            .await
+            .expect("the end comes")
+            .unwrap_or(0),
+        0
+    );
     let (relay, near, mut far) = connection().await;
     relay.set_faults(RelayFaults {
-        up: DirectionFaults { cut: true, ..DirectionFaults::default() },
+        up: DirectionFaults {
+            cut: true,
+            ..DirectionFaults::default()
+        },
         down: DirectionFaults::default(),
     });
     drop(near);
-    assert!(timeout(QUIET, far.read(&mut [0])).await.is_err(), "the upstream heard of an end through a cut");
+    assert!(
+        timeout(QUIET, far.read(&mut [0])).await.is_err(),
+        "the upstream heard of an end through a cut"
+    );
 }
 
 #[tokio::test]
 async fn refused_connections_are_reset() {
     let (relay, mut near, mut far) = connection().await;
-    let refuse = DirectionFaults { refuse: true, ..DirectionFaults::default() };
+    let refuse = DirectionFaults {
+        refuse: true,
+        ..DirectionFaults::default()
+    };
     near.write_all(b"x").await.unwrap();
     assert!(receives(&mut far, b'x', true).await);
-    relay.set_faults(RelayFaults { up: refuse, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults {
+        up: refuse,
+        down: DirectionFaults::default(),
+    });
     let mut buffer = [0; 8];
     assert!(is_reset(&far.read(&mut buffer).await), "the open connection's upstream");
     assert!(is_reset(&near.read(&mut buffer).await), "the open connection");
@@ -121,10 +193,16 @@ async fn refused_connections_are_reset() {
     };
     assert!(is_reset(&late.await), "a new one");
     // Behind a cut it isn't noticed.
-    relay.set_faults(RelayFaults { up: DirectionFaults { cut: true, ..refuse }, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults {
+        up: DirectionFaults { cut: true, ..refuse },
+        down: DirectionFaults::default(),
+    });
     let mut silent = TcpStream::connect(relay.address()).await.unwrap();
     assert!(timeout(QUIET, silent.read(&mut buffer)).await.is_err());
-    relay.set_faults(RelayFaults { up: refuse, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults {
+        up: refuse,
+        down: DirectionFaults::default(),
+    });
     assert!(is_reset(&silent.read(&mut buffer).await));
     // The reset comes before the relay has counted it.
     let counted = async {
@@ -147,13 +225,28 @@ async fn a_connection_expires_so_long_after_it_was_opened() {
     };
     let (mut near, mut far) = connect().await;
     let opened = Instant::now();
-    let expire = DirectionFaults { expires_us: Some(LIFE.as_micros() as u64), ..DirectionFaults::default() };
+    let expire = DirectionFaults {
+        expires_us: Some(LIFE.as_micros() as u64),
+        ..DirectionFaults::default()
+    };
     // The reverse direction belongs to connections that the other side opens.
-    relay.set_faults(RelayFaults { up: DirectionFaults::default(), down: expire });
+    relay.set_faults(RelayFaults {
+        up: DirectionFaults::default(),
+        down: expire,
+    });
     assert!(timeout(LIFE + QUIET, near.read(&mut [0; 8])).await.is_err());
-    relay.set_faults(RelayFaults { up: DirectionFaults { cut: true, ..expire }, down: DirectionFaults::default() });
-    assert!(timeout(QUIET, near.read(&mut [0; 8])).await.is_err(), "behind a cut the peer isn't notified");
-    relay.set_faults(RelayFaults { up: expire, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults {
+        up: DirectionFaults { cut: true, ..expire },
+        down: DirectionFaults::default(),
+    });
+    assert!(
+        timeout(QUIET, near.read(&mut [0; 8])).await.is_err(),
+        "behind a cut the peer isn't notified"
+    );
+    relay.set_faults(RelayFaults {
+        up: expire,
+        down: DirectionFaults::default(),
+    });
     assert!(is_reset(&near.read(&mut [0; 8]).await), "one that is too old already");
     assert!(is_reset(&far.read(&mut [0; 8]).await), "its upstream");
     assert!(opened.elapsed() >= LIFE);
@@ -174,15 +267,24 @@ async fn latency(from: &mut TcpStream, to: &mut TcpStream) -> u128 {
 #[tokio::test]
 async fn a_delay_adds_latency_and_no_more() {
     let (relay, mut near, mut far) = connection().await;
-    relay.set_faults(RelayFaults { up: slow(60, 0), down: slow(120, 20) });
+    relay.set_faults(RelayFaults {
+        up: slow(60, 0),
+        down: slow(120, 20),
+    });
     // Never less than the delay; a moment in which the machine had other things to do may come on top.
     let (mut ups, mut downs) = (Vec::new(), Vec::new());
     for _ in 0..5 {
         ups.push(latency(&mut near, &mut far).await);
         downs.push(latency(&mut far, &mut near).await);
     }
-    assert!(ups.iter().all(|ms| *ms >= 60) && ups.iter().min() < Some(&90), "{ups:?} ms up");
-    assert!(downs.iter().all(|ms| *ms >= 100) && downs.iter().min() < Some(&170), "{downs:?} ms down");
+    assert!(
+        ups.iter().all(|ms| *ms >= 60) && ups.iter().min() < Some(&90),
+        "{ups:?} ms up"
+    );
+    assert!(
+        downs.iter().all(|ms| *ms >= 100) && downs.iter().min() < Some(&170),
+        "{downs:?} ms down"
+    );
     // Three megabytes in hundreds of pieces wait for the delay once, not once a piece: that would be more than five seconds.
     let data = bytes(1, 3_000_000);
     let began = Instant::now();
@@ -190,7 +292,11 @@ async fn a_delay_adds_latency_and_no_more() {
     let sending = tokio::spawn(send(near_out, data.clone(), 5));
     let mut got = vec![0; data.len()];
     far.read_exact(&mut got).await.unwrap();
-    assert!(got == data && began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    assert!(
+        got == data && began.elapsed() < Duration::from_secs(2),
+        "{:?}",
+        began.elapsed()
+    );
     // The end comes last, and no earlier than the delay.
     assert_eq!(far.read(&mut [0]).await.unwrap(), 0);
     sending.await.unwrap();
@@ -209,12 +315,18 @@ async fn a_delay_adds_latency_and_no_more() {
 #[tokio::test]
 async fn heal_flushes_delayed_data() {
     let (relay, mut near, mut far) = connection().await;
-    relay.set_faults(RelayFaults { up: slow(30_000, 0), down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults {
+        up: slow(30_000, 0),
+        down: DirectionFaults::default(),
+    });
     near.write_all(b"abc").await.unwrap();
     assert!(timeout(QUIET, far.read(&mut [0; 3])).await.is_err());
     relay.set_faults(RelayFaults::default());
     let mut got = [0; 3];
-    timeout(Duration::from_secs(1), far.read_exact(&mut got)).await.expect("it comes").unwrap();
+    timeout(Duration::from_secs(1), far.read_exact(&mut got))
+        .await
+        .expect("it comes")
+        .unwrap();
     assert_eq!(&got, b"abc");
 }
 
@@ -224,7 +336,10 @@ async fn throttle_is_shared_by_all_connections() {
     let listener = TcpListener::bind(ANY).await.unwrap();
     let (relay, _tx) = relay_to(Some(listener.local_addr().unwrap()));
     relay.set_faults(RelayFaults {
-        up: DirectionFaults { rate: Some(RATE), ..DirectionFaults::default() },
+        up: DirectionFaults {
+            rate: Some(RATE),
+            ..DirectionFaults::default()
+        },
         down: DirectionFaults::default(),
     });
     let mut work = tokio::task::JoinSet::new();

@@ -25,7 +25,10 @@ async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness<impl Run
     harness.psql("p", "SELECT pg_reload_conf()").await;
     write(&mut harness, 5).await;
     harness.command("archive switch").await;
-    assert_eq!(harness.psql("p", "SELECT failed_count FROM pg_stat_archiver").await, "0");
+    assert_eq!(
+        harness.psql("p", "SELECT failed_count FROM pg_stat_archiver").await,
+        "0"
+    );
     harness.command("restore r").await;
     assert_eq!(counts(&mut harness, "r").await, [10, 0, 25]);
     assert_logged(&harness, "The archive has a hole");
@@ -40,17 +43,27 @@ async fn hole_of_a_failover_is_filled_from_the_new_primary(mut harness: Harness<
     write(&mut harness, 10).await;
     harness.command("archive switch").await;
     write(&mut harness, 5).await;
-    for command in ["sync off", "kill p", "promote s1", "archive switch", "restore before_repair"] {
+    for command in [
+        "sync off",
+        "kill p",
+        "promote s1",
+        "archive switch",
+        "restore before_repair",
+    ] {
         harness.command(command).await;
     }
     assert_eq!(counts(&mut harness, "before_repair").await, [0, 0, 15]);
     for hole in harness.model().archive.store.holes() {
         for number in hole.first.number..hole.first.number + hole.count {
             let segment = replab::model::archive::segment::Segment { number, ..hole.first };
-            harness.command(&format!("shell s1 cp $PGDATA/pg_wal/{segment} $ARCHIVE")).await;
+            harness
+                .command(&format!("shell s1 cp $PGDATA/pg_wal/{segment} $ARCHIVE"))
+                .await;
         }
     }
-    harness.until_true("the repair", |m| m.archive.store.holes().is_empty()).await;
+    harness
+        .until_true("the repair", |m| m.archive.store.holes().is_empty())
+        .await;
     harness.command("restore after_repair").await;
     assert_eq!(counts(&mut harness, "after_repair").await, [15, 0, 0]);
     harness.close().await;
@@ -62,10 +75,22 @@ async fn time_without_a_later_commit_or_an_offset_is_explained(mut harness: Harn
     harness.command("backup").await;
     write(&mut harness, 10).await;
     harness.command("archive switch").await;
-    let local = harness.psql("p", "SELECT clock_timestamp() AT TIME ZONE INTERVAL '02:00'").await;
+    let local = harness
+        .psql("p", "SELECT clock_timestamp() AT TIME ZONE INTERVAL '02:00'")
+        .await;
     harness.sync_ledger().await;
-    assert_refused(&mut harness, &format!("restore r to {local}"), "without an offset is in GMT").await;
-    assert_refused(&mut harness, &format!("restore r to {local}+02"), "only at a later commit").await;
+    assert_refused(
+        &mut harness,
+        &format!("restore r to {local}"),
+        "without an offset is in GMT",
+    )
+    .await;
+    assert_refused(
+        &mut harness,
+        &format!("restore r to {local}+02"),
+        "only at a later commit",
+    )
+    .await;
     write(&mut harness, 1).await;
     harness.command("archive switch").await;
     harness.command(&format!("restore r to {local}+02")).await;
@@ -77,14 +102,29 @@ async fn truncated_segment_does_not_count_as_archived(mut harness: Harness<impl 
     start_archiving(&mut harness, "on").await;
     harness.command("backup").await;
     write(&mut harness, 10).await;
-    let segment = harness.psql("p", "SELECT pg_walfile_name(pg_current_wal_insert_lsn())").await;
-    harness.command(&format!("shell p head -c 4096 $PGDATA/pg_wal/{segment} >$ARCHIVE/{segment}")).await;
+    let segment = harness
+        .psql("p", "SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
+        .await;
+    harness
+        .command(&format!(
+            "shell p head -c 4096 $PGDATA/pg_wal/{segment} >$ARCHIVE/{segment}"
+        ))
+        .await;
     harness.command("archive switch").await;
     assert_logged(&harness, "has not archived it: its archive_command fails");
-    assert_eq!(harness.model().restorable().map(|found| found.end.to_string()), Some(segment.clone()));
+    assert_eq!(
+        harness.model().restorable().map(|found| found.end.to_string()),
+        Some(segment.clone())
+    );
     assert_refused(&mut harness, "restore r", "a file in the archive is damaged").await;
-    harness.command(&format!("shell p rm $ARCHIVE/{segment} && pg_ctl reload")).await;
-    harness.until_true("the segment", |m| m.restorable().is_some_and(|found| found.end.to_string() > segment)).await;
+    harness
+        .command(&format!("shell p rm $ARCHIVE/{segment} && pg_ctl reload"))
+        .await;
+    harness
+        .until_true("the segment", |m| {
+            m.restorable().is_some_and(|found| found.end.to_string() > segment)
+        })
+        .await;
     harness.command("restore r").await;
     assert_eq!(counts(&mut harness, "r").await, [10, 0, 0]);
     harness.close().await;

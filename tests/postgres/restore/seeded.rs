@@ -43,7 +43,13 @@ async fn run(mut harness: Harness<impl Runtime>, seed: u64) {
     let mut random = fastrand::Rng::with_seed(seed);
     start_archiving(&mut harness, if random.bool() { "on" } else { "always" }).await;
     harness.command("backup").await;
-    let mut run = Run { harness, random, acked: Rows::new(), marks: Vec::new(), compared: 0 };
+    let mut run = Run {
+        harness,
+        random,
+        acked: Rows::new(),
+        marks: Vec::new(),
+        compared: 0,
+    };
     for round in 0..6 {
         run.burst().await;
         run.mark(round).await;
@@ -86,7 +92,12 @@ impl<R: Runtime> Run<R> {
     }
 
     async fn rows(&mut self, node: &str) -> Rows {
-        self.harness.psql(node, "SELECT client, seq FROM replab.writes").await.lines().map(str::to_owned).collect()
+        self.harness
+            .psql(node, "SELECT client, seq FROM replab.writes")
+            .await
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 
     async fn burst(&mut self) {
@@ -106,7 +117,10 @@ impl<R: Runtime> Run<R> {
             // A commit record just before it, so that the next write is not the record at that position.
             1 => ("SELECT pg_logical_emit_message(true, 'test', '')".to_owned(), ""),
             2 => ("SELECT pg_current_xact_id()".to_owned(), "before "),
-            _ => (format!("SELECT 'm{number}' FROM pg_create_restore_point('m{number}')"), ""),
+            _ => (
+                format!("SELECT 'm{number}' FROM pg_create_restore_point('m{number}')"),
+                "",
+            ),
         };
         let value = self.harness.psql(&self.primary(), &sql).await;
         self.marks.push((format!("{form}{value}"), self.acked.clone()));
@@ -133,11 +147,15 @@ impl<R: Runtime> Run<R> {
     }
 
     async fn restore(&mut self, mark: Option<usize>) {
-        let (target, due) = mark.map_or_else(|| ("latest".to_owned(), self.acked.clone()), |at| self.marks[at].clone());
+        let (target, due) = mark.map_or_else(
+            || ("latest".to_owned(), self.acked.clone()),
+            |at| self.marks[at].clone(),
+        );
         if let Err(why) = self.harness.try_command(&format!("restore r to {target}")).await {
             println!("RESULT {target}: {why}");
-            let is_explained =
-                ["can't be reached", "newer than the target", "forked off"].iter().any(|part| why.contains(part));
+            let is_explained = ["can't be reached", "newer than the target", "forked off"]
+                .iter()
+                .any(|part| why.contains(part));
             assert!(
                 is_explained && self.harness.model().node(&name("r")).is_none(),
                 "{why}\n{}",
@@ -150,7 +168,12 @@ impl<R: Runtime> Run<R> {
         let left_out = self.acked.difference(&rows).count() - missing;
         let expected = [rows.intersection(&self.acked).count(), left_out, missing].map(|n| n as u64);
         println!("RESULT {target}: {expected:?}");
-        assert_eq!(counts(&mut self.harness, "r").await, expected, "{target}\n{}", self.harness.journal());
+        assert_eq!(
+            counts(&mut self.harness, "r").await,
+            expected,
+            "{target}\n{}",
+            self.harness.journal()
+        );
         assert!(rows.is_subset(&due), "{target}: r has rows after its target");
         self.compared += 1;
         self.harness.command("remove r").await;

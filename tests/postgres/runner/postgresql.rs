@@ -15,13 +15,31 @@ pub fn fetch_if_missing() -> Vec<(&'static str, OsString)> {
     }
     // Not the tests' cache, which some of them clean.
     let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("postgresql");
-    let dirs = Dirs { cache: home.join("cache/replab"), state: home.join("state/replab") };
+    let dirs = Dirs {
+        cache: home.join("cache/replab"),
+        state: home.join("state/replab"),
+    };
     let fetched = || fetch::find_downloaded_postgres(&dirs, VersionRequirement::default());
     let found = fetched().or_else(|| {
         let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
-        replab.args(["run", "--fresh", "--standbys", "0", "--runtime", "process", "--", "true"]).stdin(Stdio::null());
+        replab
+            .args([
+                "run",
+                "--fresh",
+                "--standbys",
+                "0",
+                "--runtime",
+                "process",
+                "--",
+                "true",
+            ])
+            .stdin(Stdio::null());
         // If it fails, it prints why.
-        replab.env("XDG_CACHE_HOME", home.join("cache")).env("XDG_STATE_HOME", home.join("state")).status().unwrap();
+        replab
+            .env("XDG_CACHE_HOME", home.join("cache"))
+            .env("XDG_STATE_HOME", home.join("state"))
+            .status()
+            .unwrap();
         fetched()
     });
     let Some(found) = found else { return Vec::new() };

@@ -13,7 +13,10 @@ pub fn frozen() -> Lab {
     s1.seen = Some(at(188.2));
     set_position(last_sample(&mut model, "s1"), WAL - 8_704);
     let p = last_sample(&mut model, "p");
-    let silent = SenderRow { reply_age_us: Some(4_000_000), ..sender("s1", "sync", [0, 8_704, 8_704, 8_704]) };
+    let silent = SenderRow {
+        reply_age_us: Some(4_000_000),
+        ..sender("s1", "sync", [0, 8_704, 8_704, 8_704])
+    };
     p.senders = vec![silent, sender("s2", "potential", [0; 4])];
     commits_wait(&mut model);
     log(
@@ -55,7 +58,13 @@ fn commits_wait(model: &mut Lab) {
         .collect();
     model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
-        waiting: (1..=8).map(|c| InFlight { client: c, seq: next(c), age_us: 4_000_000 }).collect(),
+        waiting: (1..=8)
+            .map(|c| InFlight {
+                client: c,
+                seq: next(c),
+                age_us: 4_000_000,
+            })
+            .collect(),
         connected: 8,
         ..WriterPulse::default()
     };
@@ -99,7 +108,14 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
         "kill p: SIGKILL, as a crash would",
         &["docker: POST /containers/replab-1f2e3d4c-p/kill"],
     );
-    log(&mut model, 190.1, Actor::Lab, Tone::Bad, "p is down; 8 writes have no answer: their outcome is unknown", &[]);
+    log(
+        &mut model,
+        190.1,
+        Actor::Lab,
+        Tone::Bad,
+        "p is down; 8 writes have no answer: their outcome is unknown",
+        &[],
+    );
     model
 }
 
@@ -108,16 +124,32 @@ pub fn waiting_election() -> Lab {
     let mut model = loaded();
     goes_down(node(&mut model, "s2"), 150.0, 0);
     last_sample(&mut model, "p").senders.retain(|row| row.name == "s1");
-    log(&mut model, 150.0, Actor::User, Tone::Plain, "stop s2: s2 is shut down cleanly", &[]);
+    log(
+        &mut model,
+        150.0,
+        Actor::User,
+        Tone::Plain,
+        "stop s2: s2 is shut down cleanly",
+        &[],
+    );
     let mut model = after_a_kill(model, WAL - 600, WAL - (40 << 20));
     model.groups[0].heartbeat = false;
     model.groups[0].detector.auto = Some(AutoFailover::default());
     let (id, kind) = (OpId(8), HandoverKind::Failover(FailoverCause::Refused));
-    let mut handover =
-        Handover { op: id, kind, old: Some(name("p")), started_at: at(190.0), exact: true, ..Handover::default() };
+    let mut handover = Handover {
+        op: id,
+        kind,
+        old: Some(name("p")),
+        started_at: at(190.0),
+        exact: true,
+        ..Handover::default()
+    };
     (handover.detected, handover.waits_for) = (Some(at(190.1)), vec!["s2".to_owned()]);
     model.groups[0].handovers.push(handover);
-    model.shared.ops.insert(id, op(Some("failover".parse().unwrap()), CommandOrigin::Lab, 190.1));
+    model
+        .shared
+        .ops
+        .insert(id, op(Some("failover".parse().unwrap()), CommandOrigin::Lab, 190.1));
     model
 }
 
@@ -133,13 +165,30 @@ fn s1_promoted() -> Lab {
     model.groups[0].primary = Some(name("s1"));
     model.groups[0].timelines.push(timeline(2, Some(WAL), "s1", 191.2));
     let all = Some(Lsn(wal));
-    let row = SenderRow { sent: all, write: all, flush: all, replay: all, ..sender("s2", "async", [0; 4]) };
-    *last_sample(&mut model, "s1") = Sample { timeline: 2, senders: vec![row], ..sample(Role::Primary, wal) };
-    *last_sample(&mut model, "s2") = Sample { timeline: 2, receiver: Some(receiver(2)), ..sample(Role::Standby, wal) };
+    let row = SenderRow {
+        sent: all,
+        write: all,
+        flush: all,
+        replay: all,
+        ..sender("s2", "async", [0; 4])
+    };
+    *last_sample(&mut model, "s1") = Sample {
+        timeline: 2,
+        senders: vec![row],
+        ..sample(Role::Primary, wal)
+    };
+    *last_sample(&mut model, "s2") = Sample {
+        timeline: 2,
+        receiver: Some(receiver(2)),
+        ..sample(Role::Standby, wal)
+    };
     (node(&mut model, "s1").upstream, node(&mut model, "s2").upstream) = (None, Some(name("s1")));
     (node(&mut model, "s1").history, node(&mut model, "s2").history) = (Some(1), Some(1));
-    model.groups[0].writer.plan =
-        WriterPlan { target: Some(name("s1")), rate: Rate::PerSecond(20), ..model.groups[0].writer.plan };
+    model.groups[0].writer.plan = WriterPlan {
+        target: Some(name("s1")),
+        rate: Rate::PerSecond(20),
+        ..model.groups[0].writer.plan
+    };
     model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         commits: 5,
@@ -149,22 +198,48 @@ fn s1_promoted() -> Lab {
         ..WriterPulse::default()
     };
     fill_ledger(&mut model, ACKED + SINCE + 8, 8, 0);
-    log(&mut model, 190.6, Actor::User, Tone::Plain, "rate 20: eight clients write, 20 times a second together", &[]);
+    log(
+        &mut model,
+        190.6,
+        Actor::User,
+        Tone::Plain,
+        "rate 20: eight clients write, 20 times a second together",
+        &[],
+    );
     let words = "promote s1: it is a primary on timeline 2, and runs without a synchronous rule now";
-    log(&mut model, 191.2, Actor::User, Tone::Warn, words, &["s1: SELECT pg_promote()"]);
+    log(
+        &mut model,
+        191.2,
+        Actor::User,
+        Tone::Warn,
+        words,
+        &["s1: SELECT pg_promote()"],
+    );
     model
 }
 
 /// The same when it was verified: 7 acknowledged writes had not come to s1, and p can't be asked.
 pub fn promoted() -> Lab {
     let mut model = s1_promoted();
-    let tally =
-        NodeTally { rows: ACKED - 7 + 2 + SINCE, present: ACKED - 7 + SINCE, missing: 7, ..NodeTally::default() };
-    let unreadable = NodeTally { unreadable: Some("p is down".into()), ..NodeTally::default() };
+    let tally = NodeTally {
+        rows: ACKED - 7 + 2 + SINCE,
+        present: ACKED - 7 + SINCE,
+        missing: 7,
+        ..NodeTally::default()
+    };
+    let unreadable = NodeTally {
+        unreadable: Some("p is down".into()),
+        ..NodeTally::default()
+    };
     model.groups[0].verification = Some(Verification {
         at: at(192.0),
         primary: Some(name("s1")),
-        nodes: [(name("s1"), tally.clone()), (name("s2"), tally), (name("p"), unreadable)].into(),
+        nodes: [
+            (name("s1"), tally.clone()),
+            (name("s2"), tally),
+            (name("p"), unreadable),
+        ]
+        .into(),
         lost: 7,
         lost_ids: not_on_s1(),
         unread: vec![name("p")],
@@ -180,7 +255,9 @@ pub fn promoted() -> Lab {
 
 /// The last acknowledged write of each client but one.
 fn not_on_s1() -> WriteIds {
-    (1..=7).map(|client| (client, [(next(client) - 1, next(client) - 1)].into_iter().collect())).collect()
+    (1..=7)
+        .map(|client| (client, [(next(client) - 1, next(client) - 1)].into_iter().collect()))
+        .collect()
 }
 
 /// p runs again alongside s1, where the writer is: the 7 writes are there.
@@ -189,18 +266,35 @@ pub fn split_brain() -> Lab {
     let p = node(&mut model, "p");
     (p.state, p.state_since, p.unreachable, p.seen) = (NodeState::Running, at(191.5), None, Some(at(192.3)));
     // Its recovery has ended with a checkpoint.
-    p.sample = Some(Sample { start_epoch_us: 191_500_000, ..sample(Role::Primary, WAL + 1_600) });
+    p.sample = Some(Sample {
+        start_epoch_us: 191_500_000,
+        ..sample(Role::Primary, WAL + 1_600)
+    });
     let evaluated = model.groups[0].verification.as_mut().unwrap();
-    evaluated
-        .nodes
-        .insert(name("p"), NodeTally { rows: ACKED + 2, present: ACKED, differing: 7 + SINCE, ..NodeTally::default() });
+    evaluated.nodes.insert(
+        name("p"),
+        NodeTally {
+            rows: ACKED + 2,
+            present: ACKED,
+            differing: 7 + SINCE,
+            ..NodeTally::default()
+        },
+    );
     (evaluated.unread, evaluated.stranded, evaluated.stranded_ids) = (vec![], 7, not_on_s1());
     evaluated.held = [(name("p"), not_on_s1())].into();
     let side = |only, acked_only| SplitBrainSide { only, acked_only };
-    let own: WriteIds =
-        (1..=7).map(|client| (client, [(next(client) + 1, next(client) + 2)].into_iter().collect())).collect();
+    let own: WriteIds = (1..=7)
+        .map(|client| (client, [(next(client) + 1, next(client) + 2)].into_iter().collect()))
+        .collect();
     evaluated.sides = [(name("s1"), side(own, SINCE)), (name("p"), side(not_on_s1(), 7))].into();
-    log(&mut model, 191.5, Actor::User, Tone::Warn, "start p: p runs again, as a primary on timeline 1", &[]);
+    log(
+        &mut model,
+        191.5,
+        Actor::User,
+        Tone::Warn,
+        "start p: p runs again, as a primary on timeline 1",
+        &[],
+    );
     model
 }
 
@@ -209,11 +303,18 @@ pub fn duplicate_timeline_ids() -> Lab {
     let mut model = s1_promoted();
     model.groups[0].primary = Some(name("s2"));
     model.groups[0].writer.plan.target = Some(name("s2"));
-    let off_the_first = Timeline { parent_index: Some(0), parent: Some(1), ..timeline(2, Some(WAL), "s2", 191.6) };
+    let off_the_first = Timeline {
+        parent_index: Some(0),
+        parent: Some(1),
+        ..timeline(2, Some(WAL), "s2", 191.6)
+    };
     model.groups[0].timelines.push(off_the_first);
     last_sample(&mut model, "s1").senders.clear();
     goes_down(node(&mut model, "s1"), 191.8, 137);
-    *last_sample(&mut model, "s2") = Sample { timeline: 2, ..sample(Role::Primary, WAL + 4_000) };
+    *last_sample(&mut model, "s2") = Sample {
+        timeline: 2,
+        ..sample(Role::Primary, WAL + 4_000)
+    };
     let s2 = node(&mut model, "s2");
     (s2.upstream, s2.history) = (None, Some(2));
     model
@@ -224,14 +325,23 @@ pub fn left_on_the_old_primary() -> Lab {
     let mut model = loaded();
     let p = last_sample(&mut model, "p");
     "ANY 1 (s1, s2)".clone_into(&mut p.settings.synchronous_standby_names);
-    let silent = |s| SenderRow { reply_age_us: Some(4_000_000), ..sender(s, "quorum", [0, 8_704, 8_704, 8_704]) };
+    let silent = |s| SenderRow {
+        reply_age_us: Some(4_000_000),
+        ..sender(s, "quorum", [0, 8_704, 8_704, 8_704])
+    };
     p.senders = ["s1", "s2"].map(silent).to_vec();
-    let pairs = "p | s1 s2".parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
+    let pairs = "p | s1 s2"
+        .parse::<LinkSelector>()
+        .unwrap()
+        .directed_pairs(model.groups[0].node_names());
     model.shared.links.inject(pairs, LinkFaultKind::Cut);
     commits_wait(&mut model);
     // Nothing has been written on timeline 2 but its beginning.
     let had = WAL - 8_704;
-    *last_sample(&mut model, "s1") = Sample { timeline: 2, ..sample(Role::Primary, had + 400) };
+    *last_sample(&mut model, "s1") = Sample {
+        timeline: 2,
+        ..sample(Role::Primary, had + 400)
+    };
     let s2 = last_sample(&mut model, "s2");
     set_position(s2, had);
     set_silent_since(s2, 4_000_000);
@@ -248,7 +358,14 @@ pub fn left_on_the_old_primary() -> Lab {
         "sync any 1 (s1, s2): a commit now waits until one of them has flushed it",
         &[],
     );
-    log(&mut model, 37.0, Actor::User, Tone::Plain, "target p: the writer stays on p", &[]);
+    log(
+        &mut model,
+        37.0,
+        Actor::User,
+        Tone::Plain,
+        "target p: the writer stays on p",
+        &[],
+    );
     log(
         &mut model,
         188.3,
@@ -258,7 +375,14 @@ pub fn left_on_the_old_primary() -> Lab {
         &[],
     );
     let words = "promote s1: it is a primary on timeline 2, and runs without a synchronous rule now";
-    log(&mut model, 190.9, Actor::User, Tone::Warn, words, &["s1: SELECT pg_promote()"]);
+    log(
+        &mut model,
+        190.9,
+        Actor::User,
+        Tone::Warn,
+        words,
+        &["s1: SELECT pg_promote()"],
+    );
     model
 }
 
@@ -270,7 +394,11 @@ pub fn counting(cut_off: bool) -> Lab {
         model.groups[0].detector.record_probe_is_newly_full(
             at(when),
             &name(node),
-            &Probe::Answered { role, wal: Lsn(wal), streams: true },
+            &Probe::Answered {
+                role,
+                wal: Lsn(wal),
+                streams: true,
+            },
             Some(&name("p")),
         );
     };
@@ -283,7 +411,10 @@ pub fn counting(cut_off: bool) -> Lab {
         for (node, role) in standbys {
             probe(192.4, node, role, WAL);
         }
-        let pairs = "p | s1 s2".parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
+        let pairs = "p | s1 s2"
+            .parse::<LinkSelector>()
+            .unwrap()
+            .directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, LinkFaultKind::Cut);
         for sender in &mut last_sample(&mut model, "p").senders {
             sender.reply_age_us = Some(1_400_000);

@@ -10,7 +10,9 @@ pub fn many() -> Lab {
     for (below, upstream) in [("s9", "s1"), ("s10", "s1"), ("s11", "s2"), ("s12", "s9")] {
         node(&mut model, below).upstream = Some(name(upstream));
         last_sample(&mut model, "p").senders.retain(|row| row.name != below);
-        last_sample(&mut model, upstream).senders.push(sender(below, "async", [0; 4]));
+        last_sample(&mut model, upstream)
+            .senders
+            .push(sender(below, "async", [0; 4]));
     }
     history(&mut model, 0.0, false);
     model
@@ -19,7 +21,10 @@ pub fn many() -> Lab {
 pub fn with_logs(mut model: Lab) -> Lab {
     let line = |s: f64, severity: &str, text: &str| LogEntry {
         at: at(s),
-        line: LogLine { severity: severity.into(), text: text.into() },
+        line: LogLine {
+            severity: severity.into(),
+            text: text.into(),
+        },
     };
     model.groups[0].nodes[0].logs = [
         line(1.0, "LOG", "database system is ready to accept connections"),
@@ -62,7 +67,17 @@ pub fn with_files(mut model: Lab) -> Lab {
             "in force after a restart",
         ]),
     ];
-    let s1 = model.groups[0].nodes.iter_mut().find(|node| node.name.as_str() == "s1").unwrap();
-    s1.files = Some((at(190.0), replab::model::nodes::sql_result::SqlResult { rows, ..Default::default() }));
+    let s1 = model.groups[0]
+        .nodes
+        .iter_mut()
+        .find(|node| node.name.as_str() == "s1")
+        .unwrap();
+    s1.files = Some((
+        at(190.0),
+        replab::model::nodes::sql_result::SqlResult {
+            rows,
+            ..Default::default()
+        },
+    ));
     model
 }

@@ -8,7 +8,11 @@ use super::*;
 pub fn lesson() -> Lab {
     let mut model = frozen();
     let say = |text: &str| StepKind::Say(text.into());
-    let expect = StepKind::Expect { condition: "waiting > 0".parse().unwrap(), within_ms: 3_000, during_ms: 0 };
+    let expect = StepKind::Expect {
+        condition: "waiting > 0".parse().unwrap(),
+        within_ms: 3_000,
+        during_ms: 0,
+    };
     let step = |name: &str, kind| Step::new(name, kind);
     model.shared.script = Some(Script {
         name: "10-freeze-is-not-crash".into(),
@@ -26,15 +30,33 @@ pub fn lesson() -> Lab {
                      **Question:** how long will the writers wait? Look at the countdown.",
                 ),
             ),
-            step("wait", StepKind::Wait { condition: "waiting = 0".parse().unwrap(), within_ms: 8_000 }),
+            step(
+                "wait",
+                StepKind::Wait {
+                    condition: "waiting = 0".parse().unwrap(),
+                    within_ms: 8_000,
+                },
+            ),
             step("say", say("Last.")),
         ],
         interactive: true,
         at: 3,
         progress: StepProgress::Reading(at(190.0)),
         results: vec![
-            StepResult { ok: true, ms: 0, detail: String::new(), wording: String::new(), after: 0 },
-            StepResult { ok: true, ms: 80, detail: String::new(), wording: String::new(), after: 0 },
+            StepResult {
+                ok: true,
+                ms: 0,
+                detail: String::new(),
+                wording: String::new(),
+                after: 0,
+            },
+            StepResult {
+                ok: true,
+                ms: 80,
+                detail: String::new(),
+                wording: String::new(),
+                after: 0,
+            },
             StepResult {
                 ok: true,
                 ms: 310,
@@ -53,8 +75,17 @@ pub fn lesson_waits() -> Lab {
     let mut model = lesson();
     let script = model.shared.script.as_mut().unwrap();
     script.at = 4;
-    script.progress = StepProgress::Watching { since: at(191.0), held: None };
-    script.results.push(StepResult { ok: true, ms: 900, detail: String::new(), wording: String::new(), after: 0 });
+    script.progress = StepProgress::Watching {
+        since: at(191.0),
+        held: None,
+    };
+    script.results.push(StepResult {
+        ok: true,
+        ms: 900,
+        detail: String::new(),
+        wording: String::new(),
+        after: 0,
+    });
     model
 }
 
@@ -64,7 +95,10 @@ pub fn lesson_asks() -> Lab {
     let script = model.shared.script.as_mut().unwrap();
     let question = QuizQuestion {
         text: "## What will the commits do?\n\ns1 is **frozen**, s2 is healthy.".into(),
-        choices: vec!["They continue with s2".into(), "They wait until p gives up on s1".into()],
+        choices: vec![
+            "They continue with s2".into(),
+            "They wait until p gives up on s1".into(),
+        ],
         answer: 1,
         why: "# Connected, but silent\n\np hears nothing, and nothing tells it otherwise.".into(),
     };
@@ -109,7 +143,13 @@ pub fn lesson_auto() -> Lab {
 pub fn lesson_over() -> Lab {
     let mut model = lesson_reveals();
     let script = model.shared.script.as_mut().unwrap();
-    let text = StepResult { ok: true, ms: 9_000, detail: "answered wrongly".into(), wording: String::new(), after: 0 };
+    let text = StepResult {
+        ok: true,
+        ms: 9_000,
+        detail: "answered wrongly".into(),
+        wording: String::new(),
+        after: 0,
+    };
     script.results.push(text);
     script.at = script.steps.len();
     model
@@ -121,7 +161,13 @@ pub fn lesson_stopped() -> Lab {
     let script = model.shared.script.as_mut().unwrap();
     script.steps[4].name = "no commit is blocked".into();
     let detail = "waiting = 0: it is 8 (after 8004 ms)".into();
-    script.results.push(StepResult { ok: false, ms: 8_004, detail, wording: String::new(), after: 0 });
+    script.results.push(StepResult {
+        ok: false,
+        ms: 8_004,
+        detail,
+        wording: String::new(),
+        after: 0,
+    });
     script.at = script.steps.len();
     model
 }

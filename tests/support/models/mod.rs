@@ -117,7 +117,11 @@ pub fn sender(name: &str, sync: &str, behind: [u64; 4]) -> SenderRow {
 fn blank(topology: Topology) -> Lab {
     let mut model = Lab::from(Group {
         primary: topology.primary().cloned(),
-        nodes: topology.nodes.iter().map(|n| Node::new(n.name.clone(), n.upstream.clone())).collect(),
+        nodes: topology
+            .nodes
+            .iter()
+            .map(|n| Node::new(n.name.clone(), n.upstream.clone()))
+            .collect(),
         heartbeat: true,
         ..Group::default()
     });
@@ -165,7 +169,11 @@ pub fn live(standbys: u32, rule: &str) -> Lab {
     model.groups[0].timelines = vec![timeline(1, None, "p", 2.9)];
     model.shared.bring_up_ms = Some(2_900);
     for node in &mut model.groups[0].nodes {
-        let part = if node.upstream.is_none() { Role::Primary } else { Role::Standby };
+        let part = if node.upstream.is_none() {
+            Role::Primary
+        } else {
+            Role::Standby
+        };
         node.state = NodeState::Running;
         node.seen = Some(at(192.3));
         node.history = Some(0);
@@ -186,12 +194,23 @@ pub fn live(standbys: u32, rule: &str) -> Lab {
     };
     model.groups[0].writer.pulse_at = at(192.3);
     model.groups[0].writer.pulse.interval_us = 250_000;
-    log(&mut model, 2.9, Actor::Lab, Tone::Good, "the lab is up: p with s1 and s2, PostgreSQL 18.6, in 2.9 s", &[]);
+    log(
+        &mut model,
+        2.9,
+        Actor::Lab,
+        Tone::Good,
+        "the lab is up: p with s1 and s2, PostgreSQL 18.6, in 2.9 s",
+        &[],
+    );
     model
 }
 
 fn node<'a>(model: &'a mut Lab, name: &str) -> &'a mut Node {
-    model.groups[0].nodes.iter_mut().find(|n| n.name.as_str() == name).unwrap()
+    model.groups[0]
+        .nodes
+        .iter_mut()
+        .find(|n| n.name.as_str() == name)
+        .unwrap()
 }
 
 /// What was last seen of a node.
@@ -202,7 +221,14 @@ fn last_sample<'a>(model: &'a mut Lab, name: &str) -> &'a mut Sample {
 /// A timeline, and where it forked off the one before it.
 fn timeline(id: u32, fork: Option<u64>, by: &str, when: f64) -> Timeline {
     let parent = fork.map(|_| id - 1);
-    Timeline { id, parent, fork: fork.map(Lsn), node: name(by), at: at(when), parent_index: fork.map(|_| 0) }
+    Timeline {
+        id,
+        parent,
+        fork: fork.map(Lsn),
+        node: name(by),
+        at: at(when),
+        parent_index: fork.map(|_| 0),
+    }
 }
 
 /// Marks a node unreachable since the given time.
@@ -229,7 +255,13 @@ fn set_silent_since(standby: &mut Sample, since_us: i64) {
 
 pub fn log(model: &mut Lab, when: f64, who: Actor, tone: Tone, text: &str, steps: &[&str]) {
     let steps = steps.iter().map(|text| ExactStep::Note((*text).to_owned())).collect();
-    model.shared.journal.add(JournalEntry { at: at(when), actor: who, tone, text: text.into(), steps });
+    model.shared.journal.add(JournalEntry {
+        at: at(when),
+        actor: who,
+        tone,
+        text: text.into(),
+        steps,
+    });
 }
 
 /// Fills the ledger for eight clients evenly; the remainder goes to the first ones.
@@ -237,12 +269,22 @@ fn fill_ledger(model: &mut Lab, acked: u64, unknown: u64, pending: u64) {
     model.groups[0].ledger = Ledger::default();
     for client in 1..=8 {
         let mut seq = 1;
-        for (all, ack) in [(acked, Some(Ack::Acked)), (unknown, Some(Ack::Unknown)), (pending, None)] {
+        for (all, ack) in [
+            (acked, Some(Ack::Acked)),
+            (unknown, Some(Ack::Unknown)),
+            (pending, None),
+        ] {
             let n = all / 8 + u64::from(u64::from(client) <= all % 8);
             if n > 0 {
-                let range = IdRange { client, first: seq, last: seq + n - 1 };
+                let range = IdRange {
+                    client,
+                    first: seq,
+                    last: seq + n - 1,
+                };
                 model.groups[0].ledger.record_attempts(&[range]);
-                model.groups[0].ledger.record_acks(&ack.map(|ack| (range, ack)).into_iter().collect::<Vec<_>>());
+                model.groups[0]
+                    .ledger
+                    .record_acks(&ack.map(|ack| (range, ack)).into_iter().collect::<Vec<_>>());
                 seq += n;
             }
         }
@@ -256,7 +298,11 @@ fn history(model: &mut Lab, stop: f64, waits: bool) {
         let ago = 60.0 - f64::from(i) * 0.25;
         let wave = (f64::from(i) / 9.0).sin();
         let stopped = ago < stop;
-        let lag = |standby, bytes: f64| StandbyLag { standby: name(standby), bytes: Some(bytes as u64), us: Some(900) };
+        let lag = |standby, bytes: f64| StandbyLag {
+            standby: name(standby),
+            bytes: Some(bytes as u64),
+            us: Some(900),
+        };
         let lags = [lag("s1", 1_400.0 + 300.0 * wave), lag("s2", 9_200.0 + 4_000.0 * wave)];
         model.groups[0].history.push(ChartPoint {
             at: Stamp(model.shared.now.0 - (ago * 1e6) as u64),
@@ -277,10 +323,17 @@ fn history(model: &mut Lab, stop: f64, waits: bool) {
 /// Eight clients flat out, FIRST 1, all healthy.
 pub fn loaded() -> Lab {
     let mut model = live(2, "FIRST 1 (s1, s2)");
-    let senders = vec![sender("s1", "sync", [0, 312, 624, 1_400]), sender("s2", "potential", [0, 700, 4_096, 9_200])];
+    let senders = vec![
+        sender("s1", "sync", [0, 312, 624, 1_400]),
+        sender("s2", "potential", [0, 700, 4_096, 9_200]),
+    ];
     last_sample(&mut model, "p").senders = senders;
-    model.groups[0].writer.plan =
-        WriterPlan { clients: 8, rate: Rate::Max, paused: false, ..model.groups[0].writer.plan.clone() };
+    model.groups[0].writer.plan = WriterPlan {
+        clients: 8,
+        rate: Rate::Max,
+        paused: false,
+        ..model.groups[0].writer.plan.clone()
+    };
     model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         commits: 301,
@@ -299,9 +352,19 @@ pub fn loaded() -> Lab {
         Actor::User,
         Tone::Plain,
         "sync first 1 (s1, s2): a commit now waits until s1 has flushed it",
-        &["p: ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1, s2)'", "p: SELECT pg_reload_conf()"],
+        &[
+            "p: ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1, s2)'",
+            "p: SELECT pg_reload_conf()",
+        ],
     );
-    log(&mut model, 31.5, Actor::User, Tone::Plain, "clients 8: eight clients write, flat out", &[]);
+    log(
+        &mut model,
+        31.5,
+        Actor::User,
+        Tone::Plain,
+        "clients 8: eight clients write, flat out",
+        &[],
+    );
     model
 }
 
@@ -310,15 +373,28 @@ fn asynchronous(model: &mut Lab) {
     let p = last_sample(model, "p");
     p.settings.synchronous_standby_names.clear();
     p.senders.iter_mut().for_each(|row| row.sync_state = SyncState::Async);
-    let steps = ["p: ALTER SYSTEM SET synchronous_standby_names = ''", "p: SELECT pg_reload_conf()"];
-    log(model, 36.0, Actor::User, Tone::Plain, "sync off: commits no longer wait for standbys", &steps);
+    let steps = [
+        "p: ALTER SYSTEM SET synchronous_standby_names = ''",
+        "p: SELECT pg_reload_conf()",
+    ];
+    log(
+        model,
+        36.0,
+        Actor::User,
+        Tone::Plain,
+        "sync off: commits no longer wait for standbys",
+        &steps,
+    );
 }
 
 /// The engine went away.
 pub fn stale() -> Lab {
     let mut model = loaded();
     model.shared.engine_down = Some((at(180.0), "connection to /var/run/docker.sock refused".into()));
-    model.groups[0].nodes.iter_mut().for_each(|node| unreachable(node, 180.2, "timed out"));
+    model.groups[0]
+        .nodes
+        .iter_mut()
+        .for_each(|node| unreachable(node, 180.2, "timed out"));
     model.groups[0].writer.pulse_at = at(180.0);
     model
 }
@@ -326,9 +402,15 @@ pub fn stale() -> Lab {
 /// s1 cut off for two seconds, s2's replay paused, s3 below s2, an add in progress.
 pub fn busy() -> Lab {
     let mut model = live(3, "ANY 1 (s1, s2, s3)");
-    model.shared.links.inject(vec![(end("p"), end("s1")), (end("s1"), end("p"))], LinkFaultKind::Cut);
+    model
+        .shared
+        .links
+        .inject(vec![(end("p"), end("s1")), (end("s1"), end("p"))], LinkFaultKind::Cut);
     last_sample(&mut model, "p").senders = vec![
-        SenderRow { reply_age_us: Some(2_300_000), ..sender("s1", "quorum", [0, 90_000, 90_000, 90_000]) },
+        SenderRow {
+            reply_age_us: Some(2_300_000),
+            ..sender("s1", "quorum", [0, 90_000, 90_000, 90_000])
+        },
         sender("s2", "quorum", [0, 0, 0, 45_000]),
     ];
     let s1 = last_sample(&mut model, "s1");
@@ -346,12 +428,20 @@ pub fn busy() -> Lab {
         ..Node::new(name("s4"), Some(name("p")))
     });
     let command = Some("add s4".parse().unwrap());
-    model.shared.ops.insert(OpId(9), op(command, CommandOrigin::User, 190.2));
+    model
+        .shared
+        .ops
+        .insert(OpId(9), op(command, CommandOrigin::User, 190.2));
     model
 }
 
 fn op(command: Option<replab::model::commands::Command>, origin: CommandOrigin, since: f64) -> Op {
-    Op { command, origin, since: at(since), ..Op::default() }
+    Op {
+        command,
+        origin,
+        since: at(since),
+        ..Op::default()
+    }
 }
 
 /// s1 slow in both directions and throttled in one, s2 cut in one, the clients' link slow; counted.
@@ -364,14 +454,23 @@ pub fn links() -> Lab {
         ("client p", LinkFaultKind::Slow(LinkDelay::new(40_000, 0).unwrap())),
     ];
     for (which, link_fault) in faults {
-        let pairs = which.parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
+        let pairs = which
+            .parse::<LinkSelector>()
+            .unwrap()
+            .directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, link_fault);
     }
     model.shared.traffic = vec![Traffic {
         from: end("s1"),
         to: end("p"),
-        up: DirectionTraffic { bytes: 48_211, messages: Some(1_204) },
-        down: DirectionTraffic { bytes: 13_048_211, messages: Some(48_311) },
+        up: DirectionTraffic {
+            bytes: 48_211,
+            messages: Some(1_204),
+        },
+        down: DirectionTraffic {
+            bytes: 13_048_211,
+            messages: Some(48_311),
+        },
         round_trips: 1_190,
         open: 1,
         waiting: 0,
@@ -385,7 +484,10 @@ pub fn isolated() -> Lab {
     let mut model = live(3, "ANY 1 (s1, s2, s3)");
     let all = LinkSelector::Of(end("s1")).directed_pairs(model.groups[0].node_names());
     model.shared.links.inject(all, LinkFaultKind::Cut);
-    model.shared.links.inject(vec![(end("s2"), end("p")), (end("p"), end("s2"))], LinkFaultKind::Refuse);
+    model.shared.links.inject(
+        vec![(end("s2"), end("p")), (end("p"), end("s2"))],
+        LinkFaultKind::Refuse,
+    );
     last_sample(&mut model, "p").senders.retain(|s| s.name != "s2");
     last_sample(&mut model, "s2").receiver = None;
     model
@@ -396,8 +498,11 @@ pub fn isolated() -> Lab {
 pub fn slots() -> Lab {
     let mut model = loaded();
     asynchronous(&mut model);
-    let s3 =
-        Node { history: Some(0), sample: Some(sample(Role::Standby, WAL)), ..Node::new(name("s3"), Some(name("p"))) };
+    let s3 = Node {
+        history: Some(0),
+        sample: Some(sample(Role::Standby, WAL)),
+        ..Node::new(name("s3"), Some(name("p")))
+    };
     model.groups[0].nodes.push(s3);
     let slot = |name: &str, status: &str, kept: u64, safe: i64| SlotRow {
         name: name.into(),
@@ -429,7 +534,11 @@ pub fn slots() -> Lab {
     model.shared.disk_free = Some(700 << 20);
     model.shared.disk_floor = 1 << 30;
     model.shared.disk_low = true;
-    model.groups[0].writer.pulse = WriterPulse { interval_us: 250_000, connected: 8, ..WriterPulse::default() };
+    model.groups[0].writer.pulse = WriterPulse {
+        interval_us: 250_000,
+        connected: 8,
+        ..WriterPulse::default()
+    };
     fill_ledger(&mut model, ACKED, 0, 0);
     history(&mut model, 42.4, false);
     let low = "only 700.0 MB are free on the disk of the nodes' data, less than the floor of 1.0 GB: the writer is paused. Free disk space, \

@@ -21,7 +21,8 @@ impl IndexEntry<'_> {
     }
 
     fn part(&self) -> String {
-        self.lesson.map_or_else(|| capitalize(&self.file.level), |lesson| lesson.part.clone())
+        self.lesson
+            .map_or_else(|| capitalize(&self.file.level), |lesson| lesson.part.clone())
     }
 
     fn is_core(&self) -> bool {
@@ -40,13 +41,17 @@ impl IndexEntry<'_> {
             }
             (None, _) => quote_shell_word(&format!("{}.toml", script.file_stem())),
         };
-        page.text("Play it on real servers: ").text_element("code", &[], &format!("replab play {arguments}"));
+        page.text("Play it on real servers: ")
+            .text_element("code", &[], &format!("replab play {arguments}"));
     }
 
     /// Opens its list item, with its number and title as a link.
     fn open_item(&self, page: &mut Markup) {
         let script = &self.file.script;
-        page.open("li", &[("dir", &text_direction(&format!("{} {}", script.title, script.summary)))]);
+        page.open(
+            "li",
+            &[("dir", &text_direction(&format!("{} {}", script.title, script.summary)))],
+        );
         page.open("a", &[("href", &self.url())]);
         if let Some(lesson) = self.lesson {
             page.text_element("bdi", &[("class", &"number")], &format!("{:02}", lesson.number));
@@ -69,7 +74,8 @@ pub(super) fn render(course: &Course, entries: &[IndexEntry<'_>]) -> String {
     body.open("main", &[("class", &"course")]);
     let core: Vec<&IndexEntry> = entries.iter().filter(|entry| entry.is_core()).collect();
     if !core.is_empty() && core.len() < entries.len() {
-        body.text_element("h2", &[], &format!("{CORE_MARK} Core path")).open("ul", &[("class", &"path")]);
+        body.text_element("h2", &[], &format!("{CORE_MARK} Core path"))
+            .open("ul", &[("class", &"path")]);
         for entry in core {
             entry.open_item(&mut body);
             body.close();
@@ -78,14 +84,20 @@ pub(super) fn render(course: &Course, entries: &[IndexEntry<'_>]) -> String {
     }
     for part in entries.chunk_by(|a, b| a.part() == b.part()) {
         let title = part[0].part();
-        body.text_element("h2", &[("dir", &text_direction(&title))], &title).open("ul", &[("class", &"part")]);
+        body.text_element("h2", &[("dir", &text_direction(&title))], &title)
+            .open("ul", &[("class", &"part")]);
         for entry in part {
             entry.open_item(&mut body);
             body.inline_markdown(&entry.file.script.summary).open("small", &[]);
             if entry.is_core() {
                 body.text_element("span", &[("class", &"core")], &format!("{CORE_MARK} Core path."));
             }
-            body.text(&entry.file.minutes.map_or(String::new(), |minutes| format!("{minutes} minutes. ")));
+            body.text(
+                &entry
+                    .file
+                    .minutes
+                    .map_or(String::new(), |minutes| format!("{minutes} minutes. ")),
+            );
             entry.write_play_instructions(&mut body, course);
             body.close().close();
         }

@@ -26,7 +26,11 @@ pub(super) struct FoundFile {
 }
 
 pub(super) fn skip(path: &Path, needs_attention: bool, why: impl Into<String>) -> SkippedFile {
-    SkippedFile { file: path.display().to_string(), why: why.into(), needs_attention }
+    SkippedFile {
+        file: path.display().to_string(),
+        why: why.into(),
+        needs_attention,
+    }
 }
 
 /// The files in these folders and zip files, and what can't be searched. A zip file inside another one isn't opened.
@@ -53,7 +57,10 @@ fn list_entries(path: &Path) -> Result<Vec<FoundFile>, String> {
     let zip = Arc::new(zip);
     let found = |(index, name): (usize, String)| {
         let path = format!("{}/{name}", path.display()).into();
-        FoundFile { path, entry: Some((Arc::clone(&zip), index)) }
+        FoundFile {
+            path,
+            entry: Some((Arc::clone(&zip), index)),
+        }
     };
     Ok(entries.into_iter().map(found).collect())
 }
@@ -73,10 +80,12 @@ fn search_folders(folders: &[PathBuf]) -> Result<(BTreeSet<PathBuf>, Vec<Skipped
     }
 
     while let Some(folder) = pending.pop() {
-        let entries = fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>).unwrap_or_else(|why| {
-            skipped.push(skip(&folder, true, format!("can't be read: {why}")));
-            Vec::new()
-        });
+        let entries = fs::read_dir(&folder)
+            .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+            .unwrap_or_else(|why| {
+                skipped.push(skip(&folder, true, format!("can't be read: {why}")));
+                Vec::new()
+            });
         for entry in entries {
             if is_metadata(&entry.file_name().to_string_lossy()) {
                 continue;
@@ -85,7 +94,11 @@ fn search_folders(folders: &[PathBuf]) -> Result<(BTreeSet<PathBuf>, Vec<Skipped
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 pending.push(path);
             } else if path.is_dir() {
-                skipped.push(skip(&path, true, "a link to a folder: name it on the command line to include it"));
+                skipped.push(skip(
+                    &path,
+                    true,
+                    "a link to a folder: name it on the command line to include it",
+                ));
             } else {
                 files.insert(path);
             }
@@ -99,7 +112,9 @@ fn is_metadata(name: &str) -> bool {
 }
 
 fn extension_of(path: &Path) -> String {
-    path.extension().map(|end| end.to_string_lossy().to_lowercase()).unwrap_or_default()
+    path.extension()
+        .map(|end| end.to_string_lossy().to_lowercase())
+        .unwrap_or_default()
 }
 
 impl FoundFile {
@@ -119,11 +134,19 @@ impl FoundFile {
         let extension = extension_of(path);
         let is_zip = start.starts_with(b"PK\x03\x04") && (extension.is_empty() || extension == EXTENSION);
         if start.starts_with(b"{\"replab_recording\"") {
-            skip(path, true, "a recording that was decompressed: ask for the file as replab wrote it")
+            skip(
+                path,
+                true,
+                "a recording that was decompressed: ask for the file as replab wrote it",
+            )
         } else if is_zip || ARCHIVE_EXTENSIONS.contains(&extension.as_str()) {
             skip(path, true, "an archive: unpack it, and grade again")
         } else if extension == EXTENSION || start.starts_with(GZIP_MAGIC) {
-            let what = if start.is_empty() { "it is empty" } else { "it doesn't begin like a hand-in" };
+            let what = if start.is_empty() {
+                "it is empty"
+            } else {
+                "it doesn't begin like a hand-in"
+            };
             skip(path, true, format!("damaged: {what}; ask for the file again"))
         } else {
             skip(path, false, "not a hand-in")

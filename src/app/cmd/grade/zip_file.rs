@@ -25,17 +25,22 @@ impl ZipFile {
     pub fn open(path: &Path) -> Result<(Self, Vec<(usize, String)>), String> {
         let file = regular_file::open(path).map_err(|why| format!("can't be read: {why}"))?;
         let bytes_left = Arc::new(AtomicU64::new(MAX_DIRECTORY_BYTES));
-        let reader = LimitedReader { file: BufReader::new(file), bytes_left: Arc::clone(&bytes_left) };
+        let reader = LimitedReader {
+            file: BufReader::new(file),
+            bytes_left: Arc::clone(&bytes_left),
+        };
         let opened = ZipArchive::new(reader);
         let is_list_too_long = bytes_left.swap(u64::MAX, Ordering::Relaxed) == 0;
         let mut archive = match opened {
             Ok(archive) if archive.len() <= MAX_ENTRIES => archive,
             Ok(_) => {
-                return Err(format!("a zip file with more than {MAX_ENTRIES} entries: unpack it, and grade again"));
+                return Err(format!(
+                    "a zip file with more than {MAX_ENTRIES} entries: unpack it, and grade again"
+                ));
             }
             Err(_) if is_list_too_long => {
                 return Err(
-                    "a zip file that is cut off, or has too many entries: download it again, or unpack it".to_owned()
+                    "a zip file that is cut off, or has too many entries: download it again, or unpack it".to_owned(),
                 );
             }
             Err(why) => return Err(format!("a damaged zip file ({why}): download it again")),
@@ -52,7 +57,10 @@ impl ZipFile {
             }
         }
         if bytes > MAX_BYTES {
-            return Err(format!("a zip file with more than {} GB in it: unpack it, and grade again", MAX_BYTES >> 30));
+            return Err(format!(
+                "a zip file with more than {} GB in it: unpack it, and grade again",
+                MAX_BYTES >> 30
+            ));
         }
         Ok((Self(Mutex::new(archive)), entries))
     }
@@ -79,7 +87,8 @@ impl Read for LimitedReader {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let count = self.file.read(buffer)?;
-        self.bytes_left.store(left.saturating_sub(count as u64), Ordering::Relaxed);
+        self.bytes_left
+            .store(left.saturating_sub(count as u64), Ordering::Relaxed);
         Ok(count)
     }
 }

@@ -16,7 +16,9 @@ const DEBIAN_VERSIONS_DIR: &str = "/usr/lib/postgresql";
 
 /// The user's `PGSSLMODE`, if the lab's servers can satisfy it.
 pub fn usable_ssl_mode() -> Option<String> {
-    env::var("PGSSLMODE").ok().filter(|mode| PLAIN_SSL_MODES.contains(&mode.as_str()))
+    env::var("PGSSLMODE")
+        .ok()
+        .filter(|mode| PLAIN_SSL_MODES.contains(&mode.as_str()))
 }
 
 /// The user's `PGOPTIONS`, for a cluster that serves only the user's program.
@@ -26,7 +28,10 @@ pub fn user_options() -> Option<(String, String)> {
 
 /// The user's variables that a program must not inherit.
 pub(super) fn conflicting_variables() -> Vec<&'static str> {
-    CONFLICTING_VARIABLES.into_iter().filter(|name| *name != "PGSSLMODE" || usable_ssl_mode().is_none()).collect()
+    CONFLICTING_VARIABLES
+        .into_iter()
+        .filter(|name| *name != "PGSSLMODE" || usable_ssl_mode().is_none())
+        .collect()
 }
 
 /// Builds a command with these variables, and with PostgreSQL's client programs on its `PATH`.
@@ -37,9 +42,15 @@ pub fn command(argv: &[String], variables: &[(String, String)], server_bin_dir: 
     for name in conflicting_variables() {
         command.env_remove(name);
     }
-    command.args(&argv[1..]).envs(variables.iter().cloned()).kill_on_drop(true);
+    command
+        .args(&argv[1..])
+        .envs(variables.iter().cloned())
+        .kill_on_drop(true);
     let mut path: Vec<PathBuf> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
-    if let Some(dir) = server_bin_dir.map(Path::to_owned).or_else(|| Some(setup::client_programs()?.dir().to_owned())) {
+    if let Some(dir) = server_bin_dir
+        .map(Path::to_owned)
+        .or_else(|| Some(setup::client_programs()?.dir().to_owned()))
+    {
         let is_client = !argv[0].contains('/') && dir.join(&argv[0]).is_file();
         // Any other program may be a script that calls psql.
         let client = if is_client { &argv[0] } else { "psql" };
@@ -57,8 +68,13 @@ pub fn command(argv: &[String], variables: &[(String, String)], server_bin_dir: 
 
 /// Lets a command from [`command`] call `replab`, even if that isn't installed.
 pub fn append_replab_to_path(command: &mut Command) {
-    let path = command.as_std().get_envs().find_map(|(name, value)| value.filter(|_| name == "PATH"));
-    let own_dir = env::current_exe().ok().and_then(|replab| Some(replab.parent()?.to_owned()));
+    let path = command
+        .as_std()
+        .get_envs()
+        .find_map(|(name, value)| value.filter(|_| name == "PATH"));
+    let own_dir = env::current_exe()
+        .ok()
+        .and_then(|replab| Some(replab.parent()?.to_owned()));
     let path = env::join_paths(env::split_paths(path.unwrap_or_default()).chain(own_dir));
     command.envs(path.map(|path| ("PATH", path)));
 }
@@ -66,6 +82,8 @@ pub fn append_replab_to_path(command: &mut Command) {
 /// Whether a program is Debian's wrapper, and no installed package has the real one.
 fn is_empty_wrapper(dir: &Path, program: &str) -> bool {
     let mut versions = std::fs::read_dir(DEBIAN_VERSIONS_DIR).into_iter().flatten().flatten();
-    dir.join(program).canonicalize().is_ok_and(|real| real.ends_with("pg_wrapper"))
+    dir.join(program)
+        .canonicalize()
+        .is_ok_and(|real| real.ends_with("pg_wrapper"))
         && !versions.any(|version| version.path().join("bin").join(program).is_file())
 }

@@ -29,7 +29,11 @@ pub(super) struct Editor {
 
 impl Editor {
     pub fn new(lab: Option<String>, node: NodeName) -> Self {
-        Self { lab, node, token: format!("replab-edit-{:016x}", fastrand::u64(..)) }
+        Self {
+            lab,
+            node,
+            token: format!("replab-edit-{:016x}", fastrand::u64(..)),
+        }
     }
 
     /// The variable that `edit` needs.
@@ -54,9 +58,16 @@ impl Editor {
         std::fs::write(&copy, &before)?;
         // As git does: the variable may have arguments.
         let editor = choose_editor()?;
-        let status = Command::new("sh").args(["-c", &format!("{editor} \"$1\""), "sh"]).arg(&copy).status().await?;
+        let status = Command::new("sh")
+            .args(["-c", &format!("{editor} \"$1\""), "sh"])
+            .arg(&copy)
+            .status()
+            .await?;
         if !status.success() {
-            bail!(UsageError(format!("{} failed ({status}); the file is unchanged", escape_control_chars(&editor))));
+            bail!(UsageError(format!(
+                "{} failed ({status}); the file is unchanged",
+                escape_control_chars(&editor)
+            )));
         }
         let after = std::fs::read(&copy)?;
         if after == before {
@@ -68,8 +79,15 @@ impl Editor {
 
     /// Runs a script with the file and the length of its input as arguments. Returns its output.
     async fn run_on_node(&self, script: &str, file: &str, stdin: Vec<u8>) -> Result<Vec<u8>> {
-        let argv = ["sh", "-c", script, "sh", file, &stdin.len().to_string()].map(str::to_owned).to_vec();
-        let request = ShellRequest { node: self.node.clone(), argv, env: Vec::new(), terminal: None };
+        let argv = ["sh", "-c", script, "sh", file, &stdin.len().to_string()]
+            .map(str::to_owned)
+            .to_vec();
+        let request = ShellRequest {
+            node: self.node.clone(),
+            argv,
+            env: Vec::new(),
+            terminal: None,
+        };
         let mut shell = open_shell(self.lab.as_deref(), request).await?;
         for input in [ShellInput::Stdin(stdin), ShellInput::End] {
             drop(shell.input.send(input).await);
@@ -81,8 +99,11 @@ impl Editor {
                 ShellOutput::Stderr(bytes) => stderr.extend(bytes),
                 ShellOutput::Exit(0) => return Ok(stdout),
                 ShellOutput::Exit(_) => {
-                    let why =
-                        format!("can't edit {file} on {}: {}", self.node, String::from_utf8_lossy(&stderr).trim());
+                    let why = format!(
+                        "can't edit {file} on {}: {}",
+                        self.node,
+                        String::from_utf8_lossy(&stderr).trim()
+                    );
                     bail!(UsageError(escape_control_chars(&why)));
                 }
                 ShellOutput::Lost(why) => bail!(escape_control_chars(&why)),
@@ -92,7 +113,17 @@ impl Editor {
 }
 
 fn choose_editor() -> Result<String, UsageError> {
-    let named = ["VISUAL", "EDITOR"].into_iter().filter_map(|name| std::env::var(name).ok()).find(|v| !v.is_empty());
-    let installed = || ["nano", "vi"].into_iter().find(|editor| find_in_path(editor).is_some()).map(str::to_owned);
-    named.or_else(installed).ok_or_else(|| UsageError("neither nano nor vi is installed: set EDITOR".to_owned()))
+    let named = ["VISUAL", "EDITOR"]
+        .into_iter()
+        .filter_map(|name| std::env::var(name).ok())
+        .find(|v| !v.is_empty());
+    let installed = || {
+        ["nano", "vi"]
+            .into_iter()
+            .find(|editor| find_in_path(editor).is_some())
+            .map(str::to_owned)
+    };
+    named
+        .or_else(installed)
+        .ok_or_else(|| UsageError("neither nano nor vi is installed: set EDITOR".to_owned()))
 }

@@ -23,7 +23,9 @@ pub struct Snapshot {
 impl Snapshot {
     /// The published tables that hold rows.
     pub fn published_tables(&self) -> impl Iterator<Item = &Table> {
-        self.tables.values().filter(|table| table.is_published && table.holds_rows)
+        self.tables
+            .values()
+            .filter(|table| table.is_published && table.holds_rows)
     }
 
     fn table_by_oid(&self, oid: u32) -> Option<&Table> {
@@ -45,21 +47,36 @@ impl ServerChange {
     fn changed_definitions(&self) -> [Vec<&Definition>; 2] {
         let (before, after) = (&self.before.definitions, &self.after.definitions);
         [(after, before), (before, after)].map(|(own, other)| {
-            own.iter().filter(|(id, one)| other.get(*id) != Some(one)).map(|(_, one)| one).collect()
+            own.iter()
+                .filter(|(id, one)| other.get(*id) != Some(one))
+                .map(|(_, one)| one)
+                .collect()
         })
     }
 
     /// The oids of the tables that were created, altered or dropped.
     pub fn altered_tables(&self) -> BTreeSet<u32> {
-        self.changed_definitions().into_iter().flatten().filter_map(|definition| definition.table).collect()
+        self.changed_definitions()
+            .into_iter()
+            .flatten()
+            .filter_map(|definition| definition.table)
+            .collect()
     }
 
     /// Also those that were only read. Altering a type locks no table, though rows in transit may contain it: then all published ones count.
     fn touched_tables(&self) -> BTreeSet<u32> {
         let [_, former] = self.changed_definitions();
         let alters_type = former.iter().any(|definition| definition.table.is_none());
-        let users = self.before.published_tables().filter(|_| alters_type).map(|table| table.oid);
-        self.altered_tables().into_iter().chain(self.locked.keys().copied()).chain(users).collect()
+        let users = self
+            .before
+            .published_tables()
+            .filter(|_| alters_type)
+            .map(|table| table.oid);
+        self.altered_tables()
+            .into_iter()
+            .chain(self.locked.keys().copied())
+            .chain(users)
+            .collect()
     }
 }
 
@@ -80,7 +97,8 @@ impl TableCopy<'_> {
     }
 
     fn is_added(&self, column: &Column) -> bool {
-        self.before.is_some_and(|before| !before.columns.contains_key(&column.number))
+        self.before
+            .is_some_and(|before| !before.columns.contains_key(&column.number))
     }
 }
 
@@ -92,14 +110,23 @@ pub struct Attempt {
 impl Attempt {
     /// An error if the change writes rows of a published table, or takes a row filter or column list from one.
     pub fn refuse_row_changes_and_lost_filters(&self) -> Result<(), String> {
-        for ServerChange { node, before, after, locked } in &self.servers {
+        for ServerChange {
+            node,
+            before,
+            after,
+            locked,
+        } in &self.servers
+        {
             for Table { name, oid, filters, .. } in before.published_tables() {
                 if locked.get(oid) == Some(&true) {
                     return Err(format!(
                         "the statement changes rows of {name}, and these are replicated anyway. Run it on one server: `sql {node} ...`"
                     ));
                 }
-                if after.table_by_oid(*oid).is_some_and(|now| !filters.is_subset(&now.filters)) {
+                if after
+                    .table_by_oid(*oid)
+                    .is_some_and(|now| !filters.is_subset(&now.filters))
+                {
                     return Err(format!(
                         "the statement would change the row filter or column list of {name} on {node}. Change the publication first: `sql {node} ALTER PUBLICATION replab ...`"
                     ));
@@ -114,7 +141,10 @@ impl Attempt {
         let mut names = BTreeSet::new();
         for ServerChange { before, after, .. } in &self.servers {
             let is_new = |table: &&Table| before.table_by_oid(table.oid).is_none_or(|old| !old.is_logged);
-            let publishable = after.tables.values().filter(|table| table.holds_rows && table.is_logged);
+            let publishable = after
+                .tables
+                .values()
+                .filter(|table| table.holds_rows && table.is_logged);
             names.extend(publishable.filter(is_new).map(|table| table.name.clone()));
         }
         names
@@ -123,7 +153,11 @@ impl Attempt {
     /// The names that the touched tables have before the change. One server may already have a table that the others get.
     pub fn tables_to_hold(&self) -> BTreeSet<String> {
         let mut names = self.touched_names(|server| &server.before);
-        let exists = |name: &String| self.servers.iter().any(|server| server.before.tables.contains_key(name));
+        let exists = |name: &String| {
+            self.servers
+                .iter()
+                .any(|server| server.before.tables.contains_key(name))
+        };
         names.extend(self.tables_to_publish().into_iter().filter(exists));
         names
     }
@@ -137,7 +171,10 @@ impl Attempt {
         let mut names = BTreeSet::new();
         for server in &self.servers {
             let touched = server.touched_tables();
-            let tables = snapshot(server).tables.values().filter(|table| touched.contains(&table.oid));
+            let tables = snapshot(server)
+                .tables
+                .values()
+                .filter(|table| touched.contains(&table.oid));
             names.extend(tables.map(|table| table.name.clone()));
         }
         names
@@ -168,7 +205,9 @@ impl Attempt {
                     .unreplicated
                     .extend(unsent.map(|column| format!("{name}.{} (not in the column list)", column.name)));
                 let why = if table.is_logged { "not published" } else { "unlogged" };
-                report.unreplicated.extend((!table.is_published).then(|| format!("{name} ({why})")));
+                report
+                    .unreplicated
+                    .extend((!table.is_published).then(|| format!("{name} ({why})")));
             }
         }
         report.unreplicated.sort();
@@ -182,7 +221,9 @@ impl Attempt {
         let Some(first) = copies.first() else { return Ok(()) };
         let is_same = |a: &Checksums, b: &Checksums| (a.rows, &a.sum) == (b.rows, &b.sum);
         let differing = copies.iter().find(|copy| !is_same(copy.after, first.after));
-        let differed = copies.iter().any(|copy| copy.before.zip(first.before).is_some_and(|(a, b)| !is_same(a, b)));
+        let differed = copies
+            .iter()
+            .any(|copy| copy.before.zip(first.before).is_some_and(|(a, b)| !is_same(a, b)));
         let node = first.node;
         let refusal = |column: &Column| {
             let advice = if first.before.is_some() {
@@ -196,10 +237,17 @@ impl Attempt {
             )
         };
         let mut filled = copies.iter().flat_map(|copy| {
-            copy.table.columns.iter().filter(|column| copy.is_filled(column)).map(move |column| (copy, column))
+            copy.table
+                .columns
+                .iter()
+                .filter(|column| copy.is_filled(column))
+                .map(move |column| (copy, column))
         });
         // A sequence numbers rows in the order in which they lie on disk: equal values would be a coincidence.
-        if let Some((_, column)) = filled.clone().find(|(copy, column)| column.owns_sequence && copy.is_added(column)) {
+        if let Some((_, column)) = filled
+            .clone()
+            .find(|(copy, column)| column.owns_sequence && copy.is_added(column))
+        {
             return Err(refusal(column));
         }
         let Some(other) = differing else {
@@ -212,11 +260,18 @@ impl Attempt {
                 let own = copy.table.columns.iter().find(|own| own.name == column.name)?;
                 copy.after.columns.get(&own.number).cloned()
             };
-            copies.iter().filter(|copy| copy.after.rows > 0).map(on).collect::<Vec<_>>()
+            copies
+                .iter()
+                .filter(|copy| copy.after.rows > 0)
+                .map(on)
+                .collect::<Vec<_>>()
         };
         let sums_differ = |column: &Column| values(column).windows(2).any(|pair| pair[0] != pair[1]);
         if !differed {
-            let culprit = filled.clone().find(|(_, column)| sums_differ(column)).or_else(|| filled.next());
+            let culprit = filled
+                .clone()
+                .find(|(_, column)| sums_differ(column))
+                .or_else(|| filled.next());
             let unexplained = || format!("the rows of {name} would differ between {node} and {}", other.node);
             return Err(culprit.map_or_else(unexplained, |(_, column)| refusal(column)));
         }
@@ -258,7 +313,11 @@ impl Attempt {
         if let Some((_, difference)) = now.iter().find(|(name, _)| !known.contains(*name)) {
             return Err(format!("the servers would differ afterwards: {difference}"));
         }
-        Ok(now.into_iter().filter(|(name, _)| relevant.contains(name)).map(|(_, difference)| difference).collect())
+        Ok(now
+            .into_iter()
+            .filter(|(name, _)| relevant.contains(name))
+            .map(|(_, difference)| difference)
+            .collect())
     }
 
     /// By the name of each object that isn't the same on all servers: how it differs.
@@ -271,7 +330,9 @@ impl Attempt {
         }
         let mut differing = BTreeMap::new();
         for (name, texts) in texts {
-            let Some(other) = texts.iter().position(|text| *text != texts[0]) else { continue };
+            let Some(other) = texts.iter().position(|text| *text != texts[0]) else {
+                continue;
+            };
             let [here, there] = [0, other].map(|n| {
                 let shown =
                     texts[n].map(|text| format!("`{}`", text.chars().take(MAX_DEFINITION_CHARS).collect::<String>()));
@@ -285,6 +346,14 @@ impl Attempt {
 
 fn copy_on<'a>(server: &'a ServerChange, name: &str) -> Option<TableCopy<'a>> {
     let table = server.after.tables.get(name)?;
-    let (after, before) = (server.after.checksums.get(&table.oid)?, server.before.checksums.get(&table.oid));
-    Some(TableCopy { node: &server.node, table, after, before })
+    let (after, before) = (
+        server.after.checksums.get(&table.oid)?,
+        server.before.checksums.get(&table.oid),
+    );
+    Some(TableCopy {
+        node: &server.node,
+        table,
+        after,
+        before,
+    })
 }

@@ -31,19 +31,27 @@ impl Condition {
         let command = metric.reading_command().filter(|_| metric.needs_new_reading(model));
         let current = match (command, &phrase) {
             (Some(command), Some(phrase)) => return metric.prefix_with_group_name(format!("{phrase}: run {command}")),
-            (Some(command), None) => metric.quantity.fill_template(metric.of.as_ref(), &format!("run {command}")),
+            (Some(command), None) => metric
+                .quantity
+                .fill_template(metric.of.as_ref(), &format!("run {command}")),
             // The value could give the cause of an incident away.
             (None, Some(phrase)) if holds => return metric.prefix_with_group_name(phrase.clone()),
             (None, _) if holds && self.cmp == Comparison::Eq => return metric.describe(&value),
             (None, _) => metric.quantity.describe(metric.of.as_ref(), &value),
         };
-        metric.prefix_with_group_name(format!("{current}; goal: {}", phrase.unwrap_or_else(|| self.target_value())))
+        metric.prefix_with_group_name(format!(
+            "{current}; goal: {}",
+            phrase.unwrap_or_else(|| self.target_value())
+        ))
     }
 
     /// The condition in words.
     pub(in crate::model) fn describe_target(&self) -> String {
-        self.target_phrase()
-            .unwrap_or_else(|| self.metric.quantity.fill_template(self.metric.of.as_ref(), &self.target_value()))
+        self.target_phrase().unwrap_or_else(|| {
+            self.metric
+                .quantity
+                .fill_template(self.metric.of.as_ref(), &self.target_value())
+        })
     }
 
     /// The words of a condition that its quantity's sentence would describe badly.
@@ -82,10 +90,16 @@ mod tests {
 
     #[test]
     fn goal_shows_target_and_current_value() {
-        let mut model = Lab::from(Group { primary: Some("p".parse().unwrap()), ..Group::default() });
+        let mut model = Lab::from(Group {
+            primary: Some("p".parse().unwrap()),
+            ..Group::default()
+        });
         model.groups[0].nodes = vec![Node::new("s1".parse().unwrap(), None)];
-        model.groups[0].verification =
-            Some(Verification { at: Stamp(72_000_000), lost: 81, ..Verification::default() });
+        model.groups[0].verification = Some(Verification {
+            at: Stamp(72_000_000),
+            lost: 81,
+            ..Verification::default()
+        });
         for (condition, expected) in [
             ("primary != p", "a primary other than p (now: p)"),
             ("primary = p", "primary: p"),
@@ -95,10 +109,19 @@ mod tests {
             ("state(s1) = frozen", "s1 is frozen (now: created)"),
             ("replay_lag(s1) < 20kB", "s1 is less than 20 kB behind"),
             ("level ~ remote", "synchronous_commit: a text with \"remote\" (now: on)"),
-            ("lost <= 20", "acknowledged writes that are lost: at most 20 (at 01:12: 81)"),
+            (
+                "lost <= 20",
+                "acknowledged writes that are lost: at most 20 (at 01:12: 81)",
+            ),
             ("lost = 81", "acknowledged writes that are lost: 81, at 01:12"),
         ] {
-            assert_eq!(condition.parse::<Condition>().unwrap().describe_as_goal(model.first_group()), expected);
+            assert_eq!(
+                condition
+                    .parse::<Condition>()
+                    .unwrap()
+                    .describe_as_goal(model.first_group()),
+                expected
+            );
         }
     }
 }

@@ -31,8 +31,15 @@ impl Metric {
 
     /// Whether it counts writes that are lost or missing, and there are some. Such a number matters more than any other.
     pub fn reports_loss(&self, model: Model) -> bool {
-        const LOSSES: [&str; 7] =
-            ["restore_missing", "lost", "acked_lost", "lost_if_it_loses", "missing", "discarded", "own_missing"];
+        const LOSSES: [&str; 7] = [
+            "restore_missing",
+            "lost",
+            "acked_lost",
+            "lost_if_it_loses",
+            "missing",
+            "discarded",
+            "own_missing",
+        ];
         LOSSES.contains(&self.quantity.name)
             && self.belongs_to_group(model)
             && matches!(self.current_value(model), QuantityValue::Number(count) if count > 0.0)
@@ -45,7 +52,11 @@ impl Metric {
 
     /// A sentence about it, after the name of the group where the lab has several.
     pub(super) fn prefix_with_group_name(&self, sentence: String) -> String {
-        if let Some(group) = &self.group { format!("{group}: {sentence}") } else { sentence }
+        if let Some(group) = &self.group {
+            format!("{group}: {sentence}")
+        } else {
+            sentence
+        }
     }
 
     /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the metrics of another one.
@@ -63,7 +74,11 @@ impl Metric {
 
     /// When its value was read, if it isn't live: by the last `verify`, or by the last comparison of two copies.
     pub fn last_measured_at(&self, model: Model) -> Option<Stamp> {
-        let verified = model.verification.as_ref().filter(|_| self.belongs_to_group(model)).map(|read| read.at);
+        let verified = model
+            .verification
+            .as_ref()
+            .filter(|_| self.belongs_to_group(model))
+            .map(|read| read.at);
         match self.reading_command()? {
             "diff" => model.shared.copies.as_ref().map(|_| model.shared.compared_at),
             _ => verified,
@@ -84,8 +99,12 @@ impl Metric {
     /// Whether it isn't live, and its last reading says nothing about the present: there is none, a node has been promoted or has
     /// rejoined since, or it counts losses on a primary that couldn't be read.
     pub fn needs_new_reading(&self, model: Model) -> bool {
-        let Some(command) = self.reading_command() else { return false };
-        let Some(at) = self.last_measured_at(model) else { return true };
+        let Some(command) = self.reading_command() else {
+            return false;
+        };
+        let Some(at) = self.last_measured_at(model) else {
+            return true;
+        };
         let has_changed = model.timelines.iter().any(|timeline| timeline.at > at)
             || model.rejoins.iter().any(|(rejoined, ..)| *rejoined > at);
         let counts_losses = ["lost", "acked_lost", "stranded"].contains(&self.quantity.name);
@@ -112,7 +131,10 @@ impl Metric {
 impl fmt::Display for Metric {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.quantity.name)?;
-        self.of.as_ref().or(self.group.as_ref()).map_or(Ok(()), |of| write!(f, "({of})"))
+        self.of
+            .as_ref()
+            .or(self.group.as_ref())
+            .map_or(Ok(()), |of| write!(f, "({of})"))
     }
 }
 
@@ -135,11 +157,16 @@ impl FromStr for Metric {
 
     fn from_str(text: &str) -> Result<Self, ConditionError> {
         let (name, of) = match text.trim().split_once('(') {
-            Some((name, rest)) => (name.trim(), Some(rest.strip_suffix(')').ok_or_else(syntax_error)?.trim())),
+            Some((name, rest)) => (
+                name.trim(),
+                Some(rest.strip_suffix(')').ok_or_else(syntax_error)?.trim()),
+            ),
             None => (text.trim(), None),
         };
-        let quantity =
-            QUANTITIES.iter().find(|q| q.name == resolve_alias(name)).ok_or_else(|| unknown_quantity(name))?;
+        let quantity = QUANTITIES
+            .iter()
+            .find(|q| q.name == resolve_alias(name))
+            .ok_or_else(|| unknown_quantity(name))?;
         let named = |of: &str| of.parse::<NodeName>().map_err(|e| ConditionError(e.to_string()));
         let group = of.filter(|_| quantity.of == ArgumentKind::Lab).map(named).transpose()?;
         let of = match (quantity.of, of) {
@@ -149,7 +176,9 @@ impl FromStr for Metric {
             (ArgumentKind::Session, Some(session)) => Some(words::parse_session_name(session).map_err(ConditionError)?),
             (ArgumentKind::Node, None) => return Err(ConditionError(format!("`{name}` needs a node: {name}(s1)"))),
             (ArgumentKind::Case, None) => {
-                return Err(ConditionError(format!("`{name}` needs a case that `compare` measures: {name}(copy)")));
+                return Err(ConditionError(format!(
+                    "`{name}` needs a case that `compare` measures: {name}(copy)"
+                )));
             }
             (ArgumentKind::Session, None) => {
                 return Err(ConditionError(format!("`{name}` needs a session: {name}(a)")));
@@ -178,10 +207,26 @@ mod tests {
     fn metrics_are_parsed_and_described() {
         for (text, value, expected) in [
             ("waiting", QuantityValue::Number(4.0), "commits that wait: 4"),
-            ("replay_lag( s1 )", QuantityValue::Number(28_672.0), "s1 is 28 kB behind"),
-            ("sync_state(s1)", QuantityValue::Text("sync".into()), "s1 in the rule: sync"),
-            ("copies", QuantityValue::Text("converged".into()), "converged: the two copies have the same rows"),
-            ("copies", QuantityValue::Text("diverged".into()), "diverged: the two copies have different rows"),
+            (
+                "replay_lag( s1 )",
+                QuantityValue::Number(28_672.0),
+                "s1 is 28 kB behind",
+            ),
+            (
+                "sync_state(s1)",
+                QuantityValue::Text("sync".into()),
+                "s1 in the rule: sync",
+            ),
+            (
+                "copies",
+                QuantityValue::Text("converged".into()),
+                "converged: the two copies have the same rows",
+            ),
+            (
+                "copies",
+                QuantityValue::Text("diverged".into()),
+                "diverged: the two copies have different rows",
+            ),
             ("copies", QuantityValue::Unknown, "state of the two copies: unknown"),
             ("acked(a)", QuantityValue::Unknown, "a: writes acknowledged: unknown"),
         ] {
@@ -198,7 +243,12 @@ mod tests {
     fn every_template_has_value_and_subject() {
         for quantity in QUANTITIES {
             assert_eq!(quantity.template.matches('#').count(), 1, "{}", quantity.name);
-            assert_eq!(quantity.template.contains('@'), quantity.of != ArgumentKind::Lab, "{}", quantity.name);
+            assert_eq!(
+                quantity.template.contains('@'),
+                quantity.of != ArgumentKind::Lab,
+                "{}",
+                quantity.name
+            );
         }
     }
 }

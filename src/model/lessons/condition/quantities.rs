@@ -142,7 +142,11 @@ impl Quantity {
         }
         let of = argument.map_or("", |name| name.as_str());
         // A case is named by words, with `_` between them.
-        let of = if self.of == ArgumentKind::Case { of.replace('_', " ") } else { of.to_owned() };
+        let of = if self.of == ArgumentKind::Case {
+            of.replace('_', " ")
+        } else {
+            of.to_owned()
+        };
         self.template.replace('@', &of).replace('#', value)
     }
 
@@ -156,9 +160,9 @@ impl Quantity {
                 (None, "reachable") => yes_no_value(false),
                 (None, _) => QuantityValue::Unknown,
             },
-            ValueReader::Session(read) => {
-                argument.and_then(|n| model.shared.sessions.get(n)).map_or(QuantityValue::Unknown, read)
-            }
+            ValueReader::Session(read) => argument
+                .and_then(|n| model.shared.sessions.get(n))
+                .map_or(QuantityValue::Unknown, read),
             ValueReader::Case(column) => {
                 number_or_unknown(argument.and_then(|name| find_value(&model.shared.comparisons, name, column)))
             }
@@ -320,7 +324,9 @@ fn millis_from_micros(known: Option<u64>) -> QuantityValue {
 }
 
 fn text_or_unknown<'a>(known: impl Into<Option<&'a str>>) -> QuantityValue {
-    known.into().map_or(QuantityValue::Unknown, |word| QuantityValue::Text(word.to_owned()))
+    known
+        .into()
+        .map_or(QuantityValue::Unknown, |word| QuantityValue::Text(word.to_owned()))
 }
 
 fn yes_no_value(flag: bool) -> QuantityValue {
@@ -328,7 +334,13 @@ fn yes_no_value(flag: bool) -> QuantityValue {
 }
 
 fn read_stats_value(model: Model, select_counter: fn(&ReadStats) -> u64) -> QuantityValue {
-    count_or_unknown(model.readers.plan.as_ref().map(|_| select_counter(&model.readers.total_stats())))
+    count_or_unknown(
+        model
+            .readers
+            .plan
+            .as_ref()
+            .map(|_| select_counter(&model.readers.total_stats())),
+    )
 }
 
 fn sum_incoming_subscriptions(model: Model, select_counter: fn(&SubscriptionStatus) -> Option<u64>) -> QuantityValue {
@@ -337,13 +349,22 @@ fn sum_incoming_subscriptions(model: Model, select_counter: fn(&SubscriptionStat
 
 /// None if the last `verify` could not read the node.
 fn last_verify_tally<'a>(model: Model<'a>, node: &Node) -> Option<&'a NodeTally> {
-    model.group.verification.as_ref()?.nodes.get(&node.name).filter(|tally| tally.unreadable.is_none())
+    model
+        .group
+        .verification
+        .as_ref()?
+        .nodes
+        .get(&node.name)
+        .filter(|tally| tally.unreadable.is_none())
 }
 
 /// None if a node could not be read.
 fn differing_row_count(model: Model) -> Option<u64> {
     let nodes = &model.verification.as_ref().filter(|v| v.evaluated)?.nodes;
-    nodes.values().map(|tally| tally.unreadable.is_none().then_some(tally.differing)).sum()
+    nodes
+        .values()
+        .map(|tally| tally.unreadable.is_none().then_some(tally.differing))
+        .sum()
 }
 
 fn last_handover_phase_time(model: Model, select_phase: fn(&PhaseTimes) -> Option<f64>) -> QuantityValue {
@@ -382,7 +403,13 @@ fn count_running_primaries(model: Model) -> usize {
 }
 
 fn last_rejoin_of<'a>(model: Model<'a>, node: &Node) -> Option<&'a Rejoined> {
-    model.group.rejoins.iter().rev().find(|(_, name, _)| *name == node.name).map(|(_, _, how)| how)
+    model
+        .group
+        .rejoins
+        .iter()
+        .rev()
+        .find(|(_, name, _)| *name == node.name)
+        .map(|(_, _, how)| how)
 }
 
 /// The node's last sample, if that is fresh.
@@ -392,11 +419,18 @@ fn fresh_sample_of(node: &Node) -> Option<&Sample> {
 
 /// The server that the clients write to, if it answers.
 fn responsive_write_target(model: Model<'_>) -> Option<&Node> {
-    model.group.node(model.write_target_name()?).filter(|node| node.is_responding())
+    model
+        .group
+        .node(model.write_target_name()?)
+        .filter(|node| node.is_responding())
 }
 
 fn format_wal_position(sample: &Sample) -> String {
-    sample.replayed.filter(|_| sample.role != Role::Primary).unwrap_or(sample.wal).to_string()
+    sample
+        .replayed
+        .filter(|_| sample.role != Role::Primary)
+        .unwrap_or(sample.wal)
+        .to_string()
 }
 
 fn who_paused_replay(model: Model, node: &Node) -> Option<&'static str> {
@@ -408,7 +442,11 @@ fn who_paused_replay(model: Model, node: &Node) -> Option<&'static str> {
 }
 
 fn client_traffic_to<'a>(model: Model<'a>, node: &Node) -> Option<&'a Traffic> {
-    model.shared.traffic.iter().find(|t| !t.external && t.from == LinkEnd::Client && t.to.node() == Some(&node.name))
+    model
+        .shared
+        .traffic
+        .iter()
+        .find(|t| !t.external && t.from == LinkEnd::Client && t.to.node() == Some(&node.name))
 }
 
 fn last_sql(model: Model<'_>) -> Option<&SqlResult> {
@@ -439,10 +477,15 @@ fn state_word(node: &Node) -> &'static str {
 
 /// Counts standbys of the server that the clients write to.
 fn count_standbys_where(model: Model, predicate: fn(&StandbyStatus) -> bool) -> QuantityValue {
-    let Some(server) = responsive_write_target(model) else { return QuantityValue::Unknown };
+    let Some(server) = responsive_write_target(model) else {
+        return QuantityValue::Unknown;
+    };
     count_or_unknown(
-        model.replication_status().iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && predicate(r)).count()
-            as u64,
+        model
+            .replication_status()
+            .iter()
+            .filter(|r| r.upstream.as_ref() == Some(&server.name) && predicate(r))
+            .count() as u64,
     )
 }
 
@@ -462,5 +505,9 @@ fn link_status_name(link: &LinkStatus) -> Option<&'static str> {
 
 fn commits_per_second(model: Model) -> f64 {
     let pulse = &model.writer.pulse;
-    if pulse.interval_us == 0 { 0.0 } else { pulse.commits as f64 * 1e6 / pulse.interval_us as f64 }
+    if pulse.interval_us == 0 {
+        0.0
+    } else {
+        pulse.commits as f64 * 1e6 / pulse.interval_us as f64
+    }
 }

@@ -10,8 +10,31 @@ use crate::model::{LogEntry, Model, Node, NodeName};
 const WORDS: &[(&str, &[&str])] = &[
     ("state", &["created", "running", "frozen", "down", "gone", "unknown"]),
     ("role", &["primary", "standby"]),
-    ("link", &["streaming", "catchup", "last-known", "disconnected", "forked", "startup", "backup", "stopping"]),
-    ("subscription", &["none", "streaming", "copying", "failing", "disconnected", "cut", "disabled"]),
+    (
+        "link",
+        &[
+            "streaming",
+            "catchup",
+            "last-known",
+            "disconnected",
+            "forked",
+            "startup",
+            "backup",
+            "stopping",
+        ],
+    ),
+    (
+        "subscription",
+        &[
+            "none",
+            "streaming",
+            "copying",
+            "failing",
+            "disconnected",
+            "cut",
+            "disabled",
+        ],
+    ),
     ("sync_state", SyncState::WORDS),
     ("slot_status", WalStatus::WORDS),
     ("archive_mode", ArchiveMode::WORDS),
@@ -33,30 +56,40 @@ const YES_NO: &[&str] = &["yes", "no"];
 
 /// The words that a quantity can have; None if it is free text or a number.
 pub(super) fn allowed_values_of(quantity: &str) -> Option<&'static [&'static str]> {
-    WORDS.iter().find(|(name, _)| *name == quantity).map(|(_, words)| *words)
+    WORDS
+        .iter()
+        .find(|(name, _)| *name == quantity)
+        .map(|(_, words)| *words)
 }
 
 /// Whether a quantity can ever have this word; the error says what it can have.
 pub(super) fn require_allowed_value(quantity: &str, word: &str) -> Result<(), String> {
-    let Some(words) = allowed_values_of(quantity) else { return Ok(()) };
+    let Some(words) = allowed_values_of(quantity) else {
+        return Ok(());
+    };
     if words.iter().any(|w| w.eq_ignore_ascii_case(word)) {
         return Ok(());
     }
     Err(match closest_spelling(word, words.iter().copied()) {
         Some(near) => format!("`{quantity}` is never `{word:.30}`; did you mean `{near}`?"),
-        None => format!("`{quantity}` is never `{word:.30}`: `{quantity}` is one of {}", words.join(", ")),
+        None => format!(
+            "`{quantity}` is never `{word:.30}`: `{quantity}` is one of {}",
+            words.join(", ")
+        ),
     })
 }
 
 /// Whether a quantity supports this comparison.
 pub(super) fn check_comparison(quantity: &Quantity, cmp: Comparison) -> Result<(), String> {
     match quantity.dimension {
-        Dimension::Lines if !cmp.is_substring_match() => {
-            Err(format!("`{}` is compared with ~ or !~: what one of its lines has, or none has", quantity.name))
-        }
-        Dimension::Count | Dimension::Bytes | Dimension::Time if cmp.is_substring_match() => {
-            Err(format!("`{}` is a number; ~ and !~ look for a part of a text", quantity.name))
-        }
+        Dimension::Lines if !cmp.is_substring_match() => Err(format!(
+            "`{}` is compared with ~ or !~: what one of its lines has, or none has",
+            quantity.name
+        )),
+        Dimension::Count | Dimension::Bytes | Dimension::Time if cmp.is_substring_match() => Err(format!(
+            "`{}` is a number; ~ and !~ look for a part of a text",
+            quantity.name
+        )),
         Dimension::Count | Dimension::Bytes | Dimension::Time | Dimension::Text | Dimension::Lines => Ok(()),
     }
 }
@@ -66,16 +99,18 @@ pub const SESSION_NAME_RULE: &str = "a session's name is 1 to 32 of a-z, 0-9 and
 
 /// A session's name has the form of a node's name.
 pub(super) fn parse_session_name(text: &str) -> Result<NodeName, String> {
-    text.parse().map_err(|_| format!("`{text:.40}` is not valid: {SESSION_NAME_RULE}"))
+    text.parse()
+        .map_err(|_| format!("`{text:.40}` is not valid: {SESSION_NAME_RULE}"))
 }
 
 /// Whether the text or a line contains `part` (or none does), and the value that shows it.
 pub(super) fn match_substring(actual: QuantityValue, should_contain: bool, needle: &str) -> (bool, QuantityValue) {
     let found = match &actual {
         QuantityValue::Text(text) => text.contains(needle).then(|| actual.clone()),
-        QuantityValue::Lines(lines) => {
-            lines.iter().find(|l| l.contains(needle)).map(|line| QuantityValue::Lines(vec![line.clone()]))
-        }
+        QuantityValue::Lines(lines) => lines
+            .iter()
+            .find(|l| l.contains(needle))
+            .map(|line| QuantityValue::Lines(vec![line.clone()])),
         QuantityValue::Number(_) => None,
         QuantityValue::Unknown => return (false, actual),
     };
@@ -87,11 +122,24 @@ pub(super) fn match_substring(actual: QuantityValue, should_contain: bool, needl
 
 /// What a node has logged since the lesson's last action started; all lines that are kept if no lesson plays.
 pub(super) fn log_since_last_action(model: Model, node: &Node) -> QuantityValue {
-    let since = model.shared.script.as_ref().map(|s| s.action_started_at).unwrap_or_default();
-    QuantityValue::Lines(node.logs.iter().filter(|logged| logged.at >= since).map(format_log_line).collect())
+    let since = model
+        .shared
+        .script
+        .as_ref()
+        .map(|s| s.action_started_at)
+        .unwrap_or_default();
+    QuantityValue::Lines(
+        node.logs
+            .iter()
+            .filter(|logged| logged.at >= since)
+            .map(format_log_line)
+            .collect(),
+    )
 }
 
 /// A line of a log with its severity, as conditions see it.
 pub fn format_log_line(logged: &LogEntry) -> String {
-    format!("{} {}", logged.line.severity, logged.line.text).trim().to_owned()
+    format!("{} {}", logged.line.severity, logged.line.text)
+        .trim()
+        .to_owned()
 }

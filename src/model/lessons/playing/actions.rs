@@ -35,10 +35,14 @@ impl LessonRunner<'_> {
 
     /// Starts these commands, all at once, and waits until they are done.
     pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
-        let Some(ops) = self.script().progress.submitted_ops() else { return self.start_commands(commands) };
+        let Some(ops) = self.script().progress.submitted_ops() else {
+            return self.start_commands(commands);
+        };
         if self.is_in_progress(ops) {
             // Even if the step may fail: a hung command has unknown effects on later steps.
-            return self.command_timeout_error(ops).is_some_and(|why| self.fail_step_and_end_lesson(why));
+            return self
+                .command_timeout_error(ops)
+                .is_some_and(|why| self.fail_step_and_end_lesson(why));
         }
         if let Some(why) = self.first_error(ops).or_else(|| self.sql_error(ops)) {
             let commands = commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
@@ -83,12 +87,15 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn first_error(&self, ops: &[OpId]) -> Option<String> {
-        ops.iter().find_map(|id| self.lab.shared.finished_ops.get(id).cloned().flatten())
+        ops.iter()
+            .find_map(|id| self.lab.shared.finished_ops.get(id).cloned().flatten())
     }
 
     /// PostgreSQL's error. Where a later step checks the statement's result, the error is an answer like any other.
     fn sql_error(&self, ops: &[OpId]) -> Option<String> {
-        let (state, text) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)?.error.as_ref())?;
+        let (state, text) = ops
+            .iter()
+            .find_map(|id| self.lab.shared.sql_results.get(id)?.error.as_ref())?;
         let is_answer = self.current_step().refused.is_none() && self.script().later_step_checks_sql_result();
         (!is_answer).then(|| format!("{text} (SQLSTATE {state})"))
     }
@@ -111,7 +118,10 @@ impl LessonRunner<'_> {
             }
             None if self.current_step().has_target_state() => {
                 self.script_mut().goal.readings.clear();
-                self.script_mut().progress = StepProgress::Watching { since: self.now(), held: None };
+                self.script_mut().progress = StepProgress::Watching {
+                    since: self.now(),
+                    held: None,
+                };
                 true
             }
             None => self.finish_step(true, detail),

@@ -38,7 +38,9 @@ impl LessonRunner<'_> {
         let stops = self.script().interactive || matches!(self.current_step().kind, StepKind::Wait { .. });
         let continues = self.is_step_in_shown_solution() || !stops;
         let interference = self.script().interfering_command.as_ref();
-        let cause = interference.map_or(String::new(), |command| format!("; `{command}` was not part of the lesson"));
+        let cause = interference.map_or(String::new(), |command| {
+            format!("; `{command}` was not part of the lesson")
+        });
         self.finish_with_summary(false, seen.detail + &cause, seen.wording + &cause);
         continues || self.end_lesson_early()
     }
@@ -55,14 +57,26 @@ impl LessonRunner<'_> {
             self.keep_step_waiting(StepProgress::Watching { since, held: None });
             return WatchResult::Pending;
         }
-        let checked: Vec<_> = conditions.iter().map(|condition| (condition, self.check(condition))).collect();
+        let checked: Vec<_> = conditions
+            .iter()
+            .map(|condition| (condition, self.check(condition)))
+            .collect();
         let holds = checked.iter().all(|(_, (holds, _))| *holds)
-            && self.script().current_goal_queries().all(|(query, reading)| query.is_met(reading));
+            && self
+                .script()
+                .current_goal_queries()
+                .all(|(query, reading)| query.is_met(reading));
         // If some don't hold, only these are shown.
-        let shown: Vec<_> =
-            checked.into_iter().filter(|(_, (met, _))| *met == holds).map(|(c, (_, value))| (c, value)).collect();
-        let held =
-            if let StepProgress::Watching { held: Some(held), .. } = self.script().progress { held } else { now };
+        let shown: Vec<_> = checked
+            .into_iter()
+            .filter(|(_, (met, _))| *met == holds)
+            .map(|(c, (_, value))| (c, value))
+            .collect();
+        let held = if let StepProgress::Watching { held: Some(held), .. } = self.script().progress {
+            held
+        } else {
+            now
+        };
         let waited = now.ms_since(since);
         if holds && now.ms_since(held) >= hold_for_ms {
             return WatchResult::Held(self.collect_evidence(&shown, true, waited, ""));
@@ -70,10 +84,17 @@ impl LessonRunner<'_> {
         if !holds && waited >= within_ms {
             // A check without a time limit says enough by its value. After a timeout the log may have the reason.
             let node = shown.first().and_then(|(condition, _)| condition.node());
-            let logged = if within_ms > 0 { self.recent_log_excerpt(node) } else { String::new() };
+            let logged = if within_ms > 0 {
+                self.recent_log_excerpt(node)
+            } else {
+                String::new()
+            };
             return WatchResult::Missed(self.collect_evidence(&shown, false, waited, &logged));
         }
-        self.keep_step_waiting(StepProgress::Watching { since, held: holds.then_some(held) });
+        self.keep_step_waiting(StepProgress::Watching {
+            since,
+            held: holds.then_some(held),
+        });
         WatchResult::Pending
     }
 
@@ -95,18 +116,25 @@ impl LessonRunner<'_> {
         waited_ms: u64,
         recent_log_text: &str,
     ) -> CheckEvidence {
-        let both = |(condition, value): &(&Condition, QuantityValue)| match self
-            .describe_sql_or_verdict(condition, value)
-        {
-            Some(evidence) => (evidence.clone(), evidence),
-            None => {
-                (format!("{condition}: it is {}", condition.format_value(value)), condition.metric().describe(value))
-            }
-        };
-        let queries = self.script().current_goal_queries().filter(|(query, reading)| query.is_met(*reading) == met);
+        let both =
+            |(condition, value): &(&Condition, QuantityValue)| match self.describe_sql_or_verdict(condition, value) {
+                Some(evidence) => (evidence.clone(), evidence),
+                None => (
+                    format!("{condition}: it is {}", condition.format_value(value)),
+                    condition.metric().describe(value),
+                ),
+            };
+        let queries = self
+            .script()
+            .current_goal_queries()
+            .filter(|(query, reading)| query.is_met(*reading) == met);
         let answers = queries.map(|(query, reading)| (query.describe(reading), query.describe(reading)));
         let (details, wording): (Vec<_>, Vec<_>) = values.iter().map(both).chain(answers).unzip();
-        let waited = if waited_ms < 10_000 { format!("{waited_ms} ms") } else { format!("{} s", waited_ms / 1_000) };
+        let waited = if waited_ms < 10_000 {
+            format!("{waited_ms} ms")
+        } else {
+            format!("{} s", waited_ms / 1_000)
+        };
         CheckEvidence {
             detail: format!("{} (after {waited_ms} ms){recent_log_text}", details.join("; ")),
             wording: format!("{}, after {waited}", wording.join("; ")),
@@ -116,7 +144,11 @@ impl LessonRunner<'_> {
     /// For SQL, the node that answered and the value; for a verdict, its words; None for other conditions.
     fn describe_sql_or_verdict(&self, condition: &Condition, value: &QuantityValue) -> Option<String> {
         match condition.quantity_name() {
-            "sql_value" => Some(format!("{} shows {}", self.lab.shared.sql.as_ref()?.0, condition.format_value(value))),
+            "sql_value" => Some(format!(
+                "{} shows {}",
+                self.lab.shared.sql.as_ref()?.0,
+                condition.format_value(value)
+            )),
             "verdict" => self.lab.first_group().verification.as_ref().map(Verification::headline),
             _ => None,
         }
@@ -127,11 +159,16 @@ impl LessonRunner<'_> {
         let most = if name.is_some() { LAST_LINES } else { 1 };
         let of_node = |node: &Node| {
             let last = node.logs.iter().skip(node.logs.len().saturating_sub(most));
-            let lines: Vec<String> =
-                last.filter(|logged| logged.at >= self.script().action_started_at).map(format_log_line).collect();
+            let lines: Vec<String> = last
+                .filter(|logged| logged.at >= self.script().action_started_at)
+                .map(format_log_line)
+                .collect();
             (!lines.is_empty()).then(|| format!("; {} logged last: {}", node.name, lines.join(" | ")))
         };
-        self.nodes().filter(|node| name.is_none_or(|name| node.name == *name)).filter_map(of_node).collect()
+        self.nodes()
+            .filter(|node| name.is_none_or(|name| node.name == *name))
+            .filter_map(of_node)
+            .collect()
     }
 
     /// Whether every node that answers was sampled after `since`: what was seen before an action must not meet an expectation after it.

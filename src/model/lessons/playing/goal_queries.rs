@@ -13,11 +13,24 @@ const SENTENCE_CHARS: usize = 200;
 
 /// Stores the answer to a goal's query, unless its step is over.
 pub fn on_goal_answer(lab: &mut Lab, run: QueryRun, answer: Result<String, String>) -> Vec<Effect> {
-    let Some(script) = &mut lab.shared.script else { return Vec::new() };
-    let GoalProgress { readings, feedback_readings, config_readings, .. } = &mut script.goal;
-    let mut readings = readings.iter_mut().chain(feedback_readings).chain(config_readings.values_mut());
+    let Some(script) = &mut lab.shared.script else {
+        return Vec::new();
+    };
+    let GoalProgress {
+        readings,
+        feedback_readings,
+        config_readings,
+        ..
+    } = &mut script.goal;
+    let mut readings = readings
+        .iter_mut()
+        .chain(feedback_readings)
+        .chain(config_readings.values_mut());
     if let Some(reading) = readings.find(|reading| reading.running == Some(run)) {
-        *reading = QueryReading { running: None, answer: Some((lab.shared.now, answer)) };
+        *reading = QueryReading {
+            running: None,
+            answer: Some((lab.shared.now, answer)),
+        };
     }
     Vec::new()
 }
@@ -38,7 +51,9 @@ impl QueryReading {
     }
 
     fn sentence(&self) -> Option<String> {
-        let (_, Ok(text)) = self.answer.as_ref()? else { return None };
+        let (_, Ok(text)) = self.answer.as_ref()? else {
+            return None;
+        };
         let text = text.lines().next()?.trim();
         (!text.is_empty() && text != "NULL").then(|| escape_control_chars(&clip_chars(text, SENTENCE_CHARS)))
     }
@@ -48,14 +63,28 @@ impl LessonRunner<'_> {
     /// Starts the current step's queries that are due, and notes which of its conditions hold.
     pub(super) fn refresh_goal(&mut self) {
         let asked = self.now();
-        let Some(script) = &mut self.lab.shared.script else { return };
+        let Some(script) = &mut self.lab.shared.script else {
+            return;
+        };
         let queries = &script.steps[script.at].queries;
         script.goal.readings.resize_with(queries.len(), QueryReading::default);
         for (index, (query, reading)) in queries.iter().zip(&mut script.goal.readings).enumerate() {
-            self.effects.extend(reading.poll(query, QueryRun { step: script.at, index, asked }));
+            self.effects.extend(reading.poll(
+                query,
+                QueryRun {
+                    step: script.at,
+                    index,
+                    asked,
+                },
+            ));
         }
 
-        let met = self.current_step().conditions().iter().map(|condition| self.check(condition).0).collect();
+        let met = self
+            .current_step()
+            .conditions()
+            .iter()
+            .map(|condition| self.check(condition).0)
+            .collect();
         self.script_mut().met = met;
         let script = self.script();
         if script.is_interactive() && (script.has_open_task() || script.learner_acted) {
@@ -69,7 +98,10 @@ impl LessonRunner<'_> {
         let asked = self.now();
         let script = self.script();
         let model = self.lab.first_group();
-        let needs_reload = script.lines_to_type(model).iter().any(|line| line.script.contains("reload"));
+        let needs_reload = script
+            .lines_to_type(model)
+            .iter()
+            .any(|line| line.script.contains("reload"));
         if script.learner.shells == 0 || !(needs_reload || script.has_open_task()) {
             return None;
         }
@@ -82,7 +114,11 @@ impl LessonRunner<'_> {
         script.goal.config_readings.retain(|node, _| nodes.contains(node));
         let mut problem = None;
         for (index, node) in (first_index..).zip(nodes) {
-            let run = QueryRun { step: script.at, index, asked };
+            let run = QueryRun {
+                step: script.at,
+                index,
+                asked,
+            };
             let reading = script.goal.config_readings.entry(node.clone()).or_default();
             problem = problem.or_else(|| Some(format!("on {node}, {}", reading.sentence()?)));
             if reading.start_if_due(run) {
@@ -96,12 +132,16 @@ impl LessonRunner<'_> {
     fn poll_feedback(&mut self) -> Option<String> {
         let asked = self.now();
         let entries = self.current_step().feedback.iter();
-        let applies: Vec<bool> =
-            entries.map(|entry| entry.when.iter().all(|condition| self.check(condition).0)).collect();
+        let applies: Vec<bool> = entries
+            .map(|entry| entry.when.iter().all(|condition| self.check(condition).0))
+            .collect();
 
         let script = self.lab.shared.script.as_mut()?;
         let step = &script.steps[script.at];
-        script.goal.feedback_readings.resize_with(step.feedback.len(), QueryReading::default);
+        script
+            .goal
+            .feedback_readings
+            .resize_with(step.feedback.len(), QueryReading::default);
         let mut sentence = None;
         for (number, (entry, reading)) in step.feedback.iter().zip(&mut script.goal.feedback_readings).enumerate() {
             if sentence.is_some() || !applies[number] {
@@ -111,7 +151,11 @@ impl LessonRunner<'_> {
             sentence = match &entry.source {
                 FeedbackSource::Text(text) => Some(text.clone()),
                 FeedbackSource::Query(query) => {
-                    let run = QueryRun { step: script.at, index: step.queries.len() + number, asked };
+                    let run = QueryRun {
+                        step: script.at,
+                        index: step.queries.len() + number,
+                        asked,
+                    };
                     self.effects.extend(reading.poll(query, run));
                     reading.sentence()
                 }

@@ -34,7 +34,12 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn record_mistake(&mut self, kind: MistakeKind) {
-        let mistake = Mistake { kind, step_began: self.step_started_at(), at: self.now(), counted_at: None };
+        let mistake = Mistake {
+            kind,
+            step_began: self.step_started_at(),
+            at: self.now(),
+            counted_at: None,
+        };
         self.script_mut().mistake = Some(mistake);
     }
 
@@ -48,8 +53,17 @@ impl LessonRunner<'_> {
     }
 
     fn running_roles(&self) -> BTreeMap<NodeName, ExpectedRole> {
-        let role = |node: &Node| if node.is_standby() { ExpectedRole::Standby } else { ExpectedRole::Primary };
-        self.nodes().filter(|node| node.is_responding()).map(|node| (node.name.clone(), role(node))).collect()
+        let role = |node: &Node| {
+            if node.is_standby() {
+                ExpectedRole::Standby
+            } else {
+                ExpectedRole::Primary
+            }
+        };
+        self.nodes()
+            .filter(|node| node.is_responding())
+            .map(|node| (node.name.clone(), role(node)))
+            .collect()
     }
 
     fn find_unplanned_change(&self) -> Option<MistakeKind> {
@@ -65,7 +79,11 @@ impl LessonRunner<'_> {
                 return None;
             }
             let name = node.name.clone();
-            Some(if is_promoted { MistakeKind::Promoted(name) } else { MistakeKind::Stopped(name) })
+            Some(if is_promoted {
+                MistakeKind::Promoted(name)
+            } else {
+                MistakeKind::Stopped(name)
+            })
         })
     }
 
@@ -73,10 +91,15 @@ impl LessonRunner<'_> {
     fn is_planned(&self, node: &NodeName) -> bool {
         let changes_node = |command: &Command| match command.shell_line() {
             Some(line) => {
-                line.node == *node && ["stop", "restart", "promote"].iter().any(|word| line.script.contains(word))
+                line.node == *node
+                    && ["stop", "restart", "promote"]
+                        .iter()
+                        .any(|word| line.script.contains(word))
             }
             None => {
-                let promotes = command.sql().is_some_and(|sql| sql.node == *node && sql.text.contains("promote"));
+                let promotes = command
+                    .sql()
+                    .is_some_and(|sql| sql.node == *node && sql.text.contains("promote"));
                 let facts = command.facts();
                 let fences = facts.keeps_running_primary && facts.names.contains(node);
                 promotes || fences || facts.effect_on(node).is_some() || command.promoted_standby() == Some(node)
@@ -93,7 +116,9 @@ impl LessonRunner<'_> {
 
     fn forget_undone_mistake(&mut self) {
         let Some(mistake) = &self.script().mistake else { return };
-        let Some(node) = self.nodes().find(|node| Some(&node.name) == mistake.node()) else { return };
+        let Some(node) = self.nodes().find(|node| Some(&node.name) == mistake.node()) else {
+            return;
+        };
         let is_undone = match mistake.kind {
             MistakeKind::Stopped(_) => node.is_responding(),
             MistakeKind::Promoted(_) => node.is_responding() && node.is_standby(),
@@ -106,11 +131,19 @@ impl LessonRunner<'_> {
 
     /// After a promotion, or with two primaries, only reading the nodes shows what a mistake has cost.
     fn count_lost_writes(&mut self) {
-        let Some(mistake) = self.script().mistake.as_ref().filter(|mistake| mistake.counted_at.is_none()) else {
+        let Some(mistake) = self
+            .script()
+            .mistake
+            .as_ref()
+            .filter(|mistake| mistake.counted_at.is_none())
+        else {
             return;
         };
         let may_have_lost_writes = |model: Model| {
-            let has_promoted = model.timelines.last().is_some_and(|timeline| timeline.at > mistake.step_began);
+            let has_promoted = model
+                .timelines
+                .last()
+                .is_some_and(|timeline| timeline.at > mistake.step_began);
             let is_settled = model.seen_promotion.is_none() && model.primary_node().is_some_and(Node::is_responding);
             is_settled && (has_promoted || model.split_brain_primaries().is_some())
         };

@@ -16,7 +16,11 @@ impl LessonRunner<'_> {
             return waited >= tries as u64 * RETRY_INTERVAL_MS && self.start_query(query, tries);
         };
         let is_overdue = query.within_ms.is_some_and(|ms| waited >= ms);
-        let logged = if is_overdue { self.recent_log_excerpt(Some(&sql.node)) } else { String::new() };
+        let logged = if is_overdue {
+            self.recent_log_excerpt(Some(&sql.node))
+        } else {
+            String::new()
+        };
         if self.is_in_progress(ops) {
             return match &self.script().last_mismatch {
                 // A statement without a limit of its own has the console's.

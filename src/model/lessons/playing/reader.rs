@@ -29,7 +29,9 @@ fn leave_lesson(lab: &mut Lab) {
 
 /// Resumes the lesson where it was left. Its time limits restart.
 fn resume_lesson(lab: &mut Lab) {
-    let Some(mut script) = lab.shared.suspended_script.take() else { return };
+    let Some(mut script) = lab.shared.suspended_script.take() else {
+        return;
+    };
     let now = lab.shared.now;
     let is_sql = script.current_step().and_then(Step::query).is_some();
     match &mut script.progress {
@@ -47,8 +49,16 @@ fn resume_lesson(lab: &mut Lab) {
     script.goal.readings.clear();
     script.goal.feedback_readings.clear();
     script.autoplay_since = script.autoplay_since.map(|_| now);
-    let caveat = if script.is_over() { "" } else { "; it expects the cluster as it left it: [ rebuilds it" };
-    lab.log(Actor::User, Tone::Plain, format!("back at the lesson \"{}\"{caveat}", script.title));
+    let caveat = if script.is_over() {
+        ""
+    } else {
+        "; it expects the cluster as it left it: [ rebuilds it"
+    };
+    lab.log(
+        Actor::User,
+        Tone::Plain,
+        format!("back at the lesson \"{}\"{caveat}", script.title),
+    );
     lab.shared.script = Some(script);
 }
 
@@ -88,9 +98,16 @@ impl LessonRunner<'_> {
             self.jump_to_step(self.script().current_index());
         } else if is_learners_turn {
             // The lab runs the command.
-            script.progress = StepProgress::Running { index: 0, ops: None, since: now };
+            script.progress = StepProgress::Running {
+                index: 0,
+                ops: None,
+                since: now,
+            };
         } else if let (StepProgress::Reading(_), Some(step)) = (&script.progress, script.current_step()) {
-            let detail = step.revealed_question_index().map(|of| script.revealed(of)).unwrap_or_default();
+            let detail = step
+                .revealed_question_index()
+                .map(|of| script.revealed(of))
+                .unwrap_or_default();
             self.finish_step(true, detail);
         }
     }
@@ -103,8 +120,12 @@ impl LessonRunner<'_> {
 
     fn answer_question(&mut self, choice: usize) {
         let script = self.script_mut();
-        let question = script.question_at_step(script.at).filter(|_| script.is_awaiting_answer());
-        let Some(answer) = question.and_then(|question| question.choices.get(choice)) else { return };
+        let question = script
+            .question_at_step(script.at)
+            .filter(|_| script.is_awaiting_answer());
+        let Some(answer) = question.and_then(|question| question.choices.get(choice)) else {
+            return;
+        };
         let detail = format!("answered: {answer}");
         script.record_answer(choice);
         self.finish_step(true, detail);
@@ -140,7 +161,10 @@ impl LessonRunner<'_> {
     fn jump_unless_blocked(&mut self, target_step: usize) {
         let script = self.script();
         let here = script.navigation_step_index();
-        match script.jump_limit().filter(|(limit, _)| *limit <= here && here < target_step) {
+        match script
+            .jump_limit()
+            .filter(|(limit, _)| *limit <= here && here < target_step)
+        {
             Some((_, what)) => self.log_to_journal(Tone::Warn, format!("in a student's copy a jump can't pass {what}")),
             None => self.jump_to_step(target_step),
         }
@@ -151,9 +175,15 @@ impl LessonRunner<'_> {
         let limit = self.script().jump_limit().filter(|(limit, _)| *limit < target_step);
         let target_step = limit.map_or(target_step, |(limit, _)| limit);
         let before = self.script().jump.clone();
-        let what = if before.is_some() { "going instead" } else { "rebuilding the cluster and going" };
+        let what = if before.is_some() {
+            "going instead"
+        } else {
+            "rebuilding the cluster and going"
+        };
         // `poll_reset_before_jump` waits for a reset that isn't this lesson's own, and resets again.
-        let reset = before.and_then(|jump| jump.reset).filter(|ops| self.is_in_progress(ops));
+        let reset = before
+            .and_then(|jump| jump.reset)
+            .filter(|ops| self.is_in_progress(ops));
         let script = self.script_mut();
         script.skipped |= target_step > script.navigation_step_index().max(script.furthest);
         script.jump = Some(Jump { to: target_step, reset });
@@ -162,7 +192,11 @@ impl LessonRunner<'_> {
         script.statements.clear();
         script.mistake = None;
         script.last_error = None;
-        (script.interfering_command, script.deviating_command, script.showing_solution) = (None, None, false);
+        (
+            script.interfering_command,
+            script.deviating_command,
+            script.showing_solution,
+        ) = (None, None, false);
         script.learner_acted = false;
         script.has_given_up = false;
         let name = match script.steps.get(target_step).and_then(|step| step.chapter.as_ref()) {
@@ -170,8 +204,9 @@ impl LessonRunner<'_> {
             Some(chapter) => format!("\"{chapter}\""),
             None => format!("step {}", target_step + 1),
         };
-        let why = limit
-            .map_or(String::new(), |(_, step)| format!(": a student's copy can't pass {step}; your results are kept"));
+        let why = limit.map_or(String::new(), |(_, step)| {
+            format!(": a student's copy can't pass {step}; your results are kept")
+        });
         self.log_to_journal(Tone::Plain, format!("{what} to {name}{why}"));
     }
 
@@ -199,7 +234,9 @@ impl LessonRunner<'_> {
 
     /// A jump resets the cluster first. Returns whether the lesson may continue.
     pub(super) fn poll_reset_before_jump(&mut self) -> bool {
-        let Some(Jump { to, reset }) = self.script().jump.clone() else { return true };
+        let Some(Jump { to, reset }) = self.script().jump.clone() else {
+            return true;
+        };
         match reset {
             // Another reset is in progress: this lesson waits for its end, and then resets once more.
             None if self.lab.shared.is_resetting() => {}

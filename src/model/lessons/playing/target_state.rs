@@ -16,7 +16,9 @@ impl LessonRunner<'_> {
             return false;
         }
         self.refresh_goal();
-        let Some(holds) = self.target_state_holds().filter(|_| self.all_sampled_since(since)) else { return false };
+        let Some(holds) = self.target_state_holds().filter(|_| self.all_sampled_since(since)) else {
+            return false;
+        };
         let is_explicit = self.current_step().has_target_state();
         let script = self.script_mut();
         script.goal.was_missed |= !holds;
@@ -26,7 +28,11 @@ impl LessonRunner<'_> {
             return false;
         }
         let script = self.script_mut();
-        (script.action_started_at, script.interfering_command, script.learner_acted) = (since, None, true);
+        (
+            script.action_started_at,
+            script.interfering_command,
+            script.learner_acted,
+        ) = (since, None, true);
         self.finish_step(true, "done by the learner".to_owned())
     }
 
@@ -38,7 +44,9 @@ impl LessonRunner<'_> {
             return wanted.is_in_effect(self.lab, self.step_started_at(), script.interfering_command.as_deref());
         }
         let is_answered = script.goal.readings.iter().all(|reading| reading.answer.is_some());
-        let queries_hold = script.current_goal_queries().all(|(query, reading)| query.is_met(reading));
+        let queries_hold = script
+            .current_goal_queries()
+            .all(|(query, reading)| query.is_met(reading));
         is_answered.then(|| queries_hold && script.met.iter().all(|met| *met))
     }
 

@@ -24,10 +24,14 @@ impl LessonRunner<'_> {
         self.refresh_goal();
         if let Some(broken) = self.broken_prohibition() {
             let why = format!("{}, and the task forbids that", broken.describe_target());
-            let explanation = self.current_step().feedback.iter().find_map(|entry| match &entry.source {
-                FeedbackSource::Text(text) if entry.when == [broken.clone()] => Some(text.clone()),
-                FeedbackSource::Text(_) | FeedbackSource::Query(_) => None,
-            });
+            let explanation = self
+                .current_step()
+                .feedback
+                .iter()
+                .find_map(|entry| match &entry.source {
+                    FeedbackSource::Text(text) if entry.when == [broken.clone()] => Some(text.clone()),
+                    FeedbackSource::Text(_) | FeedbackSource::Query(_) => None,
+                });
             if !self.script().has_given_up {
                 self.record_mistake(MistakeKind::Forbidden(explanation.unwrap_or_else(|| why.clone())));
             }
@@ -57,21 +61,30 @@ impl LessonRunner<'_> {
                     "the lab's solution didn't reach the goal from here; `[` restarts the chapter",
                 );
                 self.script_mut().showing_solution = false;
-                return self.keep_step_waiting(StepProgress::Watching { since: self.now(), held: None });
+                return self.keep_step_waiting(StepProgress::Watching {
+                    since: self.now(),
+                    held: None,
+                });
             }
             WatchResult::Missed(seen) => self.on_check_failed(seen),
         };
         // What the learner did for the goal is part of the lesson.
         let script = self.script_mut();
-        (script.showing_solution, script.interfering_command, script.deviating_command) = (false, None, None);
+        (
+            script.showing_solution,
+            script.interfering_command,
+            script.deviating_command,
+        ) = (false, None, None);
         script.learner_acted = false;
         moved
     }
 
     /// Whether a sample or an answer since the goal's start shows that it doesn't hold.
     fn is_goal_seen_unmet(&self) -> bool {
-        let mut answered =
-            self.script().current_goal_queries().filter(|(_, reading)| reading.is_some_and(|one| one.answer.is_some()));
+        let mut answered = self
+            .script()
+            .current_goal_queries()
+            .filter(|(_, reading)| reading.is_some_and(|one| one.answer.is_some()));
         let is_condition_unmet = self.script().met.contains(&false) && self.all_sampled_since(self.step_started_at());
         is_condition_unmet || answered.any(|(query, reading)| !query.is_met(reading))
     }
@@ -86,12 +99,19 @@ impl LessonRunner<'_> {
     /// The loss that makes the goal unreachable, if `verify` has found one.
     fn loss_since_task_began(&self) -> Option<&'static str> {
         let task_step = self.script().latest_text_index()?;
-        self.why_goal_is_unreachable(task_step).filter(|why| *why == WRITES_ARE_LOST)
+        self.why_goal_is_unreachable(task_step)
+            .filter(|why| *why == WRITES_ARE_LOST)
     }
 
     /// Why the goal is unreachable from here, if so: writes were lost since the task began, and the goal counts them.
     fn why_goal_is_unreachable(&self, task_step: usize) -> Option<&'static str> {
-        let began = self.lab.shared.journal.nearest_kept_entry(self.script().results.get(task_step)?.after)?.1.at;
+        let began = self
+            .lab
+            .shared
+            .journal
+            .nearest_kept_entry(self.script().results.get(task_step)?.after)?
+            .1
+            .at;
         let losses = self
             .script()
             .current_goal_conditions()
@@ -119,7 +139,9 @@ impl LessonRunner<'_> {
 
     /// Shows the lab's solution for the current goal.
     pub(super) fn show_solution(&mut self) {
-        let Some(begins) = self.script().first_solution_step() else { return };
+        let Some(begins) = self.script().first_solution_step() else {
+            return;
+        };
         if let Some(why) = self.why_goal_is_unreachable(begins.saturating_sub(1)) {
             return self.log_to_journal(Tone::Warn, format!("{why}: `[` restarts the chapter"));
         }

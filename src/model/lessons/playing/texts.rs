@@ -20,9 +20,14 @@ impl LessonRunner<'_> {
             match condition.map(|condition| self.poll_conditions(&[condition], EFFECT_TIMEOUT_MS, 0)) {
                 Some(WatchResult::Pending) => return false,
                 Some(WatchResult::Missed(seen)) => return self.on_check_failed(seen),
-                Some(WatchResult::Held(seen)) => {
-                    (if report_detail.is_empty() { seen.detail } else { report_detail }, seen.wording)
-                }
+                Some(WatchResult::Held(seen)) => (
+                    if report_detail.is_empty() {
+                        seen.detail
+                    } else {
+                        report_detail
+                    },
+                    seen.wording,
+                ),
                 None => (report_detail, String::new()),
             };
         if self.script().is_interactive() {
@@ -46,7 +51,9 @@ impl LessonRunner<'_> {
 
     /// Whether autoplay has shown the text for long enough.
     pub(super) fn is_reading_time_over(&self) -> bool {
-        self.script().autoplay_left_and_total_ms(self.now()).is_some_and(|(left, _)| left == 0)
+        self.script()
+            .autoplay_left_and_total_ms(self.now())
+            .is_some_and(|(left, _)| left == 0)
     }
 
     /// Asks a question. It waits for the answer only if the lesson is interactive.

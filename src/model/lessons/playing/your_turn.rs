@@ -18,24 +18,41 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     let script = playing.script();
     // Older recordings compared SQL word by word.
     let words = |command: &Command| {
-        command.sql().map(|sql| sql.text.trim().trim_end_matches(';').split_whitespace().collect::<Vec<_>>().join(" "))
+        command.sql().map(|sql| {
+            sql.text
+                .trim()
+                .trim_end_matches(';')
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" ")
+        })
     };
     let is_wanted = |wanted: &Command| {
         wanted.is_equivalent(command, names) && (script.by_effect || words(wanted) == words(command))
     };
     let is_watch = |command: &Command| command.facts().changes_watch;
     // The lesson's texts and conditions are about its own query.
-    let replaces_watch =
-        is_watch(command) && script.steps.iter().take(script.at).flat_map(Step::commands).any(is_watch);
+    let replaces_watch = is_watch(command)
+        && script
+            .steps
+            .iter()
+            .take(script.at)
+            .flat_map(Step::commands)
+            .any(is_watch);
     let is_expected = script.expected_command().is_some_and(is_wanted);
-    let wrong_node = script.expected_command().and_then(|wanted| describe_wrong_node(wanted, command));
+    let wrong_node = script
+        .expected_command()
+        .and_then(|wanted| describe_wrong_node(wanted, command));
     playing.script_mut().last_error = wrong_node;
     if is_expected {
         playing.mark_action_start();
         playing.script_mut().goal.is_learners_attempt = true;
         playing.script_mut().record_sql(command, ops);
-        playing.script_mut().progress =
-            StepProgress::Running { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
+        playing.script_mut().progress = StepProgress::Running {
+            index: 0,
+            ops: Some(ops.to_vec()),
+            since: playing.now(),
+        };
     } else if replaces_watch || !command.facts().read_only {
         playing.script_mut().learner_acted = true;
         // What the others do is unknown: they may only look.
@@ -49,9 +66,18 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
 fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
     let wanted_node = &wanted.sql()?.node;
     let given = given.sql()?;
-    let moved: Command = Sql { node: wanted_node.clone(), ..given.clone() }.into();
+    let moved: Command = Sql {
+        node: wanted_node.clone(),
+        ..given.clone()
+    }
+    .into();
     let is_misplaced = given.node != *wanted_node && wanted.is_equivalent(&moved, [].iter());
-    is_misplaced.then(|| format!("that statement went to {}, but this step is for {wanted_node}", given.node))
+    is_misplaced.then(|| {
+        format!(
+            "that statement went to {}, but this step is for {wanted_node}",
+            given.node
+        )
+    })
 }
 
 /// From now on the learner may change the cluster unseen.
@@ -68,7 +94,10 @@ pub fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
 impl LessonRunner<'_> {
     fn record_deviation(&mut self, command: &Command, undo: Option<Command>) {
         let script = self.script_mut();
-        if undo.as_ref().is_some_and(|undo| script.deviating_command == Some(undo.to_string())) {
+        if undo
+            .as_ref()
+            .is_some_and(|undo| script.deviating_command == Some(undo.to_string()))
+        {
             // The learner undid the deviating command.
             (script.deviating_command, script.interfering_command) = (None, None);
             return;
@@ -111,7 +140,9 @@ impl LessonRunner<'_> {
     pub(super) fn suspend_if_learner_deviated(&mut self) -> bool {
         let is_learners =
             self.script().is_interactive() && !self.is_step_in_shown_solution() && !self.script().has_given_up;
-        let Some(command) = self.script().deviating_command.clone().filter(|_| is_learners) else { return false };
+        let Some(command) = self.script().deviating_command.clone().filter(|_| is_learners) else {
+            return false;
+        };
         if self.script().condition_broken_at.is_none() {
             let text = "was not part of the lesson. The lesson is paused: Space resets the cluster and resumes it.";
             self.log_to_journal(Tone::Plain, format!("`{command}` {text}"));

@@ -84,9 +84,14 @@ impl GoalQuery {
     pub fn describe(&self, reading: Option<&QueryReading>) -> String {
         let clip = |text: &str| {
             let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-            line.char_indices().nth(ANSWER_CHARS).map_or(line.clone(), |(at, _)| format!("{}…", &line[..at]))
+            line.char_indices()
+                .nth(ANSWER_CHARS)
+                .map_or(line.clone(), |(at, _)| format!("{}…", &line[..at]))
         };
-        let name = self.name.clone().unwrap_or_else(|| format!("{} on {}", clip(&self.text), self.node));
+        let name = self
+            .name
+            .clone()
+            .unwrap_or_else(|| format!("{} on {}", clip(&self.text), self.node));
         // "f; goal: t" says less than the name and its tick.
         if self.name.is_some() && (self.in_shell || self.value == "t") {
             return name;
@@ -114,7 +119,8 @@ impl Step {
 impl Script {
     /// Whether the lesson waits for the goal of a task.
     pub fn has_open_task(&self) -> bool {
-        self.current_step().is_some_and(|step| matches!(step.kind, StepKind::Goal { .. }))
+        self.current_step()
+            .is_some_and(|step| matches!(step.kind, StepKind::Goal { .. }))
     }
 
     /// Whether the lesson waits for the learner to run the commands of a step.
@@ -124,13 +130,17 @@ impl Script {
 
     /// The conditions that the learner is to make true now: a task's goal, or the target state of a "Your turn".
     pub fn current_goal_conditions(&self) -> &[Condition] {
-        let step = self.current_step().filter(|step| self.has_open_task() || step.has_target_state());
+        let step = self
+            .current_step()
+            .filter(|step| self.has_open_task() || step.has_target_state());
         step.map_or(&[], Step::conditions)
     }
 
     /// The queries of the current step, each with what is known of it.
     pub fn current_goal_queries(&self) -> impl Iterator<Item = (&GoalQuery, Option<&QueryReading>)> {
         let queries = self.current_step().into_iter().flat_map(|step| &step.queries);
-        queries.enumerate().map(|(index, query)| (query, self.goal.readings.get(index)))
+        queries
+            .enumerate()
+            .map(|(index, query)| (query, self.goal.readings.get(index)))
     }
 }

@@ -55,7 +55,16 @@ impl ScreenPart {
     /// Whether a node that has its keyword as a name is meant instead. That is so for keywords that lessons once could use for nodes.
     pub fn yields_to_node(self) -> bool {
         use ScreenPart as P;
-        let tables = [P::Replication, P::Waiting, P::Rule, P::Writes, P::Reads, P::Compared, P::Slots, P::Journal];
+        let tables = [
+            P::Replication,
+            P::Waiting,
+            P::Rule,
+            P::Writes,
+            P::Reads,
+            P::Compared,
+            P::Slots,
+            P::Journal,
+        ];
         !tables.contains(&self) && ![P::Cluster, P::Latency, P::Rate].contains(&self)
     }
 }
@@ -78,7 +87,13 @@ impl FromStr for HighlightTarget {
         }
         let words = || SCREEN_PARTS.iter().map(|(word, _)| *word);
         let near = || closest_spelling(text, words()).map_or(String::new(), |near| format!("; did you mean `{near}`?"));
-        let wrong = |_| format!("expected a node name or one of {}{}", words().collect::<Vec<_>>().join(", "), near());
+        let wrong = |_| {
+            format!(
+                "expected a node name or one of {}{}",
+                words().collect::<Vec<_>>().join(", "),
+                near()
+            )
+        };
         text.parse().map(Self::Node).map_err(wrong)
     }
 }
@@ -87,7 +102,12 @@ impl fmt::Display for HighlightTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(name) => name.fmt(f),
-            Self::Part(part) => f.write_str(SCREEN_PARTS.iter().find(|(_, p)| p == part).map_or("", |(word, _)| word)),
+            Self::Part(part) => f.write_str(
+                SCREEN_PARTS
+                    .iter()
+                    .find(|(_, p)| p == part)
+                    .map_or("", |(word, _)| word),
+            ),
         }
     }
 }
@@ -114,21 +134,29 @@ impl Script {
 
     /// The highlights of the current text.
     pub fn highlights(&self) -> &[HighlightTarget] {
-        let step = self.displayed_text_step().filter(|_| self.reread.is_none() && !self.hides_highlights());
+        let step = self
+            .displayed_text_step()
+            .filter(|_| self.reread.is_none() && !self.hides_highlights());
         step.map_or(&[], |step| &step.highlights)
     }
 
     /// Before a task's first hint, a mark would give away the cause of an incident.
     fn hides_highlights(&self) -> bool {
-        let is_task = self.current_step().is_some_and(|step| matches!(step.kind, StepKind::Task(_)));
+        let is_task = self
+            .current_step()
+            .is_some_and(|step| matches!(step.kind, StepKind::Task(_)));
         (is_task || self.has_open_task()) && self.hints == 0
     }
 
     /// The highlights of each text up to the displayed one that has any, the latest first. Those of a task count from its first hint on.
     pub fn highlights_so_far(&self) -> impl Iterator<Item = &[HighlightTarget]> {
         let hidden = self.latest_text_index().filter(|_| self.hides_highlights());
-        let texts = (0..self.displayed_text_index().map_or(0, |at| at + 1)).rev().filter(move |at| Some(*at) != hidden);
-        texts.filter_map(|at| Some(self.steps.get(at)?.highlights.as_slice())).filter(|all| !all.is_empty())
+        let texts = (0..self.displayed_text_index().map_or(0, |at| at + 1))
+            .rev()
+            .filter(move |at| Some(*at) != hidden);
+        texts
+            .filter_map(|at| Some(self.steps.get(at)?.highlights.as_slice()))
+            .filter(|all| !all.is_empty())
     }
 
     /// The number of the current text, from 1, and how many texts there are. Checks and actions don't count.
@@ -156,13 +184,20 @@ impl Script {
     /// Whether the condition of the current text has ended while it is read.
     pub fn is_text_stale(&self, now: Stamp) -> bool {
         let reads = matches!(self.progress, StepProgress::Reading(_));
-        reads && self.condition_broken_at.is_some_and(|since| now.ms_since(since) >= DEBOUNCE_MS)
+        reads
+            && self
+                .condition_broken_at
+                .is_some_and(|since| now.ms_since(since) >= DEBOUNCE_MS)
     }
 
     /// The user's command that broke the lesson's condition, while the lesson is suspended for it.
     pub fn suspending_command(&self, now: Stamp) -> Option<&str> {
         let reads = matches!(self.progress, StepProgress::Reading(_));
-        let is_away = if reads { self.is_text_stale(now) } else { self.condition_broken_at.is_some() };
+        let is_away = if reads {
+            self.is_text_stale(now)
+        } else {
+            self.condition_broken_at.is_some()
+        };
         self.interfering_command.as_deref().filter(|_| is_away)
     }
 }
@@ -175,8 +210,16 @@ mod tests {
     fn highlight_target_is_a_screen_part_or_a_node() {
         for word in SCREEN_PARTS.map(|(word, _)| word).into_iter().chain(["p", "s1"]) {
             let spot: HighlightTarget = word.parse().unwrap();
-            assert_eq!((spot.to_string().as_str(), matches!(spot, HighlightTarget::Node(_))), (word, word.len() < 3));
+            assert_eq!(
+                (spot.to_string().as_str(), matches!(spot, HighlightTarget::Node(_))),
+                (word, word.len() < 3)
+            );
         }
-        assert!("Writes!".parse::<HighlightTarget>().unwrap_err().contains("did you mean `writes`?"));
+        assert!(
+            "Writes!"
+                .parse::<HighlightTarget>()
+                .unwrap_err()
+                .contains("did you mean `writes`?")
+        );
     }
 }

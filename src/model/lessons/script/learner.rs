@@ -81,8 +81,14 @@ impl LearnerRecord {
     /// The record of a step, with the time of an attempt that is still in progress.
     pub fn of_step(&self, step: usize, now: Stamp) -> StepRecord {
         let record = self.steps.get(&step).copied().unwrap_or_default();
-        let open_ms = self.attempt.filter(|(at, _)| *at == step).map_or(0, |(_, since)| now.ms_since(since));
-        StepRecord { ms: record.ms + open_ms, ..record }
+        let open_ms = self
+            .attempt
+            .filter(|(at, _)| *at == step)
+            .map_or(0, |(_, since)| now.ms_since(since));
+        StepRecord {
+            ms: record.ms + open_ms,
+            ..record
+        }
     }
 }
 
@@ -102,13 +108,19 @@ impl Script {
     /// Records an answer to the current question.
     pub(in crate::model) fn record_answer(&mut self, choice: usize) {
         self.answers.insert(self.at, choice);
-        self.update_record(self.at, |record| record.first_answer = record.first_answer.or(Some(choice)));
+        self.update_record(self.at, |record| {
+            record.first_answer = record.first_answer.or(Some(choice))
+        });
     }
 
     /// Records that the lab passes the current question, or runs the current step of a solution.
     pub(in crate::model) fn record_given_away(&mut self) {
         let is_question = self.question_at_step(self.at).is_some();
-        let step = if is_question { self.at } else { self.goal_step_of_task(self.at) };
+        let step = if is_question {
+            self.at
+        } else {
+            self.goal_step_of_task(self.at)
+        };
         self.update_record(step, |record| {
             record.is_given_away |= record.first_answer.is_none() && record.solved_by.is_none();
         });
@@ -118,7 +130,11 @@ impl Script {
     pub(in crate::model) fn record_goal_reached(&mut self) {
         let is_learners = self.is_interactive() && !self.showing_solution;
         self.update_record(self.at, |record| {
-            let solver = if is_learners && !record.is_given_away { Solver::Learner } else { Solver::Lab };
+            let solver = if is_learners && !record.is_given_away {
+                Solver::Learner
+            } else {
+                Solver::Lab
+            };
             if !record.is_given_up {
                 record.solved_by = record.solved_by.or(Some(solver));
             }
@@ -162,13 +178,22 @@ impl Script {
             return;
         }
         let command = clip_chars(&command.to_string(), COMMAND_CHARS);
-        self.learner.commands.push(LearnerCommand { at_ms: now.0 / 1_000, command, refused });
+        self.learner.commands.push(LearnerCommand {
+            at_ms: now.0 / 1_000,
+            command,
+            refused,
+        });
     }
 
     /// The first step that a jump can't pass in a student's copy, and what it is. Even a solved task is one: a jump rebuilds the cluster,
     /// and the copy has no solution to run.
     pub(in crate::model) fn jump_limit(&self) -> Option<(usize, &'static str)> {
-        let is_answered = |at: usize| self.learner.steps.get(&at).is_some_and(|record| record.first_answer.is_some());
+        let is_answered = |at: usize| {
+            self.learner
+                .steps
+                .get(&at)
+                .is_some_and(|record| record.first_answer.is_some())
+        };
         let limit = self.steps.iter().enumerate().find_map(|(at, step)| {
             if matches!(step.kind, StepKind::Task(_)) {
                 return Some((at, "a task"));

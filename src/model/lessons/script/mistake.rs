@@ -101,7 +101,10 @@ fn describe_loss(verification: &Verification) -> String {
     if verification.held.is_empty() {
         return format!("{writes} {are} lost.");
     }
-    format!("{} had more WAL than {primary}; {writes} {are} lost.", joined(verification.held.keys(), " and "))
+    format!(
+        "{} had more WAL than {primary}; {writes} {are} lost.",
+        joined(verification.held.keys(), " and ")
+    )
 }
 
 impl Script {
@@ -115,7 +118,10 @@ impl Script {
     /// What gives the learner another try: the cluster is rebuilt up to the current step, or to its task.
     pub fn retry(&self) -> Playback {
         let at = self.current_index();
-        let is_goal = self.steps.get(at).is_some_and(|step| matches!(step.kind, StepKind::Goal { .. }));
+        let is_goal = self
+            .steps
+            .get(at)
+            .is_some_and(|step| matches!(step.kind, StepKind::Goal { .. }));
         let task = if is_goal { self.latest_text_index() } else { None };
         Playback::Step(task.unwrap_or(at))
     }

@@ -16,13 +16,19 @@ impl Script {
     /// The current reading speed, as a multiple of the usual pace.
     pub fn reading_speed_factor(&self) -> f64 {
         let last = SPEEDS.len() - 1;
-        SPEEDS[usize::try_from(self.speed.saturating_add(DEFAULT_SPEED)).unwrap_or(0).min(last)]
+        SPEEDS[usize::try_from(self.speed.saturating_add(DEFAULT_SPEED))
+            .unwrap_or(0)
+            .min(last)]
     }
 
     /// Goes to the next speed, if there is one.
     pub(in crate::model) fn change_pace(&mut self, faster: bool) {
         let most = SPEEDS.len() as i8 - 1 - DEFAULT_SPEED;
-        let wanted = if faster { self.speed.saturating_add(1) } else { self.speed.saturating_sub(1) };
+        let wanted = if faster {
+            self.speed.saturating_add(1)
+        } else {
+            self.speed.saturating_sub(1)
+        };
         self.speed = wanted.clamp(-DEFAULT_SPEED, most);
     }
 
@@ -41,9 +47,9 @@ impl Script {
     fn words_on_screen(&self) -> usize {
         match self.displayed_text_step().map(|s| &s.kind) {
             Some(StepKind::Say(text) | StepKind::Observe(text)) => count_words(text),
-            Some(StepKind::Reveal(of)) => self
-                .question_at_step(*of)
-                .map_or(0, |q| count_words(&q.text) + count_words(q.correct_choice()) + count_words(&q.why)),
+            Some(StepKind::Reveal(of)) => self.question_at_step(*of).map_or(0, |q| {
+                count_words(&q.text) + count_words(q.correct_choice()) + count_words(&q.why)
+            }),
             _ => 0,
         }
     }
@@ -51,5 +57,7 @@ impl Script {
 
 /// The marks of markdown don't count.
 fn count_words(text: &str) -> usize {
-    text.split_whitespace().filter(|word| word.chars().any(char::is_alphanumeric)).count()
+    text.split_whitespace()
+        .filter(|word| word.chars().any(char::is_alphanumeric))
+        .count()
 }

@@ -46,13 +46,22 @@ impl ExpectedResult {
         if let Some(part) = &self.notice
             && !actual.notices.iter().any(|n| n.contains(part))
         {
-            let notices = if actual.notices.is_empty() { "none".to_owned() } else { actual.notices.join("; ") };
+            let notices = if actual.notices.is_empty() {
+                "none".to_owned()
+            } else {
+                actual.notices.join("; ")
+            };
             return Some(format!("no notice with \"{part}\"; there was {notices}"));
         }
         let rows = self.rows.as_ref()?;
         let found = rows_as_text(actual);
-        (found != *rows || actual.more > 0)
-            .then(|| format!("rows {}, where {} was expected", format_first_rows(&found), format_first_rows(rows)))
+        (found != *rows || actual.more > 0).then(|| {
+            format!(
+                "rows {}, where {} was expected",
+                format_first_rows(&found),
+                format_first_rows(rows)
+            )
+        })
     }
 }
 
@@ -64,8 +73,15 @@ impl Script {
 
     /// Whether this is not the answer that the current step waits for, and there is time for another try.
     pub fn should_retry(&self, op: OpId, actual: &SqlResult, now: Stamp) -> bool {
-        let Some(query) = self.current_step().and_then(Step::query) else { return false };
-        let StepProgress::Running { ops: Some(ops), since, .. } = &self.progress else { return false };
+        let Some(query) = self.current_step().and_then(Step::query) else {
+            return false;
+        };
+        let StepProgress::Running {
+            ops: Some(ops), since, ..
+        } = &self.progress
+        else {
+            return false;
+        };
         let has_time = query.within_ms.is_some_and(|ms| now.ms_since(*since) < ms);
         has_time && ops.contains(&op) && query.expected.describe_mismatch(actual).is_some()
     }
@@ -79,7 +95,13 @@ fn rows_as_text(actual: &SqlResult) -> Vec<Vec<String>> {
 /// The first rows in one line: `(1, a) (2, b)`.
 fn format_first_rows(rows: &[Vec<String>]) -> String {
     const MAX_ROWS: usize = 5;
-    let row = |row: &Vec<String>| if row.len() == 1 { row[0].clone() } else { format!("({})", row.join(", ")) };
+    let row = |row: &Vec<String>| {
+        if row.len() == 1 {
+            row[0].clone()
+        } else {
+            format!("({})", row.join(", "))
+        }
+    };
     let first = rows.iter().take(MAX_ROWS).map(row).collect::<Vec<_>>().join(" ");
     match rows.len() {
         0 => "none".to_owned(),
@@ -105,8 +127,15 @@ mod tests {
 
     #[test]
     fn running_statement_is_a_mismatch() {
-        let late = SqlResult { timed_out: true, ..SqlResult::default() };
+        let late = SqlResult {
+            timed_out: true,
+            ..SqlResult::default()
+        };
         assert_eq!(ExpectedResult::default().describe_mismatch(&SqlResult::default()), None);
-        assert!(ExpectedResult::default().describe_mismatch(&late).is_some_and(|why| why.contains("still run")));
+        assert!(
+            ExpectedResult::default()
+                .describe_mismatch(&late)
+                .is_some_and(|why| why.contains("still run"))
+        );
     }
 }

@@ -48,7 +48,11 @@ impl HiddenEntries {
 impl Script {
     /// The question of a step.
     pub fn question_at_step(&self, step: usize) -> Option<&QuizQuestion> {
-        if let StepKind::Ask(question) = &self.steps.get(step)?.kind { Some(question) } else { None }
+        if let StepKind::Ask(question) = &self.steps.get(step)?.kind {
+            Some(question)
+        } else {
+            None
+        }
     }
 
     /// Whether the question of a step was answered rightly; None if it has no answer.
@@ -71,13 +75,18 @@ impl Script {
             Some(false) => "Not quite. ",
             None => "",
         };
-        self.question_at_step(step)
-            .map_or(String::new(), |question| format!("{feedback}The answer is: {}", question.correct_choice()))
+        self.question_at_step(step).map_or(String::new(), |question| {
+            format!("{feedback}The answer is: {}", question.correct_choice())
+        })
     }
 
     /// Right answers and all answers, to the questions whose answer was shown.
     pub fn correct_and_total_answers(&self) -> (usize, usize) {
-        let revealed = self.steps.iter().take(self.at).filter_map(Step::revealed_question_index);
+        let revealed = self
+            .steps
+            .iter()
+            .take(self.at)
+            .filter_map(Step::revealed_question_index);
         let answered: Vec<bool> = revealed.filter_map(|step| self.is_answered_correctly(step)).collect();
         (answered.iter().filter(|right| **right).count(), answered.len())
     }
@@ -101,7 +110,11 @@ impl Script {
 
 /// Removes the sentences that predict what would happen, since a question asks for that.
 pub fn without_predictions(text: &str) -> String {
-    text.split_inclusive(". ").filter(|sentence| !sentence.starts_with("If ")).collect::<String>().trim_end().to_owned()
+    text.split_inclusive(". ")
+        .filter(|sentence| !sentence.starts_with("If "))
+        .collect::<String>()
+        .trim_end()
+        .to_owned()
 }
 
 #[cfg(test)]
@@ -120,6 +133,9 @@ mod tests {
     #[test]
     fn predictions_start_with_if() {
         let text = "A commit returns only after s1 has flushed it. If s1 disconnects, s2 takes over. If s1 freezes, commits wait.";
-        assert_eq!(without_predictions(text), "A commit returns only after s1 has flushed it.");
+        assert_eq!(
+            without_predictions(text),
+            "A commit returns only after s1 has flushed it."
+        );
     }
 }

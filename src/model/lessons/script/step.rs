@@ -136,7 +136,11 @@ pub struct Step {
 impl Step {
     /// A step with nothing but a name and a kind.
     pub fn new(name: impl Into<String>, kind: StepKind) -> Self {
-        Self { name: name.into(), kind, ..Self::default() }
+        Self {
+            name: name.into(),
+            kind,
+            ..Self::default()
+        }
     }
 
     /// Its `kind` in reports and pages, such as "say" or "do". `observe` keeps its released name, and "reveal" follows an `ask`.
@@ -159,7 +163,9 @@ impl Step {
     /// Whether it checks something: an expectation, a goal, a certain result of SQL, or the condition of a text.
     pub fn has_check(&self) -> bool {
         let expects = matches!(self.kind, StepKind::Expect { .. } | StepKind::Goal { .. }) || self.holds.is_some();
-        let expects_result = self.query().is_some_and(|query| query.expected != ExpectedResult::default());
+        let expects_result = self
+            .query()
+            .is_some_and(|query| query.expected != ExpectedResult::default());
         !self.is_solution && (expects || expects_result)
     }
 
@@ -176,17 +182,29 @@ impl Step {
 
     /// Its name in a sentence about its result.
     pub fn name_for_result(&self, ok: bool) -> &str {
-        if !ok && matches!(self.kind, StepKind::Goal { .. }) { "the goal is not reached" } else { &self.name }
+        if !ok && matches!(self.kind, StepKind::Goal { .. }) {
+            "the goal is not reached"
+        } else {
+            &self.name
+        }
     }
 
     /// The commands that it runs.
     pub fn commands(&self) -> &[Command] {
-        if let StepKind::Do(commands) | StepKind::Together(commands) = &self.kind { commands } else { &[] }
+        if let StepKind::Do(commands) | StepKind::Together(commands) = &self.kind {
+            commands
+        } else {
+            &[]
+        }
     }
 
     /// The SQL of an `sql` step.
     pub fn query(&self) -> Option<&LessonQuery> {
-        if let StepKind::Sql(query) = &self.kind { Some(query) } else { None }
+        if let StepKind::Sql(query) = &self.kind {
+            Some(query)
+        } else {
+            None
+        }
     }
 
     /// Whether it sends SQL of its own.
@@ -204,12 +222,18 @@ impl Step {
 
     /// The queries of its goal and of its feedback.
     fn polled_queries(&self) -> impl Iterator<Item = &GoalQuery> {
-        self.queries.iter().chain(self.feedback.iter().filter_map(Feedback::query))
+        self.queries
+            .iter()
+            .chain(self.feedback.iter().filter_map(Feedback::query))
     }
 
     /// The step of the question that it answers.
     pub fn revealed_question_index(&self) -> Option<usize> {
-        if let StepKind::Reveal(question) = self.kind { Some(question) } else { None }
+        if let StepKind::Reveal(question) = self.kind {
+            Some(question)
+        } else {
+            None
+        }
     }
 
     /// The first line of its text without markdown; its name if it has no text.
@@ -221,9 +245,15 @@ impl Step {
                 &self.name
             }
         };
-        let line =
-            text.lines().map(|line| line.trim().trim_start_matches(['#', '>', '-', ' '])).find(|l| !l.is_empty());
-        let bare: String = line.unwrap_or_default().chars().filter(|c| !"*`".contains(*c)).collect();
+        let line = text
+            .lines()
+            .map(|line| line.trim().trim_start_matches(['#', '>', '-', ' ']))
+            .find(|l| !l.is_empty());
+        let bare: String = line
+            .unwrap_or_default()
+            .chars()
+            .filter(|c| !"*`".contains(*c))
+            .collect();
         bare.split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
@@ -258,9 +288,21 @@ pub struct StepResult {
 impl StepResult {
     /// The result of a check for the user, such as "acknowledged writes: 21, after 250 ms". If the check has a name of its own, that comes first.
     pub fn describe(&self, step: &Step) -> String {
-        let condition = if let [condition] = step.conditions() { condition.text.as_str() } else { "" };
-        let named = if step.name == condition { "" } else { step.name_for_result(self.ok) };
-        let seen = if self.wording.is_empty() { self.detail.as_str() } else { self.wording.as_str() };
+        let condition = if let [condition] = step.conditions() {
+            condition.text.as_str()
+        } else {
+            ""
+        };
+        let named = if step.name == condition {
+            ""
+        } else {
+            step.name_for_result(self.ok)
+        };
+        let seen = if self.wording.is_empty() {
+            self.detail.as_str()
+        } else {
+            self.wording.as_str()
+        };
         let seen = seen.strip_prefix(named).unwrap_or(seen).trim_start_matches([':', ' ']);
         match (named, seen) {
             ("", seen) => seen.to_owned(),

@@ -24,14 +24,24 @@ impl Script {
     /// The hints of the task at this step, and the steps of the lab's solution.
     pub fn hints_and_solution(&self, task_step: usize) -> (&[String], &[Step]) {
         let goal = self.goal_step_of_task(task_step);
-        (&self.steps[goal].hints, self.steps.get(task_step + 1..goal).unwrap_or_default())
+        (
+            &self.steps[goal].hints,
+            self.steps.get(task_step + 1..goal).unwrap_or_default(),
+        )
     }
 
     /// A step's name in reports. A solution's step has its own only if it ran: its name is its command.
     pub fn reported_step_name(&self, step: usize) -> &str {
-        let has_run = self.results.get(step).is_some_and(|result| result.detail != LEFT_TO_LEARNER);
+        let has_run = self
+            .results
+            .get(step)
+            .is_some_and(|result| result.detail != LEFT_TO_LEARNER);
         let step = &self.steps[step];
-        if step.is_solution && self.interactive && !has_run { "a step of the lab's solution" } else { &step.name }
+        if step.is_solution && self.interactive && !has_run {
+            "a step of the lab's solution"
+        } else {
+            &step.name
+        }
     }
 
     /// Whether the current step has a hint that isn't shown yet.
@@ -63,7 +73,10 @@ impl Script {
 
     /// The first step that prepares this task: the one after the goal before it.
     fn first_setup_step(&self, task_step: usize) -> usize {
-        self.steps[..task_step].iter().rposition(is_goal).map_or(0, |before| before + 1)
+        self.steps[..task_step]
+            .iter()
+            .rposition(is_goal)
+            .map_or(0, |before| before + 1)
     }
 
     /// The goal of the task that this step sets or solves.
@@ -80,7 +93,10 @@ impl Script {
             Some(text) if !self.steps[task].hides_journal => text,
             _ => self.first_setup_step(task),
         };
-        (0..self.steps.len()).filter(|at| self.interactive && is_task(at)).map(|task| from(task)..task).collect()
+        (0..self.steps.len())
+            .filter(|at| self.interactive && is_task(at))
+            .map(|task| from(task)..task)
+            .collect()
     }
 
     /// The steps that a learner sees: not the lab's solution, unless it is shown, not the checks that are still to come, and not what
@@ -96,7 +112,10 @@ impl Script {
                 !gives_away && (!waits || at <= self.at)
             }
         };
-        self.steps.iter().enumerate().filter(move |(at, step)| is_listed(*at, step))
+        self.steps
+            .iter()
+            .enumerate()
+            .filter(move |(at, step)| is_listed(*at, step))
     }
 }
 

@@ -20,7 +20,11 @@ impl Script {
     pub fn turn_by_hand(&self, model: Model) -> Option<ByHand> {
         let command = self.expected_command()?;
         let is_recognised = command.has_observable_effect() || self.current_step()?.has_target_state();
-        if self.by_effect && is_recognised { command.by_hand(model) } else { None }
+        if self.by_effect && is_recognised {
+            command.by_hand(model)
+        } else {
+            None
+        }
     }
 
     /// What to type in a shell for the learner's turn; empty if it is not their turn, or if it can't be done there.
@@ -30,9 +34,12 @@ impl Script {
         }
         match self.turn_by_hand(model) {
             Some(by_hand) => by_hand.lines,
-            None => {
-                self.current_step().iter().flat_map(|step| step.commands()).filter_map(Command::shell_line).collect()
-            }
+            None => self
+                .current_step()
+                .iter()
+                .flat_map(|step| step.commands())
+                .filter_map(Command::shell_line)
+                .collect(),
         }
     }
 
@@ -56,40 +63,73 @@ impl Script {
     pub fn describe_failed_start(&self, model: Model) -> Option<String> {
         let since = self.progress.started_at()?;
         let nodes = self.shells_of_step(model);
-        nodes.iter().filter_map(|name| model.node(name)).filter(|node| !node.is_responding()).find_map(|node| {
-            let recent = node.logs.iter().rev().take_while(|entry| entry.at >= since).map(|entry| &entry.line);
-            let mut since_last_stop = recent.take_while(|line| !line.text.ends_with("shutdown request"));
-            let fatal = since_last_stop.find(|line| line.is_fatal() && !line.text.starts_with("terminating "))?;
-            Some(format!("the log of {} says: {}", node.name, fatal.text))
-        })
+        nodes
+            .iter()
+            .filter_map(|name| model.node(name))
+            .filter(|node| !node.is_responding())
+            .find_map(|node| {
+                let recent = node
+                    .logs
+                    .iter()
+                    .rev()
+                    .take_while(|entry| entry.at >= since)
+                    .map(|entry| &entry.line);
+                let mut since_last_stop = recent.take_while(|line| !line.text.ends_with("shutdown request"));
+                let fatal = since_last_stop.find(|line| line.is_fatal() && !line.text.starts_with("terminating "))?;
+                Some(format!("the log of {} says: {}", node.name, fatal.text))
+            })
     }
 
     /// The commands in the text on the screen. A task has those of its last hint, or else of its solution if it must be typed.
     fn lines_in_text(&self) -> Vec<ShellLine> {
-        let Some(at) = self.displayed_text_index() else { return Vec::new() };
+        let Some(at) = self.displayed_text_index() else {
+            return Vec::new();
+        };
         let step = &self.steps[at];
         if let StepKind::Say(text) | StepKind::Observe(text) = &step.kind {
             // A recipe is for the learner's own servers.
-            return if step.is_recipe() { Vec::new() } else { ShellLine::all_in(text) };
+            return if step.is_recipe() {
+                Vec::new()
+            } else {
+                ShellLine::all_in(text)
+            };
         }
         if !self.has_open_task() {
             return Vec::new();
         }
 
         let (hints, solution) = self.hints_and_solution(at);
-        let hinted = hints.iter().take(self.hints).next_back().map(|hint| ShellLine::all_in(hint)).unwrap_or_default();
+        let hinted = hints
+            .iter()
+            .take(self.hints)
+            .next_back()
+            .map(|hint| ShellLine::all_in(hint))
+            .unwrap_or_default();
         if hinted.is_empty() && self.current_step().is_some_and(|goal| goal.shell_only) {
-            return solution.iter().flat_map(Step::commands).filter_map(Command::shell_line).collect();
+            return solution
+                .iter()
+                .flat_map(Step::commands)
+                .filter_map(Command::shell_line)
+                .collect();
         }
         hinted
     }
 
     /// Records what a command of the current step has printed, if the step is one for the learner to type.
     pub(in crate::model) fn record_output(&mut self, ShellLine { node, script }: ShellLine, output: &str) {
-        if self.current_step().is_some_and(|step| step.by_learner || step.is_solution) {
+        if self
+            .current_step()
+            .is_some_and(|step| step.by_learner || step.is_solution)
+        {
             let step = self.at;
-            self.transcript.retain(|entry| entry.step < step || (entry.step == step && entry.script != script));
-            self.transcript.push(TranscriptEntry { step, node, script, output: output.to_owned() });
+            self.transcript
+                .retain(|entry| entry.step < step || (entry.step == step && entry.script != script));
+            self.transcript.push(TranscriptEntry {
+                step,
+                node,
+                script,
+                output: output.to_owned(),
+            });
         }
     }
 
@@ -102,6 +142,8 @@ impl Script {
                 _ => (entry.step..self.steps.len()).find(|at| self.steps[*at].is_text()),
             }
         };
-        self.transcript.iter().filter(move |entry| text_of(entry) == Some(text_step))
+        self.transcript
+            .iter()
+            .filter(move |entry| text_of(entry) == Some(text_step))
     }
 }

@@ -26,7 +26,11 @@ impl FromStr for LinkEnd {
     type Err = BadNodeName;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text == "client" { Ok(Self::Client) } else { text.parse().map(Self::Node) }
+        if text == "client" {
+            Ok(Self::Client)
+        } else {
+            text.parse().map(Self::Node)
+        }
     }
 }
 
@@ -132,7 +136,11 @@ pub(in crate::model) fn rate(text: &str) -> Option<u64> {
 impl fmt::Display for LinkDelay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&units::format_exact(self.delay_us, TIMES))?;
-        if self.jitter_us > 0 { write!(f, " ±{}", units::format_exact(self.jitter_us, TIMES)) } else { Ok(()) }
+        if self.jitter_us > 0 {
+            write!(f, " ±{}", units::format_exact(self.jitter_us, TIMES))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -202,7 +210,16 @@ mod tests {
         for (text, same) in [("p->s1", "p -> s1"), ("p|s1  s2", "p | s1 s2"), ("p → s1", "p -> s1")] {
             assert_eq!(text.parse::<LinkSelector>().unwrap().to_string(), same);
         }
-        for text in ["", "p s1 s2", "p |", "| p", "p -> ", "p -> s1 s2", "P s1", "p | s1 | s2"] {
+        for text in [
+            "",
+            "p s1 s2",
+            "p |",
+            "| p",
+            "p -> ",
+            "p -> s1 s2",
+            "P s1",
+            "p | s1 | s2",
+        ] {
             assert!(text.parse::<LinkSelector>().is_err(), "{text}");
         }
     }
@@ -219,10 +236,25 @@ mod tests {
         ] {
             assert_eq!(text.parse::<LinkDelay>().unwrap().to_string(), same);
         }
-        for text in ["80", "80ms ±90ms", "0ms", "2min", "80ms 1ms 1ms", "ms", "61s", "-1ms", "1e3ms"] {
+        for text in [
+            "80",
+            "80ms ±90ms",
+            "0ms",
+            "2min",
+            "80ms 1ms 1ms",
+            "ms",
+            "61s",
+            "-1ms",
+            "1e3ms",
+        ] {
             assert!(text.parse::<LinkDelay>().is_err(), "{text}");
         }
-        for (text, same) in [("1MB/s", "1MB/s"), ("1.5MB/s", "1536kB/s"), ("500B/s", "500B/s"), ("1024kB/s", "1MB/s")] {
+        for (text, same) in [
+            ("1MB/s", "1MB/s"),
+            ("1.5MB/s", "1536kB/s"),
+            ("500B/s", "500B/s"),
+            ("1024kB/s", "1MB/s"),
+        ] {
             assert_eq!(LinkFaultKind::Throttle(rate(text).unwrap()).format_amount(), same);
         }
         for text in ["1MB", "0B/s", "MB/s", "1mb/s", "-1B/s"] {

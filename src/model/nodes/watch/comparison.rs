@@ -76,7 +76,10 @@ impl ComparedRow<'_> {
 
     /// Whether no server has it any more.
     pub fn is_gone(&self) -> bool {
-        !self.cells.iter().any(|cell| matches!(cell.presence, Presence::Present(_)))
+        !self
+            .cells
+            .iter()
+            .any(|cell| matches!(cell.presence, Presence::Present(_)))
     }
 }
 
@@ -96,7 +99,11 @@ impl<'a> Comparison<'a> {
     /// Compares the results of the lab's nodes, outdated ones too.
     pub fn of(lab: &'a Lab, watch: &'a Watch) -> Self {
         let mut servers = Vec::new();
-        for (group, node) in lab.groups.iter().flat_map(|group| group.nodes.iter().map(|node| (group.number, node))) {
+        for (group, node) in lab
+            .groups
+            .iter()
+            .flat_map(|group| group.nodes.iter().map(|node| (group.number, node)))
+        {
             let read = watch.servers.get(&node.name);
             servers.push(Server {
                 group,
@@ -111,7 +118,14 @@ impl<'a> Comparison<'a> {
         let depth = if matching == Matching::WholeRow { 1 } else { usize::MAX };
         let split: Vec<Vec<_>> = servers
             .iter()
-            .map(|server| server.results.iter().take(depth).map(|result| split_rows(result, matching)).collect())
+            .map(|server| {
+                server
+                    .results
+                    .iter()
+                    .take(depth)
+                    .map(|result| split_rows(result, matching))
+                    .collect()
+            })
             .collect();
         let mut order = Vec::new();
         for rows in split.iter().filter_map(|results| results.first()) {
@@ -123,20 +137,35 @@ impl<'a> Comparison<'a> {
             }
         }
         let mut primaries = (0..servers.len()).filter(|at| servers[*at].node.accepts_writes());
-        let primary = primaries.next().filter(|at| primaries.next().is_none() && servers[*at].is_live());
+        let primary = primaries
+            .next()
+            .filter(|at| primaries.next().is_none() && servers[*at].is_live());
         let compare = |identity: Identity<'a>| {
-            let mut cells: Vec<Cell> =
-                servers.iter().zip(&split).map(|(server, results)| cell_of(server, results, identity)).collect();
+            let mut cells: Vec<Cell> = servers
+                .iter()
+                .zip(&split)
+                .map(|(server, results)| cell_of(server, results, identity))
+                .collect();
             mark_differences(&mut cells, primary.filter(|_| lab.group_count() == 1));
-            ComparedRow { key: if matching == Matching::Key { identity.0 } else { &[] }, cells }
+            ComparedRow {
+                key: if matching == Matching::Key { identity.0 } else { &[] },
+                cells,
+            }
         };
         let rows = order.into_iter().map(compare).collect();
-        Self { matching, servers, rows }
+        Self {
+            matching,
+            servers,
+            rows,
+        }
     }
 
     /// Whether a server has more rows than were read.
     pub fn is_truncated(&self) -> bool {
-        self.servers.iter().filter_map(|server| server.results.first()).any(|result| result.is_truncated)
+        self.servers
+            .iter()
+            .filter_map(|server| server.results.first())
+            .any(|result| result.is_truncated)
     }
 }
 
@@ -163,7 +192,13 @@ fn split_rows(result: &RowSet, matching: Matching) -> Vec<(Identity<'_>, Values<
             Matching::OnlyRow => row.split_at(0),
             Matching::WholeRow => (&row[..], &row[..]),
         };
-        rows.push(((identity, *counts.entry(identity).and_modify(|count| *count += 1).or_insert(0)), values));
+        rows.push((
+            (
+                identity,
+                *counts.entry(identity).and_modify(|count| *count += 1).or_insert(0),
+            ),
+            values,
+        ));
     }
     rows
 }
@@ -188,19 +223,27 @@ fn cell_of<'a>(server: &Server, results: &[Vec<(Identity<'a>, Values<'a>)>], ide
         (_, Some(result)) if !result.is_truncated => Presence::Absent,
         _ => Presence::Unknown,
     };
-    Cell { presence, differs: false, earlier: versions.into_iter().skip(1).flatten().collect() }
+    Cell {
+        presence,
+        differs: false,
+        earlier: versions.into_iter().skip(1).flatten().collect(),
+    }
 }
 
 fn mark_differences(cells: &mut [Cell], primary: Option<usize>) {
     let all: Vec<Presence> = cells.iter().map(|cell| cell.presence).collect();
-    let reference = primary.map(|at| all[at]).filter(|presence| matches!(presence, Presence::Present(_)));
+    let reference = primary
+        .map(|at| all[at])
+        .filter(|presence| matches!(presence, Presence::Present(_)));
     for cell in cells {
         let own = cell.presence;
         cell.differs = own != Presence::Unknown
             && match reference {
                 Some(reference) => own != reference,
                 // Where a row is missing, the servers that lack it are marked, and not those that agree on it.
-                None => all.iter().any(|other| matches!(other, Presence::Present(_)) && *other != own),
+                None => all
+                    .iter()
+                    .any(|other| matches!(other, Presence::Present(_)) && *other != own),
             };
     }
 }

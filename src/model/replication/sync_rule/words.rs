@@ -50,9 +50,19 @@ pub struct RuleContext<'a> {
 
 /// What a commit waits for under this rule now.
 pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
-    let RuleContext { server, level, sync_candidates, followed, others } = *context;
+    let RuleContext {
+        server,
+        level,
+        sync_candidates,
+        followed,
+        others,
+    } = *context;
     if !level.waits_for_standbys() {
-        let tail = if rule.is_on() { " The rule doesn't matter to them." } else { "" };
+        let tail = if rule.is_on() {
+            " The rule doesn't matter to them."
+        } else {
+            ""
+        };
         let before = if level == CommitLevel::Off {
             "before anything is on disk".to_owned()
         } else {
@@ -87,9 +97,16 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
         SyncRule::Off => String::new(),
     };
     for behind in all.iter().filter(|c| c.state == Some(CandidateState::CatchingUp)) {
-        text.push_str(&format!(" {} is still catching up and doesn't count until it streams.", behind.name));
+        text.push_str(&format!(
+            " {} is still catching up and doesn't count until it streams.",
+            behind.name
+        ));
     }
-    let unknown_names: Vec<&str> = all.iter().filter(|c| c.state.is_none()).map(|c| c.name.as_str()).collect();
+    let unknown_names: Vec<&str> = all
+        .iter()
+        .filter(|c| c.state.is_none())
+        .map(|c| c.name.as_str())
+        .collect();
     if !unknown_names.is_empty() {
         text.push_str(&format!(" {UNKNOWN_STANDBY} {}.", unknown_names.join(" or ")));
     }
@@ -105,21 +122,30 @@ const NO_SYNC_STANDBY: &str = "No standby that counts is connected: commits wait
 
 fn connected_candidates(all: &[SyncCandidate]) -> Vec<(&str, CandidateState)> {
     let counts = |s: &CandidateState| ![CandidateState::Disconnected, CandidateState::CatchingUp].contains(s);
-    all.iter().filter_map(|c| Some((c.name.as_str(), c.state.filter(counts)?))).collect()
+    all.iter()
+        .filter_map(|c| Some((c.name.as_str(), c.state.filter(counts)?)))
+        .collect()
 }
 
 /// `listed`: how many standbys the rule can ever find; None if `*` may find any number.
 fn describe_too_few_standbys(required: u32, connected_count: usize, listed: Option<usize>) -> String {
     match listed.filter(|listed| (required as usize) > *listed) {
         Some(listed) => {
-            let lists = if listed == 0 { "none".to_owned() } else { format!("only {listed}") };
+            let lists = if listed == 0 {
+                "none".to_owned()
+            } else {
+                format!("only {listed}")
+            };
             format!(
                 "The rule asks for {} but lists {lists}: no commit can ever return.",
                 count_with_noun(required.into(), "standby")
             )
         }
         None if connected_count == 0 => NO_SYNC_STANDBY.to_owned(),
-        None => format!("{}: commits wait.", describe_shortfall(connected_count, required, "stream")),
+        None => format!(
+            "{}: commits wait.",
+            describe_shortfall(connected_count, required, "stream")
+        ),
     }
 }
 
@@ -165,8 +191,11 @@ fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase
         return format!("{lead} {}", describe_too_few_standbys(required, here.len(), None));
     }
     let list = joined(here.iter().map(|(name, _)| name), ", ");
-    let wait =
-        if here.len() == required as usize { ", so commits wait" } else { ": if it is one that counts, commits wait" };
+    let wait = if here.len() == required as usize {
+        ", so commits wait"
+    } else {
+        ": if it is one that counts, commits wait"
+    };
     let held = describe_commit_blockers(&here, wait, server);
     let held = held.unwrap_or_else(|| " If one that counts freezes, commits wait.".to_owned());
     format!("{lead} PostgreSQL chooses from {list}.{held}")
@@ -186,13 +215,19 @@ fn explain_first_rule(
     let (sync, spare) = here.split_at(required as usize);
     let list = joined(sync.iter().map(|(name, _)| name), " and ");
     let one = if sync.len() == 1 { &list } else { "one of them" };
-    let then = match (spare.first(), describe_commit_blockers(sync, ", so commits wait", server)) {
+    let then = match (
+        spare.first(),
+        describe_commit_blockers(sync, ", so commits wait", server),
+    ) {
         (Some((next, _)), Some(held)) => format!("disconnects, {next} takes over.{held}"),
         (Some((next, _)), None) => format!("disconnects, {next} takes over. If {one} freezes, commits wait."),
         (None, Some(held)) => format!("disconnects, commits wait.{held}"),
         (None, None) => "disconnects or freezes, commits wait.".to_owned(),
     };
-    format!("A commit returns only after {list} {} {confirmed_phrase} it. If {one} {then}", has_or_have(required))
+    format!(
+        "A commit returns only after {list} {} {confirmed_phrase} it. If {one} {then}",
+        has_or_have(required)
+    )
 }
 
 /// `apart`: how many listed standbys follow another server.
@@ -226,7 +261,10 @@ fn explain_any_rule(
         (Some(0), _) => format!("If one{more} standby fails, commits wait."),
         (Some(spare), _) => format!("If {}{more} standbys fail, commits wait.", spare + 1),
     };
-    format!("A commit returns when {who} {} {confirmed_phrase} it. {then}", has_or_have(required))
+    format!(
+        "A commit returns when {who} {} {confirmed_phrase} it. {then}",
+        has_or_have(required)
+    )
 }
 
 #[cfg(test)]
@@ -236,8 +274,13 @@ mod tests {
     #[test]
     fn rule_naming_only_its_own_server_lists_no_standby() {
         let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().effective_on("p");
-        let context =
-            RuleContext { server: "p", level: CommitLevel::On, sync_candidates: &[], followed: true, others: &[] };
+        let context = RuleContext {
+            server: "p",
+            level: CommitLevel::On,
+            sync_candidates: &[],
+            followed: true,
+            others: &[],
+        };
         let text = "The rule asks for 1 standby but lists none: no commit can ever return.";
         assert_eq!(explain(&empty_rule, &context), text);
     }
@@ -246,7 +289,11 @@ mod tests {
     fn cascaded_standby_does_not_count() {
         let one = |name: &str, up: Option<&str>| SyncCandidate {
             name: name.to_owned(),
-            state: Some(if up.is_some() { CandidateState::Disconnected } else { CandidateState::Healthy }),
+            state: Some(if up.is_some() {
+                CandidateState::Disconnected
+            } else {
+                CandidateState::Healthy
+            }),
             counts: false,
             follows: up.map(str::to_owned),
         };
@@ -254,7 +301,13 @@ mod tests {
         let say = |rule: &str, sync_candidates: &[SyncCandidate]| {
             explain(
                 &rule.parse().unwrap(),
-                &RuleContext { server: "p", level: CommitLevel::On, sync_candidates, followed: true, others: &[] },
+                &RuleContext {
+                    server: "p",
+                    level: CommitLevel::On,
+                    sync_candidates,
+                    followed: true,
+                    others: &[],
+                },
             )
         };
         let apart = "s2 follows s1, not p. p does not see s2, so s2 does not count.";
@@ -277,7 +330,13 @@ mod tests {
             Disconnected,
             "A commit returns when x has flushed it. Standbys follow later. If x dies and a standby is promoted, the writes it lacks are missing.",
         ),
-        ("off", "on", Disconnected, Disconnected, "No standby is connected: what is written now is on x alone."),
+        (
+            "off",
+            "on",
+            Disconnected,
+            Disconnected,
+            "No standby is connected: what is written now is on x alone.",
+        ),
         (
             "first 1 (s1, s2)",
             "on",
@@ -285,15 +344,69 @@ mod tests {
             Healthy,
             "A commit returns only after s1 has flushed it. If s1 disconnects, s2 takes over. If s1 freezes, commits wait.",
         ),
-        ("first 1 (s1, s2)", "remote_apply", Disconnected, Healthy, "only after s2 has replayed it"),
-        ("first 1 (s1, s2)", "on", Disconnected, Healthy, "If s2 disconnects or freezes, commits wait."),
-        ("first 1 (s1, s2)", "on", Silent, Healthy, "s1 is silent but still counts as connected"),
-        ("first 1 (s1, s2)", "remote_apply", Paused, Healthy, "Replay on s1 is paused, so commits wait."),
-        ("first 1 (s1, s2)", "on", Silent, Healthy, "so commits wait until x gives up on it."),
-        ("first 1 (s1, s2)", "remote_apply", NoReplay, Healthy, "s1 replays nothing, so commits wait."),
-        ("first 1 (s1)", "on", Disconnected, Healthy, "No standby that counts is connected: commits wait."),
-        ("first 1 (s1, s2)", "on", CatchingUp, Healthy, "only after s2 has flushed it"),
-        ("first 1 (s1, s2)", "on", CatchingUp, Healthy, "s1 is still catching up and doesn't count until it streams."),
+        (
+            "first 1 (s1, s2)",
+            "remote_apply",
+            Disconnected,
+            Healthy,
+            "only after s2 has replayed it",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            Disconnected,
+            Healthy,
+            "If s2 disconnects or freezes, commits wait.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            Silent,
+            Healthy,
+            "s1 is silent but still counts as connected",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "remote_apply",
+            Paused,
+            Healthy,
+            "Replay on s1 is paused, so commits wait.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            Silent,
+            Healthy,
+            "so commits wait until x gives up on it.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "remote_apply",
+            NoReplay,
+            Healthy,
+            "s1 replays nothing, so commits wait.",
+        ),
+        (
+            "first 1 (s1)",
+            "on",
+            Disconnected,
+            Healthy,
+            "No standby that counts is connected: commits wait.",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            CatchingUp,
+            Healthy,
+            "only after s2 has flushed it",
+        ),
+        (
+            "first 1 (s1, s2)",
+            "on",
+            CatchingUp,
+            Healthy,
+            "s1 is still catching up and doesn't count until it streams.",
+        ),
         (
             "any 2 (s1, s2)",
             "on",
@@ -309,7 +422,13 @@ mod tests {
             Healthy,
             "any 1 of s1, s2 has written it. If one more standby fails, commits wait.",
         ),
-        ("any 2 (s1, s2)", "on", Silent, Healthy, "Only 1 of the 2 required standbys answers now: commits wait."),
+        (
+            "any 2 (s1, s2)",
+            "on",
+            Silent,
+            Healthy,
+            "Only 1 of the 2 required standbys answers now: commits wait.",
+        ),
         (
             "first 1 (*)",
             "on",
@@ -331,7 +450,13 @@ mod tests {
             Silent,
             "s2 is silent but still counts as connected: if it is one that counts, commits",
         ),
-        ("first 2 (s1, *)", "on", Healthy, Silent, "s2 is silent but still counts as connected, so commits wait"),
+        (
+            "first 2 (s1, *)",
+            "on",
+            Healthy,
+            Silent,
+            "s2 is silent but still counts as connected, so commits wait",
+        ),
         (
             "any 1 (*)",
             "on",
@@ -339,11 +464,41 @@ mod tests {
             Healthy,
             "any standby that connects (s1, s2) has flushed it. If one more standby fails, commits wait.",
         ),
-        ("any 1 (s1, s2)", "on", Silent, Disconnected, "any 1 of s1, s2 has flushed it. None answers: commits wait."),
-        ("any 1 (s1)", "on", Silent, Healthy, "when s1 has flushed it. s1 does not answer: commits wait."),
-        ("any 2 (*)", "on", Silent, Healthy, "Only 1 of the 2 required standbys answers now: commits wait."),
-        ("any 3 (*)", "on", Healthy, Healthy, "Only 2 of the 3 required standbys stream: commits wait."),
-        ("first 1 (standby1)", "on", Healthy, Healthy, "No standby is called standby1"),
+        (
+            "any 1 (s1, s2)",
+            "on",
+            Silent,
+            Disconnected,
+            "any 1 of s1, s2 has flushed it. None answers: commits wait.",
+        ),
+        (
+            "any 1 (s1)",
+            "on",
+            Silent,
+            Healthy,
+            "when s1 has flushed it. s1 does not answer: commits wait.",
+        ),
+        (
+            "any 2 (*)",
+            "on",
+            Silent,
+            Healthy,
+            "Only 1 of the 2 required standbys answers now: commits wait.",
+        ),
+        (
+            "any 3 (*)",
+            "on",
+            Healthy,
+            Healthy,
+            "Only 2 of the 3 required standbys stream: commits wait.",
+        ),
+        (
+            "first 1 (standby1)",
+            "on",
+            Healthy,
+            Healthy,
+            "No standby is called standby1",
+        ),
         (
             "first 1 (s1)",
             "local",
@@ -361,9 +516,16 @@ mod tests {
             let of = |name: &str| known.iter().find(|(n, _)| *n == name).map(|(_, standing)| *standing);
             let star = rule.names().iter().any(|n| n == "*");
             let named = rule.names().iter().map(String::as_str).filter(|n| *n != "*");
-            let others = known.iter().map(|(n, _)| *n).filter(|n| star && !rule.names().iter().any(|m| m == n));
-            let one =
-                |name: &str| SyncCandidate { name: name.to_owned(), state: of(name), counts: false, follows: None };
+            let others = known
+                .iter()
+                .map(|(n, _)| *n)
+                .filter(|n| star && !rule.names().iter().any(|m| m == n));
+            let one = |name: &str| SyncCandidate {
+                name: name.to_owned(),
+                state: of(name),
+                counts: false,
+                follows: None,
+            };
             let sync_candidates: Vec<SyncCandidate> = named.chain(others).map(one).collect();
             let level = level.parse().unwrap();
             explain(

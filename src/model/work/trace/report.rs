@@ -43,8 +43,10 @@ impl CommitTrace {
             TraceOutcome::Cancelled => "cancelled",
             TraceOutcome::Unknown(_) => "unknown",
         };
-        let described =
-            |event: &TraceEvent| EventReport { event: event.clone(), description: self.describe_event(event) };
+        let described = |event: &TraceEvent| EventReport {
+            event: event.clone(),
+            description: self.describe_event(event),
+        };
         TraceReport {
             primary: self.plan.primary.clone(),
             synchronous_standby_names: self.at_commit.rule.clone(),
@@ -54,7 +56,12 @@ impl CommitTrace {
             outcome: outcome.to_owned(),
             wait_us: self.wait_us(now),
             released_by: self.releasing_reply().and_then(TraceEvent::standby).cloned(),
-            waits_for: self.missing_replies().into_iter().flat_map(|(_, names)| names).cloned().collect(),
+            waits_for: self
+                .missing_replies()
+                .into_iter()
+                .flat_map(|(_, names)| names)
+                .cloned()
+                .collect(),
             events: self.events.iter().map(described).collect(),
         }
     }

@@ -8,7 +8,11 @@ use crate::model::{NodeName, Stamp};
 
 /// Microseconds as "0.4 ms", "502 ms" or "12.0 s": times that stand in one column need no smaller unit.
 pub fn format_trace_time(us: u64) -> String {
-    if us < 1_000 { format!("{:.1} ms", us as f64 / 1e3) } else { format_micros(us) }
+    if us < 1_000 {
+        format!("{:.1} ms", us as f64 / 1e3)
+    } else {
+        format_micros(us)
+    }
 }
 
 impl TraceMessage {
@@ -39,7 +43,9 @@ impl TraceClock {
 impl CommitTrace {
     /// The rule at the commit, or "asynchronous".
     pub fn rule_label(&self) -> &str {
-        Some(self.at_commit.rule.trim()).filter(|rule| !rule.is_empty()).unwrap_or("asynchronous")
+        Some(self.at_commit.rule.trim())
+            .filter(|rule| !rule.is_empty())
+            .unwrap_or("asynchronous")
     }
 
     /// A message's label on its arrow. An answer is "OK" only if it is one.
@@ -94,12 +100,14 @@ impl CommitTrace {
         let (primary, wait) = (&self.plan.primary, format_trace_time(self.wait_us(now)));
         let ok = |why: &str, short: &str| [format!("OK after {wait}: {why}."), format!("OK after {wait}: {short}.")];
         match (self.release(), &self.outcome) {
-            (Some(Release::NoReplyRequired), _) if self.plan.level == CommitLevel::Off => {
-                ok(&format!("{primary} waited for nothing, not even for its own disk"), "waited for nothing")
-            }
-            (Some(Release::NoReplyRequired), _) => {
-                ok(&format!("{primary} waited for its own disk, and for no standby"), "no reply needed")
-            }
+            (Some(Release::NoReplyRequired), _) if self.plan.level == CommitLevel::Off => ok(
+                &format!("{primary} waited for nothing, not even for its own disk"),
+                "waited for nothing",
+            ),
+            (Some(Release::NoReplyRequired), _) => ok(
+                &format!("{primary} waited for its own disk, and for no standby"),
+                "no reply needed",
+            ),
             (Some(Release::Reply(reply)), _) => {
                 let (standby, stage) = (&reply.from, reply.message.label());
                 ok(
@@ -107,26 +115,39 @@ impl CommitTrace {
                     &format!("released by {standby}"),
                 )
             }
-            (Some(Release::Takeover(TraceEvent { from, .. })), _) => {
-                ok(&format!("{from} became synchronous, and its reply counted"), &format!("{from} took over"))
-            }
+            (Some(Release::Takeover(TraceEvent { from, .. })), _) => ok(
+                &format!("{from} became synchronous, and its reply counted"),
+                &format!("{from} took over"),
+            ),
             (Some(Release::RuleChanged), _) => {
                 let rule = &self.at_answer.rule;
-                ok(&format!("synchronous_standby_names changed to '{rule}'"), "the rule changed")
+                ok(
+                    &format!("synchronous_standby_names changed to '{rule}'"),
+                    "the rule changed",
+                )
             }
             (Some(Release::Unobserved), _) => ok("the reply that released it was not observed", "reply not observed"),
             (None, TraceOutcome::Cancelled) => [
                 format!("The wait was cancelled after {wait}: committed on {primary}, perhaps on no standby."),
                 format!("Wait cancelled after {wait}."),
             ],
-            (None, TraceOutcome::Unknown(why)) => {
-                [format!("No OK after {wait}, so the outcome is unknown: {why}."), "No OK: outcome unknown.".to_owned()]
-            }
+            (None, TraceOutcome::Unknown(why)) => [
+                format!("No OK after {wait}, so the outcome is unknown: {why}."),
+                "No OK: outcome unknown.".to_owned(),
+            ],
             (None, TraceOutcome::Waiting | TraceOutcome::Acknowledged) => {
-                let what = self.describe_missing_replies().unwrap_or_else(|| format!("the answer of {primary}"));
-                let names = self.missing_replies().map(|(_, names)| joined(names, ", ")).filter(|n| !n.is_empty());
+                let what = self
+                    .describe_missing_replies()
+                    .unwrap_or_else(|| format!("the answer of {primary}"));
+                let names = self
+                    .missing_replies()
+                    .map(|(_, names)| joined(names, ", "))
+                    .filter(|n| !n.is_empty());
                 let short = names.map_or(String::new(), |names| format!(" for {names}"));
-                [format!("The commit has waited {wait} for {what}."), format!("Has waited {wait}{short}.")]
+                [
+                    format!("The commit has waited {wait} for {what}."),
+                    format!("Has waited {wait}{short}."),
+                ]
             }
         }
     }
@@ -144,8 +165,11 @@ impl CommitTrace {
     /// One sentence about one of its messages.
     pub fn describe_event(&self, event: &TraceEvent) -> String {
         let TraceEvent { from, to, .. } = event;
-        let travel =
-            if event.is_slow() { format!(", which takes {}", format_micros(event.travel_us())) } else { String::new() };
+        let travel = if event.is_slow() {
+            format!(", which takes {}", format_micros(event.travel_us()))
+        } else {
+            String::new()
+        };
         let reports = |what: &str| format!("{from} reports that {what}{}.", self.describe_effect(event));
         match event.message {
             TraceMessage::Commit => format!("The client sends COMMIT to {to}, and waits for the answer."),
@@ -174,15 +198,17 @@ impl CommitTrace {
             TraceMessage::Answer if self.release() == Some(Release::NoReplyRequired) => {
                 "waited for no standby".to_owned()
             }
-            TraceMessage::Answer => {
-                self.releasing_reply().map_or(String::new(), |reply| format!("waited for {}", reply.from))
-            }
+            TraceMessage::Answer => self
+                .releasing_reply()
+                .map_or(String::new(), |reply| format!("waited for {}", reply.from)),
         }
     }
 
     /// What a reply means for the commit, as the end of a sentence.
     fn describe_effect(&self, reply: &TraceEvent) -> String {
-        let (primary, Some(standby)) = (&self.plan.primary, reply.standby()) else { return String::new() };
+        let (primary, Some(standby)) = (&self.plan.primary, reply.standby()) else {
+            return String::new();
+        };
         let role = self.at_commit.states.get(standby).copied();
         match self.required_stage() {
             _ if self.releasing_reply() == Some(reply) => ": this reply releases the commit".to_owned(),
@@ -192,7 +218,10 @@ impl CommitTrace {
             }
             None => format!("; {primary} doesn't wait for this"),
             Some(_) if matches!(role, Some(SyncState::Async | SyncState::Potential)) => {
-                format!("; this doesn't count, because {standby} is {}", role.unwrap_or_default())
+                format!(
+                    "; this doesn't count, because {standby} is {}",
+                    role.unwrap_or_default()
+                )
             }
             Some(stage) if reply.message < stage => format!("; the commit needs \"{}\"", stage.label()),
             Some(stage) if self.first_reply(standby, stage) == Some(reply) => "; this reply counts".to_owned(),

@@ -13,8 +13,15 @@ use crate::runtime::process::{ProcessErrorContext, Programs, directories, runtim
 use crate::runtime::versions::{self, FETCHABLE, VersionRequirement};
 
 /// The major version in each release, for a machine whose apt has no package lists, such as a new container.
-const RELEASES: [(&str, u32); 7] =
-    [("bullseye", 13), ("bookworm", 15), ("trixie", 17), ("focal", 12), ("jammy", 14), ("noble", 16), ("resolute", 18)];
+const RELEASES: [(&str, u32); 7] = [
+    ("bullseye", 13),
+    ("bookworm", 15),
+    ("trixie", 17),
+    ("focal", 12),
+    ("jammy", 14),
+    ("noble", 16),
+    ("resolute", 18),
+];
 /// Makes apt answer from its sources alone. Otherwise it refuses every plan while an installed package has unmet dependencies.
 const NOTHING_INSTALLED: [&str; 2] = ["-o", "Dir::State::status=/dev/null"];
 /// Read after the system's configuration. The hooks of `apt-get update` would write to the system's directories.
@@ -33,24 +40,37 @@ Dir::Cache::srcpkgcache "";
 pub(super) fn offered_majors() -> &'static BTreeSet<u32> {
     static MAJORS: OnceLock<BTreeSet<u32>> = OnceLock::new();
     MAJORS.get_or_init(|| {
-        let listed: BTreeSet<u32> =
-            query("apt-cache", &["pkgnames", "postgresql-"]).lines().filter_map(major_of_server_package).collect();
+        let listed: BTreeSet<u32> = query("apt-cache", &["pkgnames", "postgresql-"])
+            .lines()
+            .filter_map(major_of_server_package)
+            .collect();
         if !listed.is_empty() {
             return listed;
         }
-        let releases = query("apt-get", &["indextargets", "--no-release-info", "--format", "$(RELEASE)"]);
+        let releases = query(
+            "apt-get",
+            &["indextargets", "--no-release-info", "--format", "$(RELEASE)"],
+        );
         // The PostgreSQL project's own repository adds versions.
         let is_used = |name: &str| !releases.contains("-pgdg") && releases.lines().any(|release| release == name);
-        RELEASES.into_iter().filter(|(name, _)| is_used(name)).map(|(_, major)| major).collect()
+        RELEASES
+            .into_iter()
+            .filter(|(name, _)| is_used(name))
+            .map(|(_, major)| major)
+            .collect()
     })
 }
 
 /// The output of one of apt's programs; empty if it can't be run.
 fn query(program: &str, words: &[&str]) -> String {
     let mut command = Command::new(program);
-    command.args(NOTHING_INSTALLED).args(["-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache="]);
+    command
+        .args(NOTHING_INSTALLED)
+        .args(["-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache="]);
     let output = command.args(words).stdin(Stdio::null()).output();
-    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
+    output
+        .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
+        .unwrap_or_default()
 }
 
 fn major_of_server_package(name: &str) -> Option<u32> {
@@ -60,11 +80,18 @@ fn major_of_server_package(name: &str) -> Option<u32> {
 /// An error unless one of these major versions is both supported and wanted.
 pub(super) fn require_one_of(majors: &BTreeSet<u32>, wanted: VersionRequirement) -> Result<()> {
     let is_supported = |major: u32| versions::check_major_with_warning(major).is_ok();
-    if majors.iter().any(|major| is_supported(*major) && wanted.accepts(*major)) {
+    if majors
+        .iter()
+        .any(|major| is_supported(*major) && wanted.accepts(*major))
+    {
         return Ok(());
     }
     let list = majors.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let too_old = if majors.iter().copied().any(is_supported) { "" } else { ", which is too old for replab" };
+    let too_old = if majors.iter().copied().any(is_supported) {
+        ""
+    } else {
+        ", which is too old for replab"
+    };
     let hint = if wanted.accepts_any_of(FETCHABLE) {
         "install micromamba or pixi, so that replab can fetch it, or use Docker"
     } else {
@@ -90,19 +117,33 @@ pub(super) async fn fetch(
     let apt = |words: &[&str]| {
         let mut command = client.command();
         command.arg("-c").arg(work.join("apt.conf"));
-        command.arg("-o").arg(format!("Dir::State={}", work.join("state").display()));
-        command.arg("-o").arg(format!("Dir::Cache={}", work.join("cache").display()));
+        command
+            .arg("-o")
+            .arg(format!("Dir::State={}", work.join("state").display()));
+        command
+            .arg("-o")
+            .arg(format!("Dir::Cache={}", work.join("cache").display()));
         command.args(NOTHING_INSTALLED).args(words).current_dir(&archives);
         command
     };
     // One broken source fails the update, but the other lists are kept. Its error matters only if they don't offer PostgreSQL.
     let updated = run(apt(&["update"]), client, lock).await;
-    let package = wanted.exact.map_or_else(|| "postgresql".to_owned(), |major| format!("postgresql-{major}"));
-    let plan = run(apt(&["--simulate", "--no-install-recommends", "install", &package]), client, lock).await;
+    let package = wanted
+        .exact
+        .map_or_else(|| "postgresql".to_owned(), |major| format!("postgresql-{major}"));
+    let plan = run(
+        apt(&["--simulate", "--no-install-recommends", "install", &package]),
+        client,
+        lock,
+    )
+    .await;
     let server = |plan: &str| planned_packages(plan).find_map(|(name, _)| major_of_server_package(name));
     let Some(major) = plan.as_deref().ok().and_then(server) else {
         updated.and(plan)?;
-        return Err(runtime_error(OPERATION, format!("apt-get's package {package} has no server")));
+        return Err(runtime_error(
+            OPERATION,
+            format!("apt-get's package {package} has no server"),
+        ));
     };
     require_one_of(&BTreeSet::from([major]), wanted)?;
     let status = fs::read("/var/lib/dpkg/status").unwrap_or_default();
@@ -140,7 +181,9 @@ fn unpacked_packages(dpkg_status: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// The libraries that this machine lacks, and libpq, which must be as new as psql. The lab doesn't use the JIT compiler, which is half of the size.
 fn libraries_to_download<'a>(apt_simulation: &'a str, dpkg_status: &str) -> Vec<&'a str> {
-    let present: BTreeSet<_> = unpacked_packages(dpkg_status).filter(|(name, _)| *name != "libpq5").collect();
+    let present: BTreeSet<_> = unpacked_packages(dpkg_status)
+        .filter(|(name, _)| *name != "libpq5")
+        .collect();
     let compiler = |name: &str| name.starts_with("libllvm") || name.starts_with("libz3");
     let library = |name: &str| name.starts_with("lib") && !name.contains("perl") && !compiler(name);
     let missing = planned_packages(apt_simulation).filter(|package| library(package.0) && !present.contains(package));
@@ -149,7 +192,10 @@ fn libraries_to_download<'a>(apt_simulation: &'a str, dpkg_status: &str) -> Vec<
 
 /// A warning if these are Debian's programs, which read the system's time zone data, and that is missing.
 pub fn missing_time_zones_warning(programs: &Programs) -> Option<&'static str> {
-    let is_debian = programs.dir().ancestors().any(|dir| dir.ends_with("usr/lib/postgresql"));
+    let is_debian = programs
+        .dir()
+        .ancestors()
+        .any(|dir| dir.ends_with("usr/lib/postgresql"));
     (is_debian && !Path::new("/usr/share/zoneinfo/UTC").exists()).then_some(
         "/usr/share/zoneinfo has no time zone data, so the servers refuse clients that set TimeZone; install the package tzdata",
     )
@@ -172,6 +218,9 @@ mod tests {
             ("libicu72", "config-files", "amd64"),
         ]
         .map(|(name, state, arch)| format!("Package: {name}\nStatus: install ok {state}\nArchitecture: {arch}\n\n"));
-        assert_eq!(libraries_to_download(plan, &status.concat()), ["libpq5", "libxml2", "libicu72"]);
+        assert_eq!(
+            libraries_to_download(plan, &status.concat()),
+            ["libpq5", "libxml2", "libicu72"]
+        );
     }
 }

@@ -92,7 +92,10 @@ impl PackageClient {
             PackageClientKind::Conda => fetch_with_conda(self, lock, dir, wanted).await,
             PackageClientKind::Pixi => fetch_with_pixi(self, lock, dir, wanted).await,
             PackageClientKind::Apt => apt::fetch(self, lock, dir, wanted).await,
-            PackageClientKind::Brew => Err(runtime_error(OPERATION, "Homebrew can't install into replab's directory")),
+            PackageClientKind::Brew => Err(runtime_error(
+                OPERATION,
+                "Homebrew can't install into replab's directory",
+            )),
         }
     }
 
@@ -112,24 +115,35 @@ impl PackageClient {
     /// With messages in English, and files that the servers' user can read.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new("sh");
-        command.args(["-c", "umask 022; exec \"$@\"", "sh"]).arg(&self.program).env("LC_ALL", "C");
+        command
+            .args(["-c", "umask 022; exec \"$@\"", "sh"])
+            .arg(&self.program)
+            .env("LC_ALL", "C");
         command
     }
 }
 
 /// The version to request from clients that have several.
 fn major_version_to_request(wanted: VersionRequirement) -> u32 {
-    wanted.exact.unwrap_or_else(|| POSTGRES.max(wanted.minimum.unwrap_or(POSTGRES)))
+    wanted
+        .exact
+        .unwrap_or_else(|| POSTGRES.max(wanted.minimum.unwrap_or(POSTGRES)))
 }
 
 /// Runs the client to its end and returns its output. Dropping this ends the client too.
 pub(super) async fn run(mut command: Command, client: &PackageClient, lock: &File) -> Result<String> {
     command.stdin(lock.try_clone().failed(OPERATION)?).process_group(0);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let child = tokio::process::Command::from(command).kill_on_drop(true).spawn().failed(OPERATION)?;
+    let child = tokio::process::Command::from(command)
+        .kill_on_drop(true)
+        .spawn()
+        .failed(OPERATION)?;
     let mut group = ProcessGroupGuard(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
     let Ok(output) = timeout(TIMEOUT, child.wait_with_output()).await else {
-        return Err(runtime_error(OPERATION, format!("{} did not finish within 10 minutes", client.name)));
+        return Err(runtime_error(
+            OPERATION,
+            format!("{} did not finish within 10 minutes", client.name),
+        ));
     };
     group.0 = None;
     let output = output.failed(OPERATION)?;
@@ -163,7 +177,10 @@ fn failure_reason_from_output(text: &str) -> Option<String> {
         ["E:", "error", "error:", "critical"].contains(&first) || first.ends_with("Error:")
     };
     let at = lines.iter().position(is_error).or(lines.len().checked_sub(1))?;
-    let more = lines.get(at + 1).filter(|_| lines[at].ends_with(':')).map_or(String::new(), |more| format!(" {more}"));
+    let more = lines
+        .get(at + 1)
+        .filter(|_| lines[at].ends_with(':'))
+        .map_or(String::new(), |more| format!(" {more}"));
     Some(format!("{}{more}", lines[at]))
 }
 
@@ -188,10 +205,14 @@ async fn fetch_with_conda(
         &format!("postgresql={}", major_version_to_request(wanted)),
     ]);
     // MAMBA_ROOT_PREFIX is left alone: the user's mirrors and certificates may be configured there.
-    command.env("CONDA_PKGS_DIRS", &packages).env("CONDA_REGISTER_ENVS", "false");
+    command
+        .env("CONDA_PKGS_DIRS", &packages)
+        .env("CONDA_REGISTER_ENVS", "false");
     command.env("XDG_CACHE_HOME", packages.join(".cache"));
     // conda creates that file all the same, and leaves it empty.
-    let register = etcetera::home_dir().ok().map(|home| home.join(".conda/environments.txt"));
+    let register = etcetera::home_dir()
+        .ok()
+        .map(|home| home.join(".conda/environments.txt"));
     let new_register = register.filter(|file| !file.exists());
     let installed = run(command, client, lock).await;
     if let Some(file) = new_register.filter(|file| file.metadata().is_ok_and(|file| file.len() == 0)) {
@@ -224,7 +245,8 @@ async fn fetch_with_pixi(
     directories::create_dirs(&project.join(".pixi"), 0o755).failed(OPERATION)?;
     fs::write(project.join(".pixi/config.toml"), "detached-environments = false\n").failed(OPERATION)?;
     let mut add = pixi(&["add", "--manifest-path"]);
-    add.arg(project.join("pixi.toml")).arg(format!("postgresql={}", major_version_to_request(wanted)));
+    add.arg(project.join("pixi.toml"))
+        .arg(format!("postgresql={}", major_version_to_request(wanted)));
     run(add, client, lock).await?;
     remove_cache(packages).await?;
     Ok("pg/.pixi/envs/default/bin".into())
@@ -232,7 +254,9 @@ async fn fetch_with_pixi(
 
 async fn remove_cache(dir: PathBuf) -> Result<()> {
     if dir.exists() {
-        run_blocking(OPERATION, move || directories::remove_tree(&dir)).await?.failed(OPERATION)?;
+        run_blocking(OPERATION, move || directories::remove_tree(&dir))
+            .await?
+            .failed(OPERATION)?;
     }
     Ok(())
 }
@@ -244,8 +268,14 @@ mod tests {
     #[test]
     fn failure_reason_is_first_error_line() {
         for (text, expected) in [
-            ("Get:1 x\nE: Unable to locate package postgresql-99\nmore", "E: Unable to locate package postgresql-99"),
-            ("\nerror    libmamba Could not solve\ncritical libmamba x\n", "error    libmamba Could not solve"),
+            (
+                "Get:1 x\nE: Unable to locate package postgresql-99\nmore",
+                "E: Unable to locate package postgresql-99",
+            ),
+            (
+                "\nerror    libmamba Could not solve\ncritical libmamba x\n",
+                "error    libmamba Could not solve",
+            ),
             (
                 "critical libmamba Multiple errors occurred:\n    Download error (60)\n",
                 "critical libmamba Multiple errors occurred: Download error (60)",
@@ -267,10 +297,24 @@ mod tests {
         let script = format!("#!/bin/sh\necho \"$*\" >>\"$0.calls\"\n{script}\n");
         // Written by another process: a fork by a parallel test would keep the file open, and it could not be run (ETXTBSY).
         let write = r#"printf %s "$1" >"$2" && chmod 755 "$2""#;
-        assert!(Command::new("sh").args(["-c", write, "sh"]).arg(script).arg(&program).status().unwrap().success());
-        let client = PackageClient { name: "mock", program, kind };
+        assert!(
+            Command::new("sh")
+                .args(["-c", write, "sh"])
+                .arg(script)
+                .arg(&program)
+                .status()
+                .unwrap()
+                .success()
+        );
+        let client = PackageClient {
+            name: "mock",
+            program,
+            kind,
+        };
         let lock = File::open("/dev/null").unwrap();
-        let result = client.download_postgres(&lock, dir, VersionRequirement::default()).await;
+        let result = client
+            .download_postgres(&lock, dir, VersionRequirement::default())
+            .await;
         (result, fs::read_to_string(dir.join("client.calls")).unwrap())
     }
 
@@ -285,7 +329,10 @@ mod tests {
     async fn apt_downloads_the_client_package_even_if_installed() {
         let (result, calls) = mock_apt("true", "echo Inst postgresql-15").await;
         assert_eq!(result.unwrap(), Path::new("pg/usr/lib/postgresql/15/bin"));
-        assert!(calls.ends_with("download postgresql-15 postgresql-client-15\n"), "{calls}");
+        assert!(
+            calls.ends_with("download postgresql-15 postgresql-client-15\n"),
+            "{calls}"
+        );
     }
 
     #[tokio::test]

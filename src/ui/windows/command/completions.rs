@@ -13,16 +13,35 @@ const OTHERS: [(&str, &str, &str); 2] = [
         "DIR: write this cluster as plain files for Docker Compose",
         "Enter writes this cluster as files for Docker Compose into that new directory",
     ),
-    (SHARE, "ADDRESS | off: share the lab with browsers", "Enter shares the lab at this address"),
+    (
+        SHARE,
+        "ADDRESS | off: share the lab with browsers",
+        "Enter shares the lab at this address",
+    ),
 ];
 
 const SETTINGS: &[(&str, &str)] = &[
-    ("wal_sender_timeout", "how long a primary waits for a silent standby (default 60 s)"),
-    ("wal_receiver_timeout", "how long a standby waits for a silent upstream (default 60 s)"),
-    ("wal_receiver_status_interval", "how often a standby reports (default 10 s)"),
+    (
+        "wal_sender_timeout",
+        "how long a primary waits for a silent standby (default 60 s)",
+    ),
+    (
+        "wal_receiver_timeout",
+        "how long a standby waits for a silent upstream (default 60 s)",
+    ),
+    (
+        "wal_receiver_status_interval",
+        "how often a standby reports (default 10 s)",
+    ),
     ("recovery_min_apply_delay", "how long a standby delays replay"),
-    ("hot_standby_feedback", "tell the primary what queries on the standby still need"),
-    ("max_standby_streaming_delay", "how long replay waits for queries on the standby"),
+    (
+        "hot_standby_feedback",
+        "tell the primary what queries on the standby still need",
+    ),
+    (
+        "max_standby_streaming_delay",
+        "how long replay waits for queries on the standby",
+    ),
     ("max_slot_wal_keep_size", "how much WAL a slot may hold back"),
     ("wal_keep_size", "how much WAL is always kept"),
     ("log_replication_commands", "log the commands that walsenders receive"),
@@ -36,13 +55,21 @@ pub(super) struct Completion {
 }
 
 fn new_completion(text: impl Into<String>, help: impl Into<String>) -> Completion {
-    Completion { text: text.into(), help: help.into() }
+    Completion {
+        text: text.into(),
+        help: help.into(),
+    }
 }
 
 /// What could follow, the best first.
 pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
     let typed = typed.trim_start();
-    let wanted = model.shared.script.as_ref().and_then(|script| script.expected_command()).map(ToString::to_string);
+    let wanted = model
+        .shared
+        .script
+        .as_ref()
+        .and_then(|script| script.expected_command())
+        .map(ToString::to_string);
     let wanted = wanted.filter(|command| command.starts_with(typed) && command != typed);
     wanted
         .map(|text| new_completion(text, "what the lesson asks for"))
@@ -52,13 +79,21 @@ pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
 }
 
 fn general_completions(model: Model, typed: &str) -> Vec<Completion> {
-    let Some((verb, args)) = typed.split_once(' ') else { return verb_completions(typed) };
+    let Some((verb, args)) = typed.split_once(' ') else {
+        return verb_completions(typed);
+    };
     if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
         return vec![new_completion(typed, *help)];
     }
-    let Some(spelling) = all_command_specs().find(|s| s.verb == resolve_alias(verb)) else { return Vec::new() };
+    let Some(spelling) = all_command_specs().find(|s| s.verb == resolve_alias(verb)) else {
+        return Vec::new();
+    };
     let (before, word) = args.rsplit_once(' ').unwrap_or(("", args));
-    let head = if before.is_empty() { format!("{verb} ") } else { format!("{verb} {before} ") };
+    let head = if before.is_empty() {
+        format!("{verb} ")
+    } else {
+        format!("{verb} {before} ")
+    };
     let completed = |(word, help)| new_completion(format!("{head}{word}"), help);
     let found = match verb {
         "sync" => sync_rule_completions(model, args),
@@ -78,7 +113,10 @@ fn verb_completions(typed: &str) -> Vec<Completion> {
         "" => new_completion(s.verb, s.help),
         usage => new_completion(format!("{} ", s.verb), format!("{usage}: {}", s.help)),
     };
-    let mut found: Vec<Completion> = all_command_specs().filter(|s| s.verb.starts_with(typed)).map(verb).collect();
+    let mut found: Vec<Completion> = all_command_specs()
+        .filter(|s| s.verb.starts_with(typed))
+        .map(verb)
+        .collect();
     let others = OTHERS.iter().filter(|(word, ..)| word.starts_with(typed));
     found.extend(others.map(|(word, help, _)| new_completion(format!("{word} "), *help)));
     if !typed.is_empty() {
@@ -90,15 +128,24 @@ fn verb_completions(typed: &str) -> Vec<Completion> {
 }
 
 fn sync_rule_completions(model: Model, typed: &str) -> Vec<Completion> {
-    let follows = model.nodes.iter().filter(|n| n.upstream.is_some() && n.upstream == model.primary);
+    let follows = model
+        .nodes
+        .iter()
+        .filter(|n| n.upstream.is_some() && n.upstream == model.primary);
     let names: Vec<&str> = follows.map(|n| n.name.as_str()).collect();
     let list = names.join(", ");
     let mut rules = vec![("off".to_owned(), "asynchronous: wait for no standby")];
-    for (kind, help) in [("first", "the first connected ones of the list"), ("any", "any of the list")] {
+    for (kind, help) in [
+        ("first", "the first connected ones of the list"),
+        ("any", "any of the list"),
+    ] {
         rules.extend((1..=names.len()).map(|k| (format!("{kind} {k} ({list})"), help)));
     }
-    let fits = rules.into_iter().filter(|(rule, _)| rule.starts_with(&typed.to_lowercase()));
-    fits.map(|(rule, help)| new_completion(format!("sync {rule}"), help)).collect()
+    let fits = rules
+        .into_iter()
+        .filter(|(rule, _)| rule.starts_with(&typed.to_lowercase()));
+    fits.map(|(rule, help)| new_completion(format!("sync {rule}"), help))
+        .collect()
 }
 
 /// Words that fit the `at`-th argument.
@@ -114,7 +161,9 @@ fn argument_completions<'a>(
         ("clients", 0) => &["1", "4", "8", "16", "64"],
         ("write", 0) => &["10", "100", "1000"],
         ("heartbeat" | "auto-failover", 0) => &["on", "off"],
-        ("archive", 0) => &["on", "always", "off", "switch", "fetch", "fail", "lose", "heal", "limit"],
+        ("archive", 0) => &[
+            "on", "always", "off", "switch", "fetch", "fail", "lose", "heal", "limit",
+        ],
         ("replay", 0) => &["pause", "resume"],
         ("target", 0) => &["primary"],
         ("add", 1) => &["from", "fresh"],
@@ -135,8 +184,20 @@ fn argument_completions<'a>(
     }
     let (node, clients) = accepts_node_and_clients(spec.usage, arg_index);
     if node {
-        let role = |name| if Some(name) == model.primary.as_ref() { "primary" } else { "standby" };
-        found.extend(model.group.nodes.iter().map(|node| (node.name.as_str(), role(&node.name))));
+        let role = |name| {
+            if Some(name) == model.primary.as_ref() {
+                "primary"
+            } else {
+                "standby"
+            }
+        };
+        found.extend(
+            model
+                .group
+                .nodes
+                .iter()
+                .map(|node| (node.name.as_str(), role(&node.name))),
+        );
     }
     if clients {
         found.push(("client", "where the writer is"));
@@ -150,7 +211,11 @@ fn accepts_node_and_clients(usage: &str, arg_index: usize) -> (bool, bool) {
     if usage.contains("A -> B") {
         return (arg_index < 4, arg_index < 4);
     }
-    let words = || usage.split(" | ").filter_map(|form| form.split_whitespace().nth(arg_index));
+    let words = || {
+        usage
+            .split(" | ")
+            .filter_map(|form| form.split_whitespace().nth(arg_index))
+    };
     let is = |names: &[&str]| words().any(|word| names.contains(&word.trim_matches(['[', ']'])));
     (is(&["NODE", "STANDBY", "A"]), is(&["A"]))
 }

@@ -16,8 +16,16 @@ use serde_json::{Value, json};
 
 /// The hand-in of a lab that was started on this day.
 fn hand_in(name: &str, day: u32, lab: &Lab) -> Vec<u8> {
-    let who = HandIn { name: name.into(), fingerprint: copy_of(LESSON).fingerprint };
-    encode_hand_in(&who, &format!("lab{day}"), &format!("2026-01-{day:02}T10:00:00Z"), &lab.text)
+    let who = HandIn {
+        name: name.into(),
+        fingerprint: copy_of(LESSON).fingerprint,
+    };
+    encode_hand_in(
+        &who,
+        &format!("lab{day}"),
+        &format!("2026-01-{day:02}T10:00:00Z"),
+        &lab.text,
+    )
 }
 
 fn played(name: &str, day: u32, choice: usize) -> Vec<u8> {
@@ -44,7 +52,11 @@ impl Desk {
     }
 
     fn run(&self, args: &str) -> Output {
-        Command::new(env!("CARGO_BIN_EXE_replab")).args(args.split(' ')).current_dir(self.path()).output().unwrap()
+        Command::new(env!("CARGO_BIN_EXE_replab"))
+            .args(args.split(' '))
+            .current_dir(self.path())
+            .output()
+            .unwrap()
     }
 
     fn stdout(&self, args: &str) -> String {
@@ -58,7 +70,9 @@ impl Desk {
         let grades: Value = serde_json::from_str(&self.stdout(&format!("grade in --json{options}"))).unwrap();
         let list = |value: &Value| value.as_array().unwrap().clone();
         let row = |student: Value| {
-            let flags = list(&student["hand_ins"]).into_iter().flat_map(|one| list(&one["flags"]));
+            let flags = list(&student["hand_ins"])
+                .into_iter()
+                .flat_map(|one| list(&one["flags"]));
             let kinds: Vec<Value> = flags.map(|flag| flag["kind"].clone()).collect();
             json!([student["name"], student["points"], kinds])
         };
@@ -72,7 +86,10 @@ const HW: &str = " --lesson hw.toml";
 fn a_platforms_export_is_graded_and_its_problems_are_named() {
     let whole = played("Cut", 4, 1);
     let desk = Desk::new(&[
-        ("Zoë Müller_1234_assignsubmission_file_/my hw.replab", played("Zo\u{eb} M\u{fc}ller", 1, 0)),
+        (
+            "Zoë Müller_1234_assignsubmission_file_/my hw.replab",
+            played("Zo\u{eb} M\u{fc}ller", 1, 0),
+        ),
         (
             "Zoe\u{308} Mu\u{308}ller_1234_assignsubmission_file_hw-1.replab.txt",
             played("zoe\u{308}  mu\u{308}ller", 2, 1),
@@ -93,7 +110,9 @@ fn a_platforms_export_is_graded_and_its_problems_are_named() {
     symlink(".", desk.path().join("in/loop")).unwrap();
     let text = desk.stdout("grade in --lesson hw.toml");
     // What the decompressor calls a cut file is its own business.
-    let lines = text.lines().map(|line| line.split_once(" can't be read (").map_or(line, |(start, _)| start));
+    let lines = text
+        .lines()
+        .map(|line| line.split_once(" can't be read (").map_or(line, |(start, _)| start));
     insta::assert_snapshot!("grade_table", lines.collect::<Vec<_>>().join("\n"));
 }
 
@@ -121,7 +140,11 @@ fn results_come_from_the_teachers_lesson() {
     };
     let mut forged = Lab::of_file(&copy, true);
     if let (_, Msg::Open(config)) = &mut forged.text[0] {
-        let full = StepRecord { first_answer: Some(1), solved_by: Some(Solver::Learner), ..StepRecord::default() };
+        let full = StepRecord {
+            first_answer: Some(1),
+            solved_by: Some(Solver::Learner),
+            ..StepRecord::default()
+        };
         config.script.as_mut().unwrap().learner.steps = (0..5).map(|step| (step, full)).collect();
     }
     let desk = Desk::new(&[
@@ -143,22 +166,35 @@ fn results_come_from_the_teachers_lesson() {
     assert_eq!(desk.results("")[2], json!(["c points", 0, ["unknown_lesson"]]));
     fs::write(desk.path().join("hw.toml"), LESSON.replace("points = 3", "points = 10")).unwrap();
     fs::write(desk.path().join("copy.toml"), &copy).unwrap();
-    assert_eq!(desk.results(" --lesson copy.toml hw.toml")[2], json!(["c points", 12, []]));
+    assert_eq!(
+        desk.results(" --lesson copy.toml hw.toml")[2],
+        json!(["c points", 12, []])
+    );
 }
 
 #[test]
 fn a_shipped_lesson_needs_no_lesson_file() {
-    let bytes = fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recordings/41-commits-hang.replab")).unwrap();
+    let bytes = fs::read(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/recordings/41-commits-hang.replab"
+    ))
+    .unwrap();
     let mut messages: Vec<_> = replab::recording::messages(&bytes).collect();
     if let (_, Msg::Open(config)) = &mut messages[0] {
         let mut script = replab::scenario::load("41").unwrap().script;
         script.interactive = true;
         config.script = Some(script);
     }
-    let who = HandIn { name: "A".into(), fingerprint: String::new() };
+    let who = HandIn {
+        name: "A".into(),
+        fingerprint: String::new(),
+    };
     let desk = Desk::new(&[("a", encode_hand_in(&who, "lab", "", &messages))]);
     let text = desk.stdout("grade in");
-    assert!(text.starts_with("Student  41-commits-hang") && text.contains(" 0 flagged"), "{text}");
+    assert!(
+        text.starts_with("Student  41-commits-hang") && text.contains(" 0 flagged"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -176,21 +212,43 @@ fn names_stay_text_everywhere() {
         "4711",
         "e\x1b[31m\u{202e}\nx",
     ];
-    let files: Vec<(String, Vec<u8>)> = (1..).zip(names).map(|(n, name)| (n.to_string(), played(name, n, 1))).collect();
-    let desk = Desk::new(&files.iter().map(|(name, bytes)| (name.as_str(), bytes.clone())).collect::<Vec<_>>());
+    let files: Vec<(String, Vec<u8>)> = (1..)
+        .zip(names)
+        .map(|(n, name)| (n.to_string(), played(name, n, 1)))
+        .collect();
+    let desk = Desk::new(
+        &files
+            .iter()
+            .map(|(name, bytes)| (name.as_str(), bytes.clone()))
+            .collect::<Vec<_>>(),
+    );
     let text = desk.stdout("grade in --lesson hw.toml --report g.csv --report g.html --report g.json");
     assert!(!text.contains(['\x1b', '\u{202e}']) && text.contains("=1+1"), "{text}");
     let read = |name: &str| fs::read_to_string(desk.path().join(name)).unwrap();
     let csv = read("g.csv");
     assert!(csv.starts_with("\u{feff}\"Student\",\"hw: points (of 5)\","), "{csv}");
-    let cells = ["'=1+1", "'+1", "'-1", "'@SUM(A1)", "a;'=1+1", "<b>x</b>", "O\"\"Neil, P.", "'007", "'1-2", "4711"];
+    let cells = [
+        "'=1+1",
+        "'+1",
+        "'-1",
+        "'@SUM(A1)",
+        "a;'=1+1",
+        "<b>x</b>",
+        "O\"\"Neil, P.",
+        "'007",
+        "'1-2",
+        "4711",
+    ];
     for cell in cells {
         assert!(csv.contains(&format!("\r\n\"{cell}\",5,0,0,yes,5,")), "{cell} in {csv}");
     }
     let html = read("g.html");
     let page = roxmltree::Document::parse(html.trim_start_matches("<!DOCTYPE html>\n")).unwrap();
     assert!(!page.descendants().any(|node| node.has_tag_name("b")));
-    assert!(page.descendants().any(|node| node.has_tag_name("td") && node.text() == Some("<b>x</b>")));
+    assert!(
+        page.descendants()
+            .any(|node| node.has_tag_name("td") && node.text() == Some("<b>x</b>"))
+    );
     assert_eq!(read("g.json"), desk.stdout("grade in --json --lesson hw.toml"));
     desk.stdout("grade in --lesson hw.toml --report g.csv --semicolons");
     assert!(read("g.csv").contains("\r\n\"4711\";5;0;0;yes;5;"));
@@ -225,7 +283,12 @@ fn damage_is_always_noticed_and_never_adds_points() {
             assert!(replayed.damage.is_some() && learner.points <= 3, "at {at}");
         }
     }
-    assert!(replay_hand_in(&intact, || true).unwrap().unwrap_err().contains("too long"));
+    assert!(
+        replay_hand_in(&intact, || true)
+            .unwrap()
+            .unwrap_err()
+            .contains("too long")
+    );
 }
 
 #[test]
@@ -234,7 +297,10 @@ fn decompression_bombs_are_refused() {
     encoder.write_all(&vec![b'\n'; 9 << 20]).unwrap();
     let bomb = encoder.finish().unwrap();
     assert!(replay_hand_in(&bomb, || false).is_none());
-    let header = encode_header(&Header { replab_recording: FORMAT, ..Header::default() });
+    let header = encode_header(&Header {
+        replab_recording: FORMAT,
+        ..Header::default()
+    });
     let why = replay_hand_in(&[header, bomb].concat(), || false).unwrap().unwrap_err();
     assert!(why.contains("exceeds the size limit"), "{why}");
 }
@@ -262,7 +328,10 @@ fn wrong_requests_are_refused_and_lose_nothing() {
     assert_eq!(fs::read_to_string(desk.path().join("hw.toml")).unwrap(), LESSON);
     assert!(!desk.path().join("out").exists());
     for _ in 0..2 {
-        assert!(desk.stdout("student-copy hw.toml copy.toml").contains(&copy_of(LESSON).fingerprint));
+        assert!(
+            desk.stdout("student-copy hw.toml copy.toml")
+                .contains(&copy_of(LESSON).fingerprint)
+        );
     }
 }
 
@@ -281,7 +350,11 @@ fn a_corrected_wording_keeps_the_points() {
     ] {
         assert!(LESSON.contains(from), "{from}");
         fs::write(desk.path().join("hw.toml"), LESSON.replace(from, to)).unwrap();
-        assert_eq!(desk.results(HW), json!([["A", 5, ["changed_lesson"]], ["B", 3, ["changed_lesson"]]]), "{to}");
+        assert_eq!(
+            desk.results(HW),
+            json!([["A", 5, ["changed_lesson"]], ["B", 3, ["changed_lesson"]]]),
+            "{to}"
+        );
     }
 }
 
@@ -319,7 +392,10 @@ fn students_are_identified_by_the_platform() {
         ("__MACOSX/Alex Kim_11_assignsubmission_file/._hw.replab", b"\0".to_vec()),
     ];
     let desk = Desk::new(&[
-        ("Course-Homework-42.ZIP", zip_of(&moodle.map(|(name, bytes)| (name.to_owned(), bytes)))),
+        (
+            "Course-Homework-42.ZIP",
+            zip_of(&moodle.map(|(name, bytes)| (name.to_owned(), bytes))),
+        ),
         ("leebo_LATE_77_901_hw.replab", played("Bo", 3, 0)),
         ("leebo_77_902_hw-1.replab", played("Bo", 4, 1)),
         ("mail/one.replab", played("Your Name", 5, 1)),
@@ -343,7 +419,11 @@ fn students_are_identified_by_the_platform() {
         "{text}"
     );
     let csv = fs::read_to_string(desk.path().join("g.csv")).unwrap();
-    for end in ["\"Platform name\",\"Platform ID\"", "\"Zoë Müller\",\"13\"", "\"leebo\",\"77\""] {
+    for end in [
+        "\"Platform name\",\"Platform ID\"",
+        "\"Zoë Müller\",\"13\"",
+        "\"leebo\",\"77\"",
+    ] {
         assert!(csv.contains(&format!(",{end}\r\n")), "{csv}");
     }
 }
@@ -386,7 +466,12 @@ fn two_people_share_no_row_without_a_platform() {
         ("hw_1_2026_ada.replab", played("Ada", 3, 1)),
         ("hw_1_2026_ben.replab", played("Ben", 4, 0)),
     ]);
-    let expected = json!([["Ada", 5, []], ["Ben", 3, []], ["Kim", 5, ["same_name"]], ["Kim", 3, ["same_name"]]]);
+    let expected = json!([
+        ["Ada", 5, []],
+        ["Ben", 3, []],
+        ["Kim", 5, ["same_name"]],
+        ["Kim", 3, ["same_name"]]
+    ]);
     assert_eq!(desk.results(HW), expected);
 }
 
@@ -396,5 +481,8 @@ fn an_indented_text_in_an_older_hand_in_is_no_changed_lesson() {
     if let (_, Msg::Open(config)) = &mut lab.text[0] {
         config.script.as_mut().unwrap().steps[2].kind = StepKind::Task("Freeze s1.\n    Now.".to_owned());
     }
-    assert_eq!(Desk::new(&[("a", hand_in("A", 1, &lab))]).results(HW), json!([["A", 5, []]]));
+    assert_eq!(
+        Desk::new(&[("a", hand_in("A", 1, &lab))]).results(HW),
+        json!([["A", 5, []]])
+    );
 }
