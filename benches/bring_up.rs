@@ -1,21 +1,24 @@
-//! Cluster startup until every standby streams, in rotating order: the lower bound, replab (with a cached template), and a manual setup.
+//! Cluster startup until every standby streams, in rotating order: the lower bound, replab (with a cached template),
+//! and a manual setup.
 //!
-//! Containers: the lower bound is three sleeping containers on their own network, started concurrently through the API. Processes: it is
-//! copying the template plus starting prepared directories. replab is timed from the request until the last standby streams: template lookup,
-//! network, containers or copies, relays, passwords, slots. The extra time until the action completes (every node sampled once) is also
-//! reported.
+//! Containers: the lower bound is three sleeping containers on their own network, started concurrently through the API.
+//! Processes: it is copying the template plus starting prepared directories. replab is timed from the request until the
+//! last standby streams: template lookup, network, containers or copies, relays, passwords, slots. The extra time until
+//! the action completes (every node sampled once) is also reported.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use futures_util::future::join_all;
+use replab_model::nodes::topology::Topology;
+use replab_pg::TemplateKey;
+use replab_runtime::AnyRuntime;
+use replab_runtime::docker::{DockerRuntime, Engine, Image};
+use replab_runtime::process::{ProcessRuntime, Programs, clean};
+use replab_runtime::{Dirs, owner};
+
 use crate::common::lab::{StartupTimes, drive};
 use crate::common::{Bench, BenchError, Goal, Run, Spread, docker, processes};
-use futures_util::future::join_all;
-use replab::model::nodes::topology::Topology;
-use replab::pg::TemplateKey;
-use replab::runtime::docker::{DockerRuntime, Engine, Image};
-use replab::runtime::process::{ProcessRuntime, Programs, clean};
-use replab::runtime::{Dirs, Power as _, owner};
 
 /// Standbys, rounds, and the maximum time ratio against bare containers.
 const SIZES: [(u32, usize, f64); 2] = [(2, 12, 1.2), (16, 5, 1.25)];
@@ -54,6 +57,7 @@ async fn bring_up(bench: &mut Bench) -> Run<()> {
             as_processes(bench, &case, standbys, rounds).await?;
         }
     }
+
     for (standbys, rounds, limit) in SIZES {
         let case = format!("docker 1+{standbys}");
         if bench.has_time_budget() && standbys > STEADY {
@@ -70,6 +74,7 @@ async fn bring_up(bench: &mut Bench) -> Run<()> {
             in_docker(bench, &case, standbys, rounds, &goals).await?;
         }
     }
+
     for count in MESHES {
         let case = format!("docker mesh of {count}");
         if bench.wants(&case) {
@@ -84,6 +89,7 @@ async fn mesh(bench: &mut Bench, case: &str, count: usize) -> Run<()> {
     let dir = processes::work_dir()?;
     let backend = Containers::new(dir.path()).await?;
     let topology = Topology::with_primaries(count, 0);
+
     // The groups' templates are made before.
     backend.lab(&topology).await?;
     docker::sweep().await;
@@ -98,6 +104,7 @@ async fn mesh(bench: &mut Bench, case: &str, count: usize) -> Run<()> {
             Ok(took)
         })
         .await?;
+
     bench.compare(
         case,
         "ms",
@@ -112,10 +119,12 @@ async fn as_processes(bench: &mut Bench, case: &str, standbys: u32, rounds: usiz
     let dir = processes::work_dir()?;
     let backend = Processes::new(dir.path()).await?;
     let count = standbys as usize;
-    let (mut turn, mut samples) = (0, Vec::new());
+    let mut turn = 0;
+    let mut samples = Vec::new();
     let values = measured(bench, standbys, rounds, async |side| {
         turn += 1;
         let below = dir.path().join(format!("{turn}"));
+
         // The servers end with `_servers`; their files stay until the end.
         let (took, _servers) = match side {
             0 => processes::lower_bound(backend.programs.dir(), &backend.template, &below, count).await?,
@@ -170,18 +179,21 @@ async fn in_docker(bench: &mut Bench, case: &str, standbys: u32, rounds: usize, 
     Ok(())
 }
 
-/// Measures the three variants. When variance is evaluated, continues until enough rounds are undisturbed; twice as many always suffice.
+/// Measures the three variants. When variance is evaluated, continues until enough rounds are undisturbed; twice as
+/// many always suffice.
 async fn measured(
     bench: &mut Bench,
     standbys: u32,
     rounds: usize,
     mut measure: impl AsyncFnMut(usize) -> Run<f64>,
 ) -> Run<[Vec<f64>; 3]> {
-    let (rounds, wanted) = (bench.rounds(rounds), bench.rounds(UNDISTURBED_ROUNDS));
+    let rounds = bench.rounds(rounds);
+    let wanted = bench.rounds(UNDISTURBED_ROUNDS);
     let mut values = bench.alternate::<3>(rounds, &mut measure).await?;
     if standbys != STEADY || bench.has_time_budget() {
         return Ok(values);
     }
+
     loop {
         let [limit, ours, _] = &values;
         let left = (2 * rounds).saturating_sub(ours.len());
@@ -189,6 +201,7 @@ async fn measured(
         if missing == 0 {
             return Ok(values);
         }
+
         let more = bench.alternate::<3>(missing, &mut measure).await?;
         for (side, more) in values.iter_mut().zip(more) {
             side.extend(more);
@@ -206,6 +219,7 @@ fn evaluate(bench: &mut Bench, case: &str, goals: &Goals, values: &[Vec<f64>; 3]
         ours,
         Goal::AtMost(goals.limit),
     );
+
     bench.compare(
         &case_of("by hand"),
         "ms",
@@ -213,9 +227,11 @@ fn evaluate(bench: &mut Bench, case: &str, goals: &Goals, values: &[Vec<f64>; 3]
         ours,
         Goal::AtMost(goals.by_hand),
     );
+
     if steady && ours.len() > 1 {
         let calm = undisturbed(limit, ours);
-        let (all, kept) = (Spread::of(ours), Spread::of(&calm));
+        let all = Spread::of(ours);
+        let kept = Spread::of(&calm);
         bench.report(
             case,
             &format!("in {} of {} rounds the machine itself was calm", calm.len(), ours.len()),
@@ -232,8 +248,8 @@ fn evaluate(bench: &mut Bench, case: &str, goals: &Goals, values: &[Vec<f64>; 3]
     }
 }
 
-/// Keeps replab's times from the rounds in which the baseline was within 25% of its median, to exclude machine stalls. At least half of the
-/// rounds are kept.
+/// Keeps replab's times from the rounds in which the baseline was within 25% of its median, to exclude machine stalls.
+/// At least half of the rounds are kept.
 fn undisturbed(limit: &[f64], ours: &[f64]) -> Vec<f64> {
     let usual = 1.25 * Spread::of(limit).median;
     ours.iter()
@@ -327,11 +343,14 @@ impl Containers {
         let owner = owner::this_process_as_owner(owner::new_lab_id());
         let runtime = DockerRuntime::new(owner, self.engine.clone(), self.image.clone());
         let (took, lab) = drive(runtime, &self.key, topology).await?;
-        let template = lab
-            .runtime
+        let AnyRuntime::Docker(docker) = &lab.runtime else {
+            unreachable!("the lab was created in Docker");
+        };
+
+        let template = docker
             .template_image_id()
             .ok_or_else(|| BenchError::from("no template was made"))?;
-        replab::drive::tear_down_lab(&lab)
+        replab_drive::tear_down_lab(&lab)
             .await
             .map_err(|why| BenchError::from(why.to_string()))?;
         Ok((took, template))

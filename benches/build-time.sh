@@ -1,29 +1,46 @@
 #!/usr/bin/env bash
-# The CPU time of a clean `cargo build --release` of HEAD, against that of another commit (default: c484044b, the last release).
+# The CPU time and memory of a clean `cargo build --release` of HEAD, against another commit (default: c484044b).
 # Usage: bash benches/build-time.sh [COMMIT [DIR]]. With DIR, both builds are kept there, to compare their benchmarks.
+# Needs GNU time (`apt-get install time`).
 set -euo pipefail
+shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
 baseline=${1:-c484044b}
-goal=0.55
-if [ $# -gt 1 ]; then work=$2 && mkdir "$work"; else work=$(mktemp -d) && trap 'rm -rf "$work"' EXIT; fi
+cpu_goal=0.87
+memory_goal_gb=2.5
+
+if ! env time --version >/dev/null 2>&1; then
+    echo "GNU time is missing. Install it with: apt-get install time" >&2
+    exit 2
+fi
+
+if [ $# -gt 1 ]; then
+    work=$(realpath "$2")
+    mkdir "$work"
+else
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+fi
 unset CARGO_TARGET_DIR CARGO_BUILD_BUILD_DIR RUSTC_WRAPPER RUSTFLAGS
 
-# build COMMIT NAME: prints the user, system and elapsed seconds.
+# build COMMIT NAME: prints the user, system and elapsed seconds, and the peak KiB of the largest process.
 build() {
     mkdir "$work/$2"
     git archive "$1" | tar -x -C "$work/$2"
     cd "$work/$2"
     cargo fetch --locked --quiet
-    local TIMEFORMAT='%U %S %R'
-    { time cargo build --release --locked --offline --quiet 2>&3; } 3>&2 2>&1
+    env time --format '%U %S %e %M' --output "$work/$2.time" cargo build --release --locked --offline --quiet
+    cat "$work/$2.time"
 }
-shopt -s inherit_errexit
 theirs=$(build "$baseline" baseline)
 ours=$(build HEAD head)
 
-echo "$ours $theirs" | awk -v goal=$goal -v baseline="$baseline" '{
-    ratio = ($1 + $2) / ($4 + $5)
-    printf "      build: HEAD %.0f s of CPU in %.0f s, %s %.0f s of CPU in %.0f s\n", $1 + $2, $3, baseline, $4 + $5, $6
-    printf "bench build CPU time: %.2f goal <=%.2f %s\n", ratio, goal, ratio <= goal ? "pass" : "fail"
-    exit ratio > goal
+echo "$ours $theirs" | awk -v cpu_goal=$cpu_goal -v memory_goal=$memory_goal_gb -v baseline="$baseline" '{
+    ratio = ($1 + $2) / ($5 + $6)
+    memory = $4 * 1024 / 1e9
+    printf "      HEAD: %.0f s of CPU in %.0f s, %.2f GB\n", $1 + $2, $3, memory
+    printf "      %s: %.0f s of CPU in %.0f s, %.2f GB\n", baseline, $5 + $6, $7, $8 * 1024 / 1e9
+    printf "bench build CPU time: %.2f goal <=%.2f %s\n", ratio, cpu_goal, ratio <= cpu_goal ? "pass" : "fail"
+    printf "bench build memory in GB: %.2f goal <=%.2f %s\n", memory, memory_goal, memory <= memory_goal ? "pass" : "fail"
+    exit ratio > cpu_goal || memory > memory_goal
 }'

@@ -1,12 +1,14 @@
-//! What `replab check` takes for a file, at worst: ten thousand damaged files, all shipped lessons, and files at the limits.
+//! What `replab check` takes for a file, at worst: ten thousand damaged files, all shipped lessons, and files at the
+//! limits.
 
 use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use replab_scenario::{SHIPPED, check};
+
 use crate::common::{Bench, Goal, Run, Spread, ms};
-use replab::scenario::{SHIPPED, check};
 
 const FILES: usize = 10_000;
 
@@ -83,6 +85,7 @@ fn slowest(bench: &mut Bench, case: &str, texts: impl Iterator<Item = String>) {
     if !bench.wants(&case) {
         return;
     }
+
     let time = |text: String| {
         let began = Instant::now();
         // Only the time matters here; the diagnostics have their own tests.

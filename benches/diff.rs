@@ -1,23 +1,25 @@
-//! `diff` of a table with a million rows on each side, three of them different: against one bare pass of the same fingerprint
-//! expression over both sides at once, and against pg_comparator, which Debian has. Then what it costs those who write meanwhile.
+//! `diff` of a table with a million rows on each side, three of them different: against one bare pass of the same
+//! fingerprint expression over both sides at once, and against pg_comparator, which Debian has. Then what it costs
+//! those who write meanwhile.
 
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, BenchError, Goal, Run, docker, ms, processes};
 use futures_util::future::try_join_all;
 use replab::app::session::{LabSession, TICK};
-use replab::model::commands::{Command, CommandOrigin, Rate};
-use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
-use replab::model::nodes::topology::Topology;
-use replab::model::{LabStage, Model};
-use replab::pg::TemplateKey;
-use replab::pg::sql::{CONTROL_ROLE, DATABASE};
-use replab::runtime::docker::DockerRuntime;
-use replab::runtime::{Nodes as _, owner};
+use replab_model::commands::{Command, CommandOrigin, Rate};
+use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::nodes::topology::Topology;
+use replab_model::{LabStage, Model};
+use replab_pg::TemplateKey;
+use replab_pg::sql::{CONTROL_ROLE, DATABASE};
+use replab_runtime::docker::DockerRuntime;
+use replab_runtime::owner;
 use tokio::time::interval;
 use tokio_postgres::{Client, NoTls};
+
+use crate::common::{Bench, BenchError, Goal, Run, docker, ms, processes};
 
 const ROUNDS: usize = 7;
 /// How long writers are watched at a time.
@@ -31,7 +33,7 @@ const ROWS: u32 = 1_000_000;
 /// What `diff` asks of every row (pg/sql/fingerprints.rs).
 const BARE: &str = "SELECT sum(hashtextextended(ROW(at, id, note)::text, 0)) FROM big";
 
-type Lab = LabSession<DockerRuntime>;
+type Lab = LabSession;
 
 pub fn run() -> ExitCode {
     crate::common::run("diff", diff, docker::sweep)
@@ -58,7 +60,8 @@ async fn diff(bench: &mut Bench) -> Run<()> {
         disk_floor: 0,
     };
     let key = TemplateKey::load_or_create(dir.path())?;
-    let mut lab = LabSession::open(runtime, key, opening, None).map_err(|why| BenchError::from(why.to_string()))?;
+    let mut lab =
+        LabSession::open(runtime.into(), key, opening, None).map_err(|why| BenchError::from(why.to_string()))?;
     until(&mut lab, "the lab to live", |m| m.shared.stage == LabStage::Live).await?;
     let clients = try_join_all(["a", "b"].map(|node| client(&lab, node))).await?;
     try_join_all(clients.iter().map(fill)).await?;
@@ -79,7 +82,7 @@ async fn diff(bench: &mut Bench) -> Run<()> {
         })
         .await?;
     let case = "2 x 1,000,000 rows, 3 differ";
-    bench.compare(case, "ms", ("one bare pass", &bare), &ours, Goal::AtMost(2.0));
+    bench.compare(case, "ms", ("one bare pass", &bare), &ours, Goal::AtMost(1.6));
     bench.compare(case, "ms", ("pg_comparator", &theirs), &ours, Goal::AtMost(0.7));
     with_writers(bench, &mut lab).await?;
     lab.close().await.map_err(|why| BenchError::from(why.to_string()))
@@ -90,6 +93,7 @@ async fn with_writers(bench: &mut Bench, lab: &mut Lab) -> Run<()> {
     for group in ["a", "b"] {
         command(lab, &format!("resume by {group}")).await?;
     }
+
     let rounds = bench.rounds(ROUNDS);
     let acked = |lab: &Lab| lab.lab.iter().map(|group| group.ledger.counts().acked).sum::<u64>();
     let [alone, during_diff] = bench
@@ -97,16 +101,19 @@ async fn with_writers(bench: &mut Bench, lab: &mut Lab) -> Run<()> {
             // Discard messages queued before the measurement.
             let soon = Instant::now() + DRAIN_TIME;
             until(lab, "queued messages", |_| Instant::now() >= soon).await?;
-            let (began, before) = (Instant::now(), acked(lab));
+            let began = Instant::now();
+            let before = acked(lab);
             while began.elapsed() < WINDOW {
                 match side {
                     0 => until(lab, "the end of the window", |_| began.elapsed() >= WINDOW).await?,
                     _ => compare(lab).await?,
                 }
             }
+
             Ok((acked(lab) - before) as f64 / began.elapsed().as_secs_f64())
         })
         .await?;
+
     bench.compare(
         &format!("during 2 x {RATE} writes/s"),
         "writes/s",
@@ -140,14 +147,17 @@ impl Comparator {
         for client in clients {
             client.batch_execute("CREATE EXTENSION pgcmp").await?;
         }
+
         let mut sides = Vec::new();
         for node in ["a", "b"] {
             let address = lab.context.runtime.control_address(&node.parse()?).await?;
-            let (host, port) = (address.ip(), address.port());
+            let host = address.ip();
+            let port = address.port();
             sides.push(format!(
                 "pgsql://{CONTROL_ROLE}@{host}:{port}/{DATABASE}/replab.big?id:note,at"
             ));
         }
+
         let sides = sides.try_into().map_err(|_| "two sides")?;
         let password = lab.context.passwords.control.reveal().to_owned();
         Ok(Self {
@@ -227,6 +237,7 @@ async fn compare(lab: &mut Lab) -> Run<()> {
         .copies
         .as_ref()
         .map(|(_, copies)| (copies.identical, copies.differing));
+
     let printed = || {
         lab.lab
             .shared
@@ -235,6 +246,7 @@ async fn compare(lab: &mut Lab) -> Run<()> {
             .last()
             .map_or(String::new(), |entry| entry.text.clone())
     };
+
     if found == Some((u64::from(ROWS) - 3, 3)) {
         Ok(())
     } else {
@@ -244,7 +256,8 @@ async fn compare(lab: &mut Lab) -> Run<()> {
 
 /// Processes messages until the condition holds.
 async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
-    let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
+    let end = Instant::now() + LIMIT;
+    let mut clock = interval(TICK);
     while !so(lab.lab.first_group()) {
         if Instant::now() >= end {
             return Err(format!("timed out waiting for {what}").into());

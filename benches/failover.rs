@@ -1,28 +1,30 @@
 //! Automatic failover as processes, fencing on, against the limit script on the same kind of cluster in the same run.
 //!
-//! The script has everything ready before the kill: sessions to both standbys, slots, a prepared INSERT. It waits until both have
-//! seen the end of the stream, chooses the more advanced, promotes it without waiting for the promotion, and tries to commit;
-//! the other one is repointed right after. It reloads the new primary once while it tries, as ours does: else a promotion sometimes
-//! waits 500 ms (docs/facts.md), and the limit would be none. replab uses its normal path: detector, fencing, election, writer, ledger. Both count from
-//! `kill -9`. A frozen and a cut-off primary have no script: they are measured against the configured timeout.
+//! The script has everything ready before the kill: sessions to both standbys, slots, a prepared INSERT. It waits until
+//! both have seen the end of the stream, chooses the more advanced, promotes it without waiting for the promotion, and
+//! tries to commit; the other one is repointed right after. It reloads the new primary once while it tries, as ours
+//! does: else a promotion sometimes waits 500 ms (docs/facts.md), and the limit would be none. replab uses its normal
+//! path: detector, fencing, election, writer, ledger. Both count from `kill -9`. A frozen and a cut-off primary have no
+//! script: they are measured against the configured timeout.
 
 use std::cell::RefCell;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, BenchError, Goal, Run, ms, processes};
 use replab::app::session::{LabSession, TICK};
-use replab::model::commands::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
-use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
-use replab::model::nodes::topology::Topology;
-use replab::model::{LabStage, Model, NodeName};
-use replab::pg::TemplateKey;
-use replab::pg::sql::{CONTROL_ROLE, DATABASE, INSERT};
-use replab::runtime::process::{ProcessRuntime, Programs};
-use replab::runtime::{Dirs, Nodes as _, Power as _, owner};
+use replab_model::commands::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
+use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::nodes::topology::Topology;
+use replab_model::{LabStage, Model, NodeName};
+use replab_pg::TemplateKey;
+use replab_pg::sql::{CONTROL_ROLE, DATABASE, INSERT};
+use replab_runtime::process::{ProcessRuntime, Programs};
+use replab_runtime::{Dirs, owner};
 use tokio::time::interval;
 use tokio_postgres::{Client, NoTls};
+
+use crate::common::{Bench, BenchError, Goal, Run, ms, processes};
 
 const ROUNDS: usize = 7;
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,7 +43,8 @@ async fn failover(bench: &mut Bench) -> Run<()> {
     let dir = processes::work_dir()?;
     let backend = Fixture::new(dir.path())?;
     if bench.wants("kill") {
-        let (mut repointed, mut turn) = ([Vec::new(), Vec::new()], 0);
+        let mut repointed = [Vec::new(), Vec::new()];
+        let mut turn = 0;
         backend.splits.borrow_mut().clear();
         let rounds = bench.rounds(ROUNDS);
         let [script, ours] = bench
@@ -56,6 +59,7 @@ async fn failover(bench: &mut Bench) -> Run<()> {
                 Ok(acked)
             })
             .await?;
+
         bench.compare(
             "kill / first acked write",
             "ms",
@@ -73,10 +77,12 @@ async fn failover(bench: &mut Bench) -> Run<()> {
             Goal::AtMost(1.2),
         );
     }
+
     for (case, faults) in [("frozen", &["freeze p"][..]), ("cut off", &["cut p s1", "cut p s2"])] {
         if !bench.wants(case) {
             continue;
         }
+
         let rounds = bench.rounds(3);
         let [ours] = bench
             .alternate::<1>(rounds, async |_| Ok(backend.ours(faults).await?.0))
@@ -107,7 +113,7 @@ struct Fixture {
     key: TemplateKey,
 }
 
-type Lab = LabSession<ProcessRuntime>;
+type Lab = LabSession;
 
 fn name(text: &str) -> NodeName {
     text.parse().unwrap_or_else(|_| unreachable!("{text} is a name"))
@@ -115,7 +121,8 @@ fn name(text: &str) -> NodeName {
 
 /// Processes messages until the condition holds.
 async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
-    let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
+    let end = Instant::now() + LIMIT;
+    let mut clock = interval(TICK);
     while !so(lab.lab.first_group()) {
         if Instant::now() >= end {
             let last = lab
@@ -162,6 +169,7 @@ impl Fixture {
             &self.dirs,
             self.programs.clone(),
         )?;
+
         let opening = LabConfig {
             runtime: "process".to_owned(),
             lab,
@@ -176,7 +184,7 @@ impl Fixture {
                 ..WriterPlan::default()
             },
         };
-        let mut lab = LabSession::open(runtime, self.key.clone(), opening, None)
+        let mut lab = LabSession::open(runtime.into(), self.key.clone(), opening, None)
             .map_err(|why| BenchError::from(why.to_string()))?;
         until(&mut lab, "the lab", |m| {
             m.shared.stage == LabStage::Live && m.ledger.counts().acked >= 100
@@ -199,6 +207,7 @@ impl Fixture {
         for fault in faults {
             lab.submit(command(fault)?, CommandOrigin::User);
         }
+
         until(&mut lab, "the first write", |m| {
             m.handovers.last().is_some_and(|h| h.acked.is_some())
         })
@@ -216,12 +225,14 @@ impl Fixture {
             .last()
             .and_then(|h| h.repointed.zip(Some(h.started_at)))
             .map_or(all, |(to, from)| to.0.saturating_sub(from.0) as f64 / 1e3);
+
         if let Some(h) = lab.lab.first_group().handovers.last() {
             let moments =
                 [Some(h.started_at), h.detected, h.elected, h.promoted, h.acked].map(Option::unwrap_or_default);
             let part = |n: usize| moments[n + 1].0.saturating_sub(moments[n].0) as f64 / 1e3;
             self.splits.borrow_mut().push([0, 1, 2, 3].map(part));
         }
+
         close(lab).await?;
         Ok((acked, all))
     }
@@ -246,7 +257,8 @@ impl Fixture {
         lab.submit(WorkloadCommand::Pause.into(), CommandOrigin::User);
         lab.submit(LabCommand::Heartbeat(false).into(), CommandOrigin::User);
         until(&mut lab, "no write in flight", |m| m.ledger.counts().pending == 0).await?;
-        let (s1, s2) = (Standby::of(&lab, "s1").await?, Standby::of(&lab, "s2").await?);
+        let s1 = Standby::of(&lab, "s1").await?;
+        let s2 = Standby::of(&lab, "s2").await?;
         s1.client
             .execute("SELECT pg_create_physical_replication_slot('s2', true)", &[])
             .await?;
@@ -289,6 +301,7 @@ impl Standby {
             .port(address.port())
             .user(CONTROL_ROLE)
             .dbname(DATABASE);
+
         let (client, connection) = config
             .password(lab.context.passwords.control.reveal())
             .connect(NoTls)
@@ -324,6 +337,7 @@ impl Standby {
     async fn first_commit(&self, began: Instant, client: i32) -> Run<f64> {
         let promoted = Instant::now();
         let mut woken = false;
+
         // 25006: it is a standby still.
         while let Err(why) = self.client.execute(&self.insert, &[&client, &1_i64, &"x"]).await {
             if why.code().map(tokio_postgres::error::SqlState::code) != Some("25006") || began.elapsed() > LIMIT {
@@ -351,6 +365,7 @@ impl Standby {
         if !conninfo.contains(self.name) {
             return Err(format!("{} has a strange primary_conninfo: {now}", self.name).into());
         }
+
         self.client
             .batch_execute(&format!("ALTER SYSTEM SET primary_conninfo = '{conninfo}'"))
             .await?;

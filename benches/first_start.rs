@@ -1,5 +1,5 @@
-//! The first start on a machine that has neither Docker nor PostgreSQL, until all nodes of a lab of 1+2 stream, and the second one; compared with the
-//! package client that fetches PostgreSQL alone.
+//! The first start on a machine that has neither Docker nor PostgreSQL, until all nodes of a lab of 1+2 stream, and the
+//! second one; compared with the package client that fetches PostgreSQL alone.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -33,8 +33,10 @@ async fn first_start(bench: &mut Bench) -> Run<()> {
         if !bench.wants(client) {
             continue;
         }
+
         let rounds = bench.rounds(ROUNDS);
-        let (mut first, mut second) = (Vec::new(), Vec::new());
+        let mut first = Vec::new();
+        let mut second = Vec::new();
         for _ in 0..rounds {
             let dir = on_disk()?;
             for took in [&mut first, &mut second] {
@@ -42,6 +44,7 @@ async fn first_start(bench: &mut Bench) -> Run<()> {
                 took.push(start(dir.path(), path).await? / 1e3);
             }
         }
+
         for (case, values, limit) in [("first, s", first, FIRST), ("second, s", second, SECOND)] {
             bench.goal(
                 &format!("{client} / {case}"),
@@ -49,6 +52,7 @@ async fn first_start(bench: &mut Bench) -> Run<()> {
                 Goal::AtMost(limit),
             );
         }
+
         if client == "micromamba" {
             bench.report(client, &format!("alone it takes {:.1} s", alone(path).await? / 1e3));
         }
@@ -80,6 +84,7 @@ async fn start(dir: &Path, path: &str) -> Run<f64> {
     let began = Instant::now();
     let mut child = command.spawn()?;
     let mut lines = BufReader::new(child.stdout.take().ok_or("no output")?).lines();
+
     loop {
         match lines.next_line().await? {
             Some(line) if line.contains("nodes are up") => break,
@@ -87,10 +92,12 @@ async fn start(dir: &Path, path: &str) -> Run<f64> {
             None => return Err("the lab ended before it was up".into()),
         }
     }
+
     let took = ms(began);
     if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
         kill_process(pid, Signal::TERM)?;
     }
+
     child.wait().await?;
     Ok(took)
 }
@@ -109,6 +116,7 @@ async fn alone(path: &str) -> Run<f64> {
         "postgresql=18",
         "--prefix",
     ]);
+
     command
         .arg(pg)
         .env("PATH", path)

@@ -1,17 +1,18 @@
-//! One frame of a lab of 16 nodes: a sample of every node processed, then the whole screen of 200 by 50 drawn and compared with
-//! the frame before. Two cases have the timeline of an incident, or the graph of lag, in front.
+//! One frame of a lab of 16 nodes: a sample of every node processed, then the whole screen of 200 by 50 drawn and
+//! compared with the frame before. Two cases have the timeline of an incident, or the graph of lag, in front.
 
 use std::process::ExitCode;
 use std::time::Instant;
 
-use crate::common::{Bench, Goal, Run, Spread, ms};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
-use replab::model::lab::messages::Msg;
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::{Lab, Lsn, Model, Stamp, update};
-use replab::ui::{self, ColourMode, Panel, Shade, View};
+use replab_model::lab::messages::Msg;
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::{Lab, Lsn, Model, Stamp, update};
+use replab_ui::{ColourMode, Panel, Shade, View};
+
+use crate::common::{Bench, Goal, Run, Spread, ms};
 
 const SIZE: (u16, u16) = (200, 50);
 const FRAMES: usize = 2_000;
@@ -31,15 +32,19 @@ async fn frames(bench: &mut Bench) -> Run<()> {
         ("timeline", after_incident(), Panel::Timeline, "❄ frozen"),
         ("lag", loaded(), Panel::Lag, "0 B ┤"),
     ];
+
     for (case, model, focus, expected) in cases {
         let case = format!("{case} 16 nodes 200x50 ms");
         if !bench.wants(&case) {
             continue;
         }
+
         bench.quiet().await;
         let [updates, draws] = measure(bench, model, focus, expected)?;
         let all: Vec<f64> = updates.iter().zip(&draws).map(|(a, b)| a + b).collect();
-        let (update, draw, all) = (Spread::of(&updates), Spread::of(&draws), Spread::of(&all));
+        let update = Spread::of(&updates);
+        let draw = Spread::of(&draws);
+        let all = Spread::of(&all);
         bench.report(
             &case,
             &format!("update {update:.3} ms, draw {draw:.3} ms, both {all:.3} ms"),
@@ -71,7 +76,11 @@ fn after_incident() -> Lab {
             let msg = Msg::Observed(Observation::Node(node.name.clone(), NodeObservation::State(state)));
             update(&mut model, at, msg);
         }
-        model.groups[0].nodes.iter_mut().for_each(|node| node.seen = Some(at));
+
+        model.groups[0]
+            .nodes
+            .iter_mut()
+            .for_each(|node| node.sampled_at = Some(at));
         update(&mut model, at, Msg::Tick);
     }
     model
@@ -86,6 +95,7 @@ fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[
     };
     view.focus_on(focus);
     let mut values = [Vec::new(), Vec::new()];
+
     for frame in 0..WARM + bench.rounds(FRAMES) {
         let messages = messages(model.first_group(), frame as u64);
         let began = Instant::now();
@@ -93,14 +103,16 @@ fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[
         for msg in messages {
             update(&mut model, at, msg);
         }
+
         let updated = ms(began);
         let began = Instant::now();
-        terminal.draw(|frame| ui::render(frame, &model, &view))?;
+        terminal.draw(|frame| replab_ui::render(frame, &model, &view))?;
         if frame >= WARM {
             values[0].push(updated);
             values[1].push(ms(began));
         }
     }
+
     let drawn: String = terminal
         .backend()
         .buffer()
@@ -108,6 +120,7 @@ fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[
         .iter()
         .map(ratatui::buffer::Cell::symbol)
         .collect();
+
     if drawn.contains(expected) {
         Ok(values)
     } else {
@@ -128,6 +141,7 @@ fn messages(model: Model, frame: u64) -> Vec<Msg> {
             NodeObservation::Sample(Box::new(sample)),
         )))
     });
+
     let ranges: Vec<IdRange> = (11..19)
         .map(|client| IdRange {
             client,

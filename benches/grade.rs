@@ -7,14 +7,15 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
+use replab_model::Stamp;
+use replab_model::lab::messages::{Msg, Playback};
+use replab_model::lessons::script::HandIn;
+use replab_recording::messages;
+use replab_scenario::{StudentCopy, parse};
+
 use crate::common::long::LoopedRecording;
 use crate::common::{Bench, Goal, Run, ms, processes, program};
 use crate::hand_ins::encode_hand_in;
-use replab::model::Stamp;
-use replab::model::lab::messages::{Msg, Playback};
-use replab::model::lessons::script::HandIn;
-use replab::recording::messages;
-use replab::scenario::{StudentCopy, parse};
 
 const HAND_INS: usize = 300;
 
@@ -37,7 +38,8 @@ const CASE: Case = Case {
 
 impl Case {
     fn lesson(&self, steps: &str) -> String {
-        let (standbys, rate) = (self.standbys, self.rate);
+        let standbys = self.standbys;
+        let rate = self.rate;
         format!("title = 'Homework'\nsummary = 'S'\n[cluster]\nstandbys = {standbys}\n[writer]\nrate = {rate}\n{steps}")
     }
 
@@ -68,16 +70,16 @@ async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
     let dir = processes::work_dir()?;
     // The hand-ins may not fit where the lab runs, which is in memory.
     let class = tempfile::tempdir()?;
-    let (lesson, folder, output) = (
-        dir.path().join("hw.toml"),
-        class.path().to_owned(),
-        dir.path().join("out.json"),
-    );
+    let lesson = dir.path().join("hw.toml");
+    let folder = class.path().to_owned();
+    let output = dir.path().join("out.json");
     let text = case.homework();
     fs::write(&lesson, &text)?;
     let copy = StudentCopy::of_text("hw.toml", &text, None)?;
     let played = student_messages(case, dir.path(), &copy.text)?;
-    let (count, mut bytes) = (bench.rounds(HAND_INS), 0);
+    let count = bench.rounds(HAND_INS);
+    let mut bytes = 0;
+
     for number in 0..count {
         let hand_in = HandIn {
             name: format!("Student {number}"),
@@ -89,6 +91,7 @@ async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
         fs::write(own.join("hw.replab"), &file)?;
         bytes += file.len();
     }
+
     bench.report(
         case.name,
         &format!(
@@ -111,6 +114,7 @@ async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
         peak_kb = peak_kb.max(peak_memory_kb(child.id()).unwrap_or(0));
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+
     let took_ms = ms(began);
     let grades: serde_json::Value = serde_json::from_slice(&fs::read(&output)?)?;
     let is_right = |student: &&serde_json::Value| {
@@ -122,6 +126,7 @@ async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
     if right != count || peak_kb == 0 {
         return Err(format!("{right} of {count} students have their 2 points; peak memory {peak_kb} kB").into());
     }
+
     bench.goal(&format!("{}, s", case.name), took_ms / 1e3, Goal::AtMost(30.0));
     bench.goal(
         &format!("{}, peak MB", case.name),
@@ -133,7 +138,8 @@ async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
 
 /// A real lab's messages with this lesson, and the keys of a student who answers, reads the answer and takes a hint.
 fn student_messages(case: &Case, dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Msg)>> {
-    let (idle, recording) = (dir.join("idle.toml"), dir.join("idle.replab"));
+    let idle = dir.join("idle.toml");
+    let recording = dir.join("idle.replab");
     fs::write(
         &idle,
         case.lesson("[[step]]\npause = '20s'\n[[step]]\nexpect = 'acked > 300'\n"),
@@ -149,6 +155,7 @@ fn student_messages(case: &Case, dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Ms
     if !output.status.success() {
         return Err(format!("the lab failed: {}", String::from_utf8_lossy(&output.stderr)).into());
     }
+
     let bytes = fs::read(&recording)?;
     let looped = LoopedRecording::of(messages(&bytes).collect())?;
     let mut all: Vec<(Stamp, Msg)> = looped.until(case.seconds * 1_000_000).collect();
@@ -157,6 +164,7 @@ fn student_messages(case: &Case, dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Ms
     let Some((_, Msg::Open(config))) = all.first_mut() else {
         return Err("the recording has no start".into());
     };
+
     config.script = Some(script);
     let position = all.len() / 10;
     let at = all[position].0;

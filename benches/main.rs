@@ -1,5 +1,5 @@
-//! All benches, in one program, so that they are built once: `cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]`. docs/testing.md says what each
-//! measures.
+//! All benches, in one program, so that they are built once: `cargo bench -p replab-benches -- NAME [WORD...] [--rounds
+//! N]`. docs/testing.md says what each measures.
 
 #[path = "../tests/support/bare.rs"]
 mod bare;
@@ -61,6 +61,7 @@ fn main() -> ExitCode {
         env::remove_run_dir();
         return code;
     }
+
     let names: Vec<&str> = BENCHES.iter().map(|(name, _)| *name).collect();
     eprintln!(
         "cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]; NAME is one of {}",

@@ -1,16 +1,18 @@
-//! The readers against `pgbench -S`, on the same server in the same run: a single row by its key, prepared, one thread on each side. Ours ask for
-//! the newest row of a client that writes meanwhile, compare it with what was acknowledged, and count what it lacks.
+//! The readers against `pgbench -S`, on the same server in the same run: a single row by its key, prepared, one thread
+//! on each side. Ours ask for the newest row of a client that writes meanwhile, compare it with what was acknowledged,
+//! and count what it lacks.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, BenchError, Goal, Run};
-use crate::pgserver::{Lab, TestServer};
-use replab::model::lab::messages::Msg;
-use replab::workload::{
+use replab_model::lab::messages::Msg;
+use replab_workload::{
     ReadPlan, ReaderPool, WriterConfig, Writers, spawn_read_metrics_forwarder, spawn_write_event_forwarder,
 };
 use tokio::sync::mpsc;
+
+use crate::common::{Bench, BenchError, Goal, Run};
+use crate::pgserver::{Lab, TestServer};
 
 const ROUNDS: usize = 11;
 /// How long each side reads; pgbench counts whole seconds.
@@ -40,16 +42,19 @@ async fn readers(bench: &mut Bench) -> Run<()> {
         rate: Some(WRITES),
         ..WriterConfig::default()
     });
+
     for clients in CLIENTS {
         let case = format!("x{clients}");
         if !bench.wants(&case) {
             continue;
         }
+
         let rounds = bench.rounds(ROUNDS);
         let [theirs, ours] = bench
             .alternate::<2>(rounds, async |side| {
                 if side == 0 {
-                    let (clients, span) = (clients.to_string(), SPAN.as_secs().to_string());
+                    let clients = clients.to_string();
+                    let span = SPAN.as_secs().to_string();
                     let printed = pgbench(
                         &p,
                         &["-S", "-n", "-M", "prepared", "-j", "1", "-c", &clients, "-T", &span],
@@ -60,6 +65,7 @@ async fn readers(bench: &mut Bench) -> Run<()> {
                         .find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
                     return rate.ok_or_else(|| BenchError::from(format!("pgbench: {printed}")));
                 }
+
                 let (values, _) = spawn_read_metrics_forwarder(out.clone(), 0);
                 let readers = ReaderPool::spawn(lab.passwords.writer.clone(), writers.acked_writes(), values)?;
                 readers.set_plan(ReadPlan {
@@ -72,6 +78,7 @@ async fn readers(bench: &mut Bench) -> Run<()> {
                 rate
             })
             .await?;
+
         bench.compare(
             &case,
             "reads/s",
@@ -80,6 +87,7 @@ async fn readers(bench: &mut Bench) -> Run<()> {
             Goal::AtLeast(MIN_RATIO),
         );
     }
+
     writers.stop().await;
     Ok(())
 }
@@ -91,6 +99,7 @@ async fn pgbench(p: &TestServer, args: &[&str]) -> Run<String> {
         .args(["-U", "replab", "-h", "127.0.0.1", "-p"])
         .arg(p.address.port().to_string())
         .arg("lab");
+
     let output = tokio::process::Command::from(pgbench)
         .kill_on_drop(true)
         .output()
@@ -104,7 +113,9 @@ async fn pgbench(p: &TestServer, args: &[&str]) -> Run<String> {
 
 /// Reads a second, by the meters. The first metrics are of the log-ins.
 async fn counted(inbox: &mut mpsc::Receiver<Msg>) -> Run<f64> {
-    let (mut reads, mut began, mut stale) = (0, None, 0);
+    let mut reads = 0;
+    let mut began = None;
+    let mut stale = 0;
     while let Some(msg) = inbox.recv().await {
         let Msg::Reads(pulse) = msg else { continue };
         let all: u64 = pulse.nodes.iter().map(|(_, tally)| tally.reads).sum();
@@ -125,5 +136,6 @@ async fn counted(inbox: &mut mpsc::Receiver<Msg>) -> Run<f64> {
             }
         }
     }
+
     Err("the readers reported nothing".into())
 }

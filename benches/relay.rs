@@ -1,22 +1,9 @@
-//! What the relay costs: the time of a synchronous commit that waits for a standby behind a relay, against one that waits for a
-//! standby linked directly to the same primary, in rotating order. The lab is brought up as always, so all begin with a relay;
-//! then one of them is repointed to the primary's own address, and one to a bare forwarder: two threads that read and write and
-//! do nothing else. What that one costs, any proxy costs (docs/decisions, speed limits).
+//! What the relay costs: the time of a synchronous commit that waits for a standby behind a relay, against one that
+//! waits for a standby linked directly to the same primary, in rotating order. The lab is brought up as always, so all
+//! begin with a relay; then one of them is repointed to the primary's own address, and one to a bare forwarder: two
+//! threads that read and write and do nothing else. What that one costs, any proxy costs (docs/decisions, speed
+//! limits).
 
-use crate::common::lab::drive;
-use crate::common::{Bench, BenchError, Goal, Run, Spread, docker, processes, sidecar};
-use replab::drive::{Context, Endpoint, RoleHolders};
-use replab::model::NodeName;
-use replab::model::basics::terms::Stream;
-use replab::model::nodes::topology::Topology;
-use replab::model::work::ledger::Ack;
-use replab::pg::TemplateKey;
-use replab::pg::conf::{self, PASSFILE, Upstream};
-use replab::relay::DialTarget;
-use replab::runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
-use replab::runtime::process::{ProcessRuntime, Programs};
-use replab::runtime::{Dirs, NodePath, Nodes as _, Runtime, owner};
-use replab::workload::{WriterConfig, WriterEvent, Writers};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::ExitCode;
@@ -24,8 +11,23 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use replab_drive::{Context, Endpoint, RoleHolders};
+use replab_model::NodeName;
+use replab_model::basics::terms::Stream;
+use replab_model::nodes::topology::Topology;
+use replab_model::work::ledger::Ack;
+use replab_pg::TemplateKey;
+use replab_pg::conf::{self, PASSFILE, Upstream};
+use replab_relay::DialTarget;
+use replab_runtime::docker::{Engine, Image, RelayMode};
+use replab_runtime::process::{ProcessRuntime, Programs};
+use replab_runtime::{Dirs, NodePath, owner};
+use replab_workload::{WriterConfig, WriterEvent, Writers};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
+
+use crate::common::lab::drive;
+use crate::common::{Bench, BenchError, Goal, Run, Spread, docker, processes, sidecar};
 
 const ROUNDS: usize = 15;
 const SPAN: Duration = Duration::from_millis(500);
@@ -48,7 +50,8 @@ pub fn run() -> ExitCode {
 }
 
 async fn relay(bench: &mut Bench) -> Run<()> {
-    // For each number of clients: three backends, the endpoint and the sidecar's stream. Then the stream's volume, and startup.
+    // For each number of clients: three backends, the endpoint and the sidecar's stream. Then the stream's volume, and
+    // startup.
     bench.share_time_among(5 * CLIENTS.len() + 2);
     let topology = Topology::primary_with_standbys(3);
     let dir = processes::work_dir()?;
@@ -56,6 +59,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         cache: dir.path().join("cache"),
         state: dir.path().join("state"),
     };
+
     if wanted(bench, "process") {
         let key = TemplateKey::load_or_create(&dirs.cache)?;
         let programs = Programs::find(None, None)?;
@@ -64,9 +68,11 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         let target = lab.runtime.control_address(&name("p")).await?;
         measure(bench, "process", lab, target).await?;
     }
+
     if !wanted(bench, "docker") && !wanted(bench, "sidecar") {
         return Ok(());
     }
+
     let (engine, image) = docker::engine_and_image().await?;
     let key = match replab::app::paths::xdg_base_dirs() {
         Ok(dirs) => TemplateKey::load_or_create(&dirs.cache)?,
@@ -78,6 +84,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         let target = lab.runtime.control_address(&name("p")).await?;
         measure(bench, "docker", lab, target).await?;
     }
+
     if wanted(bench, "sidecar") {
         let runtime = sidecar::runtime(&engine, &image, RelayMode::Sidecar).await?;
         let lab = drive(runtime, &key, &topology).await?.1;
@@ -88,6 +95,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         };
         measure(bench, "sidecar", lab, target).await?;
     }
+
     if bench.wants("sidecar up") {
         up(bench, &engine, &image, &key).await?;
     }
@@ -95,7 +103,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
 }
 
 /// Sidecar stream latency: an empty query against an echoed message of the same size.
-async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context<DockerRuntime>) -> Run<()> {
+async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context) -> Run<()> {
     let mut echo = sidecar::Echo::start(engine, image).await?;
     let port = lab.runtime.control_address(&name("p")).await?.port();
     for clients in CLIENTS {
@@ -103,6 +111,7 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
         if !bench.wants(&case) {
             continue;
         }
+
         let rounds = bench.rounds(ROUNDS);
         let turns = bench.alternate::<2>(rounds, async |side| {
             let took = if side == 0 {
@@ -113,10 +122,13 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
             Ok(1e6 / took)
         });
         let [bare, ours] = turns.await?;
+
         // A query does more than an echo: it passes three more connections and a server. So no goal is set.
-        let (bare, ours) = (Spread::of(&bare).median, Spread::of(&ours).median);
+        let bare = Spread::of(&bare).median;
+        let ours = Spread::of(&ours).median;
         bench.report(&case, &format!("{ours:.0} empty queries a second, {bare:.0} echoes"));
     }
+
     if bench.wants("sidecar stream volume") {
         let rounds = bench.rounds(ROUNDS);
         let turns = bench.alternate::<2>(rounds, async |side| {
@@ -140,17 +152,19 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
 
 /// Startup of a primary and two standbys, with host relays and with sidecar relays.
 async fn up(bench: &mut Bench, engine: &Engine, image: &Image, key: &TemplateKey) -> Run<()> {
-    let (rounds, topology) = (bench.rounds(ROUNDS), Topology::primary_with_standbys(2));
+    let rounds = bench.rounds(ROUNDS);
+    let topology = Topology::primary_with_standbys(2);
     let [on_host, in_sidecar] = bench
         .alternate::<2>(rounds, async |side| {
             let began = Instant::now();
             let runtime = sidecar::runtime(engine, image, [RelayMode::Auto, RelayMode::Sidecar][side]).await?;
             let lab = drive(runtime, key, &topology).await?.1;
             let took = began.elapsed().as_secs_f64() * 1e3;
-            replab::drive::tear_down_lab(&lab).await?;
+            replab_drive::tear_down_lab(&lab).await?;
             Ok(took)
         })
         .await?;
+
     let longer: Vec<f64> = in_sidecar
         .iter()
         .zip(&on_host)
@@ -190,22 +204,25 @@ fn name(text: &str) -> NodeName {
     text.parse().expect("a name")
 }
 
-async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<R>>, target: SocketAddr) -> Run<()> {
+async fn measure(bench: &mut Bench, backend: &str, lab: Arc<Context>, target: SocketAddr) -> Run<()> {
     let p = name("p");
     let direct = lab.runtime.direct_address(&p).await?;
     bypass_relay(&lab, &name("s1"), &direct).await?;
     let control = lab.control_connection(&p)?;
+
     // A standby in a container would have to reach this host: the bare forwarder serves processes only.
     let bare = backend == "process";
     if bare {
         bypass_relay(&lab, &name("s3"), &("127.0.0.1".to_owned(), forward_bare(target)?)).await?;
     }
+
     let mut first_client = 1;
     for clients in CLIENTS {
         let case = case(backend, clients);
         if !bench.wants(&case) {
             continue;
         }
+
         let rounds = bench.rounds(ROUNDS);
         let (_, over_direct, over_bare) = LIMITS
             .into_iter()
@@ -216,6 +233,7 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
                 if side == 2 && !bare {
                     return Ok(f64::NAN);
                 }
+
                 control
                     .set_sync_standby_names(["FIRST 1 (s1)", "FIRST 1 (s2)", "FIRST 1 (s3)"][side])
                     .await?;
@@ -229,6 +247,7 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
                 commit_time(&lab, plan, first_client).await
             })
             .await?;
+
         bench.compare(
             &case,
             "us a commit",
@@ -236,6 +255,7 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
             &relayed,
             Goal::AtMost(over_direct),
         );
+
         if bare {
             let case = format!("{case} / bare forwarder");
             bench.compare(
@@ -247,15 +267,19 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
             );
         }
     }
-    // As processes a local commit takes less than a millisecond, and any hop shows: containers are what the goal is about.
+
+    // As processes a local commit takes less than a millisecond, and any hop shows: containers are what the goal is
+    // about.
     if backend == "docker" {
         endpoints(bench, &lab, target).await?;
     }
-    Ok(replab::drive::tear_down_lab(&lab).await?)
+
+    Ok(replab_drive::tear_down_lab(&lab).await?)
 }
 
-/// The same for programs that aren't the lab's own: by the address that follows the primary, against the server's own address.
-async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: SocketAddr) -> Run<()> {
+/// The same for programs that aren't the lab's own: by the address that follows the primary, against the server's own
+/// address.
+async fn endpoints(bench: &mut Bench, lab: &Context, target: SocketAddr) -> Run<()> {
     let parts = RoleHolders {
         primary: Some(name("p")),
         standby: None,
@@ -268,11 +292,13 @@ async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: Sock
     let control = lab.control_connection(&name("p"))?;
     control.set_sync_standby_names("").await?;
     let mut first_client = 1_000_000;
+
     for clients in CLIENTS {
         let case = format!("docker endpoint x{clients}");
         if !bench.wants(&case) {
             continue;
         }
+
         let rounds = bench.rounds(ROUNDS);
         let [direct, relayed] = bench
             .alternate::<2>(rounds, async |side| {
@@ -286,6 +312,7 @@ async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: Sock
                 commit_time(lab, plan, first_client).await
             })
             .await?;
+
         bench.compare(
             &case,
             "us a commit",
@@ -303,10 +330,12 @@ fn forward_bare(to: SocketAddr) -> io::Result<u16> {
     let port = listener.local_addr()?.port();
     thread::spawn(move || {
         for from in listener.incoming() {
-            let (from, to) = (from?, TcpStream::connect(to)?);
+            let from = from?;
+            let to = TcpStream::connect(to)?;
             from.set_nodelay(true)?;
             to.set_nodelay(true)?;
-            let (back_from, back_to) = (to.try_clone()?, from.try_clone()?);
+            let back_from = to.try_clone()?;
+            let back_to = from.try_clone()?;
             thread::spawn(move || forward(from, to));
             thread::spawn(move || forward(back_from, back_to));
         }
@@ -326,7 +355,7 @@ fn forward(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
 }
 
 /// Makes a standby bypass its relay and stream from this address.
-async fn bypass_relay<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, port): &(String, u16)) -> Run<()> {
+async fn bypass_relay(lab: &Context, standby: &NodeName, (host, port): &(String, u16)) -> Run<()> {
     let passfile = lab
         .runtime
         .server_side_path(standby, &NodePath::Private(PASSFILE.to_owned()));
@@ -334,7 +363,9 @@ async fn bypass_relay<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, p
     let conninfo = conf::primary_conninfo(standby, &from, &passfile);
     let control = lab.control_connection(standby)?;
     control.alter_system("primary_conninfo", Some(&conninfo)).await?;
-    let (wanted, end) = (format!("{host}:{port}"), Instant::now() + RESTREAM_TIMEOUT);
+    let wanted = format!("{host}:{port}");
+    let end = Instant::now() + RESTREAM_TIMEOUT;
+
     loop {
         let receiver = control.sample().await?.receiver;
         if receiver
@@ -343,17 +374,19 @@ async fn bypass_relay<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, p
         {
             return Ok(());
         }
+
         if Instant::now() >= end {
             return Err(BenchError::from(format!(
                 "{standby} should stream from {wanted}: {receiver:?}"
             )));
         }
+
         sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// Microseconds that a commit takes, each client writing one after another as fast as they return.
-async fn commit_time<R: Runtime>(lab: &Context<R>, plan: WriterConfig, first_client: u32) -> Run<f64> {
+async fn commit_time(lab: &Context, plan: WriterConfig, first_client: u32) -> Run<f64> {
     let (tx, events) = mpsc::channel(64);
     let clients = f64::from(plan.clients);
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, tx)?;
@@ -363,10 +396,12 @@ async fn commit_time<R: Runtime>(lab: &Context<R>, plan: WriterConfig, first_cli
     acked.wait_for(|count| *count > 0).await?;
     sleep(WARM).await;
     acked.changed().await?;
-    let (began, before) = (Instant::now(), *acked.borrow_and_update());
+    let began = Instant::now();
+    let before = *acked.borrow_and_update();
     sleep(SPAN).await;
     acked.changed().await?;
-    let (commits, span) = (*acked.borrow() - before, began.elapsed());
+    let commits = *acked.borrow() - before;
+    let span = began.elapsed();
     writers.stop().await;
     counting.await?;
     Ok(clients * span.as_secs_f64() * 1e6 / commits as f64)

@@ -1,24 +1,26 @@
 //! `restore` to the end of the archive, as processes, against a bare script with the same backup and the same archive.
 //!
-//! The script copies the backup, writes the settings and `recovery.signal`, starts the server, waits until recovery has ended, and counts the
-//! writer's rows. It has no passwords, and the lab isn't sampled meanwhile. Ours counts from the command until the journal has the counts.
+//! The script copies the backup, writes the settings and `recovery.signal`, starts the server, waits until recovery has
+//! ended, and counts the writer's rows. It has no passwords, and the lab isn't sampled meanwhile. Ours counts from the
+//! command until the journal has the counts.
 
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, BenchError, Goal, Run, ms, processes};
 use replab::app::session::LabSession;
-use replab::model::archive::ArchiveMode;
-use replab::model::commands::{Command, CommandOrigin, Rate};
-use replab::model::lab::messages::{LabConfig, WriterPlan};
-use replab::model::nodes::topology::Topology;
-use replab::model::{LabStage, Model, NodeName};
-use replab::pg::TemplateKey;
-use replab::pg::sql::{CONTROL_ROLE, DATABASE};
-use replab::runtime::process::{ProcessRuntime, Programs};
-use replab::runtime::{Dirs, Nodes as _, owner};
+use replab_model::archive::ArchiveMode;
+use replab_model::commands::{Command, CommandOrigin, Rate};
+use replab_model::lab::messages::{LabConfig, WriterPlan};
+use replab_model::nodes::topology::Topology;
+use replab_model::{LabStage, Model, NodeName};
+use replab_pg::TemplateKey;
+use replab_pg::sql::{CONTROL_ROLE, DATABASE};
+use replab_runtime::process::{ProcessRuntime, Programs};
+use replab_runtime::{Dirs, owner};
 use tokio_postgres::{Client, NoTls};
+
+use crate::common::{Bench, BenchError, Goal, Run, ms, processes};
 
 const ROUNDS: usize = 7;
 const SEGMENTS: [u64; 2] = [10, 100];
@@ -32,7 +34,7 @@ const FILL: &str = "INSERT INTO public.filler SELECT generate_series(1, 8000)";
 /// The writer's rows: both sides must find all of them.
 const WRITES: u64 = 200;
 
-type Lab = LabSession<ProcessRuntime>;
+type Lab = LabSession;
 
 pub fn run() -> ExitCode {
     crate::common::run("restore", restore, async || {})
@@ -61,7 +63,8 @@ fn open_lab(dir: &Path, programs: &Programs) -> Run<Lab> {
         cache: dir.join("cache"),
         state: dir.join("state"),
     };
-    let (key, lab) = (TemplateKey::load_or_create(&dirs.cache)?, owner::new_lab_id());
+    let key = TemplateKey::load_or_create(&dirs.cache)?;
+    let lab = owner::new_lab_id();
     let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &dirs, programs.clone())?;
     let config = LabConfig {
         runtime: "process".to_owned(),
@@ -81,7 +84,7 @@ fn open_lab(dir: &Path, programs: &Programs) -> Run<Lab> {
             ..WriterPlan::default()
         },
     };
-    LabSession::open(runtime, key, config, None).map_err(|why| BenchError::from(why.to_string()))
+    LabSession::open(runtime.into(), key, config, None).map_err(|why| BenchError::from(why.to_string()))
 }
 
 /// The times of the script, and ours.
@@ -93,7 +96,8 @@ async fn measure(
     segments: u64,
 ) -> Run<[Vec<f64>; 2]> {
     let acked = fill_archive(lab, segments).await?;
-    let (store, rounds) = (lab.context.runtime.store_path(), bench.rounds(ROUNDS));
+    let store = lab.context.runtime.store_path();
+    let rounds = bench.rounds(ROUNDS);
     let mut turn = 0_u32;
     bench
         .alternate::<2>(rounds, async |side| {
@@ -104,6 +108,7 @@ async fn measure(
             } else {
                 ours(lab).await?
             };
+
             if rows != acked {
                 return Err(BenchError::from(format!(
                     "side {side} restored {rows} of {acked} writes"
@@ -114,7 +119,8 @@ async fn measure(
         .await
 }
 
-/// Takes the backup b1, and archives so many segments after it. Returns the acknowledged writes, which are in the last one.
+/// Takes the backup b1, and archives so many segments after it. Returns the acknowledged writes, which are in the last
+/// one.
 async fn fill_archive(lab: &mut Lab, segments: u64) -> Run<u64> {
     until(lab, "the lab", |model| model.shared.stage == LabStage::Live).await?;
     let client = connect_to_primary(lab).await?;
@@ -124,6 +130,7 @@ async fn fill_archive(lab: &mut Lab, segments: u64) -> Run<u64> {
         client.batch_execute(FILL).await?;
         client.batch_execute("SELECT pg_switch_wal()").await?;
     }
+
     client.batch_execute(FILL).await?;
     execute(lab, &format!("write {WRITES}")).await?;
     until(lab, "the writes", |model| model.ledger.counts().acked >= WRITES).await?;
@@ -143,6 +150,7 @@ async fn connect_to_primary(lab: &Lab) -> Run<Client> {
         .port(address.port())
         .user(CONTROL_ROLE)
         .dbname(DATABASE);
+
     let (client, connection) = config
         .password(lab.context.passwords.control.reveal())
         .connect(NoTls)
@@ -182,6 +190,7 @@ async fn script(bin: &Path, store: &str, data: &Path) -> Run<(f64, u64)> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     let rows: i64 = client
         .query_one("SELECT count(*) FROM replab.writes", &[])
         .await?

@@ -1,19 +1,20 @@
-//! Recordings and time travel: what an hour of a lab of three nodes at 1,000 writes a second takes on disk, how long a jump to any
-//! moment of it takes, and how much memory a day of a live lab takes that can be gone back in.
+//! Recordings and time travel: what an hour of a lab of three nodes at 1,000 writes a second takes on disk, how long a
+//! jump to any moment of it takes, and how much memory a day of a live lab takes that can be gone back in.
 //!
-//! The messages are a real lab's, recorded for a while as processes; the hour and the day are that while again and again, with
-//! the clock, the writes' numbers and the WAL positions continuing.
+//! The messages are a real lab's, recorded for a while as processes; the hour and the day are that while again and
+//! again, with the clock, the writes' numbers and the WAL positions continuing.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
+use replab::app::recorder::{Recorder, RecordingTarget};
+use replab_model::{Lab, Stamp, update};
+use replab_recording::{Header, RecordingPlayer, messages};
+
 use crate::common::long::LoopedRecording;
 use crate::common::{Bench, Goal, Run, Spread, ms, processes, program};
-use replab::app::recorder::{Recorder, RecordingTarget};
-use replab::model::{Lab, Stamp, update};
-use replab::recording::{Header, RecordingPlayer, messages};
 
 const HOUR_US: u64 = 3_600_000_000;
 const DAY_US: u64 = 24 * HOUR_US;
@@ -31,6 +32,7 @@ async fn scrub(bench: &mut Bench) -> Run<()> {
         "a jump in an hour, ms, slowest",
         "a day in memory, MB",
     ];
+
     if [size, jump].iter().any(|case| bench.wants(case)) {
         let long = real(bench, dir.path(), "1000")?;
         let (recorder, took) = record(&long, HOUR_US, &dir.path().join("hour.replab"))?;
@@ -46,6 +48,7 @@ async fn scrub(bench: &mut Bench) -> Run<()> {
         let slowest = jumps(bench, jump, &recorder)?;
         bench.goal(jump, slowest, Goal::AtMost(100.0));
     }
+
     if bench.wants(day) {
         let long = real(bench, dir.path(), "20")?;
         let before = resident()?;
@@ -69,7 +72,8 @@ async fn scrub(bench: &mut Bench) -> Run<()> {
 
 /// Jumps to moments all over a recording, from one to the next in no order; the slowest, in milliseconds.
 fn jumps(bench: &Bench, case: &str, recorder: &Recorder) -> Run<f64> {
-    let (end, mut player) = (recorder.index.last_message_at().0, RecordingPlayer::default());
+    let end = recorder.index.last_message_at().0;
+    let mut player = RecordingPlayer::default();
     let mut values = Vec::new();
     for turn in 0..bench.rounds(JUMPS) as u64 {
         // The golden ratio's multiples lie everywhere.
@@ -78,6 +82,7 @@ fn jumps(bench: &Bench, case: &str, recorder: &Recorder) -> Run<f64> {
         player.seek(&recorder.index, &recorder.file, Stamp((end as f64 * share) as u64))?;
         values.push(ms(began));
     }
+
     let spread = Spread::of(&values);
     bench.report(case, &format!("{spread:.1} ms"));
     Ok(spread.max)
@@ -97,6 +102,7 @@ fn record(long: &LoopedRecording, until_us: u64, path: &Path) -> Run<(Recorder, 
         recorder.record(&model, at, &msg);
         update(&mut model, at, msg);
     }
+
     recorder.flush();
     match recorder.ended.take() {
         Some(why) => Err(why.into()),
@@ -107,7 +113,8 @@ fn record(long: &LoopedRecording, until_us: u64, path: &Path) -> Run<(Recorder, 
 /// A real lab of a primary and two standbys that writes at this rate, recorded.
 fn real(bench: &Bench, dir: &Path, rate: &str) -> Run<LoopedRecording> {
     let seconds = if bench.rounds(JUMPS) < JUMPS { 10 } else { 40 };
-    let (lesson, recording) = (dir.join("busy.toml"), dir.join(format!("{rate}.replab")));
+    let lesson = dir.join("busy.toml");
+    let recording = dir.join(format!("{rate}.replab"));
     let text = format!(
         "title = 'Busy'\nsummary = 'Three nodes, and a busy writer.'\n[writer]\nclients = 8\nrate = {rate}\n\
          [[step]]\npause = '{seconds}s'\n[[step]]\nexpect = 'acked > {}'\n",
@@ -125,6 +132,7 @@ fn real(bench: &Bench, dir: &Path, rate: &str) -> Run<LoopedRecording> {
     if !output.status.success() {
         return Err(format!("the lab failed: {}", String::from_utf8_lossy(&output.stderr)).into());
     }
+
     let bytes = fs::read(&recording)?;
     bench.report(
         &format!("{rate} writes/s"),

@@ -1,4 +1,5 @@
-//! A lab that 200 viewers follow, against the same lab while it isn't shared: replab's CPU and memory, and what a client gets done.
+//! A lab that 200 viewers follow, against the same lab while it isn't shared: replab's CPU and memory, and what a
+//! client gets done.
 
 use std::path::Path;
 use std::process::{ExitCode, Stdio};
@@ -44,6 +45,7 @@ async fn share(bench: &mut Bench) -> Run<()> {
     while ask(dir.path(), &["env"]).await.is_err() && lab.try_wait()?.is_none() {
         sleep(Duration::from_millis(100)).await;
     }
+
     let measured = turns(bench, dir.path(), pid).await;
     Pid::from_raw(pid.cast_signed())
         .map(|pid| kill_process(pid, Signal::TERM))
@@ -61,7 +63,9 @@ async fn turns(bench: &mut Bench, dir: &Path, pid: u32) -> Run<()> {
         alone.push(commits(dir).await?);
         let text = ask(dir, &["share", "127.0.0.1:0"]).await?;
         let url = text.trim().split_once("http://").ok_or("no address")?.1;
-        let (events, mut viewers, began) = (Arc::new(AtomicUsize::new(0)), JoinSet::new(), Instant::now());
+        let events = Arc::new(AtomicUsize::new(0));
+        let mut viewers = JoinSet::new();
+        let began = Instant::now();
         (0..VIEWERS).for_each(|_| drop(viewers.spawn(view(url.to_owned(), Arc::clone(&events)))));
         cost.push(percent(pid).await? - idle);
         watched.push(commits(dir).await?);
@@ -69,13 +73,16 @@ async fn turns(bench: &mut Bench, dir: &Path, pid: u32) -> Run<()> {
         if let Some(ended) = viewers.try_join_next() {
             return Err(format!("a viewer was dropped: {ended:?}").into());
         }
+
         ask(dir, &["share", "off"]).await?;
     }
+
     bench.goal(
         "200 viewers, frames a second for each",
         Spread::of(&frames).median,
         Goal::AtLeast(4.5),
     );
+
     bench.goal(
         "200 viewers, more percent of a core",
         Spread::of(&cost).median,

@@ -1,4 +1,5 @@
-//! `replab testdb -- true` with a standby, from its start until the cluster is removed; compared with Debian's `pg_virtualenv` and its one server.
+//! `replab testdb -- true` with a standby, from its start until the cluster is removed; compared with Debian's
+//! `pg_virtualenv` and its one server.
 
 use std::process::{ExitCode, Stdio};
 use std::time::Instant;
@@ -23,10 +24,12 @@ async fn compare(bench: &mut Bench) -> Run<()> {
     let mut theirs = Command::new("pg_virtualenv");
     theirs.args(["-t", "true"]);
     let mut sides = [ours, theirs];
+
     // The first run builds the template.
     for side in &mut sides {
         time(side).await?;
     }
+
     let rounds = bench.rounds(ROUNDS);
     let [ours, theirs] = bench
         .alternate(rounds, async |side| time(&mut sides[side]).await)

@@ -1,6 +1,6 @@
 //! Monitoring overhead: sampling a primary with two standbys, ten times a second, against psql's `\watch 0.1` on
-//! `pg_stat_replication` (CPU of client and backend); the throughput of writes with and without such samples at every node; and a whole
-//! lab of three nodes that idles.
+//! `pg_stat_replication` (CPU of client and backend); the throughput of writes with and without such samples at every
+//! node; and a whole lab of three nodes that idles.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -10,15 +10,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, BenchError, Goal, Run, Spread, cpu, processes, program};
-use crate::pgserver::{Lab, TestServer};
-use replab::observe::skipping_interval;
-use replab::pg::Control;
-use replab::workload::{WriterConfig, WriterEvent, Writers};
+use replab_observe::skipping_interval;
+use replab_pg::Control;
+use replab_workload::{WriterConfig, WriterEvent, Writers};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+
+use crate::common::{Bench, BenchError, Goal, Run, Spread, cpu, processes, program};
+use crate::pgserver::{Lab, TestServer};
 
 /// Ten samples a second.
 const EVERY: Duration = Duration::from_millis(100);
@@ -41,16 +42,15 @@ async fn watch(bench: &mut Bench) -> Run<()> {
         if bench.wants(case) {
             let lab = Lab::new().ok_or("no PostgreSQL programs")?;
             let p = lab.primary("p", &[]).await;
-            let (s1, s2) = (
-                lab.standby("s1", p.address.port()).await,
-                lab.standby("s2", p.address.port()).await,
-            );
+            let s1 = lab.standby("s1", p.address.port()).await;
+            let s2 = lab.standby("s2", p.address.port()).await;
             match what {
                 0 => sampling_cpu(bench, case, &p).await?,
                 _ => throughput(bench, case, &lab, &[p, s1, s2]).await?,
             }
         }
     }
+
     for (case, runtime, screen) in [
         ("idle lab, process, headless", "process", false),
         ("idle lab, process, screen", "process", true),
@@ -106,7 +106,8 @@ async fn share(client: u32, p: &TestServer, application: &str) -> Run<f64> {
     );
     let backend: u32 = p.psql(&sql).lines().next_back().ok_or("no backend")?.parse()?;
     let used = || cpu::of_process(client) + cpu::of_process(backend);
-    let (began, before) = (Instant::now(), used());
+    let began = Instant::now();
+    let before = used();
     sleep(WATCH_SPAN).await;
     Ok(1e6 * used().saturating_sub(before).as_secs_f64() / began.elapsed().as_secs_f64())
 }
@@ -114,7 +115,8 @@ async fn share(client: u32, p: &TestServer, application: &str) -> Run<f64> {
 /// Our sampler, on its own thread and runtime, so that the thread's CPU time is the client's.
 async fn sample(p: &TestServer) -> Run<f64> {
     let control = p.fresh_control();
-    let (stop, samples) = (CancellationToken::new(), Arc::new(AtomicU64::new(0)));
+    let stop = CancellationToken::new();
+    let samples = Arc::new(AtomicU64::new(0));
     let (text, used) = std::sync::mpsc::channel();
     let end = stop.clone().drop_guard();
     let counted = Arc::clone(&samples);
@@ -132,9 +134,12 @@ async fn sample(p: &TestServer) -> Run<f64> {
         .parse()?;
     let client = || cpu::of_task(&Path::new("/proc").join(&task));
     let now = || client() + cpu::of_process(backend);
-    let (began, before, first) = (Instant::now(), now(), samples.load(Ordering::Relaxed));
+    let began = Instant::now();
+    let before = now();
+    let first = samples.load(Ordering::Relaxed);
     sleep(WATCH_SPAN).await;
-    let (used, span) = (now().saturating_sub(before), began.elapsed());
+    let used = now().saturating_sub(before);
+    let span = began.elapsed();
     let rate = (samples.load(Ordering::Relaxed) - first) as f64 / span.as_secs_f64();
     drop(end);
     thread.join().map_err(|_| "the sampling thread panicked")??;
@@ -152,7 +157,7 @@ async fn keep_sampling(control: Control, stop: CancellationToken, samples: Arc<A
             () = stop.cancelled() => return,
             _ = clock.tick() => {}
         }
-        if control.sample().await.is_ok() {
+        if control.sample_routinely().await.is_ok() {
             samples.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -180,7 +185,9 @@ async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[TestServe
         }
     });
     sleep(WARM).await;
-    let (mut alone, mut watched) = (Vec::new(), Vec::new());
+    let mut alone = Vec::new();
+    let mut watched = Vec::new();
+
     for pair in 0..bench.rounds(WRITE_PAIRS) {
         for with in if pair % 2 == 0 { [false, true] } else { [true, false] } {
             let stop = CancellationToken::new();
@@ -188,12 +195,15 @@ async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[TestServe
             for node in nodes.iter().filter(|_| with) {
                 tokio::spawn(keep_sampling(node.control.clone(), stop.clone(), Arc::default()));
             }
-            let (began, before) = (Instant::now(), acked.load(Ordering::Relaxed));
+
+            let began = Instant::now();
+            let before = acked.load(Ordering::Relaxed);
             sleep(WRITE_SPAN).await;
             let rate = (acked.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64();
             if with { watched.push(rate) } else { alone.push(rate) }
         }
     }
+
     writers.stop().await;
     counting.await?;
     bench.compare(case, "writes/s", ("unwatched", &alone), &watched, Goal::AtLeast(0.98));
@@ -211,11 +221,13 @@ wait = "state(p) = frozen"
 within = "10m"
 "#;
 
-/// The program itself, a lab of three nodes, sampled four times a second, without writes; its own CPU in percent of a core.
+/// The program itself, a lab of three nodes, sampled four times a second, without writes; its own CPU in percent of a
+/// core.
 async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run<()> {
     if runtime == "docker" {
         drop(crate::common::docker::engine_and_image().await?);
     }
+
     let dir = processes::work_dir()?;
     let lesson = dir.path().join("idle.toml");
     fs::write(&lesson, IDLE)?;
@@ -223,6 +235,7 @@ async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run
     program.until_live().await?;
     bench.quiet().await;
     let mut values = Vec::new();
+
     for _ in 0..bench.rounds(3) {
         let used = || {
             program
@@ -230,18 +243,21 @@ async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run
                 .and_then(cpu::of_all_threads)
                 .ok_or_else(|| BenchError::from("the lab has ended"))
         };
-        let (began, before) = (Instant::now(), used()?);
+        let began = Instant::now();
+        let before = used()?;
         sleep(IDLE_SPAN).await;
         let used = used()?.saturating_sub(before);
         values.push(100.0 * used.as_secs_f64() / began.elapsed().as_secs_f64());
     }
+
     let spread = Spread::of(&values);
     bench.report(case, &format!("{spread:.2} percent of a core"));
     bench.goal(&format!("{case}, percent of a core"), spread.median, Goal::AtMost(2.0));
     Ok(())
 }
 
-/// A running replab in a pseudo-terminal, which `script` makes; ended by SIGTERM when dropped, so that it removes its lab.
+/// A running replab in a pseudo-terminal, which `script` makes; ended by SIGTERM when dropped, so that it removes its
+/// lab.
 struct Program {
     pid: PathBuf,
     child: Child,
@@ -264,10 +280,13 @@ impl Program {
             .env("LESSON", lesson)
             .env("RUNTIME", runtime);
         command.env("HEADLESS", if screen { "" } else { "--headless" });
-        // Its templates and labs go with the bench's directory; containers' templates stay on the engine, under the user's key.
+
+        // Its templates and labs go with the bench's directory; containers' templates stay on the engine, under the
+        // user's key.
         if runtime == "process" {
             command.env("XDG_CACHE_HOME", dir.join("cache"));
         }
+
         command.env("XDG_STATE_HOME", dir.join("state"));
         // Its input stays open as long as it lives.
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -283,6 +302,7 @@ impl Program {
                     .process(&bytes[..count]);
             }
         });
+
         Ok(Self {
             pid,
             child,

@@ -1,19 +1,20 @@
-//! The writers against pgbench, on the same cluster in the same run: the same single-row INSERT, prepared, one thread on each
-//! side. Ours use the normal path: messages go through the model's update into the ledger, and only writes that the ledger has as acknowledged
-//! count.
+//! The writers against pgbench, on the same cluster in the same run: the same single-row INSERT, prepared, one thread
+//! on each side. Ours use the normal path: messages go through the model's update into the ledger, and only writes that
+//! the ledger has as acknowledged count.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use replab_model::lab::messages::{LabConfig, Msg, WriterPlan as Wanted};
+use replab_model::nodes::topology::Topology;
+use replab_model::{Stamp, update};
+use replab_workload::{WriterConfig, Writers, spawn_write_event_forwarder};
+use tokio::sync::{mpsc, watch};
+
 use crate::common::{Bench, BenchError, Goal, Run};
 use crate::pgserver::{Lab, TestServer};
-use replab::model::lab::messages::{LabConfig, Msg, WriterPlan as Wanted};
-use replab::model::nodes::topology::Topology;
-use replab::model::{self, Stamp, update};
-use replab::workload::{WriterConfig, Writers, spawn_write_event_forwarder};
-use tokio::sync::{mpsc, watch};
 
 const ROUNDS: usize = 11;
 /// How long each side writes; pgbench counts whole seconds.
@@ -41,11 +42,10 @@ async fn writer(bench: &mut Bench) -> Run<()> {
     bench.share_time_among(LEVELS.len() * CLIENTS.len());
     let lab = Lab::new().ok_or("no PostgreSQL programs")?;
     let p = lab.primary("p", &[]).await;
-    let (_s1, _s2) = (
-        lab.standby("s1", p.address.port()).await,
-        lab.standby("s2", p.address.port()).await,
-    );
+    let _s1 = lab.standby("s1", p.address.port()).await;
+    let _s2 = lab.standby("s2", p.address.port()).await;
     let mut first_client = 1;
+
     for (label, rule, level) in LEVELS {
         p.control.set_sync_standby_names(rule).await?;
         for clients in CLIENTS {
@@ -53,6 +53,7 @@ async fn writer(bench: &mut Bench) -> Run<()> {
             if !bench.wants(&case) {
                 continue;
             }
+
             let rounds = bench.rounds(ROUNDS);
             let [theirs, ours] = bench
                 .alternate::<2>(rounds, async |side| {
@@ -94,6 +95,7 @@ async fn pgbench(p: &TestServer, clients: u32, level: &str) -> Run<f64> {
         "127.0.0.1",
         "-p",
     ]);
+
     pgbench
         .arg(p.address.port().to_string())
         .arg("-c")
@@ -124,7 +126,8 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
     let (events, _) = spawn_write_event_forwarder(out, 0);
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, events)?;
     let payload_bytes = PAYLOAD_BYTES;
-    let (target, level) = (Some(p.address), level.parse().map_err(|()| "no commit level")?);
+    let target = Some(p.address);
+    let level = level.parse().map_err(|()| "no commit level")?;
     writers.set_plan(WriterConfig {
         target,
         clients,
@@ -133,11 +136,14 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
         ..WriterConfig::default()
     });
     acked.wait_for(|count| *count > 0).await?;
-    let (began, before) = (Instant::now(), *acked.borrow());
+    let began = Instant::now();
+    let before = *acked.borrow();
     tokio::time::sleep(SPAN).await;
+
     // Ledger updates arrive every 20 ms: the count belongs to the time of arrival.
     acked.changed().await?;
-    let (count, span) = (*acked.borrow() - before, began.elapsed());
+    let count = *acked.borrow() - before;
+    let span = began.elapsed();
     writers.stop().await;
     let model = ledger_task.await?;
     let ledger = &model.first_group().ledger;
@@ -145,13 +151,14 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
     if !ledger.is_consistent() || counts.acked + counts.unknown != counts.tried {
         return Err(format!("the ledger is inconsistent: {counts:?}").into());
     }
+
     Ok(count as f64 / span.as_secs_f64())
 }
 
 /// Processes messages as the lab does and publishes the number of acknowledged writes.
-async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u64>) -> model::Lab {
+async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u64>) -> replab_model::Lab {
     let began = Instant::now();
-    let mut model = model::Lab::default();
+    let mut model = replab_model::Lab::default();
     let opening = LabConfig {
         disk_floor: 0,
         lab: "00000000".to_owned(),
@@ -163,6 +170,7 @@ async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u
         writer: Wanted::default(),
     };
     update(&mut model, Stamp(0), Msg::Open(Box::new(opening)));
+
     while let Some(msg) = inbox.recv().await {
         update(
             &mut model,

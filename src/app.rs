@@ -7,32 +7,33 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::FromArgMatches as _;
-use color_eyre::eyre::{Result, eyre};
-use futures_util::FutureExt as _;
-use tokio_util::task::TaskTracker;
-
-use crate::cli::{CleanArgs, Cli, CliCommand, EarlyExit, GlobalOptions, ImageCommand, UsageError, exit};
-use crate::drive::{self, Context};
-use crate::keys::{self, QuitMode};
-use crate::model::lab::journal::Tone;
-use crate::model::nodes::topology::Topology;
-use crate::model::{LabStage, POSTGRES};
-use crate::relay::helper;
-use crate::report::Report;
-use crate::runtime::{Runtime, versions};
-use crate::scenario::{self, LoadError};
-use crate::ui::start_menu::MenuTarget;
 use cmd::{
     chaos, check, class, clean, course, doctor, eject, exam, export, list, man, notes, price, replay, run, send, testdb,
 };
+use color_eyre::eyre::{Result, eyre};
+use futures_util::FutureExt as _;
 use headless::RunMode;
 use lab_spec::{LabSpec, Purpose};
 use recorder::Recorder;
+use replab_drive::Context;
+use replab_model::lab::journal::Tone;
+use replab_model::nodes::topology::Topology;
+use replab_model::{LabStage, POSTGRES};
+use replab_pg::versions;
+use replab_relay::helper;
+use replab_report::Report;
+use replab_runtime::AnyRuntime;
+use replab_scenario::LoadError;
+use replab_ui::keys::{self, QuitMode};
+use replab_ui::start_menu::MenuTarget;
 use session::LabSession;
 use setup::RuntimeInfo;
 use share::Classroom;
 use signals::ShutdownSignal;
 use terminal::tty;
+use tokio_util::task::TaskTracker;
+
+use crate::cli::{CleanArgs, Cli, CliCommand, EarlyExit, GlobalOptions, ImageCommand, UsageError, exit};
 
 pub mod cmd;
 mod examiner;
@@ -65,17 +66,25 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(parse_error) => return print_parse_error(&parse_error).into(),
     };
+
     if matches!(cli.command, Some(CliCommand::Relay)) {
-        // The lab's journal gets the error, which explains why the sidecar relays exited.
-        return helper::main()
-            .map_or_else(|error| print_failure(&error.into()), |()| exit::OK)
-            .into();
+        let code = match helper::main() {
+            Ok(()) => exit::OK,
+            // The lab's journal gets the error, which explains why the sidecar relays exited.
+            Err(error) => print_failure(&error.into()),
+        };
+        return code.into();
     }
-    let runtime = match tokio::runtime::Runtime::new() {
+
+    // The tasks mostly wait, and further workers would only add wake-ups.
+    // Writers, readers and relays have threads of their own, and blocking calls belong in `spawn_blocking`.
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = match builder.worker_threads(1).enable_all().build() {
         Ok(runtime) => runtime,
         Err(why) => return print_failure(&eyre!("can't start: {why}")).into(),
     };
     let code = runtime.block_on(run(cli)).unwrap_or_else(|error| print_failure(&error));
+
     // A thread that still blocks, on a question at the terminal for example, must not delay the exit.
     runtime.shutdown_background();
     code.into()
@@ -85,18 +94,19 @@ pub fn main() -> ExitCode {
 fn parse_command_line() -> Result<Cli, clap::Error> {
     let matches = crate::cli::build_clap_command().try_get_matches()?;
     if let Some(warning) = crate::cli::unused_options_warning(&matches) {
-        drop(print::print_message(&warning));
+        let _ = print::print_message(&warning);
     }
     Cli::from_arg_matches(&matches)
 }
 
-/// Prints help and version unchanged. An error quotes the command line, so it is sanitised for the terminal and loses its colours.
+/// Prints help and version unchanged. An error quotes the command line, so it is sanitised for the terminal and loses
+/// its colours.
 fn print_parse_error(parse_error: &clap::Error) -> u8 {
     if parse_error.use_stderr() {
-        drop(print::print_error(&parse_error.to_string()));
+        let _ = print::print_error(&parse_error.to_string());
         return exit::USAGE;
     }
-    drop(parse_error.print());
+    let _ = parse_error.print();
     exit::OK
 }
 
@@ -105,11 +115,13 @@ fn print_failure(error: &color_eyre::Report) -> u8 {
     if let Some(EarlyExit(code)) = error.downcast_ref() {
         return *code;
     }
+
     if let Some(LoadError::Invalid(diagnostics)) = error.downcast_ref() {
-        drop(check::print_diagnostics(diagnostics));
+        let _ = check::print_diagnostics(diagnostics);
         return exit::SCENARIO;
     }
-    drop(print::print_message(&format!("{error:#}")));
+
+    let _ = print::print_message(&format!("{error:#}"));
     if error.is::<UsageError>() || error.is::<LoadError>() {
         exit::USAGE
     } else {
@@ -119,15 +131,16 @@ fn print_failure(error: &color_eyre::Report) -> u8 {
 
 async fn run(cli: Cli) -> Result<u8> {
     let common = &cli.common;
-    let verb = match cli.command {
-        Some(verb) => verb,
+    let command = match cli.command {
+        Some(command) => command,
         None if is_interactive_terminal() => return run_start_screen(common, &Classroom::default()).await,
         None => {
-            let first = LabSpec::lesson(common, &common.open_course()?.lessons[0].source)?;
-            return open_lab_then_start_screen(common, first, &RunMode::from_args(common, true)).await;
+            let first_lesson = LabSpec::lesson(common, &common.open_course()?.lessons[0].source)?;
+            return open_lab_then_start_screen(common, first_lesson, &RunMode::from_args(common, true)).await;
         }
     };
-    match verb {
+
+    match command {
         CliCommand::Up {
             standbys,
             masters,
@@ -143,16 +156,12 @@ async fn run(cli: Cli) -> Result<u8> {
                 None => resolve_topology(topology.as_deref(), standbys)?,
             };
             let spec = LabSpec::sandbox(apply_archive_flag(topology, archive.as_deref())?);
-            open_lab_then_start_screen(
-                common,
-                spec,
-                &RunMode {
-                    reports,
-                    keep,
-                    ..RunMode::from_args(common, headless)
-                },
-            )
-            .await
+            let mode = RunMode {
+                reports,
+                keep,
+                ..RunMode::from_args(common, headless)
+            };
+            open_lab_then_start_screen(common, spec, &mode).await
         }
         CliCommand::Play {
             lesson,
@@ -167,14 +176,8 @@ async fn run(cli: Cli) -> Result<u8> {
                 keep,
                 ..RunMode::from_args(common, headless)
             };
-            cmd::homework::play(
-                common,
-                &common.open_course()?.resolve(&lesson)?,
-                solution,
-                &mode,
-                homework,
-            )
-            .await
+            let lesson = common.open_course()?.resolve(&lesson)?;
+            cmd::homework::play(common, &lesson, solution, &mode, homework).await
         }
         CliCommand::Class {
             lessons,
@@ -183,27 +186,19 @@ async fn run(cli: Cli) -> Result<u8> {
         } => class::run(common, &lessons, length, headless).await,
         CliCommand::Course { dir, lessons, from } => course::run(common, &dir, &lessons, from.as_deref()).await,
         CliCommand::Share { address, lab } => {
-            send::run(
-                common,
-                lab.as_deref(),
-                format!("{} {}", keys::SHARE, address.unwrap_or_default()),
-            )
-            .await
+            let command_text = format!("{} {}", keys::SHARE, address.unwrap_or_default());
+            send::run(common, lab.as_deref(), command_text).await
         }
         CliCommand::Replay {
             recording,
             headless,
             reports,
         } => {
-            replay::run(
-                common,
-                recording,
-                &RunMode {
-                    reports,
-                    ..RunMode::from_args(common, headless)
-                },
-            )
-            .await
+            let mode = RunMode {
+                reports,
+                ..RunMode::from_args(common, headless)
+            };
+            replay::run(common, recording, &mode).await
         }
         CliCommand::StudentCopy(args) => cmd::homework::write_student_copy(common, &args),
         CliCommand::Grade(args) => cmd::grade::run(common, &args),
@@ -218,37 +213,37 @@ async fn run(cli: Cli) -> Result<u8> {
             sync,
             archive,
         } => {
-            let topology = apply_archive_flag(resolve_topology(topology.as_deref(), standbys)?, archive.as_deref())?;
+            let topology = resolve_topology(topology.as_deref(), standbys)?;
+            let topology = apply_archive_flag(topology, archive.as_deref())?;
             eject::run(common, &dir, topology, &sync)
         }
         CliCommand::Exam(args) => exam::run(common, args).await,
         CliCommand::Chaos(args) => chaos::run(common, args).await,
         CliCommand::Do { argv, .. } if argv == ["help"] => {
-            Ok(print::print(&crate::cli::lab_commands_help()).map(|()| exit::OK)?)
+            print::print(&crate::cli::lab_commands_help())?;
+            Ok(exit::OK)
         }
-        CliCommand::Do { argv: words, lab } => send::run(common, lab.as_deref(), words.join(" ")).await,
+        CliCommand::Do { argv, lab } => send::run(common, lab.as_deref(), argv.join(" ")).await,
         CliCommand::Env { lab } => run::print_env_exports(common, lab.as_deref()).await,
         CliCommand::Testdb(args) => testdb::run(common, args).await,
         CliCommand::Run {
             fresh: true,
             standbys,
             topology,
-            argv: words,
+            argv,
             ..
         } => {
-            let spec = LabSpec::for_program(
-                resolve_topology(topology.as_deref(), standbys)?,
-                Purpose::Program(words),
-            );
+            let topology = resolve_topology(topology.as_deref(), standbys)?;
+            let spec = LabSpec::for_program(topology, Purpose::Program(argv));
             open_lab_then_start_screen(common, spec, &RunMode::silent()).await
         }
-        CliCommand::Run { lab, argv: words, .. } => run::run(common, lab.as_deref(), &words).await,
+        CliCommand::Run { lab, argv, .. } => run::run(common, lab.as_deref(), &argv).await,
         CliCommand::Psql { node, lab, arguments } => run::run_psql(lab.as_deref(), node.as_deref(), &arguments).await,
         CliCommand::Shell(args) => cmd::shell::run(common, args).await,
         CliCommand::Notes { lab } => notes::run_notes_command(common, lab.as_deref()).await,
         CliCommand::New { file } => cmd::new::run(common, &file),
         CliCommand::Check { files } => check::run(common, &files),
-        CliCommand::Schema => print::print_json(&scenario::lesson_json_schema()).map(|()| exit::OK),
+        CliCommand::Schema => print::print_json(&replab_scenario::lesson_json_schema()).map(|()| exit::OK),
         CliCommand::List { recordings: true, .. } => list::list_recordings(common),
         CliCommand::List { progress, .. } => list::list_lessons(common, progress).await,
         CliCommand::Doctor => doctor::run(common).await,
@@ -267,10 +262,10 @@ async fn run(cli: Cli) -> Result<u8> {
 
 /// Loads the topology from `file`, or defaults to one primary with `standbys` standbys.
 fn resolve_topology(file: Option<&Path>, standbys: u32) -> Result<Topology, LoadError> {
-    file.map_or_else(
-        || Ok(Topology::primary_with_standbys(standbys)),
-        scenario::load_topology,
-    )
+    match file {
+        Some(file) => replab_scenario::load_topology(file),
+        None => Ok(Topology::primary_with_standbys(standbys)),
+    }
 }
 
 fn apply_archive_flag(topology: Topology, mode: Option<&str>) -> Result<Topology, UsageError> {
@@ -281,8 +276,8 @@ fn apply_archive_flag(topology: Topology, mode: Option<&str>) -> Result<Topology
 }
 
 fn is_interactive_terminal() -> bool {
-    let dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
-    std::io::stdout().is_terminal() && std::io::stdin().is_terminal() && !dumb && tty::terminal_has_nonzero_size()
+    let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
+    std::io::stdout().is_terminal() && std::io::stdin().is_terminal() && !is_dumb && tty::terminal_has_nonzero_size()
 }
 
 /// Opens what is chosen on the start screen until the user leaves it. Errors are shown there.
@@ -299,20 +294,21 @@ async fn run_start_screen(common: &GlobalOptions, classroom: &Classroom) -> Resu
         else {
             return Ok(exit::OK);
         };
+
         match open_menu_target(common, chosen, &mode, &mut notices).await {
             Ok((_, NextScreen::Start)) => {}
             Ok((code, _)) => return Ok(code),
             Err(why) if why.is::<EarlyExit>() => return Err(why),
-            Err(why) => notices.extend(
-                format!("{why:#}")
-                    .lines()
-                    .map(|line| (Tone::Warn, line.trim().to_owned())),
-            ),
+            Err(why) => {
+                for line in format!("{why:#}").lines() {
+                    notices.push((Tone::Warn, line.trim().to_owned()));
+                }
+            }
         }
     }
 }
 
-/// `news` collects the notices that the start screen shows afterwards.
+/// Opens what was chosen on the start screen. `notices` collects what the start screen shows afterwards.
 async fn open_menu_target(
     common: &GlobalOptions,
     chosen: MenuTarget,
@@ -333,14 +329,12 @@ async fn open_menu_target(
         }
         MenuTarget::Recording(path) => {
             let code = replay::run(common, Some(path), mode).await?;
-            Ok((
-                code,
-                if code == exit::OK {
-                    NextScreen::Start
-                } else {
-                    NextScreen::Nothing
-                },
-            ))
+            let next = if code == exit::OK {
+                NextScreen::Start
+            } else {
+                NextScreen::Nothing
+            };
+            Ok((code, next))
         }
         MenuTarget::Leftovers => {
             common.refuse_if_read_only("removing leftovers deletes their data")?;
@@ -379,23 +373,24 @@ async fn open_lab_then_start_screen(common: &GlobalOptions, spec: LabSpec, mode:
 /// Opens a lab, and then each next lesson that the user asks for.
 async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
     loop {
-        let (code, after) = open_and_run_lab(common, spec, mode).await?;
-        let (next, command) = match &after {
-            NextScreen::Nothing => return Ok((code, after)),
-            NextScreen::Lesson(next) => (
-                Some(next),
-                format!("replab {}", common.open_course()?.play_arguments(next)),
-            ),
-            NextScreen::Start => (None, "replab".to_owned()),
+        let (code, next) = open_and_run_lab(common, spec, mode).await?;
+        let command_for_next = match &next {
+            NextScreen::Nothing => return Ok((code, next)),
+            NextScreen::Lesson(lesson) => format!("replab {}", common.open_course()?.play_arguments(lesson)),
+            NextScreen::Start => "replab".to_owned(),
         };
+
         if common.record.is_some() || !mode.reports.is_empty() {
-            print::print_message(&format!("another lab would overwrite this lab's files: {command}"))?;
+            print::print_message(&format!(
+                "another lab would overwrite this lab's files: {command_for_next}"
+            ))?;
             return Ok((code, NextScreen::Nothing));
         }
-        let Some(next) = next else {
+
+        let NextScreen::Lesson(lesson) = next else {
             return Ok((code, NextScreen::Start));
         };
-        spec = LabSpec::lesson(common, next)?;
+        spec = LabSpec::lesson(common, &lesson)?;
     }
 }
 
@@ -403,14 +398,16 @@ async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: 
 async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
     spec.topology.settings.extend(common.settings.iter().cloned());
     setup::validate_settings(&spec.topology)?;
-    if let Some(address) = mode
+
+    let address = mode
         .classroom
         .apply_share_and_join_options(common)
         .await
-        .map_err(UsageError)?
-    {
+        .map_err(UsageError)?;
+    if let Some(address) = address {
         print::print_message(&address)?;
     }
+
     let notice = if mode.quiet {
         None
     } else {
@@ -419,30 +416,35 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
     if let Some(notice) = &notice {
         print::print_message(notice)?;
     }
-    let (mut ended, probes) = (signals::install_shutdown_handlers(), TaskTracker::new());
-    let shown = async {
-        let found = setup::find_runtime(common, spec.needs, &probes);
-        let found = signals::run_until_shutdown_join_probes(found, &mut ended, &probes).await;
+
+    let mut shutdown = signals::install_shutdown_handlers();
+    let probes = TaskTracker::new();
+    let find_runtime_and_run = async {
+        let search = setup::find_runtime(common, spec.needs, &probes);
+        let found = signals::run_until_shutdown_join_probes(search, &mut shutdown, &probes).await;
         let lesson = spec.script.as_ref().map(|script| script.name.as_str());
         let (runtime, info) = found.map_err(|why| setup::offer_recording(why, lesson))?;
+
+        let launch = Launch {
+            common,
+            mode,
+            spec,
+            info,
+            notice,
+            shutdown,
+        };
         // Boxed: the futures of a lab are nested too deeply for the compiler.
-        Box::pin(
-            Launch {
-                common,
-                mode,
-                spec,
-                info,
-                notice,
-                ended,
-            }
-            .run_on(runtime),
-        )
-        .await
+        Box::pin(launch.run_on(runtime)).await
     };
-    // A signal, a lost terminal or a closed pipe ends the lab with its own exit code, and is no error.
-    shown
-        .await
-        .or_else(|why| why.downcast().map(|EarlyExit(code)| (code, NextScreen::Nothing)))
+
+    match find_runtime_and_run.await {
+        Ok(outcome) => Ok(outcome),
+        // A signal, a lost terminal or a closed pipe ends the lab with its own exit code, and is no error.
+        Err(why) => {
+            let EarlyExit(code) = why.downcast()?;
+            Ok((code, NextScreen::Nothing))
+        }
+    }
 }
 
 /// A lab that is about to open.
@@ -453,42 +455,46 @@ struct Launch<'a> {
     info: RuntimeInfo,
     /// A line that was printed before the screen opened, and that the screen repeats.
     notice: Option<String>,
-    ended: ShutdownSignal,
+    shutdown: ShutdownSignal,
 }
 
 impl Launch<'_> {
-    async fn run_on(self, runtime: impl Runtime) -> Result<LabOutcome> {
+    async fn run_on(self, runtime: AnyRuntime) -> Result<LabOutcome> {
         let Self {
             common,
             mode,
             spec,
             info,
             notice,
-            mut ended,
+            mut shutdown,
         } = self;
         let major = versions::major_of(&runtime.postgres_version()).unwrap_or(POSTGRES);
-        let opening = spec.to_lab_config(common, &info, major, !mode.headless);
+        let lab_config = spec.to_lab_config(common, &info, major, !mode.headless);
         let seed = if let Purpose::Chaos(options) = &spec.purpose {
             Some(options.chaos.seed)
         } else {
             None
         };
+
         // Test runs are frequent, and would displace the recordings of lessons.
         let is_recorded = common.record.is_some() || !spec.topology.test_database;
-        let recorder = match if is_recorded {
-            Recorder::for_lab(common, &opening, seed)
+        let recorder = if is_recorded {
+            Recorder::for_lab(common, &lab_config, seed)
         } else {
             Ok(None)
-        } {
+        };
+        let recorder = match recorder {
             Ok(recorder) => recorder,
             Err(why) => {
                 // The engine check may have created the lab's network.
-                drop(runtime.destroy_all().await);
+                let _ = runtime.destroy_all().await;
                 return Err(why);
             }
         };
-        let mut session = LabSession::open(runtime, info.key.clone(), opening, recorder)?;
+
+        let mut session = LabSession::open(runtime, info.key.clone(), lab_config, recorder)?;
         session.classroom = mode.classroom.clone();
+
         // Chaos evaluates the results of its own commands, so no other program may control its lab.
         if seed.is_none()
             && let Err(why) = paths::sockets_dir().and_then(|dir| session.open_control_socket(&dir))
@@ -496,34 +502,35 @@ impl Launch<'_> {
         {
             print::print_message(&format!("replab do and replab notes can't reach this lab: {why}"))?;
         }
+
         let context = Arc::clone(&session.context);
-        let shown = async {
+        let run_lab = async {
+            // An exam, a program or a test replaces `shutdown`, so that the lab ends with it.
             match (spec.purpose, spec.topology.primary()) {
                 (Purpose::Chaos(options), _) => {
-                    return Ok((
-                        chaos::play(session, &options, mode, &mut ended).await?,
-                        NextScreen::Nothing,
-                    ));
+                    let code = chaos::play(session, &options, mode, &mut shutdown).await?;
+                    return Ok((code, NextScreen::Nothing));
                 }
-                (Purpose::Exam(exam), _) => ended = exam.spawn_trials(session.lab_handle(), ended),
-                (Purpose::Program(words), Some(primary)) => {
-                    ended = run::run_program_until_exit(words, info.lab, primary.clone(), ended);
+                (Purpose::Exam(exam), _) => shutdown = exam.spawn_trials(session.lab_handle(), shutdown),
+                (Purpose::Program(argv), Some(primary)) => {
+                    shutdown = run::run_program_until_exit(argv, info.lab, primary.clone(), shutdown);
                 }
                 (Purpose::Test(test), Some(primary)) => {
-                    ended = test.start(session.context.clone(), &info, primary.clone(), ended);
+                    shutdown = test.start(session.context.clone(), &info, primary.clone(), shutdown);
                 }
                 _ => {}
             }
+
             if mode.headless {
-                return Ok((
-                    headless::run_lab_to_end(session, mode, &mut ended).await?,
-                    NextScreen::Nothing,
-                ));
+                let code = headless::run_lab_to_end(session, mode, &mut shutdown).await?;
+                return Ok((code, NextScreen::Nothing));
             }
-            run_lab_on_screen(common, session, mode, notice, &mut ended).await
+
+            run_lab_on_screen(common, session, mode, notice, &mut shutdown).await
         };
+
         print::with_queued_output(
-            remove_lab_on_panic(&context, shown),
+            remove_lab_on_panic(&context, run_lab),
             signals::install_shutdown_handlers(),
         )
         .await
@@ -531,35 +538,38 @@ impl Launch<'_> {
 }
 
 /// Runs a lab. A panic unwinds past the code that closes it, so the lab is removed here.
-async fn remove_lab_on_panic<R: Runtime>(
-    context: &Arc<Context<R>>,
+async fn remove_lab_on_panic(
+    context: &Arc<Context>,
     run: impl Future<Output = Result<LabOutcome>>,
 ) -> Result<LabOutcome> {
     if let Ok(outcome) = AssertUnwindSafe(run).catch_unwind().await {
         return outcome;
     }
-    if let Err(why) = drive::tear_down_lab(context).await {
+
+    if let Err(why) = replab_drive::tear_down_lab(context).await {
         print::print_message(&format!("{why}; `replab clean` removes what is left"))?;
     }
     Err(EarlyExit(panics::EXIT_CODE).into())
 }
 
-async fn run_lab_on_screen<R: Runtime>(
+async fn run_lab_on_screen(
     common: &GlobalOptions,
-    mut session: LabSession<R>,
+    mut session: LabSession,
     mode: &RunMode,
     notice: Option<String>,
-    ended: &mut ShutdownSignal,
+    shutdown: &mut ShutdownSignal,
 ) -> Result<LabOutcome> {
-    let quit = terminal::show_lab_until_quit(common, mode, &mut session, notice, ended).await;
+    let quit = terminal::show_lab_until_quit(common, mode, &mut session, notice, shutdown).await;
     let verified = headless::verify_for_reports(&mut session, mode).await;
     let report = Report::from_lab(&session.lab);
+
     // A user who chose to destroy the lab overrides --keep.
     let keep = match &quit {
-        Ok(how) => *how == QuitMode::Keep,
+        Ok(quit_mode) => *quit_mode == QuitMode::Keep,
         Err(why) => mode.keep && why.is::<EarlyExit>(),
     };
     close_lab(session, keep, &report, mode).await?;
+
     Ok(match verified.and(quit)? {
         QuitMode::Next(lesson) => (exit::OK, NextScreen::Lesson(lesson)),
         QuitMode::Start => (exit::OK, NextScreen::Start),
@@ -567,32 +577,31 @@ async fn run_lab_on_screen<R: Runtime>(
     })
 }
 
-/// Closes the lab and writes its reports; `keep` leaves the servers of a live lab running. Call this before returning any error, so that
-/// nothing is left behind. An incomplete recording is reported as an error, but the lab is still closed.
-async fn close_lab<R: Runtime>(
-    mut session: LabSession<R>,
-    keep_servers: bool,
-    report: &Report,
-    mode: &RunMode,
-) -> Result<()> {
-    let (lab, recording) = (
-        session.lab.clone(),
-        session.recorder.as_ref().map(|recorder| recorder.path.clone()),
-    );
+/// Closes the lab and writes its reports; `keep_servers` leaves the servers of a live lab running. Call this before
+/// returning any error, so that nothing is left behind. An incomplete recording is reported as an error, but the lab is
+/// still closed.
+async fn close_lab(mut session: LabSession, keep_servers: bool, report: &Report, mode: &RunMode) -> Result<()> {
+    let lab = session.lab.clone();
+    let recording = session.recorder.as_ref().map(|recorder| recorder.path.clone());
     let recording_error = session.recorder.take().and_then(Recorder::finish);
+
     let closing = async {
         if !keep_servers || lab.shared.stage != LabStage::Live {
             return session.close().await;
         }
         let lines = session.close_keeping_servers(paths::kept_labs_dir()?).await?;
-        Ok(print::print(
-            &lines.iter().map(|line| format!("{line}\n")).collect::<String>(),
-        )?)
+        let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
+        Ok(print::print(&text)?)
     };
     let closed = closing.await;
+
     reports::write_lab_reports(&mode.reports, report, &lab, || {
         files::read_regular_file(recording.as_ref()?).ok()
     })?;
+
     closed?;
-    recording_error.map_or(Ok(()), |why| Err(eyre!(why)))
+    match recording_error {
+        Some(why) => Err(eyre!(why)),
+        None => Ok(()),
+    }
 }

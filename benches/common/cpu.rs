@@ -13,7 +13,8 @@ pub fn of_process(pid: u32) -> Duration {
     tasks.map(|task| of_task(&task.path())).sum()
 }
 
-/// User and system time of a process, with threads that have ended; in the kernel's ticks of 10 ms. None when it is gone.
+/// User and system time of a process, with threads that have ended; in the kernel's ticks of 10 ms. None when it is
+/// gone.
 pub fn of_all_threads(pid: u32) -> Option<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
@@ -42,6 +43,7 @@ pub fn idle_and_all() -> (f64, f64) {
         .take(8)
         .filter_map(|n| n.parse().ok())
         .collect();
+
     (
         ticks.get(3).copied().unwrap_or(0.0) + ticks.get(4).copied().unwrap_or(0.0),
         ticks.iter().sum(),

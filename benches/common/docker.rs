@@ -1,5 +1,5 @@
-//! Containers without replab: idle ones, and a manual setup. All carry lab labels, so that [`sweep`] finds them, as does `replab clean` after a
-//! crash.
+//! Containers without replab: idle ones, and a manual setup. All carry lab labels, so that [`sweep`] finds them, as
+//! does `replab clean` after a crash.
 
 use std::collections::HashMap;
 use std::net::TcpListener;
@@ -11,9 +11,9 @@ use bollard::models::{
 };
 use bollard::query_parameters::CreateContainerOptionsBuilder;
 use futures_util::future::{join_all, try_join_all};
-use replab::pg::sql::{self, CONTROL_ROLE, DATABASE};
-use replab::runtime::docker::{self, Engine, Image};
-use replab::runtime::{Owner, owner};
+use replab_pg::sql::{self, CONTROL_ROLE, DATABASE};
+use replab_runtime::docker::{self, Engine, Image};
+use replab_runtime::{Owner, owner};
 
 use super::processes::{session, session_in, streaming};
 use super::{BenchError, Run, ms};
@@ -42,6 +42,7 @@ pub async fn sweep() {
     let Ok(left) = docker::list_leftovers(&engine, mine).await else {
         return;
     };
+
     let (networks, containers): (Vec<_>, Vec<_>) = left
         .into_iter()
         .filter(|one| one.alive)
@@ -119,6 +120,7 @@ impl ManualSetup {
             }),
             ..ContainerCreateBody::default()
         };
+
         let name = format!(
             "{}-{name}",
             self.labels.get(owner::label::LAB).map_or("bench", String::as_str)
@@ -151,6 +153,7 @@ pub async fn bare(engine: &Engine, image: &str, count: usize) -> Run<f64> {
         .enumerate()
         .map(|(n, port)| (format!("n{n}"), port))
         .collect();
+
     try_join_all(
         nodes
             .iter()
@@ -160,7 +163,8 @@ pub async fn bare(engine: &Engine, image: &str, count: usize) -> Run<f64> {
     Ok(ms(began))
 }
 
-/// A full mesh of primaries on copies of the template, using the lab's SQL with maximum concurrency. No relays, passwords or monitoring.
+/// A full mesh of primaries on copies of the template, using the lab's SQL with maximum concurrency. No relays,
+/// passwords or monitoring.
 pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
     let began = Instant::now();
     let person = ManualSetup::start(engine, template).await?;
@@ -175,12 +179,14 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
             .filter(move |from| *from != to)
             .map(move |from| (from, format!("n{from}_to_n{to}")))
     };
+
     // Creating a slot waits for running transactions, so create all slots before the first subscription.
     let slots = |from: usize| {
         (0..count)
             .filter(move |to| *to != from)
             .map(move |to| format!("n{from}_to_n{to}"))
     };
+
     try_join_all((0..count).map(async |from| {
         for slot in slots(from) {
             servers[from]
@@ -190,6 +196,7 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
         Ok::<_, BenchError>(())
     }))
     .await?;
+
     try_join_all((0..count).map(async |to| {
         for (from, name) in subscriptions(to) {
             let conninfo =
@@ -205,12 +212,15 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
     Ok(ms(began))
 }
 
-/// One after another: a container that runs initdb and the server; for each standby one that runs `pg_basebackup` and the
-/// server; each waited for until it answers or streams. Without the image's entry point, which would start the server twice.
+/// One after another: a container that runs initdb and the server; for each standby one that runs `pg_basebackup` and
+/// the server; each waited for until it answers or streams. Without the image's entry point, which would start the
+/// server twice.
 pub async fn manual_setup(engine: &Engine, image: &str, standbys: usize) -> Run<f64> {
     let began = Instant::now();
     let person = ManualSetup::start(engine, image).await?;
-    // The default ends at ten standbys, and each base backup brings a checkpoint that removes WAL which the one before needs still.
+
+    // The default ends at ten standbys, and each base backup brings a checkpoint that removes WAL which the one before
+    // needs still.
     let senders = "-c max_wal_senders=40 -c wal_keep_size=256MB";
     let serve = format!("exec postgres -D {DATA} -c 'listen_addresses=*' -c unix_socket_directories=/tmp {senders}");
     let primary = format!(
@@ -220,6 +230,7 @@ pub async fn manual_setup(engine: &Engine, image: &str, standbys: usize) -> Run<
     let ports = free_ports(standbys + 1)?;
     person.run("p", ports[0], &primary).await?;
     let client = session(ports[0]).await?;
+
     for (node, port) in ports.into_iter().enumerate().skip(1) {
         let from = format!("host=p user=postgres application_name=s{node}");
         let copy = format!("pg_basebackup -D {DATA} -R -c fast --no-sync -d '{from}' && {serve}");

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use replab::drive::{self, Context};
-use replab::model::basics::ids::OpId;
-use replab::model::commands::action::Action;
-use replab::model::lab::messages::Msg;
-use replab::model::nodes::topology::Topology;
-use replab::pg::TemplateKey;
-use replab::runtime::{Runtime, owner};
+use replab_drive::Context;
+use replab_model::basics::ids::OpId;
+use replab_model::commands::action::Action;
+use replab_model::lab::messages::Msg;
+use replab_model::nodes::topology::Topology;
+use replab_pg::TemplateKey;
+use replab_runtime::{AnyRuntime, owner};
 use tokio::sync::mpsc;
 
 use super::{BenchError, Run, ms};
@@ -26,16 +26,17 @@ pub struct StartupTimes {
 }
 
 /// Brings a lab up as the program does.
-pub async fn drive<R: Runtime>(
-    runtime: R,
+pub async fn drive(
+    runtime: impl Into<AnyRuntime>,
     key: &TemplateKey,
     topology: &Topology,
-) -> Run<(StartupTimes, Arc<Context<R>>)> {
+) -> Run<(StartupTimes, Arc<Context>)> {
     let (out, mut inbox) = mpsc::channel(INBOX);
-    let lab = Arc::new(Context::new(runtime, owner::new_lab_id(), key.clone(), out)?);
+    let lab = Arc::new(Context::new(runtime.into(), owner::new_lab_id(), key.clone(), out)?);
     let began = Instant::now();
     let ending = tokio::spawn(async move {
-        let (mut ended, mut streaming) = (None, 0.0);
+        let mut ended = None;
+        let mut streaming = 0.0;
         while let Some(msg) = inbox.recv().await {
             match msg {
                 // A node has no phase any more once all that it must wait for is there: a standby, once it streams.
@@ -47,12 +48,14 @@ pub async fn drive<R: Runtime>(
                 _ => {}
             }
         }
+
         (ended, streaming, inbox)
     });
-    replab::observe::runtime_events::forward_events(&lab);
-    drive::execute_and_report_action(Arc::clone(&lab), OpId(1), Action::BringUp(topology.clone())).await;
+    replab_drive::runtime_events::forward_events(&lab);
+    replab_drive::execute_and_report_action(Arc::clone(&lab), OpId(1), Action::BringUp(topology.clone())).await;
     let whole = ms(began);
     let (ended, streaming, mut inbox) = ending.await?;
+
     // Samplers keep reporting until the lab ends.
     tokio::spawn(async move { while inbox.recv().await.is_some() {} });
     ended

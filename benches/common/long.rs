@@ -1,8 +1,9 @@
-//! A long recording synthesised by looping the middle of a short one, advancing the clock, write sequence numbers and WAL positions.
+//! A long recording synthesised by looping the middle of a short one, advancing the clock, write sequence numbers and
+//! WAL positions.
 
-use replab::model::Stamp;
-use replab::model::lab::messages::Msg;
-use replab::model::nodes::sample::{NodeObservation, Observation};
+use replab_model::Stamp;
+use replab_model::lab::messages::Msg;
+use replab_model::nodes::sample::{NodeObservation, Observation};
 use serde_json::Value;
 
 use super::Run;
@@ -41,13 +42,15 @@ impl LoopedRecording {
             .checked_sub(live)
             .filter(|span| *span > 0)
             .ok_or("the lab was too short")?;
-        let (mut before, mut middle) = (all, Vec::new());
+        let mut before = all;
+        let mut middle = Vec::new();
         let split = before.partition_point(|(at, _)| at.0 < live);
         middle.extend(
             before
                 .drain(split..)
                 .filter(|(at, msg)| at.0 < end && msg.can_delay_redraw()),
         );
+
         let writes = middle
             .iter()
             .flat_map(|(_, msg)| numbers(msg))

@@ -1,9 +1,10 @@
 //! Shared benchmark harness: case selection, measurement in rotating order, paired medians, and output.
 //!
-//! `cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]`: only cases whose name has one of the words; `REPLAB_BENCH_ROUNDS` says
-//! rounds too. Fewer rounds make a smoke run, not a measurement. Each goal prints `bench NAME CASE: R goal G pass|fail`; the last
-//! line is the whole's. Without words and rounds, a bench runs only the rounds that fit into three minutes.
-//! Everything a bench makes is gone when it ends, by Ctrl-C too.
+//! `cargo bench -p replab-benches -- NAME [WORD...] [--rounds
+//! N]`: only cases whose name has one of the words; `REPLAB_BENCH_ROUNDS` says rounds too. Fewer rounds make a smoke
+//! run, not a measurement. Each goal prints `bench NAME CASE: R goal G pass|fail`; the last line is the whole's.
+//! Without words and rounds, a bench runs only the rounds that fit into three minutes. Everything a bench makes is gone
+//! when it ends, by Ctrl-C too.
 
 #![allow(dead_code, reason = "each bench uses its part")]
 
@@ -88,6 +89,7 @@ impl Bench {
         };
         bench.rounds = std::env::var("REPLAB_BENCH_ROUNDS").ok().and_then(|n| n.parse().ok());
         let mut args = std::env::args().skip(1).skip_while(|arg| arg != name);
+
         while let Some(arg) = args.next() {
             match arg.as_str() {
                 word if word == name => {}
@@ -152,7 +154,8 @@ impl Bench {
             case,
             &format!("in turn: ours {} | {} {}", each(ours), theirs.0, each(theirs.1)),
         );
-        let (ours, other) = (Spread::of(ours), Spread::of(theirs.1));
+        let ours = Spread::of(ours);
+        let other = Spread::of(theirs.1);
         self.report(
             case,
             &format!(
@@ -163,12 +166,13 @@ impl Bench {
         self.goal(case, ratio.median, goal);
     }
 
-    /// Waits, with a timeout, until the machine is idle; timeouts are reported at the end. Syncs the disk first, so that writeback from earlier
-    /// rounds doesn't stall this one.
+    /// Waits, with a timeout, until the machine is idle; timeouts are reported at the end. Syncs the disk first, so
+    /// that writeback from earlier rounds doesn't stall this one.
     pub async fn quiet(&mut self) {
         if self.rounds != Some(1) {
             rustix::fs::sync();
         }
+
         let end = Instant::now()
             + if self.rounds == Some(1) {
                 Duration::ZERO
@@ -176,6 +180,7 @@ impl Bench {
                 IDLE_TIMEOUT
             };
         self.begun += 1;
+
         loop {
             let before = cpu::idle_and_all();
             tokio::time::sleep(IDLE_WINDOW).await;
@@ -183,6 +188,7 @@ impl Bench {
             if (after.0 - before.0) >= QUIET * (after.1 - before.1) {
                 return;
             }
+
             if Instant::now() >= end {
                 self.busy += 1;
                 return;
@@ -203,6 +209,7 @@ impl Bench {
             *left = left.saturating_sub(1);
             share
         });
+
         for round in 0..rounds {
             if round > 0 && share.is_some_and(|share| began.elapsed() + began.elapsed() / round as u32 > share) {
                 self.report(
@@ -232,7 +239,10 @@ impl Bench {
                 self.name, self.busy, self.begun
             );
         }
-        let (name, failed, goals) = (self.name, self.failed, self.goals);
+
+        let name = self.name;
+        let failed = self.failed;
+        let goals = self.goals;
         match done {
             Err(why) => println!("bench {name}: fail ({why})"),
             Ok(()) if goals == 0 => println!("bench {name}: fail (no case has that name)"),
@@ -242,6 +252,7 @@ impl Bench {
             }
             Ok(()) => println!("bench {name}: fail ({failed} of {goals})"),
         }
+
         ExitCode::FAILURE
     }
 }

@@ -20,7 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Measure on tmpfs where available: disk noise exceeds the differences being measured.
 const IN_MEMORY: &str = "/dev/shm";
 
-/// The directory of everything that is measured. Nothing is deleted in between, because that slows copying; all goes at the end.
+/// The directory of everything that is measured. Nothing is deleted in between, because that slows copying; all goes at
+/// the end.
 pub fn work_dir() -> Run<TempDir> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("replab-bench-");
@@ -171,8 +172,9 @@ pub async fn streaming(client: &tokio_postgres::Client, count: usize) -> Run<()>
     Ok(())
 }
 
-/// The lower bound: the time of `cp -a` of the template for every node at once, plus the time from the start of prepared
-/// directories (no passwords, no slots, no relays) until all standbys stream. Writing files in between isn't counted.
+/// The lower bound: the time of `cp -a` of the template for every node at once, plus the time from the start of
+/// prepared directories (no passwords, no slots, no relays) until all standbys stream. Writing files in between isn't
+/// counted.
 pub async fn lower_bound(bin: &Path, template: &Path, dir: &Path, standbys: usize) -> Run<(f64, Vec<ServerProcess>)> {
     fs::create_dir_all(dir)?;
     fs::set_permissions(dir, fs::Permissions::from_mode(0o711))?;
@@ -186,6 +188,7 @@ pub async fn lower_bound(bin: &Path, template: &Path, dir: &Path, standbys: usiz
     futures_util::future::try_join_all(copies).await?;
     let copying = ms(began);
     let ports = data.iter().map(|_| free_port()).collect::<Run<Vec<u16>>>()?;
+
     for (node, data) in data.iter().enumerate() {
         write_owned_file(
             &data.join("pg_hba.conf"),
@@ -196,22 +199,26 @@ pub async fn lower_bound(bin: &Path, template: &Path, dir: &Path, standbys: usiz
              gssencmode=disable'\nwal_retrieve_retry_interval = 20ms\n",
             ports[0]
         );
+
         if node > 0 {
             write_owned_file(&data.join("postgresql.auto.conf"), &from)?;
             write_owned_file(&data.join("standby.signal"), "")?;
         }
     }
+
     let began = Instant::now();
     let mut servers = vec![ServerProcess::start(bin, &data[0], ports[0])?];
     let client = session(ports[0]).await?;
     for (data, port) in data.iter().zip(&ports).skip(1) {
         servers.push(ServerProcess::start(bin, data, *port)?);
     }
+
     streaming(&client, standbys).await?;
     Ok((copying + ms(began), servers))
 }
 
-/// Copies a base backup of a lab's store into `data`, and starts archive recovery there, without passwords. Like the lab, it turns `fsync` off.
+/// Copies a base backup of a lab's store into `data`, and starts archive recovery there, without passwords. Like the
+/// lab, it turns `fsync` off.
 pub async fn start_recovery(bin: &Path, store: &Path, backup: &str, data: &Path) -> Run<ServerProcess> {
     create_owned_dir(data)?;
     let mut cp = command(Path::new("/bin/cp"));
@@ -241,6 +248,7 @@ pub async fn manual_setup(bin: &Path, dir: &Path, standbys: usize) -> Run<(f64, 
     call(initdb).await?;
     let mut servers = vec![pg_ctl(bin, &data).await?];
     let client = session(servers[0].port).await?;
+
     for node in 1..=standbys {
         let data = dir.join(format!("s{node}"));
         let mut copy = command(&bin.join("pg_basebackup"));
@@ -253,6 +261,7 @@ pub async fn manual_setup(bin: &Path, dir: &Path, standbys: usize) -> Run<(f64, 
         servers.push(pg_ctl(bin, &data).await?);
         streaming(&client, node).await?;
     }
+
     Ok((ms(began), servers))
 }
 
@@ -267,6 +276,7 @@ async fn pg_ctl(bin: &Path, data: &Path) -> Run<ServerProcess> {
         .arg(data.join("log"))
         .arg("-o")
         .arg(format!("{} -c max_wal_senders=24", options(data, port).join(" ")));
+
     call({
         start.arg("start");
         start

@@ -8,10 +8,10 @@ use bollard::container::{AttachContainerResults, LogOutput};
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{AttachContainerOptionsBuilder, CreateContainerOptions};
 use futures_util::StreamExt as _;
-use replab::drive::Context;
-use replab::pg::sql::{CONTROL_ROLE, DATABASE};
-use replab::runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
-use replab::runtime::{Runtime, owner};
+use replab_drive::Context;
+use replab_pg::sql::{CONTROL_ROLE, DATABASE};
+use replab_runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
+use replab_runtime::owner;
 use tokio::io::AsyncWriteExt as _;
 
 use super::{BenchError, Run, program};
@@ -69,10 +69,12 @@ impl Echo {
 
     /// Microseconds between messages, with `clients` messages in flight.
     pub async fn message_interval(&mut self, clients: u32) -> Run<f64> {
-        let (began, mut turns) = (Instant::now(), 0_u32);
+        let began = Instant::now();
+        let mut turns = 0_u32;
         for _ in 0..clients {
             self.0.input.write_all(&[b'x'; MESSAGE]).await?;
         }
+
         let mut back = 0;
         while began.elapsed() < SPAN {
             let Some(Ok(LogOutput::StdOut { message })) = self.0.output.next().await else {
@@ -85,6 +87,7 @@ impl Echo {
                 self.0.input.write_all(&[b'x'; MESSAGE]).await?;
             }
         }
+
         // Drain messages in flight before the next round.
         let mut left = clients as usize * MESSAGE - back;
         while left > 0 {
@@ -93,6 +96,7 @@ impl Echo {
             };
             left = left.saturating_sub(part.as_ref().len());
         }
+
         Ok(began.elapsed().as_secs_f64() * 1e6 / f64::from(turns))
     }
 }
@@ -111,6 +115,7 @@ impl Echo {
             }
             Ok::<_, BenchError>(sent)
         };
+
         let receiving = async {
             let mut back = 0;
             while began.elapsed() < SPAN {
@@ -123,6 +128,7 @@ impl Echo {
         };
         let (sent, mut back) = tokio::try_join!(sending, receiving)?;
         let volume = back as f64 / began.elapsed().as_secs_f64() / 1e6;
+
         // The rest comes before the next turn.
         while back < sent {
             let Some(Ok(part)) = output.next().await else {
@@ -135,9 +141,10 @@ impl Echo {
 }
 
 /// Megabytes a second of one long answer.
-pub async fn result_throughput<R: Runtime>(lab: &Context<R>, port: u16) -> Run<f64> {
+pub async fn result_throughput(lab: &Context, port: u16) -> Run<f64> {
     let client = client(lab, port).await?;
-    let (began, mut came) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut came = 0;
     let mut rows = pin!(client.copy_out(LONG).await?);
     while let Some(part) = rows.next().await {
         came += part?.len();
@@ -145,7 +152,7 @@ pub async fn result_throughput<R: Runtime>(lab: &Context<R>, port: u16) -> Run<f
     Ok(came as f64 / began.elapsed().as_secs_f64() / 1e6)
 }
 
-async fn client<R: Runtime>(lab: &Context<R>, port: u16) -> Run<tokio_postgres::Client> {
+async fn client(lab: &Context, port: u16) -> Run<tokio_postgres::Client> {
     let mut config = tokio_postgres::Config::new();
     config
         .host("127.0.0.1")
@@ -159,11 +166,12 @@ async fn client<R: Runtime>(lab: &Context<R>, port: u16) -> Run<tokio_postgres::
 }
 
 /// Microseconds from one empty query to the next, by this many clients of the primary.
-pub async fn queries<R: Runtime>(lab: &Context<R>, port: u16, clients: u32) -> Run<f64> {
+pub async fn queries(lab: &Context, port: u16, clients: u32) -> Run<f64> {
     let one = async || {
         let client = client(lab, port).await?;
         client.batch_execute(";").await?;
-        let (began, mut turns) = (Instant::now(), 0_u32);
+        let began = Instant::now();
+        let mut turns = 0_u32;
         while began.elapsed() < SPAN {
             client.batch_execute(";").await?;
             turns += 1;

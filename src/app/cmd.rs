@@ -1,4 +1,6 @@
-//! One module for each subcommand. `up` and `play` only open a lab, which `app` does itself; `run` also has `env` and `psql`.
+//! One module for each subcommand. `up` only opens a lab, which `app` does itself. `homework` has `play` and
+//! `student-copy`, `send` has `do` and `share`, `doctor` also has `image`, `man` also has `completions`, and `run` also
+//! has `env` and `psql`.
 
 pub mod chaos;
 pub(super) mod check;

@@ -4,22 +4,22 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-
-use crate::app::cmd::run::environment;
-use crate::app::schema::Schema;
-use crate::cli::{ExamArgs, ExamLimits, exit};
-use crate::exam::evidence::Evidence;
-use crate::exam::{TrialReport, WriteEffect};
-use crate::model::basics::text::{count_with_noun, format_micros};
-use crate::model::commands::Command;
-use crate::model::work::exam::{Grade, Trial};
-use crate::model::{Lab, NodeName, escape_control_chars};
-use crate::pg::sql;
 use addresses::ExamAddresses;
 use cluster::{all_nodes, sql_command};
 use program::ExaminedProgram;
+use replab_exam::evidence::Evidence;
+use replab_exam::{TrialReport, WriteEffect};
+use replab_model::basics::text::{count_with_noun, format_micros};
+use replab_model::commands::Command;
+use replab_model::work::exam::{Grade, Trial};
+use replab_model::{Lab, NodeName, escape_control_chars};
+use replab_pg::sql;
+use tokio::time::{Instant, sleep};
 use trials::TrialRoles;
+
+use crate::app::cmd::run::environment;
+use crate::app::schema::{Schema, SchemaError};
+use crate::cli::{ExamArgs, ExamLimits, exit};
 
 mod addresses;
 mod cluster;
@@ -37,18 +37,42 @@ pub use output::create_output_file;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A program that has started or changed its schema within this time is still in its migrations.
 const MIGRATION_MS: u64 = 2_000;
-/// A message names so many of the databases that the program has connected to.
+/// A message names at most this many of the databases that the program has connected to.
 const NAMED_LOGINS: usize = 4;
 const WRITE_MORE: &str = "Let the program write more often, or raise --start.";
 
-/// Why an exam can't continue, with the exit code.
-#[derive(Debug)]
-pub struct ExamAbort(pub u8, pub String);
+/// Why an exam can't continue.
+#[derive(Debug, thiserror::Error)]
+pub enum ExamAbort {
+    /// The program can't be examined, or an option of the exam is wrong.
+    #[error("{0}")]
+    Usage(String),
+    /// The lab has failed, and not the program.
+    #[error("{0}")]
+    Lab(String),
+}
+
+impl ExamAbort {
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::Usage(_) => exit::USAGE,
+            Self::Lab(_) => exit::ENGINE,
+        }
+    }
+}
 
 impl From<String> for ExamAbort {
-    /// The lab has failed, and not the program.
     fn from(why: String) -> Self {
-        Self(exit::ENGINE, why)
+        Self::Lab(why)
+    }
+}
+
+impl From<SchemaError> for ExamAbort {
+    fn from(error: SchemaError) -> Self {
+        match error {
+            SchemaError::File(why) => Self::Usage(why),
+            SchemaError::Lab(why) => Self::Lab(why),
+        }
     }
 }
 
@@ -64,7 +88,8 @@ pub struct ExamOptions {
     pub output: PathBuf,
 }
 
-/// Runs the trials and reports each result. After a failure the program is restarted and the cluster reset, so that failures don't cascade.
+/// Runs the trials and reports each result. After a failure the program is restarted and the cluster reset, so that
+/// failures don't cascade.
 pub async fn run_all_trials(
     cluster: &LabHandle,
     options: &ExamOptions,
@@ -72,40 +97,31 @@ pub async fn run_all_trials(
 ) -> Result<(), ExamAbort> {
     let mut running: Option<Examiner<'_>> = None;
     for (number, (trial, pause_ms)) in options.plan.iter().enumerate() {
-        let (pause, mut remark) = (Duration::from_millis(*pause_ms), String::new());
+        let pause = Duration::from_millis(*pause_ms);
+        let mut remark = String::new();
         let (examiner, mut report) = 'tried: {
-            // An earlier trial may have promoted the standby of a reader that keeps its connection.
-            if let Some(mut examiner) = running
+            // An earlier trial may have promoted the standby of a reader that keeps its connection, so such a program
+            // is restarted for the trial `promotion`.
+            let reusable = running
                 .take()
-                .filter(|before| *trial != Trial::Promotion || !before.has_reader)
-            {
+                .filter(|examiner| *trial != Trial::Promotion || !examiner.has_reader);
+            if let Some(mut examiner) = reusable {
                 examiner.repair_cluster().await?;
                 match examiner.run_trial(*trial, pause).await {
-                    Err(ExamAbort(exit::USAGE, why)) => remark = format!("\nIt was restarted for this trial: {why}"),
+                    Err(ExamAbort::Usage(why)) => remark = format!("\nIt was restarted for this trial: {why}"),
                     tried => break 'tried (examiner, tried?),
                 }
             }
+
             if number > 0 {
                 cluster.execute(Command::RESET).await?;
             }
-            let mut addresses = ExamAddresses::open(cluster).await?;
-            addresses.variables.extend(environment::user_options());
-            prepare_grants_and_schema(cluster, options.schema.as_ref()).await?;
-            cluster
-                .install_audit(&[sql::DATABASE, sql::audit::TEMPLATE_DATABASE])
-                .await?;
-            let mut examiner = Examiner::start(
-                cluster,
-                addresses,
-                &options.args.argv,
-                options.args.limits,
-                Some(&options.output),
-            )?;
-            examiner.check = options.check.as_deref();
-            examiner.ignored_columns = &options.args.ignored_columns;
+
+            let mut examiner = start_examiner(cluster, options).await?;
             let report = examiner.run_trial(*trial, pause).await?;
             (examiner, report)
         };
+
         report.why += &remark;
         pooler::adapt_advice(&mut report, &examiner.addresses);
         cluster.report_grade(*trial, report.grade, &report.why).await;
@@ -115,16 +131,32 @@ pub async fn run_all_trials(
     Ok(())
 }
 
+/// Prepares the cluster for the program, and starts the program.
+async fn start_examiner<'a>(cluster: &'a LabHandle, options: &'a ExamOptions) -> Result<Examiner<'a>, ExamAbort> {
+    let mut addresses = ExamAddresses::open(cluster).await?;
+    addresses.variables.extend(environment::user_options());
+    prepare_grants_and_schema(cluster, options.schema.as_ref()).await?;
+    cluster
+        .install_audit(&[sql::DATABASE, sql::audit::TEMPLATE_DATABASE])
+        .await?;
+
+    let args = &options.args;
+    let mut examiner = Examiner::start(cluster, addresses, &args.argv, args.limits, Some(&options.output))?;
+    examiner.check = options.check.as_deref();
+    examiner.ignored_columns = &args.ignored_columns;
+    Ok(examiner)
+}
+
 /// Grants the program the privileges it would have on its own cluster, and creates its tables.
 async fn prepare_grants_and_schema(cluster: &LabHandle, schema: Option<&Schema>) -> Result<(), ExamAbort> {
     let lab = cluster.lab();
     let primaries: Vec<NodeName> = lab.groups.iter().filter_map(|group| group.primary.clone()).collect();
     if let Some(schema) = schema {
-        let loaded = schema
+        schema
             .load_for_exam(&lab.shared.lab, &lab.shared.postgres, &primaries)
-            .await;
-        loaded.map_err(|why| ExamAbort(why.exit_code, why.message))?;
+            .await?;
     }
+
     for primary in primaries {
         cluster
             .execute(sql_command(&primary, &sql::OWN_CLUSTER.join("; ")))
@@ -150,12 +182,12 @@ impl<'a> Examiner<'a> {
     fn start(
         cluster: &'a LabHandle,
         addresses: ExamAddresses,
-        words: &[String],
+        argv: &[String],
         limits: ExamLimits,
         output: Option<&Path>,
     ) -> Result<Self, ExamAbort> {
-        let program = ExaminedProgram::start(words, &addresses.variables, output);
-        let program = program.map_err(|why| ExamAbort(exit::USAGE, format!("can't run {}: {why}", words[0])))?;
+        let program = ExaminedProgram::start(argv, &addresses.variables, output)
+            .map_err(|why| ExamAbort::Usage(format!("can't run {}: {why}", argv[0])))?;
         Ok(Self {
             cluster,
             program,
@@ -176,11 +208,13 @@ impl<'a> Examiner<'a> {
             // An error in its SQL shouldn't wait for the end of the trial.
             self.cluster.run_check(&primary, check).await?;
         }
+
         if taps.evidence().is_before_first_fault() {
             self.validate_ignored_columns(&primary).await?;
             self.warm_up().await;
         }
-        // Ignore those of a migration at startup.
+
+        // Forget the transactions and writes of a migration at startup.
         taps.evidence().has_transactions = false;
         taps.evidence().effect = WriteEffect::None;
         sleep(pause).await;
@@ -190,33 +224,36 @@ impl<'a> Examiner<'a> {
             })
             .await;
         }
+
         let primary = self.wait_for_next_commit().await?;
         let lab = self.cluster.lab();
-        let read = standby_read_from_since(&lab, &taps.evidence(), since);
-        self.has_reader |= read.is_some() || taps.evidence().uses_standby;
-        let roles = match TrialRoles::assign_for_trial(trial, &lab, primary, read.as_ref()) {
+        let standby_being_read = standby_read_from_since(&lab, &taps.evidence(), since);
+        self.has_reader |= standby_being_read.is_some() || taps.evidence().uses_standby;
+        let roles = match TrialRoles::assign_for_trial(trial, &lab, primary, standby_being_read.as_ref()) {
             Ok(roles) => roles,
             Err(why) => return Ok(TrialReport::skipped(trial, why)),
         };
+
         self.cluster
             .report_grade(trial, Grade::Running, trial.description())
             .await;
         let limit_ms = self.limits.recover.as_millis() as u64;
         taps.evidence().start_fault(taps.now_ms(), &roles.old, limit_ms);
+
         if !self.await_fault_point(trial, &roles.old).await {
-            if let Some(how) = self.program.exit_summary().await {
-                return Err(early_exit_error(&how));
+            if let Some(exit_summary) = self.program.exit_summary().await {
+                return Err(early_exit_error(&exit_summary));
             }
+
             let mut report = TrialReport::skipped(trial, String::new());
-            report.mark_inconclusive(
-                &format!(
-                    "The fault was not injected: the program had stopped writing to {}.",
-                    roles.old
-                ),
-                WRITE_MORE,
+            let why = format!(
+                "The fault was not injected: the program had stopped writing to {}.",
+                roles.old
             );
+            report.mark_inconclusive(&why, WRITE_MORE);
             return Ok(report);
         }
+
         let injected = self.inject_trial_fault(trial, &roles).await?;
         taps.evidence()
             .record_cluster_writable(taps.now_ms(), &roles.new, roles.takeover);
@@ -224,16 +261,17 @@ impl<'a> Examiner<'a> {
         if let Some((why, advice)) = injected.missed {
             report.mark_inconclusive(&format!("The fault never reached the program: {why}."), advice);
         }
-        let seldom = taps.evidence().describe_seldom_statements();
-        self.evaluate_data((&roles.old, &roles.new), injected.saved_changes, &mut report)
-            .await?;
-        if let Some(sentence) = seldom {
+
+        let seldom_statements = taps.evidence().describe_seldom_statements();
+        self.evaluate_data(&roles, injected.saved_changes, &mut report).await?;
+        if let Some(sentence) = seldom_statements {
             report.add_to_pass(&sentence);
         }
         Ok(report)
     }
 
-    /// Lets the program work undisturbed, counted from its first commit or its last migration. Returns early if it exits.
+    /// Lets the program work undisturbed, counted from its first commit or its last migration. Returns early if it
+    /// exits.
     async fn warm_up(&mut self) {
         let taps = &self.addresses.taps;
         let end = taps.evidence().altered.unwrap_or(0) + self.limits.warm_up.as_millis() as u64;
@@ -251,7 +289,7 @@ impl<'a> Examiner<'a> {
                 .evidence()
                 .verdict(trial, taps.now_ms(), limit_ms, ended.as_deref());
             match verdict {
-                // It may have done all its work: that says nothing of the trial.
+                // The program may have exited because it has done all its work, which says nothing about the trial.
                 Some(report) if report.metrics.recovered_ms.is_some() && self.program.has_succeeded() => {
                     return Err(early_exit_error(&ended.unwrap_or_default()));
                 }
@@ -272,7 +310,8 @@ impl<'a> Examiner<'a> {
     /// Waits for the program's next commit, and returns its node. The error says what the program does instead.
     async fn wait_for_next_commit(&mut self) -> Result<NodeName, ExamAbort> {
         let taps = &self.addresses.taps;
-        let (since, limit_ms) = (taps.now_ms(), self.limits.start.as_millis() as u64);
+        let since = taps.now_ms();
+        let limit_ms = self.limits.start.as_millis() as u64;
         let mut elsewhere = None;
         loop {
             sleep(POLL_INTERVAL).await;
@@ -280,6 +319,7 @@ impl<'a> Examiner<'a> {
             if taps.evidence().opened == 0 && elsewhere.is_none() {
                 elsewhere = self.other_server();
             }
+
             let is_late = taps.now_ms() >= since + limit_ms;
             if ended.is_none() {
                 let evidence = taps.evidence();
@@ -288,25 +328,29 @@ impl<'a> Examiner<'a> {
                 } else {
                     evidence.altered.map_or(0, |at| at + MIGRATION_MS)
                 };
+
                 match &evidence.committed {
                     Some((at, node)) if *at >= since.max(migrated_at) => return Ok(node.clone()),
                     _ if !is_late => continue,
                     _ => {}
                 }
             }
+
             return Err(self.explain_missing_commit(ended, elsewhere).await);
         }
     }
 
-    /// `ended` says how the program exited, if it has. `elsewhere` is a server other than the lab's that it has connected to.
+    /// `ended` says how the program exited, if it has. `elsewhere` is a server other than the lab's that it has
+    /// connected to.
     async fn explain_missing_commit(&self, ended: Option<String>, elsewhere: Option<SocketAddr>) -> ExamAbort {
-        let (opened, lacks_encryption) = {
+        let opened;
+        let lacks_encryption;
+        {
             let evidence = self.addresses.taps.evidence();
-            (
-                evidence.opened,
-                evidence.committed.is_none() && evidence.needs_encryption == Some(true),
-            )
-        };
+            opened = evidence.opened;
+            lacks_encryption = evidence.committed.is_none() && evidence.needs_encryption == Some(true);
+        }
+
         let hint = "It must use DATABASE_URL, or PGHOST and PGPORT.";
         let limit = format!(
             "within {} (--start)",
@@ -319,7 +363,7 @@ impl<'a> Examiner<'a> {
                     .to_owned()
             }
             (_, Some(peer)) if opened == 0 => format!("the program connects to {peer}, and not to the lab. {hint}"),
-            (Some(how), _) => return early_exit_error(&how),
+            (Some(exit_summary), _) => return early_exit_error(&exit_summary),
             _ if opened == 0 => format!("the program did not connect to the lab {limit}. {hint}"),
             _ => {
                 let connections = count_with_noun(opened, "connection");
@@ -329,7 +373,7 @@ impl<'a> Examiner<'a> {
                 )
             }
         };
-        ExamAbort(exit::USAGE, why + &self.program.output_tail())
+        ExamAbort::Usage(why + &self.program.output_tail())
     }
 
     /// Sentences on where the program has connected, and which errors it got.
@@ -347,6 +391,7 @@ impl<'a> Examiner<'a> {
                 "."
             };
         }
+
         if let Some(peer) = self.other_server() {
             text += &format!(" It is also connected to {peer}, which is not the lab.");
         }
@@ -366,10 +411,9 @@ impl<'a> Examiner<'a> {
 }
 
 fn early_exit_error(exit_summary: &str) -> ExamAbort {
-    ExamAbort(
-        exit::USAGE,
-        format!("a program must write until the exam stops it. This one {exit_summary}"),
-    )
+    ExamAbort::Usage(format!(
+        "a program must write until the exam stops it. This one {exit_summary}"
+    ))
 }
 
 /// A standby that the program has read from at or after `since`.

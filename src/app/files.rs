@@ -3,7 +3,7 @@
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use crate::scenario::regular_file;
+use replab_scenario::regular_file;
 
 /// Reads a regular file. For any other file type, the error names it.
 pub fn read_regular_file(path: &Path) -> io::Result<Vec<u8>> {
@@ -14,7 +14,10 @@ pub fn read_regular_file(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Treats an error of this kind as success.
 pub fn ignore_error_kind(kind: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
+    match result {
+        Err(error) if error.kind() == kind => Ok(()),
+        other => other,
+    }
 }
 
 /// Removes a file, if it exists.

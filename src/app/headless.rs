@@ -5,28 +5,27 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
+use replab_model::basics::text::{capitalize, escape_keeping_newlines, pluralize};
+use replab_model::commands::{Command, CommandOrigin, CompareCommand, WorkloadCommand};
+use replab_model::lessons::script::{Script, Step, StepKind, StepResult};
+use replab_model::primaries::row_changes;
+use replab_model::replication::status::{LinkStatus, StandbyStatus};
+use replab_model::work::comparison::ComparisonTable;
+use replab_model::work::verdict::Verification;
+use replab_model::{Lab, LabStage, Lsn, Model, Node, Shared, Stamp};
+use replab_report::Report;
+use replab_ui::class::Schedule;
 
 use crate::app::print::{journal_line, print, print_message, print_or_exit};
 use crate::app::session::LabSession;
 use crate::app::share::Classroom;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::cli::{EarlyExit, GlobalOptions, exit};
-use crate::model::basics::text::{capitalize, escape_keeping_newlines, pluralize};
-use crate::model::commands::{Command, CommandOrigin, CompareCommand, WorkloadCommand};
-use crate::model::lessons::script::{Script, Step, StepKind, StepResult};
-use crate::model::primaries::row_changes;
-use crate::model::replication::status::{LinkStatus, StandbyStatus};
-use crate::model::work::comparison::ComparisonTable;
-use crate::model::work::verdict::Verification;
-use crate::model::{Lab, LabStage, Lsn, Model, Node, Shared, Stamp};
-use crate::report::Report;
-use crate::runtime::Runtime;
-use crate::ui::class::Schedule;
 
 /// After the last step: time for all standbys to stream and catch up before the rows are read.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What is printed, and where reports go.
+/// How a lab is run: with or without a screen, what is printed, and where reports go.
 #[derive(Clone, Debug, Default)]
 pub struct RunMode {
     /// Only errors are printed.
@@ -76,68 +75,75 @@ impl RunMode {
 }
 
 /// Plays until the lesson is over (without one: until a signal), closes the lab and returns the exit code.
-pub async fn run_lab_to_end<R: Runtime>(
-    mut session: LabSession<R>,
-    mode: &RunMode,
-    ended: &mut ShutdownSignal,
-) -> Result<u8> {
-    let mut lines = ProgressPrinter::new(mode);
+pub async fn run_lab_to_end(mut session: LabSession, mode: &RunMode, shutdown: &mut ShutdownSignal) -> Result<u8> {
+    let mut printer = ProgressPrinter::new(mode);
     let to_the_end = async {
         let is_over = |lab: &Lab| {
             lab.first_group().abort_reason().is_some() || lab.shared.script.as_ref().is_some_and(Script::is_over)
         };
-        lines.run_and_print_until(&mut session, None, is_over).await?;
-        verify_acknowledged_writes(&mut session, &mut lines).await
+        printer.run_and_print_until(&mut session, None, is_over).await?;
+        verify_acknowledged_writes(&mut session, &mut printer).await
     };
-    let played = signals::run_until_shutdown(to_the_end, ended).await;
+    let played = signals::run_until_shutdown(to_the_end, shutdown).await;
     let verified = match &played {
         Err(why) if why.is::<EarlyExit>() => verify_for_reports(&mut session, mode).await,
         _ => Ok(()),
     };
+
     let report = Report::from_lab(&session.lab);
-    let printed = lines
+    let output_result = printer
         .print_new_progress(&session.lab.shared)
-        .and_then(|()| Ok(lines.print_final_summary(&session.lab, &report)?));
+        .and_then(|()| Ok(printer.print_final_summary(&session.lab, &report)?));
+
+    // Errors are returned only after the lab is closed.
     super::close_lab(session, mode.keep, &report, mode).await?;
-    verified.and(played).and(printed)?;
+    verified.and(played).and(output_result)?;
     Ok(exit_code(&report))
 }
 
 /// The exit code of a finished run.
 pub fn exit_code(report: &Report) -> u8 {
-    match (&report.error, report.is_success()) {
-        (Some(_), _) => exit::ENGINE,
-        (None, true) => exit::OK,
-        (None, false) => exit::FAILED,
+    if report.error.is_some() {
+        exit::ENGINE
+    } else if report.is_success() {
+        exit::OK
+    } else {
+        exit::FAILED
     }
 }
 
-/// Verifies a lab that the user has quit, if a report was requested. A signal ends the wait. Skipped mid-lesson, since the lesson would continue.
-pub async fn verify_for_reports<R: Runtime>(session: &mut LabSession<R>, mode: &RunMode) -> Result<()> {
+/// Verifies a lab that the user has quit, if a report was requested. A signal ends the wait. Skipped mid-lesson, since
+/// the lesson would continue.
+pub async fn verify_for_reports(session: &mut LabSession, mode: &RunMode) -> Result<()> {
     let wants_report = mode.json || !mode.reports.is_empty();
-    let between = session.lab.shared.script.as_ref().is_none_or(Script::is_over);
-    if !wants_report || !between || session.lab.shared.stage != LabStage::Live {
+    let is_mid_lesson = session
+        .lab
+        .shared
+        .script
+        .as_ref()
+        .is_some_and(|script| !script.is_over());
+    if !wants_report || is_mid_lesson || session.lab.shared.stage != LabStage::Live {
         return Ok(());
     }
     if !mode.quiet {
         print_message("reading the nodes for the report")?;
     }
+
     let silent = RunMode::silent();
-    let mut lines = ProgressPrinter::new(&silent);
+    let mut printer = ProgressPrinter::new(&silent);
     tokio::select! {
         _ = signals::install_shutdown_handlers() => Ok(()),
-        done = verify_acknowledged_writes(session, &mut lines) => done,
+        done = verify_acknowledged_writes(session, &mut printer) => done,
     }
 }
 
-async fn verify_acknowledged_writes<R: Runtime>(
-    session: &mut LabSession<R>,
-    lines: &mut ProgressPrinter<'_>,
-) -> Result<()> {
+/// Pauses the writers, heals all faults, waits for the standbys to catch up, and then runs `verify`.
+async fn verify_acknowledged_writes(session: &mut LabSession, printer: &mut ProgressPrinter<'_>) -> Result<()> {
     if session.lab.first_group().abort_reason().is_some() {
         return Ok(());
     }
-    let asked = session.now();
+
+    let paused_at = session.now();
     let groups: Vec<_> = session.lab.iter().map(|model| model.group_name.clone()).collect();
     for group in groups {
         session.submit(
@@ -145,35 +151,43 @@ async fn verify_acknowledged_writes<R: Runtime>(
             CommandOrigin::Lab,
         );
     }
+
     if session.lab.iter().any(|model| !model.faults().is_empty()) {
         session.submit(Command::HEAL, CommandOrigin::Lab);
     }
-    let has_all_answers = |m: Model| {
-        m.writer.has_recorded_writes_until(asked) && m.ledger.counts().pending == 0 && primary_sampled_since(m, asked)
+
+    let has_all_answers = |group: Model| {
+        group.writer.has_recorded_writes_until(paused_at)
+            && group.ledger.counts().pending == 0
+            && primary_sampled_since(group, paused_at)
     };
-    lines
+    printer
         .run_and_print_until(session, Some(CATCH_UP_TIMEOUT), |lab| {
             lab.shared.ops.is_empty() && lab.iter().all(has_all_answers)
         })
         .await?;
+
     // Heartbeats continue, and on a high-latency link one is always in flight: wait only for the WAL written so far.
     let written: Vec<_> = session
         .lab
         .iter()
         .map(|group| Some(group.primary_node()?.sample.as_ref()?.wal))
         .collect();
+
     let all_caught_up = |lab: &Lab| {
         lab.iter()
             .zip(&written)
             .all(|(group, written)| is_caught_up(group, *written))
     };
-    lines
+
+    printer
         .run_and_print_until(session, Some(CATCH_UP_TIMEOUT), |lab| {
             lab.shared.ops.is_empty() && all_caught_up(lab)
         })
         .await?;
+
     session.submit(Command::VERIFY, CommandOrigin::Lab);
-    lines
+    printer
         .run_and_print_until(session, Some(CATCH_UP_TIMEOUT * 6), |lab| lab.shared.ops.is_empty())
         .await
 }
@@ -185,18 +199,23 @@ fn primary_sampled_since(model: Model, since: Stamp) -> bool {
         .is_none_or(|node| !node.is_responding() || node.sample_started_at().is_some_and(|started| started >= since))
 }
 
-/// Whether every direct standby streams and has replayed `written`, and no write is in flight. Standbys that stay behind on purpose aren't awaited.
+/// Whether every direct standby streams and has replayed `written`, and no write is in flight. Standbys that stay
+/// behind on purpose aren't awaited.
 fn is_caught_up(model: Model, written: Option<Lsn>) -> bool {
-    let has_replayed =
-        |status: &StandbyStatus| matches!(status.link, LinkStatus::Connected(_)) && status.stages[3] >= written;
-    let is_held = |node: &Node| {
+    let has_replayed = |status: &StandbyStatus| {
+        let [_sent, _written, _flushed, replayed] = status.stages;
+        matches!(status.link, LinkStatus::Connected(_)) && replayed >= written
+    };
+    let stays_behind = |node: &Node| {
         node.is_at_recovery_target()
             || node
                 .apply_delay_ms()
                 .is_some_and(|ms| Duration::from_millis(ms) >= CATCH_UP_TIMEOUT)
     };
-    let is_awaited =
-        |status: &&StandbyStatus| status.upstream == model.primary && !model.node(&status.name).is_some_and(is_held);
+    let is_awaited = |status: &&StandbyStatus| {
+        status.upstream == model.primary && !model.node(&status.name).is_some_and(stays_behind)
+    };
+
     model.ledger.counts().pending == 0 && model.replication_status().iter().filter(is_awaited).all(has_replayed)
 }
 
@@ -205,28 +224,28 @@ const INDENT: &str = "            ";
 /// Prints a lab's progress, tracking how many journal entries and steps are already printed.
 pub(super) struct ProgressPrinter<'a> {
     mode: &'a RunMode,
-    entries: usize,
-    steps: usize,
+    printed_entries: usize,
+    printed_steps: usize,
     phase: String,
     /// The `compare` tables that are complete and already printed.
-    measured: Vec<ComparisonTable>,
+    printed_tables: Vec<ComparisonTable>,
 }
 
 impl<'a> ProgressPrinter<'a> {
     pub(super) fn new(mode: &'a RunMode) -> Self {
         Self {
             mode,
-            entries: 0,
-            steps: 0,
+            printed_entries: 0,
+            printed_steps: 0,
             phase: String::new(),
-            measured: Vec::new(),
+            printed_tables: Vec::new(),
         }
     }
 
     /// Runs the lab and prints what happens, until `is_over` returns true or until the time limit.
-    async fn run_and_print_until<R: Runtime>(
+    async fn run_and_print_until(
         &mut self,
-        session: &mut LabSession<R>,
+        session: &mut LabSession,
         limit: Option<Duration>,
         is_over: impl Fn(&Lab) -> bool,
     ) -> Result<()> {
@@ -244,6 +263,7 @@ impl<'a> ProgressPrinter<'a> {
         if self.mode.is_silent() {
             return Ok(());
         }
+
         if self.mode.table {
             let text: String = self
                 .take_new_comparison_tables(lab)
@@ -252,6 +272,7 @@ impl<'a> ProgressPrinter<'a> {
                 .collect();
             return Ok(print(&escape_keeping_newlines(&text))?);
         }
+
         let mut text = String::new();
         if lab.phase != self.phase {
             self.phase.clone_from(&lab.phase);
@@ -259,20 +280,23 @@ impl<'a> ProgressPrinter<'a> {
                 text.push_str(&format!("  {}\n", self.phase));
             }
         }
+
         if let Some(script) = &lab.script {
-            for (step, result) in script.steps.iter().zip(&script.results).skip(self.steps) {
+            for (step, result) in script.steps.iter().zip(&script.results).skip(self.printed_steps) {
                 self.append_journal_entries(lab, result.after, &mut text);
-                text.extend(step.chapter.as_ref().map(|name| format!("\n== {name} ==\n")));
+                if let Some(name) = &step.chapter {
+                    text.push_str(&format!("\n== {name} ==\n"));
+                }
                 text.push_str(&format_step_result(script, step, result));
             }
         }
-        self.steps = lab.script.as_ref().map_or(0, |script| script.results.len());
+
+        self.printed_steps = lab.script.as_ref().map_or(0, |script| script.results.len());
         self.append_journal_entries(lab, lab.journal.total_entries_written(), &mut text);
-        text.extend(
-            self.take_new_comparison_tables(lab)
-                .iter()
-                .map(|line| format!("{INDENT}{line}\n")),
-        );
+        for line in self.take_new_comparison_tables(lab) {
+            text.push_str(&format!("{INDENT}{line}\n"));
+        }
+
         let text = escape_keeping_newlines(&text);
         if lab.script.is_some() {
             print_or_exit(&text)
@@ -281,7 +305,7 @@ impl<'a> ProgressPrinter<'a> {
         }
     }
 
-    /// The new tables of `compare`, each once it is complete.
+    /// The lines of the `compare` tables that were completed since the last call.
     fn take_new_comparison_tables(&mut self, lab: &Shared) -> Vec<String> {
         let is_running = |table: &ComparisonTable| {
             let command = Some(CompareCommand(table.subject).into());
@@ -293,29 +317,38 @@ impl<'a> ProgressPrinter<'a> {
             .filter(|table| !is_running(table))
             .cloned()
             .collect();
+
         let lines = complete
             .iter()
-            .filter(|table| !self.measured.contains(table))
+            .filter(|table| !self.printed_tables.contains(table))
             .flat_map(ComparisonTable::lines)
             .collect();
-        self.measured = complete;
+        self.printed_tables = complete;
         lines
     }
 
+    /// Appends the journal entries that are not printed yet, up to a total of `until` entries.
     fn append_journal_entries(&mut self, lab: &Shared, until: usize, text: &mut String) {
-        let count = until.saturating_sub(self.entries);
-        text.extend(lab.journal.entries_since(self.entries).take(count).map(journal_line));
-        self.entries = self.entries.max(until);
+        let count = until.saturating_sub(self.printed_entries);
+        text.extend(
+            lab.journal
+                .entries_since(self.printed_entries)
+                .take(count)
+                .map(journal_line),
+        );
+        self.printed_entries = self.printed_entries.max(until);
     }
 
     pub(super) fn print_final_summary(&self, lab: &Lab, report: &Report) -> io::Result<()> {
         if self.mode.json {
-            return print(&if self.mode.table {
+            let json = if self.mode.table {
                 report.comparison_tables_json()
             } else {
                 report.json()
-            });
+            };
+            return print(&json);
         }
+
         let mut text: String = lab
             .iter()
             .zip(report.group_reports())
@@ -324,13 +357,17 @@ impl<'a> ProgressPrinter<'a> {
         if lab.shared.script.is_some() && lab.group_count() > 1 {
             text.push_str(&format!("\n{}", format_check_counts(report)));
         }
+
         if let Some(why) = report.error_message() {
             print_message(&why)?;
         } else if !self.mode.is_silent() && !self.mode.table {
             print(&escape_keeping_newlines(&text))?;
         }
-        let mut failed = report.steps.iter().filter(|s| !s.ok);
-        failed.try_for_each(|s| print_message(&format!("failed: {} ({})", s.name, s.detail)))
+
+        for step in report.steps.iter().filter(|step| !step.ok) {
+            print_message(&format!("failed: {} ({})", step.name, step.detail))?;
+        }
+        Ok(())
     }
 }
 
@@ -347,15 +384,18 @@ fn group_summary(model: Model, report: &Report) -> String {
             capitalize(age)
         ));
     }
+
     if !report.losses.is_empty() {
         text.push_str(&format!("{}\n", report.losses));
     }
+
     let nodes: Vec<String> = model
         .verification
         .iter()
         .flat_map(Verification::describe_writes_per_node)
         .map(|(_, text)| text)
         .collect();
+
     if !nodes.is_empty() {
         text.push_str(&format!("acknowledged writes on each node: {}\n", nodes.join("; ")));
         for name in model.standbys_that_stay_behind() {
@@ -364,16 +404,18 @@ fn group_summary(model: Model, report: &Report) -> String {
             ));
         }
     }
-    if let Some(lost) = model
-        .verification
-        .as_ref()
-        .and_then(|v| row_changes::describe_lost_changes(v.written.as_deref()?))
+
+    if let Some(verification) = &model.verification
+        && let Some(written) = verification.written.as_deref()
+        && let Some(lost) = row_changes::describe_lost_changes(written)
     {
         text.push_str(&format!("{}\n", capitalize(&lost)));
     }
+
     if model.shared.script.is_some() && model.group_name.is_none() {
         text.push_str(&format_check_counts(report));
     }
+
     match &model.verification {
         Some(v) if report.outdated.is_some() => {
             text.push_str(&format!("{} (at {})\n", v.describe_guarantee(), v.at.format_elapsed()));
@@ -385,13 +427,9 @@ fn group_summary(model: Model, report: &Report) -> String {
 }
 
 fn format_check_counts(report: &Report) -> String {
-    let e = &report.expectations;
-    format!(
-        "{} {} passed, {} failed\n",
-        e.passed,
-        pluralize(e.passed as u64, "check"),
-        e.failed
-    )
+    let checks = &report.expectations;
+    let noun = pluralize(checks.passed as u64, "check");
+    format!("{} {noun} passed, {} failed\n", checks.passed, checks.failed)
 }
 
 fn format_step_result(script: &Script, step: &Step, result: &StepResult) -> String {
@@ -421,12 +459,13 @@ fn format_step_result(script: &Script, step: &Step, result: &StepResult) -> Stri
             } else {
                 &step.name
             };
-            let gap = if name.is_empty() || result.detail.is_empty() {
+
+            let separator = if name.is_empty() || result.detail.is_empty() {
                 ""
             } else {
                 ": "
             };
-            format!("  FAILED     {name}{gap}{}\n", result.detail)
+            format!("  FAILED     {name}{separator}{}\n", result.detail)
         }
     }
 }

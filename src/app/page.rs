@@ -1,25 +1,24 @@
-//! `replab export --page`: a recording as a single HTML page, with the animation, the lesson's text and a script that plays both.
+//! `replab export --page`: a recording as a single HTML page, with the animation, the lesson's text and a script that
+//! plays both.
 
 use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use capture::FrameCapture;
 use color_eyre::eyre::Result;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-
-use crate::model::lab::messages::Msg;
-use crate::model::{Lab, Stamp, update};
-use crate::recording::{self, RecordingIndex};
-use crate::report::markup::Markup;
-use crate::scenario;
-use crate::ui::Shade;
-use capture::FrameCapture;
+use replab_model::lab::messages::Msg;
+use replab_model::{Lab, Stamp, update};
+use replab_recording::RecordingIndex;
+use replab_report::markup::Markup;
+use replab_ui::Shade;
 
 mod capture;
 pub(super) mod html;
 
-/// The columns and rows of the picture on a wide screen. Phones get one of [`crate::ui::NARROW_PAGE`].
+/// The columns and rows of the picture on a wide screen. Phones get one of [`replab_ui::NARROW_PAGE`].
 pub const SIZE: (u16, u16) = (80, 30);
 /// Follows the browser's dark or light colour scheme.
 pub const SHADES: [Shade; 2] = [Shade::Dark, Shade::Light];
@@ -38,7 +37,7 @@ pub(super) enum Host<'a> {
     Course { next: Option<(String, &'a str)> },
 }
 
-/// Renders a recording as a page. With an explicit shade it looks the same everywhere; otherwise it follows the browser's colour scheme.
+/// Renders a recording as a page. `shades` are those for a browser with a dark and with a light colour scheme.
 pub fn render_recording_page(
     index: &RecordingIndex,
     bytes: &[u8],
@@ -72,10 +71,12 @@ pub(super) fn render_player_fragment(
 ) -> Result<(Markup, Lab)> {
     let frame_ms = FRAME_MS.max(index.last_message_at().0 / 1_000 / MAX_FRAMES);
     let mut capture = FrameCapture::new(index, size, shades, frame_ms);
-    // The second is one message behind.
-    let (mut lab, mut before) = (Lab::default(), Lab::default());
+
+    // `before` is one message behind `lab`.
+    let mut lab = Lab::default();
+    let mut before = Lab::default();
     let mut tick = Stamp(0);
-    for (at, msg) in recording::messages(&bytes[..index.valid_len]) {
+    for (at, msg) in replab_recording::messages(&bytes[..index.valid_len]) {
         while tick <= at {
             lab.advance_clock(tick);
             capture.capture_frame_unless_paused(&lab);
@@ -85,14 +86,15 @@ pub(super) fn render_player_fragment(
         capture.handle_lab_change(&lab, || as_seen_by_a_reader(before.clone(), at, msg.clone()));
         update(&mut before, at, msg);
     }
-    let (stops, animation) = capture.finish(&lab);
+
+    let (pause_points, animation) = capture.finish(&lab);
     let animation = compress_to_base64(&animation.to_string())?;
-    let player = html::recording_player_markup(&stops, lab.shared.lesson(), host, &animation);
+    let player = html::recording_player_markup(&pause_points, lab.shared.lesson(), host, &animation);
     Ok((player, lab))
 }
 
-/// The lab after a message, had the lesson waited at its next text. Without a reader, the action after that text starts at once, and may
-/// be the answer to a question or the solution of a task.
+/// The lab after a message, had the lesson waited at its next text. Without a reader, the action after that text starts
+/// at once, and may be the answer to a question or the solution of a task.
 fn as_seen_by_a_reader(mut lab: Lab, at: Stamp, msg: Msg) -> Lab {
     if let Some(script) = &mut lab.shared.script {
         script.interactive = true;
@@ -103,10 +105,10 @@ fn as_seen_by_a_reader(mut lab: Lab, at: Stamp, msg: Msg) -> Lab {
 
 /// The sentence that says how to play the shipped lesson after this one, in markdown.
 fn describe_next_shipped_lesson(name: &str) -> Option<String> {
-    let next = scenario::course::BUILT_IN.next_after(name, false)?;
+    let next = replab_scenario::course::BUILT_IN.next_after(name, false)?;
     Some(format!(
         "Next lesson: **{}**. Play it with `replab play {:02}`.",
-        scenario::load(&next.source).ok()?.script.title,
+        replab_scenario::load(&next.source).ok()?.script.title,
         next.number
     ))
 }

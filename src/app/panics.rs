@@ -1,4 +1,5 @@
-//! The optional log file, and the panic hook: any panic ends the program, even in a detached task, unless it is contained.
+//! The optional log file, and the panic hook: any panic ends the program, even in a detached task, unless it is
+//! contained.
 
 use std::cell::Cell;
 use std::fs::OpenOptions;
@@ -7,6 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{LazyLock, Mutex};
 
 use color_eyre::config::{HookBuilder, Theme};
+use replab_model::lock_ignoring_poison;
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -14,7 +16,6 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, fmt};
 
 use crate::app::paths;
-use crate::model::lock_ignoring_poison;
 
 /// The exit code after a panic, as of any Rust program.
 pub const EXIT_CODE: u8 = 101;
@@ -31,18 +32,22 @@ thread_local! {
 
 /// Installs the panic hook (coloured only on a colour terminal) and the logger.
 pub fn install_panic_hook_and_logger() {
-    let dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
-    let plain = dumb || !std::io::stderr().is_terminal() || std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
-    let theme = if plain { Theme::new() } else { Theme::dark() };
+    let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
+    let wants_no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+    let is_plain = is_dumb || !std::io::stderr().is_terminal() || wants_no_colour;
+    let theme = if is_plain { Theme::new() } else { Theme::dark() };
     let (panic_hook, _) = HookBuilder::default()
         .theme(theme)
         .display_env_section(false)
         .into_hooks();
     let hook = panic_hook.into_panic_hook();
+
     std::panic::set_hook(Box::new(move |info| {
         if IS_CONTAINED.get() {
-            return tracing::error!(%info, "a contained panic");
+            tracing::error!(%info, "a contained panic");
+            return;
         }
+
         let before_report = lock_ignoring_poison(&BEFORE_REPORT).take();
         if let Some(run) = before_report {
             run();
@@ -50,10 +55,12 @@ pub fn install_panic_hook_and_logger() {
         hook(info);
         PANICKED.cancel();
     }));
+
     init_logging();
 }
 
-/// Sets what runs before a panic is printed, or removes it. Unlike `std::panic::set_hook`, it may be called during a panic.
+/// Sets what runs before a panic is printed, or removes it. Unlike `std::panic::set_hook`, it may be called during a
+/// panic.
 pub fn set_before_report(run: Option<BeforeReport>) {
     *lock_ignoring_poison(&BEFORE_REPORT) = run;
 }
@@ -79,14 +86,20 @@ pub async fn wait_for_panic() {
     PANICKED.cancelled().await;
 }
 
-/// `REPLAB_LOG=debug` writes a log into the state directory. It takes a level, or levels by module: `replab::drive=debug,warn`.
+/// Parses the value of `REPLAB_LOG`. There `replab::drive` also stands for the crate `replab_drive`.
+fn log_filter(levels: &str) -> Option<Targets> {
+    let for_crates = levels.replace("replab::", "replab_");
+    format!("{levels},{for_crates}").parse().ok()
+}
+
+/// `REPLAB_LOG=debug` writes a log into the state directory. It takes a level, or levels by module:
+/// `replab::drive=debug,warn`.
 fn init_logging() {
-    let Some(filter) = std::env::var("REPLAB_LOG")
-        .ok()
-        .and_then(|words| words.parse::<Targets>().ok())
-    else {
+    let Ok(levels) = std::env::var("REPLAB_LOG") else {
         return;
     };
+
+    let Some(filter) = log_filter(&levels) else { return };
     let Ok(dirs) = paths::xdg_base_dirs() else { return };
     let opened = std::fs::create_dir_all(&dirs.state).and_then(|()| {
         OpenOptions::new()
@@ -94,11 +107,29 @@ fn init_logging() {
             .append(true)
             .open(dirs.state.join("replab.log"))
     });
+
     match opened {
         Ok(file) => {
             let lines = fmt::layer().with_ansi(false).with_writer(Mutex::new(file));
             tracing_subscriber::registry().with(lines.with_filter(filter)).init();
         }
-        Err(why) => drop(crate::app::print::print_message(&format!("can't open the log: {why}"))),
+        Err(why) => {
+            let _ = crate::app::print::print_message(&format!("can't open the log: {why}"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::Level;
+
+    use super::*;
+
+    #[test]
+    fn log_levels_apply_to_modules_and_to_crates() {
+        let filter = log_filter("replab::drive=debug,replab::app=info,warn").unwrap();
+        assert!(filter.would_enable("replab_drive::link", &Level::DEBUG));
+        assert!(filter.would_enable("replab::app::session", &Level::INFO));
+        assert!(!filter.would_enable("replab_relay", &Level::INFO));
     }
 }

@@ -4,17 +4,18 @@ use std::path::PathBuf;
 
 use color_eyre::eyre::{Result, WrapErr as _};
 use etcetera::BaseStrategy as _;
+use replab_runtime::Dirs;
 
-use crate::runtime::Dirs;
-
-/// This user's XDG base directories. No home directory is needed if both variables are set.
+/// replab's directories below this user's XDG base directories. No home directory is needed if `XDG_CACHE_HOME` and
+/// `XDG_STATE_HOME` are both set.
 pub fn xdg_base_dirs() -> Result<Dirs> {
-    let named = |name| {
+    let path_in_variable = |name| {
         std::env::var_os(name)
             .map(PathBuf::from)
             .filter(|path| path.is_absolute())
     };
-    let (cache, state) = match (named("XDG_CACHE_HOME"), named("XDG_STATE_HOME")) {
+
+    let (cache, state) = match (path_in_variable("XDG_CACHE_HOME"), path_in_variable("XDG_STATE_HOME")) {
         (Some(cache), Some(state)) => (cache, state),
         _ => {
             let base = etcetera::choose_base_strategy()
@@ -22,6 +23,7 @@ pub fn xdg_base_dirs() -> Result<Dirs> {
             (base.cache_dir(), base.state_dir().unwrap_or_else(|| base.data_dir()))
         }
     };
+
     Ok(Dirs {
         cache: cache.join("replab"),
         state: state.join("replab"),

@@ -1,15 +1,14 @@
 //! Navigation in a recording: seeking, and playback at a chosen speed.
 
 use ratatui::buffer::Buffer;
+use replab_model::{Lab, Stamp};
+use replab_recording::keyframes::RecordingSource;
+use replab_recording::{RecordingIndex, RecordingPlayer};
+use replab_ui::keys::Seek;
+use replab_ui::past::{NORMAL_SPEED, SPEEDS, position_per_mille};
+use replab_ui::view::{Medium, Past};
+use replab_ui::{ColourMode, Panel, Shade, View};
 use tokio::time::Instant;
-
-use crate::keys::Seek;
-use crate::model::{Lab, Stamp};
-use crate::recording::keyframes::RecordingSource;
-use crate::recording::{RecordingIndex, RecordingPlayer};
-use crate::ui::past::{NORMAL_SPEED, SPEEDS, position_per_mille};
-use crate::ui::view::{Medium, Past};
-use crate::ui::{self, ColourMode, Panel, Shade, View};
 
 /// The playback position and speed in a recording.
 #[derive(Debug)]
@@ -17,6 +16,7 @@ pub struct Playhead {
     player: RecordingPlayer,
     /// When playback started, and at which position; None while it is paused.
     playing: Option<(Instant, Stamp)>,
+    /// An index into [`SPEEDS`].
     speed: usize,
 }
 
@@ -41,7 +41,7 @@ impl Playhead {
         self.playing.is_some()
     }
 
-    /// The playback status for the screen.
+    /// The playback status for the screen. `live` says that the recorded lab is still running.
     pub fn playback_status(&self, index: &RecordingIndex, live: bool) -> Past {
         playback_status_at(index, self.player.position(), self.is_playing(), self.speed, live)
     }
@@ -51,6 +51,7 @@ impl Playhead {
         let Some((since, from)) = self.playing else {
             return Ok(());
         };
+
         let elapsed_us = since.elapsed().as_secs_f64() * SPEEDS[self.speed] * 1e6;
         self.player
             .seek(index, source, Stamp(from.0.saturating_add(elapsed_us as u64)))?;
@@ -67,27 +68,30 @@ impl Playhead {
         index: &RecordingIndex,
         source: &impl RecordingSource,
     ) -> Result<(), String> {
-        let here = self.player.position();
+        let position = self.player.position();
         match control {
             Seek::Play if self.is_playing() => self.playing = None,
             Seek::Play => {
-                if here >= index.last_message_at() {
+                if position >= index.last_message_at() {
                     self.player.seek(index, source, Stamp(0))?;
                 }
                 self.playing = Some((Instant::now(), self.player.position()));
             }
-            Seek::By(seconds) => self.seek(index, source, Stamp(here.0.saturating_add_signed(seconds * 1_000_000)))?,
+            Seek::By(seconds) => {
+                let target = Stamp(position.0.saturating_add_signed(seconds * 1_000_000));
+                self.seek(index, source, target)?;
+            }
             Seek::Step => {
                 self.playing = None;
                 self.player.step_to_next_change(index, source)?;
             }
             Seek::Mark { forward } => {
-                let target = index.adjacent_mark(here, forward).map(|mark| mark.at);
-                self.seek(
-                    index,
-                    source,
-                    target.unwrap_or(if forward { index.last_message_at() } else { Stamp(0) }),
-                )?;
+                let target = match index.adjacent_mark(position, forward) {
+                    Some(mark) => mark.at,
+                    None if forward => index.last_message_at(),
+                    None => Stamp(0),
+                };
+                self.seek(index, source, target)?;
             }
             Seek::Pace { faster } => {
                 let last = SPEEDS.len() - 1;
@@ -96,7 +100,7 @@ impl Playhead {
                 } else {
                     self.speed.saturating_sub(1)
                 };
-                self.playing = self.playing.map(|_| (Instant::now(), here));
+                self.restart_clock();
             }
             Seek::Home => self.seek(index, source, Stamp(0))?,
             Seek::End => self.seek(index, source, index.last_message_at())?,
@@ -107,8 +111,15 @@ impl Playhead {
 
     fn seek(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
         self.player.seek(index, source, to)?;
-        self.playing = self.playing.map(|_| (Instant::now(), self.player.position()));
+        self.restart_clock();
         Ok(())
+    }
+
+    /// During playback, counts the elapsed time from now and from the current position.
+    fn restart_clock(&mut self) {
+        if self.is_playing() {
+            self.playing = Some((Instant::now(), self.player.position()));
+        }
     }
 }
 
@@ -121,9 +132,11 @@ pub fn playback_status_at(index: &RecordingIndex, at: Stamp, playing: bool, spee
         .map(|mark| position_per_mille(mark.at, end))
         .collect();
     marks.dedup();
-    let last = index
+
+    let last_mark_text = index
         .adjacent_mark(Stamp(at.0.saturating_add(1)), false)
         .map_or(String::new(), |mark| mark.text.clone());
+
     Past {
         at,
         end,
@@ -131,7 +144,7 @@ pub fn playback_status_at(index: &RecordingIndex, at: Stamp, playing: bool, spee
         speed,
         live,
         marks,
-        last,
+        last_mark_text,
     }
 }
 
@@ -153,7 +166,7 @@ pub(super) fn export_view(medium: Medium, size: (u16, u16), shade: Shade) -> Vie
 
 /// Renders a recorded lab with the replay clock, so that it can't be mistaken for a running lab.
 pub(super) fn render_frame(index: &RecordingIndex, lab: &Lab, playing: bool, view: View) -> Buffer {
-    ui::render_to_buffer(lab, &view_of_recording(index, lab, playing, view))
+    replab_ui::render_to_buffer(lab, &view_of_recording(index, lab, playing, view))
 }
 
 /// The view with the replay clock at the lab's time.

@@ -6,6 +6,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
+use replab_model::basics::text::escape_keeping_newlines;
+use replab_model::lab::journal::{Actor, JournalEntry};
+use replab_model::lock_ignoring_poison;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tokio::time::sleep;
@@ -13,9 +16,6 @@ use tokio::time::sleep;
 use crate::app::files::ignore_error_kind;
 use crate::app::terminal::tty::Tty;
 use crate::cli::{EarlyExit, exit};
-use crate::model::basics::text::escape_keeping_newlines;
-use crate::model::lab::journal::{Actor, JournalEntry};
-use crate::model::lock_ignoring_poison;
 
 /// The terminal, while a lab prints there.
 static TERMINAL: Mutex<Option<Tty>> = Mutex::new(None);
@@ -23,13 +23,18 @@ static TERMINAL: Mutex<Option<Tty>> = Mutex::new(None);
 /// After a signal, how long the terminal gets to accept the last lines.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs `work` with terminal output queued, so that a stalled terminal can't block the lab. Then drains the queue, unless a signal arrived.
+/// Runs `work` with terminal output queued, so that a stalled terminal can't block the lab. Then drains the queue; once
+/// `end_signal` resolves, for [`DRAIN_TIMEOUT`] at most.
 pub async fn with_queued_output<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
-    let tty = Some(io::stdout())
-        .filter(IsTerminal::is_terminal)
-        .and_then(|_| Tty::open().ok());
+    let tty = if io::stdout().is_terminal() {
+        Tty::open().ok()
+    } else {
+        None
+    };
     lock_ignoring_poison(&TERMINAL).clone_from(&tty);
+
     let done = work.await;
+
     if let Some(tty) = tty {
         tokio::select! {
             () = tty.wait_until_drained() => {}
@@ -37,16 +42,24 @@ pub async fn with_queued_output<T>(work: impl Future<Output = T>, end_signal: im
         }
         tty.close();
     }
+
     *lock_ignoring_poison(&TERMINAL) = None;
     done
 }
 
-fn write_to(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
+/// Writes to `stream`, or to the terminal's queue while [`with_queued_output`] runs.
+fn write_to(mut stream: impl Write + IsTerminal, text: &str) -> io::Result<()> {
     let tty = lock_ignoring_poison(&TERMINAL).clone();
-    match tty.filter(|_| to.is_terminal()) {
-        Some(mut tty) => tty.is_output_drained().and_then(|_| tty.write_all(text.as_bytes())),
-        None => to.write_all(text.as_bytes()).and_then(|()| to.flush()),
+    if let Some(mut tty) = tty
+        && stream.is_terminal()
+    {
+        // This reports the error of an earlier queued write.
+        tty.is_output_drained()?;
+        return tty.write_all(text.as_bytes());
     }
+
+    stream.write_all(text.as_bytes())?;
+    stream.flush()
 }
 
 /// Prints on standard output. Fails with [`exit::BROKEN_PIPE`] once the pipe is closed, even if `text` is empty.

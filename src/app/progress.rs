@@ -1,19 +1,19 @@
-//! The learner's progress: which lessons were completed, when, and with what score. One file for each course, written atomically. A corrupt file is kept.
+//! The learner's progress: which lessons were completed, when, and with what score. One file for each course, written
+//! atomically. A corrupt file is kept.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use replab_model::Shared;
+use replab_model::basics::text::{count_with_noun, escape_control_chars};
+use replab_model::lessons::script::{Script, StepKind};
+use replab_runtime::hash::{FNV_BASIS, fnv};
+use replab_scenario::course::{Course, CourseLesson};
 use serde::{Deserialize, Serialize};
 
 use crate::app::paths;
-use crate::model::Shared;
-use crate::model::basics::text::{count_with_noun, escape_control_chars};
-use crate::model::lessons::script::{Script, StepKind};
-use crate::runtime::hash::{FNV_BASIS, fnv};
-use crate::scenario;
-use crate::scenario::course::{Course, CourseLesson};
 
 /// The version of the file's format. A newer file is left unchanged.
 const FORMAT: u32 = 1;
@@ -76,11 +76,12 @@ impl Default for CourseProgress {
 impl CourseProgress {
     /// The last completion of a lesson.
     pub fn of(&self, lesson: &CourseLesson) -> Option<&LessonCompletion> {
-        self.lessons.get(scenario::resolve_renamed_lesson(&lesson.name))
+        self.lessons.get(replab_scenario::resolve_renamed_lesson(&lesson.name))
     }
 }
 
-/// The directory of a course's progress file. That of an own course depends on its title, so that its folder may move.
+/// The directory of a course's progress file. For a course in a folder it depends on the title, so that the folder may
+/// move.
 fn progress_dir(course: &Course) -> io::Result<PathBuf> {
     let state = paths::xdg_base_dirs().map_err(io::Error::other)?.state;
     let id = fnv(FNV_BASIS, course.title.as_bytes());
@@ -93,13 +94,13 @@ fn progress_dir(course: &Course) -> io::Result<PathBuf> {
 
 /// The saved progress, and a warning if the file is corrupt or unreadable.
 pub fn saved_progress_and_warning(course: &Course) -> (CourseProgress, Option<String>) {
-    let found = progress_dir(course).and_then(|dir| load_progress_and_warning(&dir));
-    found.unwrap_or_else(|why| {
-        (
-            CourseProgress::default(),
-            Some(format!("your progress can't be read: {why}")),
-        )
-    })
+    match progress_dir(course).and_then(|dir| load_progress_and_warning(&dir)) {
+        Ok(loaded) => loaded,
+        Err(why) => {
+            let warning = format!("your progress can't be read: {why}");
+            (CourseProgress::default(), Some(warning))
+        }
+    }
 }
 
 /// Reads the progress file in a directory. A corrupt file is renamed, with a warning.
@@ -109,33 +110,35 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
         Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok((CourseProgress::default(), None)),
         read => read?,
     };
+
     let version = serde_json::from_slice::<serde_json::Value>(&bytes).ok();
     let version = version.and_then(|value| value.get("replab_progress")?.as_u64());
+
     if version.is_some_and(|version| version > u64::from(FORMAT)) {
         return Err(io::Error::other(format!(
             "{} was written by a newer replab",
             path.display()
         )));
     }
+
     match serde_json::from_slice(&bytes) {
         Ok(CourseProgress {
             replab_progress,
             lessons,
         }) => {
             let renamed = |(name, lesson): (String, LessonCompletion)| {
-                (scenario::resolve_renamed_lesson(&name).to_owned(), lesson)
+                (replab_scenario::resolve_renamed_lesson(&name).to_owned(), lesson)
             };
-            Ok((
-                CourseProgress {
-                    replab_progress,
-                    lessons: lessons.into_iter().map(renamed).collect(),
-                },
-                None,
-            ))
+            let progress = CourseProgress {
+                replab_progress,
+                lessons: lessons.into_iter().map(renamed).collect(),
+            };
+            Ok((progress, None))
         }
         Err(why) => {
             let backup = move_to_backup(&path)?;
-            let (path, backup) = (path.display(), backup.display());
+            let path = path.display();
+            let backup = backup.display();
             let warning = format!("{path} is damaged ({why}): it was moved to {backup}, and your progress is reset");
             Ok((CourseProgress::default(), Some(warning)))
         }
@@ -143,10 +146,11 @@ pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Opti
 }
 
 fn move_to_backup(path: &Path) -> io::Result<PathBuf> {
-    let free = (1..1_000)
+    let unused_name = (1..1_000)
         .map(|n| path.with_extension(format!("damaged-{n}.json")))
         .find(|name| !name.exists());
-    let backup = free.ok_or_else(|| io::Error::other(format!("too many damaged files next to {}", path.display())))?;
+    let backup =
+        unused_name.ok_or_else(|| io::Error::other(format!("too many damaged files next to {}", path.display())))?;
     fs::rename(path, &backup)?;
     Ok(backup)
 }
@@ -156,15 +160,17 @@ pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<Strin
     fs::create_dir_all(dir)?;
     let lock = File::options().create(true).append(true).open(dir.join(LOCK))?;
     lock.lock()?;
+
     let (mut progress, warning) = load_progress_and_warning(dir)?;
     let lesson = progress
         .lessons
-        .entry(scenario::resolve_renamed_lesson(script.file_stem()).to_owned())
+        .entry(replab_scenario::resolve_renamed_lesson(script.file_stem()).to_owned())
         .or_default();
     *lesson = LessonCompletion {
         times: lesson.times.saturating_add(1),
         ..completion_from_script(script)
     };
+
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     serde_json::to_writer_pretty(&mut file, &progress)?;
     file.write_all(b"\n")?;
@@ -174,13 +180,15 @@ pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<Strin
 }
 
 fn completion_from_script(script: &Script) -> LessonCompletion {
-    let ((passed, failed), (correct, _)) = (script.passed_and_failed_counts(), script.correct_and_total_answers());
+    let (passed, failed) = script.passed_and_failed_counts();
+    let (correct, _) = script.correct_and_total_answers();
     let questions = script
         .steps
         .iter()
         .filter(|step| matches!(step.kind, StepKind::Ask(_)))
         .count();
-    let (done, hints) = (jiff::Timestamp::now().to_string(), script.hints_taken);
+    let done = jiff::Timestamp::now().to_string();
+    let hints = script.hints_taken;
     LessonCompletion {
         done,
         times: 0,
@@ -199,16 +207,19 @@ pub struct ProgressTracker {
 }
 
 impl ProgressTracker {
-    /// Checks whether the lesson is over; returns a warning for the user.
+    /// Saves the completion if the lesson has just ended. Returns a warning for the user, if there is one.
     pub fn record_if_lesson_completed(&mut self, lab: &Shared, course: &Course) -> Option<String> {
         let over = lab.lesson().filter(|script| script.interactive && script.is_over());
         let Some(script) = over else {
             self.recorded = false;
             return None;
         };
-        if std::mem::replace(&mut self.recorded, true) || !counts_as_completed(script, course) {
+
+        let was_recorded = std::mem::replace(&mut self.recorded, true);
+        if was_recorded || !counts_as_completed(script, course) {
             return None;
         }
+
         let recorded = progress_dir(course).and_then(|dir| record_completion(&dir, script));
         recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
     }
@@ -221,8 +232,9 @@ fn counts_as_completed(script: &Script, course: &Course) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use replab_model::lessons::script::{Step, StepResult};
+
     use super::*;
-    use crate::model::lessons::script::{Step, StepResult};
 
     fn script(name: &str) -> Script {
         let steps = vec![Step::new("say", StepKind::Say("Hello".into()))];
@@ -233,6 +245,7 @@ mod tests {
             wording: String::new(),
             after: 0,
         };
+
         Script {
             at: 1,
             results: vec![result],
@@ -251,12 +264,14 @@ mod tests {
         for name in ["01-first-steps", "08-sync-blocks", "01-first-steps"] {
             assert_eq!(record_completion(dir.path(), &script(name)).unwrap(), None);
         }
+
         let (progress, warning) = load_progress_and_warning(dir.path()).unwrap();
         let times: Vec<_> = progress
             .lessons
             .iter()
             .map(|(name, l)| (name.as_str(), l.times))
             .collect();
+
         assert_eq!(
             (times, warning),
             (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None)
@@ -316,7 +331,7 @@ mod tests {
             skipped: true,
             ..script("01-first-steps")
         };
-        let counts = |script: &Script| counts_as_completed(script, &scenario::course::BUILT_IN);
+        let counts = |script: &Script| counts_as_completed(script, &replab_scenario::course::BUILT_IN);
         assert_eq!([&own, &broken, &skipped].map(counts), [false, false, false]);
         assert!(counts(&script("01-first-steps")));
     }

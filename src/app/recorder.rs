@@ -1,21 +1,19 @@
-//! Records a running lab: writes each message to a file, with an index for seeking. On failure the recording ends and the lab continues.
+//! Records a running lab: writes each message to a file, with an index for seeking. On failure the recording ends and
+//! the lab continues.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr};
+use replab_model::lab::messages::{LabConfig, Msg};
+use replab_model::{Lab, Stamp};
+use replab_recording::{ChainLink, FORMAT, Header, Home, RecordingChunk, RecordingIndex, encode_header, read_header};
+use replab_scenario::regular_file;
 
 use crate::app::{files, paths};
 use crate::cli::GlobalOptions;
-use crate::model::lab::messages::{LabConfig, Msg};
-use crate::model::{Lab, Stamp};
-use crate::recording::keyframes::RecordingSource;
-use crate::recording::{
-    ChainLink, ChunkLocation, FORMAT, Header, Home, RecordingChunk, RecordingIndex, encode_header, read_header,
-};
-use crate::scenario::regular_file;
 
 /// The file name extension of recordings.
 pub const EXTENSION: &str = "replab";
@@ -46,16 +44,21 @@ pub struct Recorder {
     pub path: PathBuf,
     /// Why it ended early, if it did.
     pub ended: Option<String>,
+    /// Whether the end marker was written.
     closed: bool,
+    /// Whether it ended because it reached `limit`.
     full: bool,
     chunk: RecordingChunk,
     chain: ChainLink,
+    /// The size of the file in bytes.
     written: u64,
+    /// The maximum size in bytes; `u64::MAX` with `--record`.
     limit: u64,
 }
 
 impl Recorder {
-    /// Starts a lab's recording, in the `--record` file or among the recent recordings. Only a failure with `--record` is an error.
+    /// Starts a lab's recording, in the `--record` file or among the recent recordings. Only a failure with `--record`
+    /// is an error.
     pub fn for_lab(common: &GlobalOptions, lab_config: &LabConfig, seed: Option<u64>) -> Result<Option<Self>> {
         let header = Header {
             replab_recording: FORMAT,
@@ -67,16 +70,22 @@ impl Recorder {
             started: jiff::Timestamp::now().to_string(),
             seed,
         };
+
         if let Some(path) = &common.record {
             let started = Self::start(&RecordingTarget::File(path.clone()), header);
             return started
                 .map(Some)
                 .wrap_err_with(|| format!("can't record into {}", path.display()));
         }
+
         let started = paths::recordings_dir().and_then(|dir| Ok(Self::start(&RecordingTarget::Recent(dir), header)?));
-        Ok(started
-            .inspect_err(|error| tracing::warn!(%error, "this lab is not recorded"))
-            .ok())
+        match started {
+            Ok(recorder) => Ok(Some(recorder)),
+            Err(error) => {
+                tracing::warn!(%error, "this lab is not recorded");
+                Ok(None)
+            }
+        }
     }
 
     /// Creates the file and writes its header.
@@ -91,6 +100,7 @@ impl Recorder {
                 (dir.join(format!("{}.{EXTENSION}", header.lab)), MAX_FILE_BYTES)
             }
         };
+
         // Only the owner may read it: the user's own SQL may be in it.
         let mut file = File::options()
             .read(true)
@@ -99,10 +109,12 @@ impl Recorder {
             .truncate(true)
             .mode(0o600)
             .open(&path)?;
+
         // The lock keeps other labs from pruning this file. Some file systems don't support locks.
         if let Err(error) = file.try_lock() {
             tracing::debug!(%error, "the recording is not locked");
         }
+
         let bytes = encode_header(&header);
         file.write_all(&bytes)?;
         let written = bytes.len() as u64;
@@ -125,13 +137,16 @@ impl Recorder {
         if self.ended.is_some() {
             return;
         }
+
         if self.chunk.is_empty() {
             self.index.update_marks(&before.shared);
             self.index.start_chunk(before);
         }
-        let full = self.chunk.push_and_check_full(at, msg).map_err(io::Error::from);
-        if let Err(error) = full.and_then(|full| if full { self.write_chunk() } else { Ok(()) }) {
-            self.stop_recording_early(error.to_string());
+
+        match self.chunk.push_and_check_full(at, msg) {
+            Ok(true) => self.flush(),
+            Ok(false) => {}
+            Err(error) => self.stop_recording_early(io::Error::from(error).to_string()),
         }
     }
 
@@ -148,10 +163,12 @@ impl Recorder {
         let Some((entry, bytes)) = self.chunk.take_compressed(self.written, &self.chain) else {
             return Ok(());
         };
+
         if self.written + bytes.len() as u64 > self.limit {
             self.full = true;
             return Err(io::Error::other(format!("it has reached {} MB", self.limit >> 20)));
         }
+
         self.file.write_all(&bytes)?;
         self.written += bytes.len() as u64;
         self.chain.advance_past(&bytes);
@@ -162,17 +179,27 @@ impl Recorder {
     /// Ends the recording. Returns why it is incomplete, if `--record` asked for it.
     pub fn finish(mut self) -> Option<String> {
         self.close();
-        let why = self.ended.take().filter(|_| self.limit == u64::MAX);
-        why.map(|why| format!("the recording into {} ended early: {why}", self.path.display()))
+        let why = self.ended.as_ref()?;
+        let was_requested = self.limit == u64::MAX;
+        if !was_requested {
+            return None;
+        }
+
+        Some(format!("the recording into {} ended early: {why}", self.path.display()))
     }
 
     fn close(&mut self) {
         self.flush();
+
         // A recording that reached its size limit is still complete.
-        let complete = self.ended.is_none() || self.full;
-        if complete && !std::mem::replace(&mut self.closed, true) {
-            let marked = self.file.write_all(&self.chain.encode_end_of_recording());
-            marked.unwrap_or_else(|error| self.stop_recording_early(error.to_string()));
+        let is_complete = self.ended.is_none() || self.full;
+        if !is_complete || self.closed {
+            return;
+        }
+
+        self.closed = true;
+        if let Err(error) = self.file.write_all(&self.chain.encode_end_of_recording()) {
+            self.stop_recording_early(error.to_string());
         }
     }
 
@@ -196,25 +223,20 @@ impl Drop for Recorder {
     }
 }
 
-impl RecordingSource for File {
-    fn read_chunk_bytes(&self, entry: &ChunkLocation) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; entry.len];
-        self.read_exact_at(&mut bytes, entry.offset)?;
-        Ok(bytes)
-    }
-}
-
 /// Recordings in a directory, newest first.
 pub fn list_recordings_newest_first(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let ours = entries
-        .map(|e| e.path())
-        .filter(|p| p.extension().is_some_and(|e| e == EXTENSION));
-    let mut all: Vec<(std::time::SystemTime, PathBuf)> = ours
-        .filter_map(|p| Some((fs::metadata(&p).ok()?.modified().ok()?, p)))
+    let Ok(entries) = fs::read_dir(dir) else {
+        return Vec::new();
+    };
+
+    let mut recordings: Vec<(std::time::SystemTime, PathBuf)> = entries
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == EXTENSION))
+        .filter_map(|path| Some((fs::metadata(&path).ok()?.modified().ok()?, path)))
         .collect();
-    all.sort();
-    all.into_iter().rev().map(|(_, path)| path).collect()
+    recordings.sort();
+    recordings.into_iter().rev().map(|(_, path)| path).collect()
 }
 
 /// Reads the header of a recording; the error says why it can't be read.
@@ -229,16 +251,14 @@ pub fn read_file_header(path: &Path) -> Result<Header> {
 /// Removes the oldest recordings, except those of running labs. Another lab may be pruning concurrently.
 fn prune_old_recordings(dir: &Path) -> io::Result<()> {
     let mut total_bytes = 0;
-    let exceeds_limits = |(n, path): (usize, PathBuf)| {
+    for (newer_count, path) in list_recordings_newest_first(dir).into_iter().enumerate() {
         total_bytes += fs::metadata(&path).map_or(0, |file| file.len());
-        (n >= RETAINED_COUNT - 1 || total_bytes > RETAINED_BYTES).then_some(path)
-    };
-    let old = list_recordings_newest_first(dir)
-        .into_iter()
-        .enumerate()
-        .filter_map(exceeds_limits);
-    old.filter(|path| !is_in_use(path))
-        .try_for_each(|path| files::remove_if_exists(&path))
+        let exceeds_limits = newer_count >= RETAINED_COUNT - 1 || total_bytes > RETAINED_BYTES;
+        if exceeds_limits && !is_in_use(&path) {
+            files::remove_if_exists(&path)?;
+        }
+    }
+    Ok(())
 }
 
 /// A running lab holds a lock on its recording.
@@ -248,8 +268,9 @@ fn is_in_use(path: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use replab_recording::RecordingPlayer;
+
     use super::*;
-    use crate::recording::RecordingPlayer;
 
     fn header(lab: &str) -> Header {
         Header {
@@ -267,16 +288,17 @@ mod tests {
         for tenth in 0..200 {
             let at = Stamp(tenth * 100_000);
             recorder.record(&lab, at, &Msg::Tick);
-            crate::model::update(&mut lab, at, Msg::Tick);
+            replab_model::update(&mut lab, at, Msg::Tick);
         }
+
         recorder.flush();
         let mut player = RecordingPlayer::default();
         player.seek(&recorder.index, &recorder.file, Stamp(7_000_000)).unwrap();
         assert_eq!(player.lab.shared.now, Stamp(7_000_000));
         player.seek(&recorder.index, &recorder.file, Stamp(19_900_000)).unwrap();
         assert_eq!(player.lab, lab);
-        let (reel, end) = RecordingIndex::load(&fs::read(&recorder.path).unwrap()).unwrap();
-        assert_eq!((reel.last_message_at(), end), (Stamp(19_900_000), lab));
+        let (index, end) = RecordingIndex::load(&fs::read(&recorder.path).unwrap()).unwrap();
+        assert_eq!((index.last_message_at(), end), (Stamp(19_900_000), lab));
     }
 
     #[test]
@@ -292,6 +314,7 @@ mod tests {
                 .unwrap(),
             );
         }
+
         assert_eq!(list_recordings_newest_first(dir.path()).len(), RETAINED_COUNT);
         assert!(dir.path().join("other.txt").exists());
         let large = dir.path().join("large.replab");
@@ -335,6 +358,20 @@ mod tests {
     }
 
     #[test]
+    fn failed_recording_gets_no_end_marker() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.replab");
+        let mut recorder = Recorder::start(&RecordingTarget::File(path.clone()), header("a")).unwrap();
+        recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
+        recorder.flush();
+        recorder.stop_recording_early("the disk was full".to_owned());
+        let before = fs::read(&path).unwrap();
+
+        assert!(recorder.finish().is_some());
+        assert_eq!(fs::read(&path).unwrap(), before);
+    }
+
+    #[test]
     fn full_disk_ends_only_the_recording() {
         let mut recorder = Recorder::start(&RecordingTarget::File("/dev/full".into()), header("a"));
         // The device accepts nothing, not even the header.
@@ -366,6 +403,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("mine.replab");
         let mut recorder = Recorder::start(&RecordingTarget::File(path.clone()), header("a")).unwrap();
+
         // As a full disk would: nothing more can be written.
         recorder.file = File::open("/dev/full").unwrap();
         recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use color_eyre::eyre::{Result, WrapErr};
+use replab_model::Lab;
+use replab_recording::RecordingIndex;
+use replab_report::{Report, ReportFormat, html};
 
 use crate::app::page;
-use crate::model::Lab;
-use crate::recording::RecordingIndex;
-use crate::report::{Report, ReportFormat, html};
 
 /// Writes each report in the format that its extension selects. `recording` gives the lab's recording, if there is one.
 pub fn write_lab_reports(
@@ -23,6 +23,7 @@ pub fn write_lab_reports(
             page::render_player_fragment(&index, &bytes, page::SIZE, page::SHADES, &page::Host::Report).ok()?;
         Some((player, page::html::STYLE))
     };
+
     write_report_files(paths, |format| {
         if format == ReportFormat::Html {
             html::render_page(report, lab, embedded_player())
@@ -34,12 +35,20 @@ pub fn write_lab_reports(
 
 /// Writes each file in its format. A failure doesn't prevent the other files from being written.
 pub fn write_report_files(paths: &[PathBuf], render_report: impl Fn(ReportFormat) -> String) -> Result<()> {
-    let write = |path: &PathBuf| {
-        Some(
-            std::fs::write(path, render_report(ReportFormat::from_path(path)?))
-                .wrap_err_with(|| format!("can't write {}", path.display())),
-        )
-    };
-    let written: Vec<Result<()>> = paths.iter().filter_map(write).collect();
-    written.into_iter().collect()
+    let mut first_error = None;
+    for path in paths {
+        let Some(format) = ReportFormat::from_path(path) else {
+            continue;
+        };
+        let written =
+            std::fs::write(path, render_report(format)).wrap_err_with(|| format!("can't write {}", path.display()));
+        if let Err(error) = written {
+            first_error.get_or_insert(error);
+        }
+    }
+
+    match first_error {
+        Some(error) => Err(error),
+        None => Ok(()),
+    }
 }

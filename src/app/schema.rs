@@ -1,4 +1,5 @@
-//! `--schema` of `replab testdb` and `replab exam`. The psql of a node loads the file, so this machine needs none, and it has the server's version.
+//! `--schema` of `replab testdb` and `replab exam`. The psql of a node loads the file, so this machine needs none, and
+//! it has the server's version.
 
 mod input;
 mod source;
@@ -6,22 +7,23 @@ mod source;
 use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
 
+use input::Content;
+use replab_model::NodeName;
+use replab_pg::sql::DATABASE;
+use replab_pg::sql::application::{self, LOAD_OPTIONS, REQUIRE_NO_TRANSACTION};
+use replab_runtime::{ShellInput, ShellOutput};
+use source::Script;
 use tokio::sync::mpsc;
 
 use crate::app::socket::ShellRequest;
 use crate::app::socket_client::open_shell;
 use crate::cli::{UsageError, exit};
-use crate::model::NodeName;
-use crate::pg::sql::DATABASE;
-use crate::pg::sql::application::{self, LOAD_OPTIONS, REQUIRE_NO_TRANSACTION};
-use crate::runtime::{ShellInput, ShellOutput};
-use input::Content;
-use source::Script;
 
 /// How psql begins a message about a line of its standard input.
 const LINE_PREFIX: &str = "psql:<stdin>:";
 const CHUNK_BYTES: usize = 64 << 10;
-/// For `sh`: pipes the archive on standard input, of the format `$0`, into the command `$@`. A pipeline has only the exit code of its last command.
+/// For `sh`: pipes the archive on standard input, of the format `$0`, into the command `$@`. A pipeline has only the
+/// exit code of its last command.
 const RESTORE_INTO: &str =
     r#"{ pg_restore --format "$0" --file - || echo "pg_restore: error: exit code $?" >&2; } | "$@""#;
 const RESTORE_ERROR: &str = "pg_restore: error: ";
@@ -33,7 +35,8 @@ const ENDS_EARLY: [&str; 4] = [
     "input file is too short",
 ];
 
-/// A file that has been validated, and can be loaded into a running lab. It is read again for that, and never held in memory.
+/// A file that has been validated, and can be loaded into a running lab. It is read again for that, and never held in
+/// memory.
 #[derive(Debug)]
 pub struct Schema {
     path: PathBuf,
@@ -49,11 +52,22 @@ enum Form {
 
 /// Why a schema isn't loaded.
 #[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct SchemaError {
-    /// [`exit::USAGE`] if the file is the cause, [`exit::ENGINE`] if the lab is.
-    pub exit_code: u8,
-    pub message: String,
+pub enum SchemaError {
+    /// The file is the cause.
+    #[error("{0}")]
+    File(String),
+    /// The lab is the cause.
+    #[error("{0}")]
+    Lab(String),
+}
+
+impl SchemaError {
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::File(_) => exit::USAGE,
+            Self::Lab(_) => exit::ENGINE,
+        }
+    }
 }
 
 /// A database of a running lab.
@@ -80,7 +94,7 @@ struct ProgramOutput {
 }
 
 impl Schema {
-    /// Reads the file and those that it includes, so that a mistake is reported before any server starts.
+    /// Reads the file and those that it includes, so that an error is reported before any server starts.
     pub fn read(path: &Path) -> Result<Self, UsageError> {
         let unreadable = |error| UsageError(input::describe_read_error(path, &error));
         let form = match input::open(path).map_err(unreadable)? {
@@ -92,13 +106,15 @@ impl Schema {
                 Form::Archive(format)
             }
         };
+
         Ok(Self {
             path: path.to_owned(),
             form,
         })
     }
 
-    /// Loads it as the superuser `postgres`, up to its first error. Roles that it names but doesn't create are created first.
+    /// Loads it as the superuser `postgres`, up to its first error. Roles that it names but doesn't create are created
+    /// first.
     pub async fn load(&self, target: Target<'_>) -> Result<(), SchemaError> {
         let file = self.path.display();
         let (script, mut argv) = match &self.form {
@@ -108,6 +124,7 @@ impl Schema {
                 vec!["sh", "-c", RESTORE_INTO, format],
             ),
         };
+
         let roles: String = script
             .roles
             .missing()
@@ -120,40 +137,48 @@ impl Schema {
         argv.extend(target.psql_argv());
         argv.extend(["-c", REQUIRE_NO_TRANSACTION, "-c", "\\echo :DBNAME"]);
         let output = target.run(&argv, Stdin::File(self.path.clone())).await?;
+
         // pg_restore also fails when psql has stopped, and no longer reads from it.
         let ends_early = ENDS_EARLY.iter().any(|words| output.stderr.contains(words));
         if output.stderr.contains(RESTORE_ERROR) && (output.succeeded || ends_early) {
             return Err(self.explain_restore_error(target, &output.stderr));
         }
 
-        let stdout = String::from_utf8_lossy(&output.stdout);
-        let message = match last_error(&output.stderr) {
-            _ if output.succeeded && stdout.lines().last() == Some(target.database) => return Ok(()),
-            _ if output.succeeded => format!(
+        if !output.succeeded {
+            return Err(self.explain_psql_error(&script, &output.stderr));
+        }
+
+        // psql's last line of output is the database that it is connected to at the end.
+        if String::from_utf8_lossy(&output.stdout).lines().last() != Some(target.database) {
+            return Err(SchemaError::File(format!(
                 "{file}: it connects to another database, and the program uses `{}`. Remove its \\connect, or dump without --create",
                 target.database
-            ),
-            _ if output.stderr.contains(REQUIRE_NO_TRANSACTION) => {
-                format!("{file}: it ends inside a transaction. Add COMMIT")
-            }
-            Some((line, message)) => {
-                let is_file_missing = message.lines().count() == 1 && message.contains("No such file");
-                let hint = if is_file_missing {
-                    "\npsql runs on the server, without your files. Use COPY ... FROM stdin"
-                } else {
-                    ""
-                };
-                format!(
-                    "{}: {message}{hint}",
-                    script.locate(line).unwrap_or_else(|| file.to_string())
-                )
-            }
-            None => format!("{file}: {}", output.stderr.trim()),
-        };
-        Err(invalid(message))
+            )));
+        }
+        Ok(())
     }
 
-    /// Loads it into the lab's database on each primary, for the exam's role. Several primaries replicate its tables to each other.
+    fn explain_psql_error(&self, script: &Script, stderr: &str) -> SchemaError {
+        let file = self.path.display();
+        if stderr.contains(REQUIRE_NO_TRANSACTION) {
+            return SchemaError::File(format!("{file}: it ends inside a transaction. Add COMMIT"));
+        }
+        let Some((line, message)) = last_error(stderr) else {
+            return SchemaError::File(format!("{file}: {}", stderr.trim()));
+        };
+
+        let is_file_missing = message.lines().count() == 1 && message.contains("No such file");
+        let hint = if is_file_missing {
+            "\npsql runs on the server, without your files. Use COPY ... FROM stdin"
+        } else {
+            ""
+        };
+        let position = script.locate(line).unwrap_or_else(|| file.to_string());
+        SchemaError::File(format!("{position}: {message}{hint}"))
+    }
+
+    /// Loads it into the lab's database on each primary, for the exam's role. Several primaries replicate its tables to
+    /// each other.
     pub async fn load_for_exam(&self, lab: &str, version: &str, primaries: &[NodeName]) -> Result<(), SchemaError> {
         let targets = || {
             primaries.iter().map(|node| Target {
@@ -163,10 +188,12 @@ impl Schema {
                 database: DATABASE,
             })
         };
+
         for target in targets() {
             self.load(target).await?;
             self.run_own_sql(target, application::GRANT_OWNERS).await?;
         }
+
         if primaries.len() > 1 {
             for sql in [application::PUBLISH_TABLES, application::REFRESH_SUBSCRIPTIONS] {
                 for target in targets() {
@@ -184,7 +211,8 @@ impl Schema {
         if !output.succeeded {
             return Err(self.explain_restore_error(target, &output.stderr));
         }
-        // Lines count in the output of this command.
+
+        // The line numbers in errors refer to the output of this command.
         Ok(Script::of_archive(
             format!("`pg_restore --file - {}`", self.path.display()),
             &output.stdout,
@@ -206,26 +234,22 @@ impl Schema {
         } else {
             String::new()
         };
-        invalid(format!("{}: {why}{hint}", self.path.display()))
+        SchemaError::File(format!("{}: {why}{hint}", self.path.display()))
     }
 
     /// Runs replab's own SQL for this schema. Its line numbers would mean nothing to the user.
     async fn run_own_sql(&self, target: Target<'_>, sql: &str) -> Result<(), SchemaError> {
         let ProgramOutput { succeeded, stderr, .. } =
             target.run(&target.psql_argv(), Stdin::Sql(sql.to_owned())).await?;
-        let why = last_error(&stderr).map_or(stderr.trim(), |(_, message)| message.lines().next().unwrap_or_default());
         if succeeded {
-            Ok(())
-        } else {
-            Err(invalid(format!("{}: {why}", self.path.display())))
+            return Ok(());
         }
-    }
-}
 
-fn invalid(message: String) -> SchemaError {
-    SchemaError {
-        exit_code: exit::USAGE,
-        message,
+        let why = match last_error(&stderr) {
+            Some((_, message)) => message.lines().next().unwrap_or_default(),
+            None => stderr.trim(),
+        };
+        Err(SchemaError::File(format!("{}: {why}", self.path.display())))
     }
 }
 
@@ -236,14 +260,18 @@ fn last_error(stderr: &str) -> Option<(usize, &str)> {
 }
 
 impl Stdin {
-    /// Sends itself, for a server of this version, until the program stops reading. It blocks. The error says why the file can't be read.
+    /// Sends itself, for a server of this version, until the program stops reading. It blocks. The error says why the
+    /// file can't be read.
     fn send(self, version: &str, to_program: &mpsc::Sender<ShellInput>) -> Result<(), String> {
         let mut send_bytes = |bytes: &[u8]| {
-            let sent = bytes
-                .chunks(CHUNK_BYTES)
-                .try_for_each(|chunk| to_program.blocking_send(ShellInput::Stdin(chunk.to_vec())));
-            sent.map_err(|_| "the program has ended".to_owned())
+            for chunk in bytes.chunks(CHUNK_BYTES) {
+                if to_program.blocking_send(ShellInput::Stdin(chunk.to_vec())).is_err() {
+                    return Err("the program has ended".to_owned());
+                }
+            }
+            Ok(())
         };
+
         let sent = match self {
             Self::Sql(sql) => send_bytes(sql.as_bytes()),
             Self::File(path) => send_file(&path, version, &mut send_bytes),
@@ -253,14 +281,20 @@ impl Stdin {
         if to_program.is_closed() {
             return Ok(());
         }
-        sent.map(|()| drop(to_program.blocking_send(ShellInput::End)))
+
+        sent?;
+        let _ = to_program.blocking_send(ShellInput::End);
+        Ok(())
     }
 }
 
 fn send_file(path: &Path, version: &str, output: source::Output<'_>) -> Result<(), String> {
     let failed = |error: std::io::Error| input::describe_read_error(path, &error);
     match input::open(path).map_err(failed)? {
-        Content::Sql(lines) => Script::write(path, lines, version, output).map(drop),
+        Content::Sql(lines) => {
+            Script::write(path, lines, version, output)?;
+            Ok(())
+        }
         Content::Archive(mut stream, _) => loop {
             let bytes = stream.fill_buf().map_err(failed)?;
             if bytes.is_empty() {
@@ -292,9 +326,11 @@ impl<'a> Target<'a> {
 
     /// Runs a program on the node, with this standard input.
     async fn run(self, argv: &[&str], stdin: Stdin) -> Result<ProgramOutput, SchemaError> {
-        let failed = |why: String| SchemaError {
-            exit_code: exit::ENGINE,
-            message: format!("can't run {} on {} to load the schema: {why}", argv[0], self.node),
+        let failed = |why: String| {
+            SchemaError::Lab(format!(
+                "can't run {} on {} to load the schema: {why}",
+                argv[0], self.node
+            ))
         };
         let request = ShellRequest {
             node: self.node.clone(),
@@ -307,17 +343,20 @@ impl<'a> Target<'a> {
         let mut shell = open_shell(Some(self.lab), request)
             .await
             .map_err(|why| failed(why.to_string()))?;
+
         let to_program = shell.input.clone();
         let version = self.version.to_owned();
         let feed = async {
             match tokio::task::spawn_blocking(move || stdin.send(&version, &to_program)).await {
                 Ok(Ok(())) => std::future::pending().await,
-                Ok(Err(why)) => invalid(why),
+                Ok(Err(why)) => SchemaError::File(why),
                 Err(why) => failed(why.to_string()),
             }
         };
+
         let collect = async {
-            let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+            let mut stdout = Vec::new();
+            let mut stderr = Vec::new();
             loop {
                 match shell.next_output().await {
                     ShellOutput::Stdout(bytes) => stdout.extend(bytes),
@@ -334,6 +373,7 @@ impl<'a> Target<'a> {
                 }
             }
         };
+
         tokio::select! {
             error = feed => Err(error),
             output = collect => output,

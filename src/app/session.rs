@@ -6,6 +6,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, WrapErr, eyre};
+use replab_drive::{Context, RoleHolders};
+use replab_model::basics::text::count_with_noun;
+use replab_model::commands::{Command, CommandOrigin};
+use replab_model::lab::journal::Tone;
+use replab_model::lab::messages::{Effect, LabConfig, Msg, WriterPlan};
+use replab_model::work::readers::ReadTargets;
+use replab_model::{Lab, LabStage, NodeName, Stamp, update};
+use replab_pg::secret::TemplateKey;
+use replab_pg::sql::{DATABASE, LESSON_ROLE};
+use replab_runtime::AnyRuntime;
+use replab_scenario::SHIPPED;
+use replab_ui::class::Schedule;
+use replab_ui::keys::KeyInput;
+use replab_ui::notes::Notes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::DropGuard;
@@ -16,21 +30,6 @@ use crate::app::print;
 use crate::app::recorder::Recorder;
 use crate::app::share::Classroom;
 use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction, open_requested_shell};
-use crate::drive::{self, Context, RoleHolders};
-use crate::keys::KeyInput;
-use crate::model::basics::text::count_with_noun;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, LabConfig, Msg, WriterPlan};
-use crate::model::work::readers::ReadTargets;
-use crate::model::{Lab, LabStage, NodeName, Stamp, update};
-use crate::observe;
-use crate::pg::secret::TemplateKey;
-use crate::pg::sql::{DATABASE, LESSON_ROLE};
-use crate::runtime::Runtime;
-use crate::scenario::SHIPPED;
-use crate::ui::class::Schedule;
-use crate::ui::notes::Notes;
 
 /// Capacity of the message queue; senders wait when it is full.
 const INBOX_CAPACITY: usize = 4_096;
@@ -40,6 +39,7 @@ pub const TICK: Duration = Duration::from_millis(50);
 /// Messages arrive much more often than this, so such a gap means that replab itself was stalled.
 const STALL_THRESHOLD_MS: u64 = 2_000;
 
+/// A request to the writers or readers of the group with this index.
 #[derive(Debug)]
 enum WorkloadRequest {
     Plan(usize, WriterPlan),
@@ -52,7 +52,7 @@ type Routing = (RoleHolders, Option<EnvRequest>);
 
 #[derive(Debug)]
 struct EnvRequest {
-    open_request: PendingRequest,
+    request: PendingRequest,
     passfile: String,
     journal: Vec<String>,
 }
@@ -69,10 +69,10 @@ pub struct Projector {
 }
 
 #[derive(Debug)]
-pub struct LabSession<R: Runtime> {
+pub struct LabSession {
     pub lab: Lab,
     /// State shared by all of the lab's tasks.
-    pub context: Arc<Context<R>>,
+    pub context: Arc<Context>,
     inbox: mpsc::Receiver<Msg>,
     started: Instant,
     /// When the last message arrived.
@@ -86,7 +86,7 @@ pub struct LabSession<R: Runtime> {
     /// Stops the probes of the failure detectors.
     detector: Option<DropGuard>,
     /// How often the nodes are probed for each group, in milliseconds.
-    probes: BTreeMap<usize, u64>,
+    probe_intervals_ms: BTreeMap<usize, u64>,
     pub recorder: Option<Recorder>,
     /// The servers that client applications were last routed to; None until one asks for addresses.
     targets: Option<RoleHolders>,
@@ -102,9 +102,14 @@ pub struct LabSession<R: Runtime> {
     states: watch::Sender<Arc<Lab>>,
 }
 
-impl<R: Runtime> LabSession<R> {
+impl LabSession {
     /// Opens a lab and starts creating its nodes.
-    pub fn open(runtime: R, key: TemplateKey, lab_config: LabConfig, recorder: Option<Recorder>) -> Result<Self> {
+    pub fn open(
+        runtime: AnyRuntime,
+        key: TemplateKey,
+        lab_config: LabConfig,
+        recorder: Option<Recorder>,
+    ) -> Result<Self> {
         let (out, inbox) = mpsc::channel(INBOX_CAPACITY);
         let context =
             Context::new(runtime, lab_config.lab.clone(), key, out.clone()).wrap_err("can't generate passwords")?;
@@ -112,16 +117,19 @@ impl<R: Runtime> LabSession<R> {
             .start_writers(lab_config.topology.groups().len())
             .wrap_err("can't start the writers")?;
         let context = Arc::new(context);
-        observe::runtime_events::forward_events(&context);
-        observe::runtime_events::watch_disk_space(&context);
-        drive::watch_store(&context);
+
+        replab_drive::runtime_events::forward_events(&context);
+        replab_drive::runtime_events::watch_disk_space(&context);
+        replab_drive::watch_store(&context);
         let (workload_tx, workload_rx) = mpsc::unbounded_channel();
-        drive::spawn_traffic_reporter(&context);
-        drive::watch_for_firewalls(&context);
+        replab_drive::spawn_traffic_reporter(&context);
+        replab_drive::watch_for_firewalls(&context);
         tokio::spawn(forward_workload_requests(Arc::clone(&context), workload_rx));
+
         // Separate from the workload queue, which must not block: asking an engine for addresses is slow.
         let (routings, routed) = mpsc::unbounded_channel();
         tokio::spawn(route_application_endpoints(Arc::clone(&context), routed));
+
         let mut session = Self {
             lab: Lab::default(),
             context,
@@ -133,7 +141,7 @@ impl<R: Runtime> LabSession<R> {
             heartbeats: BTreeMap::new(),
             watch: None,
             detector: None,
-            probes: BTreeMap::new(),
+            probe_intervals_ms: BTreeMap::new(),
             recorder,
             targets: None,
             socket: None,
@@ -158,6 +166,7 @@ impl<R: Runtime> LabSession<R> {
                 format!("a sandbox of {}", count_with_noun(nodes as u64, "node"))
             }
         };
+
         self.socket = Some(CommandSocket::open(dir, &self.context.id, self.now(), description)?);
         Ok(())
     }
@@ -173,6 +182,7 @@ impl<R: Runtime> LabSession<R> {
                 .control_connection(node)
                 .map_err(|why| why.to_string())
         };
+
         LabHandle {
             states: self.states.subscribe(),
             inbox: self.context.out.clone(),
@@ -192,6 +202,7 @@ impl<R: Runtime> LabSession<R> {
         if gap_ms >= STALL_THRESHOLD_MS && self.lab.shared.stage == LabStage::Live {
             self.record_and_apply_message(at, Msg::Stalled(gap_ms));
         }
+
         let is_tick = msg == Msg::Tick;
         self.record_and_apply_message(at, msg);
         if is_tick {
@@ -208,25 +219,27 @@ impl<R: Runtime> LabSession<R> {
         if let Some(recorder) = &mut self.recorder {
             recorder.record(&self.lab, at, &msg);
         }
-        // Writes arrive by the thousand and change nothing that a client waits for. A tick may.
-        let routine = msg.can_delay_redraw() && msg != Msg::Tick;
+
+        // Writes arrive by the thousand and change nothing that a socket client waits for, but a tick may.
+        let is_routine = msg.can_delay_redraw() && msg != Msg::Tick;
         for effect in update(&mut self.lab, at, msg) {
             self.execute_effect(0, effect);
         }
-        if self
-            .targets
-            .as_ref()
-            .is_some_and(|targets| *targets != routing_targets(&self.lab))
+
+        if let Some(targets) = &self.targets
+            && *targets != routing_targets(&self.lab)
         {
             self.update_endpoint_routing(None);
         }
-        if let Some(socket) = self.socket.as_mut().filter(|_| !routine) {
+
+        if !is_routine && let Some(socket) = &mut self.socket {
             socket.reply_to_finished_commands(&self.lab);
             self.send_presenter_notes();
         }
+
         if self.lab.shared.stage != LabStage::Starting {
-            for open_request in std::mem::take(&mut self.pending_env_requests) {
-                self.serve_socket_request(open_request);
+            for request in std::mem::take(&mut self.pending_env_requests) {
+                self.serve_socket_request(request);
             }
         }
     }
@@ -235,22 +248,24 @@ impl<R: Runtime> LabSession<R> {
     fn send_presenter_notes(&self) {
         let Some(socket) = &self.socket else { return };
         let mut notes = Notes::for_running_lesson(&self.lab.shared);
-        if let Some((notes, projector)) = notes.as_mut().zip(self.projector.as_ref()) {
+        if let Some(notes) = &mut notes
+            && let Some(projector) = &self.projector
+        {
             notes.class.clone_from(&projector.class);
-            notes.shows = projector.overlay.map(str::to_owned);
+            notes.overlay = projector.overlay.map(str::to_owned);
         }
-        if let Some((notes, class)) = notes.as_mut().zip(self.classroom.class_status()) {
-            let vote = self
-                .lab
-                .shared
-                .script
-                .as_ref()
-                .and_then(|script| class.describe_votes(script, true));
+
+        if let Some(class) = self.classroom.class_status()
+            && let Some(notes) = &mut notes
+        {
+            let script = self.lab.shared.script.as_ref();
+            let vote = script.and_then(|script| class.describe_votes(script, true));
             notes.audience = std::iter::once(class.attendance_summary())
                 .chain(vote)
                 .chain(class.teacher_overview_lines())
                 .collect();
         }
+
         socket.send_presenter_notes(notes);
     }
 
@@ -258,7 +273,8 @@ impl<R: Runtime> LabSession<R> {
     pub fn sync_overlay_take_remote_key(&mut self, overlay: Option<&'static str>) -> Option<KeyInput> {
         let projector = self.projector.as_mut()?;
         let pressed = projector.pressed.take();
-        if std::mem::replace(&mut projector.overlay, overlay) != overlay {
+        if projector.overlay != overlay {
+            projector.overlay = overlay;
             self.send_presenter_notes();
         }
         pressed
@@ -266,17 +282,15 @@ impl<R: Runtime> LabSession<R> {
 
     /// Submits a command from the user or from the lab itself.
     pub fn submit(&mut self, command: Command, origin: CommandOrigin) {
-        let before = self.lab.shared.journal.total_entries_written();
-        let is_examiners = self.lab.shared.is_from_exam(origin);
+        let entries_before = self.lab.shared.journal.total_entries_written();
+        let is_from_exam = self.lab.shared.is_from_exam(origin);
+        // The task may have begun since the last tick.
+        self.classroom.sync_pair(&self.lab);
         self.handle_message(Msg::Command(command.clone(), origin));
-        let is_refused = self
-            .lab
-            .shared
-            .journal
-            .entries_since(before)
-            .next()
-            .is_some_and(|entry| entry.tone == Tone::Bad);
-        if origin != CommandOrigin::Lab && !is_examiners && !is_refused {
+
+        let first_entry = self.lab.shared.journal.entries_since(entries_before).next();
+        let is_refused = first_entry.is_some_and(|entry| entry.tone == Tone::Bad);
+        if origin != CommandOrigin::Lab && !is_from_exam && !is_refused {
             self.classroom.record_command(&command);
         }
     }
@@ -284,39 +298,30 @@ impl<R: Runtime> LabSession<R> {
     fn execute_effect(&mut self, group: usize, effect: Effect) {
         match effect {
             Effect::Run(id, action) => {
-                drop(tokio::spawn(drive::execute_and_report_action(
-                    Arc::clone(&self.context),
-                    id,
-                    action,
-                )));
+                let context = Arc::clone(&self.context);
+                tokio::spawn(replab_drive::execute_and_report_action(context, id, action));
             }
-            Effect::Writer(plan) => drop(self.workload_tx.send(WorkloadRequest::Plan(group, plan))),
-            Effect::Readers(orders) => drop(self.workload_tx.send(WorkloadRequest::Reads(group, orders))),
-            Effect::Burst(n) => drop(self.workload_tx.send(WorkloadRequest::Burst(group, n))),
+            Effect::Writer(plan) => self.send_workload_request(WorkloadRequest::Plan(group, plan)),
+            Effect::Readers(targets) => self.send_workload_request(WorkloadRequest::Reads(group, targets)),
+            Effect::Burst(rows) => self.send_workload_request(WorkloadRequest::Burst(group, rows)),
             Effect::Heartbeat(node) => self.set_heartbeat(group, node),
-            Effect::Upstream(node, upstream) => drop(self.context.set_upstream(&node, upstream.as_ref())),
+            Effect::Upstream(node, upstream) => {
+                let _ = self.context.set_upstream(&node, upstream.as_ref());
+            }
             Effect::Of(group, effect) => self.execute_effect(group, *effect),
             Effect::Exam(trial, conninfo) => {
-                drop(tokio::spawn(shop::run_trial_and_report_grade(
-                    self.lab_handle(),
-                    trial,
-                    conninfo,
-                )));
+                tokio::spawn(shop::run_trial_and_report_grade(self.lab_handle(), trial, conninfo));
             }
-            Effect::Watch(watch) => self.watch = watch.map(|(id, query)| drive::spawn_watch(&self.context, id, query)),
+            Effect::Watch(watch) => {
+                self.watch = watch.map(|(id, query)| replab_drive::spawn_watch(&self.context, id, query));
+            }
             Effect::Query(run, query) => {
-                drop(tokio::spawn(drive::answer_goal_query(
-                    Arc::clone(&self.context),
-                    run,
-                    query,
-                )));
+                let context = Arc::clone(&self.context);
+                tokio::spawn(replab_drive::answer_goal_query(context, run, query));
             }
             Effect::CheckConfigFiles(run, node) => {
-                drop(tokio::spawn(drive::check_config_files(
-                    Arc::clone(&self.context),
-                    run,
-                    node,
-                )));
+                let context = Arc::clone(&self.context);
+                tokio::spawn(replab_drive::check_config_files(context, run, node));
             }
             Effect::StoreFull(is_full) => self.context.set_store_full(is_full),
             Effect::Verify => {
@@ -324,7 +329,7 @@ impl<R: Runtime> LabSession<R> {
                 let msg = Msg::Command(Command::VERIFY, CommandOrigin::Lab);
                 tokio::spawn(async move { context.send_to_model(msg).await });
             }
-            Effect::CloseSql => drive::close_all_sessions(&self.context),
+            Effect::CloseSql => replab_drive::close_all_sessions(&self.context),
             Effect::Answer(number, answer) => {
                 if let Some(socket) = &mut self.socket {
                     socket.record_command_admission(number, answer);
@@ -334,16 +339,23 @@ impl<R: Runtime> LabSession<R> {
         }
     }
 
+    fn send_workload_request(&self, request: WorkloadRequest) {
+        let _ = self.workload_tx.send(request);
+    }
+
     /// All nodes are probed at the shortest interval that any group requests.
     fn set_probe_interval(&mut self, group: usize, every_ms: Option<u64>) {
-        match every_ms {
-            Some(ms) => drop(self.probes.insert(group, ms)),
-            None => drop(self.probes.remove(&group)),
+        if let Some(every_ms) = every_ms {
+            self.probe_intervals_ms.insert(group, every_ms);
+        } else {
+            self.probe_intervals_ms.remove(&group);
         }
+
         self.detector = None;
-        if let Some(every) = self.probes.values().min().copied().map(Duration::from_millis) {
+        if let Some(&shortest_ms) = self.probe_intervals_ms.values().min() {
+            let every = Duration::from_millis(shortest_ms);
             let stop = self.context.shutdown.child_token();
-            tokio::spawn(drive::probe_nodes_periodically(
+            tokio::spawn(replab_drive::probe_nodes_periodically(
                 Arc::clone(&self.context),
                 every,
                 stop.clone(),
@@ -352,27 +364,32 @@ impl<R: Runtime> LabSession<R> {
         }
     }
 
+    /// Stops the group's heartbeat, and starts it on `node` if one is given.
     fn set_heartbeat(&mut self, group: usize, node: Option<NodeName>) {
         self.heartbeats.remove(&group);
-        if let Some(control) = node.and_then(|n| self.context.control_connection(&n).ok()) {
+        if let Some(node) = node
+            && let Ok(control) = self.context.control_connection(&node)
+        {
             let stop = self.context.shutdown.child_token();
-            observe::spawn_heartbeat(control, group, stop.clone());
+            replab_observe::spawn_heartbeat(control, group, stop.clone());
             self.heartbeats.insert(group, stop.drop_guard());
         }
     }
 
-    /// Waits for messages and handles all that are queued. Returns whether any was not routine.
+    /// Waits for a socket request or a batch of messages, and handles it. Returns whether the screen should be redrawn
+    /// without delay.
     pub async fn handle_next_messages(&mut self) -> bool {
         const BATCH_SIZE: usize = 256;
         let mut messages = Vec::with_capacity(BATCH_SIZE);
         tokio::select! {
             // The inbox never closes: `self.context` has a sender.
             _ = self.inbox.recv_many(&mut messages, BATCH_SIZE) => {}
-            Some(open_request) = async { self.socket.as_mut()?.next_request().await } => {
-                self.serve_socket_request(open_request);
+            Some(request) = async { self.socket.as_mut()?.next_request().await } => {
+                self.serve_socket_request(request);
                 return true;
             }
         }
+
         let is_notable = messages.iter().any(|msg| !msg.can_delay_redraw());
         for msg in messages {
             self.handle_message(msg);
@@ -397,56 +414,53 @@ impl<R: Runtime> LabSession<R> {
         true
     }
 
-    fn serve_socket_request(&mut self, open_request: PendingRequest) {
+    fn serve_socket_request(&mut self, request: PendingRequest) {
         let Some(socket) = &mut self.socket else { return };
-        match open_request.action.clone() {
+        match request.action.clone() {
             SocketAction::Command(command) => {
-                let number = socket.register_pending_command(command.clone(), open_request, &self.lab.shared);
+                let number = socket.register_pending_command(command.clone(), request, &self.lab.shared);
                 self.submit(command, CommandOrigin::External(number));
             }
             SocketAction::Env | SocketAction::Shell(..) if self.lab.shared.stage == LabStage::Starting => {
-                self.pending_env_requests.push(open_request);
+                self.pending_env_requests.push(request);
             }
             SocketAction::Env => match socket.write_passfile(&self.context.application_passfile_text()) {
                 Ok(path) => {
-                    let journal = self
-                        .lab
-                        .shared
-                        .journal
-                        .entries_since(0)
-                        .map(|entry| print::journal_line(entry).trim_end().to_owned());
+                    let entries = self.lab.shared.journal.entries_since(0);
+                    let journal = entries
+                        .map(|entry| print::journal_line(entry).trim_end().to_owned())
+                        .collect();
                     let passfile = path.to_string_lossy().into_owned();
                     self.update_endpoint_routing(Some(EnvRequest {
-                        open_request,
+                        request,
                         passfile,
-                        journal: journal.collect(),
+                        journal,
                     }));
                 }
-                Err(why) => open_request.answer(Reply::failed(format!("can't write the password file: {why}"))),
+                Err(why) => request.answer(Reply::failed(format!("can't write the password file: {why}"))),
             },
             SocketAction::Shell(shell, opened) => {
-                if open_requested_shell(&self.lab, &self.context, shell, opened, open_request) {
+                if open_requested_shell(&self.lab, &self.context, shell, opened, request) {
                     self.handle_message(Msg::ShellOpened);
                 }
             }
-            SocketAction::Eject(dir) => open_request.answer(eject::eject_lab(&self.lab, &dir).into()),
-            SocketAction::Share(address) => open_request.answer(self.classroom.set_sharing_address(&address).into()),
-            SocketAction::Press(key) => open_request.answer(match &mut self.projector {
+            SocketAction::Eject(dir) => request.answer(eject::eject_lab(&self.lab, &dir).into()),
+            SocketAction::Share(address) => request.answer(self.classroom.set_sharing_address(&address).into()),
+            SocketAction::Press(key) => match &mut self.projector {
                 Some(projector) => {
                     projector.pressed = Some(key);
-                    Reply::empty_success()
+                    request.answer(Reply::empty_success());
                 }
-                None => Reply::failed("this lab has no screen"),
-            }),
-            SocketAction::Play(key) => {
+                None => request.answer(Reply::failed("this lab has no screen")),
+            },
+            SocketAction::Play(control) => {
                 let before = self.lab.shared.script.clone();
-                self.handle_message(Msg::Play(key));
-                let moved = self.lab.shared.script != before;
-                open_request.answer(if moved {
-                    Reply::empty_success()
+                self.handle_message(Msg::Play(control));
+                if self.lab.shared.script == before {
+                    request.answer(Reply::failed("no lesson accepts that now"));
                 } else {
-                    Reply::failed("no lesson accepts that now")
-                });
+                    request.answer(Reply::empty_success());
+                }
             }
         }
     }
@@ -454,13 +468,13 @@ impl<R: Runtime> LabSession<R> {
     fn update_endpoint_routing(&mut self, request: Option<EnvRequest>) {
         let targets = routing_targets(&self.lab);
         self.targets = Some(targets.clone());
-        drop(self.routings.send((targets, request)));
+        let _ = self.routings.send((targets, request));
     }
 
     /// Closes the lab and removes all its resources.
     pub async fn close(self) -> Result<()> {
         let context = Arc::clone(&self.context);
-        self.drain_inbox_until(async move { drive::tear_down_lab(&context).await })
+        self.drain_inbox_until(async move { replab_drive::tear_down_lab(&context).await })
             .await
     }
 
@@ -474,19 +488,23 @@ impl<R: Runtime> LabSession<R> {
             .into_iter()
             .map(warn)
             .collect();
+
         warnings.extend(
             self.lab
                 .first_group()
                 .describe_kept_archive(&context.runtime.store_path()),
         );
-        let closing = async move { drive::close_lab_keeping_servers(&context, &dir).await };
-        Ok([warnings, self.drain_inbox_until(closing).await?].concat())
+
+        let closing = async move { replab_drive::close_lab_keeping_servers(&context, &dir).await };
+        let instructions = self.drain_inbox_until(closing).await?;
+        Ok([warnings, instructions].concat())
     }
 
-    /// Empties the inbox until `work` is done, so that no sender waits. Messages from nodes being removed are not recorded or reported.
+    /// Empties the inbox until `work` is done, so that no sender waits. Messages from nodes being removed are not
+    /// recorded or reported.
     async fn drain_inbox_until<T: Send + 'static>(
         mut self,
-        work: impl Future<Output = Result<T, drive::Failure>> + Send + 'static,
+        work: impl Future<Output = Result<T, replab_drive::Failure>> + Send + 'static,
     ) -> Result<T> {
         self.socket = None;
         self.recorder = None;
@@ -500,7 +518,7 @@ impl<R: Runtime> LabSession<R> {
     }
 }
 
-/// Client applications connect to the first group.
+/// The nodes that client applications are routed to. They connect to the first group.
 fn routing_targets(lab: &Lab) -> RoleHolders {
     let group = lab.first_group();
     // A primary that is frozen or cut off keeps its clients waiting, as it would without a lab.
@@ -515,47 +533,44 @@ fn routing_targets(lab: &Lab) -> RoleHolders {
 }
 
 /// Forwards requests to writers and readers, with the current address of their target.
-async fn forward_workload_requests<R: Runtime>(
-    context: Arc<Context<R>>,
-    mut requests: mpsc::UnboundedReceiver<WorkloadRequest>,
-) {
+async fn forward_workload_requests(context: Arc<Context>, mut requests: mpsc::UnboundedReceiver<WorkloadRequest>) {
     while let Some(request) = requests.recv().await {
         match request {
             WorkloadRequest::Burst(group, n) => context.write_extra_rows(group, n),
             WorkloadRequest::Plan(group, plan) => context.set_write_plan(group, &plan).await,
-            WorkloadRequest::Reads(group, orders) => context.set_read_plan(group, &orders).await,
+            WorkloadRequest::Reads(group, targets) => context.set_read_plan(group, &targets).await,
         }
     }
 }
 
-async fn route_application_endpoints<R: Runtime>(
-    context: Arc<Context<R>>,
-    mut routings: mpsc::UnboundedReceiver<Routing>,
-) {
-    while let Some((targets, request)) = routings.recv().await {
+/// Points the applications' addresses at each new set of targets, and answers the requests for those addresses.
+async fn route_application_endpoints(context: Arc<Context>, mut routings: mpsc::UnboundedReceiver<Routing>) {
+    while let Some((targets, env_request)) = routings.recv().await {
         let Some(EnvRequest {
-            open_request,
+            request,
             passfile,
             journal,
-        }) = request
+        }) = env_request
         else {
             context.route_endpoints(&targets).await;
             continue;
         };
-        open_request.answer(match context.ensure_endpoint_addresses(&targets).await {
-            Ok(all) => {
-                let rows = if context.has_test_database() {
-                    testdb::env_variables(&all, &context.id, &passfile)
+
+        let reply = match context.ensure_endpoint_addresses(&targets).await {
+            Ok(addresses) => {
+                let variables = if context.has_test_database() {
+                    testdb::env_variables(&addresses, &context.id, &passfile)
                 } else {
-                    run::libpq_env_variables(&all, (LESSON_ROLE, DATABASE, &passfile))
+                    run::libpq_env_variables(&addresses, (LESSON_ROLE, DATABASE, &passfile))
                 };
                 Reply {
                     journal,
-                    rows: rows.into_iter().map(Vec::from).collect(),
+                    rows: variables.into_iter().map(Vec::from).collect(),
                     ..Reply::empty_success()
                 }
             }
             Err(why) => Reply::failed(why.to_string()),
-        });
+        };
+        request.answer(reply);
     }
 }

@@ -1,6 +1,7 @@
-//! Finds a runtime for a lab, in this order: Docker, or local PostgreSQL programs. If none works, the error gives a fix for each.
+//! Finds a runtime for a lab, in this order: Docker, or local PostgreSQL programs. If none works, the error gives a fix
+//! for each.
 //!
-//! Outside of `runtime`, only this module, `cmd::clean` and `cmd::doctor` know which engines exist.
+//! Outside of `replab_runtime`, only this module, `cmd::clean` and `cmd::doctor` know which engines exist.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -8,19 +9,19 @@ use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
+use replab_pg::secret::TemplateKey;
+use replab_pg::versions::{SUPPORTED, VersionRequirement};
+use replab_recording::shipped;
+use replab_runtime::docker::{self, DockerRuntime, Engine, Image, ImageChoice, RelayMode};
+use replab_runtime::process::fetch::{self, PackageClient};
+use replab_runtime::process::{ProcessRuntime, Programs, how_to_install, library_path_env, program_environment};
+use replab_runtime::{AnyRuntime, Dirs, ProgressSender, Provision, RuntimeError, install, owner};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 
 use crate::app::paths::xdg_base_dirs;
 use crate::app::print::print_message;
 use crate::cli::{GlobalOptions, RelaysChoice};
-use crate::pg::secret::TemplateKey;
-use crate::recording::shipped;
-use crate::runtime::docker::{self, DockerRuntime, Engine, Image, ImageChoice, RelayMode};
-use crate::runtime::process::fetch::{self, PackageClient};
-use crate::runtime::process::{ProcessRuntime, Programs, how_to_install, library_path_env, program_environment};
-use crate::runtime::versions::{SUPPORTED, VersionRequirement};
-use crate::runtime::{AnyRuntime, Dirs, ProgressSender, Provision, RuntimeError, install, owner};
 
 pub(super) mod capacity;
 mod requirements;
@@ -67,6 +68,7 @@ impl fmt::Display for NoRuntimeError {
             Some(major) => writeln!(f, "this lab needs PostgreSQL {major} or newer, and there is none here")?,
             None => writeln!(f, "no usable Docker engine or PostgreSQL installation")?,
         }
+
         f.write_str(&self.tried.join("\n"))?;
         match (self.recording, self.missing_major) {
             (Some(number), _) => {
@@ -90,7 +92,8 @@ pub fn offer_recording(mut error: color_eyre::Report, lesson: Option<&str>) -> c
     error
 }
 
-/// Finds the requested runtime. Its checks run as tasks of `proofs`, which a cancelled caller awaits so that nothing is left behind.
+/// Finds the requested runtime. Its checks run as tasks of `probes`, which a cancelled caller awaits so that nothing is
+/// left behind.
 pub async fn find_runtime(
     common: &GlobalOptions,
     needs: RuntimeNeeds,
@@ -100,6 +103,7 @@ pub async fn find_runtime(
     let dirs = xdg_base_dirs()?;
     capacity::check_writable(&dirs)
         .map_err(|why| NoRuntimeError::new(vec![describe_runtime_error("directories", &why)]))?;
+
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
     let info = |kind, source| RuntimeInfo {
@@ -108,6 +112,7 @@ pub async fn find_runtime(
         source,
         key: key.clone(),
     };
+
     if needs.prefers_processes
         && required.allows_process_runtime()
         && let Ok(LocalPrograms::Installed(programs)) = find_local_programs(&required, &dirs)
@@ -116,15 +121,21 @@ pub async fn find_runtime(
     {
         return Ok((runtime, info("process", dir)));
     }
-    let (mut tried, mut missing_major) = (Vec::new(), None);
+
+    let mut tried = Vec::new();
+    let mut missing_major = None;
+
     // Pulling or building an image takes a minute: try that last if local binaries are allowed too.
     let mut engine_without_image = None;
-    // Why a Docker that is installed or configured isn't used. Without advice: the lab works, and `doctor` has the fixes.
+
+    // Why a Docker that is installed or configured isn't used. Without advice: the lab works, and `doctor` has the
+    // fixes.
     let mut fallback_reason = None;
     if required.allows_docker() {
         match Engine::connect().await {
             Ok(engine) => {
-                match try_docker(&required, &engine, &lab, !required.allows_process_runtime(), probes).await {
+                let may_fetch = !required.allows_process_runtime();
+                match try_docker(&required, &engine, &lab, may_fetch, probes).await {
                     Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
                     Ok(None) => engine_without_image = Some(engine),
                     Err(why) => {
@@ -135,16 +146,24 @@ pub async fn find_runtime(
             }
             Err(why) => {
                 tried.push(describe_runtime_error("docker", &why));
-                fallback_reason = (!Engine::is_absent()).then(|| "Docker isn't reachable".to_owned());
+                if !Engine::is_absent() {
+                    fallback_reason = Some("Docker isn't reachable".to_owned());
+                }
             }
         }
     }
+
     if required.allows_process_runtime() {
         let local = find_local_programs(&required, &dirs);
-        missing_major = needs
-            .min_version
-            .filter(|_| local.is_err() && common.postgres.is_none());
-        match async { fetch_if_necessary(local?, &required, &dirs, &lab).await }.await {
+        if local.is_err() && common.postgres.is_none() {
+            missing_major = needs.min_version;
+        }
+
+        let programs = match local {
+            Ok(local) => fetch_if_necessary(local, &required, &dirs, &lab).await,
+            Err(why) => Err(why),
+        };
+        match programs {
             Ok(programs) => {
                 let dir = programs.dir().display().to_string();
                 if let Some(reason) = fallback_reason {
@@ -159,6 +178,7 @@ pub async fn find_runtime(
             Err(why) => tried.push(describe_runtime_error("process", &why)),
         }
     }
+
     if let Some(engine) = engine_without_image {
         match try_docker(&required, &engine, &lab, true, probes).await {
             Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
@@ -166,14 +186,20 @@ pub async fn find_runtime(
             Err(why) => tried.insert(0, describe_runtime_error("docker", &why)),
         }
     }
-    let unmentioned_minimum = needs.min_version.filter(|_| missing_major.is_none());
-    tried.extend(unmentioned_minimum.map(|least| format!("  the lesson needs PostgreSQL {least} or newer")));
-    Err(NoRuntimeError {
+
+    // With `missing_major`, the error's first line names the version already.
+    if missing_major.is_none()
+        && let Some(least) = needs.min_version
+    {
+        tried.push(format!("  the lesson needs PostgreSQL {least} or newer"));
+    }
+
+    let error = NoRuntimeError {
         tried,
         missing_major,
         recording: None,
-    }
-    .into())
+    };
+    Err(error.into())
 }
 
 /// PostgreSQL's programs of any version, for psql and pgbench.
@@ -183,16 +209,20 @@ pub fn client_programs() -> Option<Programs> {
         .or_else(|| fetch::find_downloaded_postgres(&xdg_base_dirs().ok()?, VersionRequirement::default()))
 }
 
-/// The variables that the programs in `dir` need. A program that only calls them gets no more than the path of their libraries.
-pub fn client_environment(dir: &Path, is_one_of_them: bool) -> Vec<(&'static str, OsString)> {
-    let mut variables = if is_one_of_them {
+/// The environment variables for a client program. One of PostgreSQL's programs in `dir` gets all that it needs. Any
+/// other program, which may call them, gets only the path of their libraries.
+pub fn client_environment(dir: &Path, is_postgres_program: bool) -> Vec<(&'static str, OsString)> {
+    let mut variables = if is_postgres_program {
         program_environment(dir)
     } else {
         library_path_env(dir)
     };
+
     for (name, value) in &mut variables {
-        if let Some(own) = std::env::var_os(name).filter(|own| !own.is_empty()) {
-            value.extend([":".into(), own]);
+        if let Some(inherited) = std::env::var_os(name)
+            && !inherited.is_empty()
+        {
+            value.extend([":".into(), inherited]);
         }
     }
     variables
@@ -202,7 +232,7 @@ pub fn client_environment(dir: &Path, is_one_of_them: bool) -> Vec<(&'static str
 pub(super) enum LocalPrograms {
     /// Installed, or fetched earlier.
     Installed(Programs),
-    /// This client can fetch them, or can try: then `doubt` says why it may lack the version.
+    /// This package client can fetch them. If it may lack the wanted version, `doubt` says why.
     Fetchable {
         client: PackageClient,
         doubt: Option<String>,
@@ -219,12 +249,15 @@ pub(super) fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> R
     if let Some(programs) = fetch::find_downloaded_postgres(dirs, wanted) {
         return Ok(LocalPrograms::Installed(programs));
     }
-    let Some(client) = PackageClient::find().filter(|_| wanted.accepts_any_of(SUPPORTED)) else {
-        return Err(not_found.with_hint(format!(
-            "{}, or name the directory with --pg-bin",
-            how_to_install(wanted)
-        )));
+
+    let client = match PackageClient::find() {
+        Some(client) if wanted.accepts_any_of(SUPPORTED) => client,
+        _ => {
+            let hint = format!("{}, or name the directory with --pg-bin", how_to_install(wanted));
+            return Err(not_found.with_hint(hint));
+        }
     };
+
     match client.check_offer_with_doubt(wanted) {
         Ok(doubt) if !required.common.no_fetch => Ok(LocalPrograms::Fetchable { client, doubt }),
         Ok(_) => {
@@ -246,11 +279,13 @@ async fn fetch_if_necessary(
     dirs: &Dirs,
     lab: &str,
 ) -> Result<Programs, RuntimeError> {
-    let (common, wanted) = (required.common, required.version_requirement());
+    let common = required.common;
+    let wanted = required.version_requirement();
     let (client, doubt) = match local {
         LocalPrograms::Installed(programs) => return Ok(programs),
         LocalPrograms::Fetchable { client, doubt } => (client, doubt),
     };
+
     if client.installs_system_wide() {
         let question = format!("No {wanted} here. Let {} install it for this machine?", client.name);
         if confirm(question).await != Some(true) {
@@ -264,29 +299,40 @@ async fn fetch_if_necessary(
             });
         }
     } else {
-        let (name, dir, size) = (client.name, dirs.cache.display(), client.installed_size_mb());
+        let name = client.name;
+        let dir = dirs.cache.display();
+        let size = client.installed_size_mb();
         print_notice(
             common,
             &format!("no {wanted} here: {name} fetches it into {dir} (once; about {size} MB stay)"),
         );
     }
+
     let owner = owner::this_process_as_owner(lab.to_owned());
     fetch::download_postgres(&client, dirs, &owner, wanted, &progress_printer(common))
         .await
         .map_err(|mut why| {
-            why.hint.get_or_insert_with(
-                || match install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
-                    Some(command) => format!("try again, or: {command}"),
-                    None => doubt
-                        .filter(|_| wanted.exact.is_some())
-                        .unwrap_or_else(|| "try again".to_owned()),
-                },
-            );
+            if why.hint.is_none() {
+                why.hint = Some(failed_download_hint(wanted, doubt));
+            }
             why
         })
 }
 
-/// A Docker runtime that passed its checks, and its image's name. None: there is no local image, and `may_get` is false.
+/// What to do after a failed download. `doubt` says why the package client may lack the wanted version.
+fn failed_download_hint(wanted: VersionRequirement, doubt: Option<String>) -> String {
+    if let Some(command) = install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
+        return format!("try again, or: {command}");
+    }
+
+    match doubt {
+        Some(doubt) if wanted.exact.is_some() => doubt,
+        _ => "try again".to_owned(),
+    }
+}
+
+/// A Docker runtime that passed its checks, and its image's name. None: there is no local image, and `may_fetch` is
+/// false.
 async fn try_docker(
     required: &Requirements<'_>,
     engine: &Engine,
@@ -294,30 +340,32 @@ async fn try_docker(
     may_fetch: bool,
     probes: &TaskTracker,
 ) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
-    let Some(image) = obtain_image(required, engine, may_fetch, probes).await? else {
+    let Some(image) = obtain_image(required, engine, may_fetch).await? else {
         return Ok(None);
     };
-    let (source, links) = (image.name.clone(), required.needs.links);
+
+    let source = image.name.clone();
+    let links = required.needs.links;
     let runtime = Box::new(docker_runtime(required.common, lab.to_owned(), engine.clone(), image));
     let destroy = async |runtime: Box<DockerRuntime>| {
         if let Err(error) = runtime.destroy_all().await {
             tracing::warn!(%error, "replab clean removes what is left");
         }
     };
+
     let (sender, result) = oneshot::channel();
     probes.spawn(async move {
         if let Err(why) = runtime.check_connectivity(links).await {
             destroy(runtime).await;
-            drop(sender.send(Err(why)));
+            let _ = sender.send(Err(why));
         } else if let Err(Ok(runtime)) = sender.send(Ok(runtime)) {
             // The caller was cancelled, so the runtime is not needed.
             destroy(runtime).await;
         }
     });
-    Ok(Some((
-        AnyRuntime::Docker(result.await.map_err(|_| aborted_check_error())??),
-        source,
-    )))
+
+    let runtime = result.await.map_err(|_| aborted_check_error())??;
+    Ok(Some((AnyRuntime::Docker(runtime), source)))
 }
 
 pub(super) fn docker_runtime(common: &GlobalOptions, lab: String, engine: Engine, image: Image) -> DockerRuntime {
@@ -334,20 +382,23 @@ async fn process_runtime(
     dirs: &Dirs,
     lab: &str,
 ) -> Result<AnyRuntime, RuntimeError> {
-    for warning in programs
-        .untested_version_warning()
-        .into_iter()
-        .chain(fetch::missing_time_zones_warning(&programs))
-    {
+    let version_warning = programs.untested_version_warning();
+    let time_zones_warning = fetch::missing_time_zones_warning(&programs);
+    if let Some(warning) = version_warning {
         print_notice(common, warning);
     }
+    if let Some(warning) = time_zones_warning {
+        print_notice(common, warning);
+    }
+
     capacity::raise_and_check_rlimits(true)?;
     let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab), dirs, programs)?;
     if let Err(why) = capacity::check_disk_space(runtime.lab_dir(), common.disk_floor) {
         runtime.destroy_all().await?;
         return Err(why);
     }
-    Ok(AnyRuntime::Process(Box::new(runtime)))
+
+    Ok(runtime.into())
 }
 
 fn describe_runtime_error(runtime_name: &str, error: &RuntimeError) -> String {
@@ -362,22 +413,22 @@ pub(super) fn format_hint_suffix(error: &RuntimeError) -> String {
 fn print_notice(common: &GlobalOptions, text: &str) {
     if !common.quiet {
         // A message that can't be shown changes nothing.
-        drop(print_message(text.trim()));
+        let _ = print_message(text.trim());
     }
 }
 
-/// An image: a local one, else pulled, else built. None: the image isn't here, and `may_get` is false.
+/// An image: a local one, else pulled, else built. None: the image isn't here, and `may_fetch` is false.
 async fn obtain_image(
     required: &Requirements<'_>,
     engine: &Engine,
     may_fetch: bool,
-    probes: &TaskTracker,
 ) -> Result<Option<Image>, RuntimeError> {
     let common = required.common;
     capacity::raise_and_check_rlimits(false)?;
     if let Some(root) = engine.local_storage_dir().await {
         capacity::check_disk_space(&root, common.disk_floor)?;
     }
+
     let image = match required.local_image(engine).await? {
         Some(image) => image,
         None if !may_fetch => return Ok(None),
@@ -390,13 +441,7 @@ async fn obtain_image(
     if let Some(warning) = &image.warning {
         print_notice(common, warning);
     }
-    if required.needs.freezer
-        && engine.may_be_unable_to_pause().await
-        && let Some(why) = why_freezing_unsupported(engine, &image, probes).await?
-    {
-        let refusal = RuntimeError::new("play a lesson that freezes nodes", docker::cannot_freeze_message(&why));
-        return Err(refusal.with_hint("play it as processes: --runtime process"));
-    }
+
     if required.needs.cpu_limits
         && let Some((why, hint)) = engine.cpu_limit_problem_and_hint().await
     {
@@ -407,20 +452,6 @@ async fn obtain_image(
     Ok(Some(image))
 }
 
-/// Why containers of this image can't be frozen, if so. Runs as a task of `proofs`, which a cancelled caller awaits.
-pub(super) async fn why_freezing_unsupported(
-    engine: &Engine,
-    image: &Image,
-    probes: &TaskTracker,
-) -> Result<Option<String>, RuntimeError> {
-    let (engine, image) = (engine.clone(), image.clone());
-    probes
-        .spawn(async move { docker::probe_freeze_refusal(&engine, &image).await })
-        .await
-        .map_err(|_| aborted_check_error())?
-}
-
-/// The error for an aborted check.
 pub(super) fn aborted_check_error() -> RuntimeError {
     RuntimeError::new("check the engine", "the check was aborted")
 }
@@ -432,9 +463,9 @@ async fn pull_or_build_image(
     choice: &ImageChoice,
 ) -> Result<Image, RuntimeError> {
     let progress = progress_printer(common);
-    let own = choice.as_local_build();
+    let local_build = choice.as_local_build();
     let why = match &choice.explicit {
-        Some(name) if own.is_some() => {
+        Some(name) if local_build.is_some() => {
             RuntimeError::new(format!("use image {name}"), "it isn't here, and no registry has it")
         }
         named => {
@@ -449,14 +480,19 @@ async fn pull_or_build_image(
             }
         }
     };
-    let to_build = own.as_ref().unwrap_or(choice);
+    let to_build = local_build.as_ref().unwrap_or(choice);
+
     if let Some(refusal) = docker::why_image_cannot_be_built(to_build) {
-        let hint = why.hint.map_or(refusal.clone(), |hint| format!("{hint}; {refusal}"));
+        let hint = match why.hint {
+            Some(hint) => format!("{hint}; {refusal}"),
+            None => refusal,
+        };
         return Err(RuntimeError {
             hint: Some(hint),
             ..why
         });
     }
+
     print_notice(
         common,
         &format!("{why}: building the image from Debian's packages; this takes a minute or two, once"),
@@ -464,19 +500,19 @@ async fn pull_or_build_image(
     if confirm("Build it now?".to_owned()).await == Some(false) {
         return Err(why.with_hint("you chose not to build it"));
     }
+
     docker::build(engine, to_build, &progress).await
 }
 
-/// Asks for confirmation; None without a terminal. Reads on its own thread, so a signal can end the wait and exit doesn't block on it.
+/// Asks for confirmation; None without a terminal. Reads on its own thread, so a signal can end the wait and exit
+/// doesn't block on it.
 async fn confirm(question: String) -> Option<bool> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return None;
     }
-    Some(
-        tokio::task::spawn_blocking(move || prompt_yes_no(&question))
-            .await
-            .unwrap_or(false),
-    )
+
+    let answer = tokio::task::spawn_blocking(move || prompt_yes_no(&question)).await;
+    Some(answer.unwrap_or(false))
 }
 
 fn prompt_yes_no(question: &str) -> bool {
@@ -492,7 +528,7 @@ pub(super) fn progress_printer(common: &GlobalOptions) -> ProgressSender {
     tokio::spawn(async move {
         while let Some(text) = texts.recv().await {
             if !quiet {
-                drop(print_message(&text));
+                let _ = print_message(&text);
             }
         }
     });

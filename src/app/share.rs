@@ -1,22 +1,24 @@
-//! Browser sharing: viewers follow the running lab and vote, and pairs report to the teacher's list. None of their input reaches the lab.
+//! Browser sharing: viewers follow the running lab and vote, and pairs report to the teacher's list. None of their
+//! input reaches the lab.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
 
-use crate::cli::GlobalOptions;
-use crate::model::commands::Command;
-use crate::model::lessons::script::Script;
-use crate::model::{Lab, escape_control_chars, lock_ignoring_poison};
-use crate::pg::secret::Secret;
-use crate::recording::keyframes::Mark;
-use crate::scenario::course::Course;
-use crate::ui::View;
-use crate::ui::class::ClassStatus;
-use crate::ui::next_lesson::NextLesson;
 use audience::Audience;
 use broadcast::Broadcast;
 use pair::PairReporter;
+use replab_model::commands::Command;
+use replab_model::lessons::script::Script;
+use replab_model::{Lab, escape_control_chars, lock_ignoring_poison};
+use replab_pg::secret::Secret;
+use replab_recording::keyframes::Mark;
+use replab_scenario::course::Course;
+use replab_ui::View;
+use replab_ui::class::ClassStatus;
+use replab_ui::next_lesson::NextLesson;
 use server::ShareServer;
+
+use crate::cli::GlobalOptions;
 
 mod audience;
 mod broadcast;
@@ -42,25 +44,28 @@ struct ClassroomState {
 }
 
 impl Classroom {
-    /// Applies `--share` and `--join`, once. Returns a message for the user; the error says why an address doesn't work.
+    /// Applies `--share` and `--join`, once. Returns a message for the user; the error says why an address doesn't
+    /// work.
     pub async fn apply_share_and_join_options(&self, common: &GlobalOptions) -> Result<Option<String>, String> {
         if lock_ignoring_poison(&self.0).started {
             return Ok(None);
         }
+
         if let Some(address) = &common.join {
             let pair = PairReporter::join(address).await?;
             lock_ignoring_poison(&self.0).pair = Some(pair);
         }
-        let message = common
-            .share
-            .as_ref()
-            .map(|address| self.set_sharing_address(address))
-            .transpose()?;
+
+        let message = match &common.share {
+            Some(address) => Some(self.set_sharing_address(address)?),
+            None => None,
+        };
         lock_ignoring_poison(&self.0).started = true;
         Ok(message)
     }
 
-    /// Starts sharing at `address`, stops for `off`, or only reports the address if it is empty. Returns a message for the user.
+    /// Starts sharing at `address`, stops for `off`, or only reports the address if it is empty. Returns a message for
+    /// the user.
     pub fn set_sharing_address(&self, address: &str) -> Result<String, String> {
         let mut state = lock_ignoring_poison(&self.0);
         match (address, &state.presenter) {
@@ -75,30 +80,38 @@ impl Classroom {
                 state.presenter = Some((server, Broadcast::new()));
             }
         }
-        let unshared = || {
-            format!(
+
+        let Some((server, _)) = &state.presenter else {
+            return Err(format!(
                 "the lab is not shared. Name an address of this machine: share {}",
                 default_route_ip()
-            )
+            ));
         };
-        let message = state.presenter.as_ref().ok_or_else(unshared)?.0.describe();
+        let message = server.describe();
         state.show_invite = true;
         Ok(message)
     }
 
     /// Sends pending updates to viewers and to the teacher's list. `secrets` must never be sent.
     pub fn publish_lab_updates(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
+        self.sync_pair(lab);
+
         let state = &mut *lock_ignoring_poison(&self.0);
         if let Some((server, broadcast)) = &mut state.presenter {
             lock_ignoring_poison(&state.audience).sync_with_lab(lab);
             broadcast.send_event_if_due(lab, marks, secrets, server);
         }
-        if let Some(pair) = &mut state.pair {
+    }
+
+    /// Reports this pair's progress in the lesson to the teacher's list, if it has changed.
+    pub fn sync_pair(&self, lab: &Lab) {
+        if let Some(pair) = &mut lock_ignoring_poison(&self.0).pair {
             pair.sync_lesson_progress(lab);
         }
     }
 
-    /// Syncs the viewers' view with this screen, and shows the class status on it. Returns whether to display the address now.
+    /// Syncs the viewers' view with this screen, and shows the class status on it. Returns whether to display the
+    /// address now.
     pub fn sync_view(&self, view: &mut View) -> bool {
         view.audience = self.class_status();
         let mut state = lock_ignoring_poison(&self.0);
@@ -153,7 +166,8 @@ impl Classroom {
     }
 }
 
-/// This machine's address on its default route, to suggest. Connecting a UDP socket only asks the routing table, and sends nothing.
+/// This machine's address on its default route, to suggest. Connecting a UDP socket only asks the routing table, and
+/// sends nothing.
 pub fn default_route_ip() -> IpAddr {
     let routed = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;

@@ -31,13 +31,16 @@ impl SignalListener {
     /// Waits for the signal; forever if it can't be caught. Cancel safe.
     pub async fn wait_for_signal(&mut self) {
         match &mut self.0 {
-            Some(stream) => drop(stream.recv().await),
+            Some(stream) => {
+                stream.recv().await;
+            }
             None => pending().await,
         }
     }
 }
 
-/// Installs the handlers immediately, not on first poll: from now on a signal resolves this future instead of killing the program.
+/// Installs the handlers immediately, not on first poll: from now on a signal resolves this future instead of killing
+/// the program.
 pub fn install_shutdown_handlers() -> ShutdownSignal {
     let signalled = exit_code_on_signal();
     Box::pin(async move {
@@ -49,7 +52,9 @@ pub fn install_shutdown_handlers() -> ShutdownSignal {
 }
 
 fn exit_code_on_signal() -> impl Future<Output = u8> + Send {
-    let [mut interrupt, mut terminate, mut hangup] = [Signal::INT, Signal::TERM, Signal::HUP].map(SignalListener::new);
+    let mut interrupt = SignalListener::new(Signal::INT);
+    let mut terminate = SignalListener::new(Signal::TERM);
+    let mut hangup = SignalListener::new(Signal::HUP);
     async move {
         tokio::select! {
             () = interrupt.wait_for_signal() => exit::INTERRUPTED,
@@ -59,7 +64,7 @@ fn exit_code_on_signal() -> impl Future<Output = u8> + Send {
     }
 }
 
-/// The result of `work`, or an [`EarlyExit`] if `ended` comes first.
+/// The result of `work`, or an [`EarlyExit`] if `shutdown` comes first.
 pub async fn run_until_shutdown<T>(work: impl Future<Output = Result<T>>, shutdown: &mut ShutdownSignal) -> Result<T> {
     tokio::select! {
         done = work => done,
@@ -67,21 +72,23 @@ pub async fn run_until_shutdown<T>(work: impl Future<Output = Result<T>>, shutdo
     }
 }
 
-/// Like [`run_until_shutdown`], but a signal first waits for the tasks of `proofs`, so that nothing is left behind. Another signal ends that wait.
+/// Like [`run_until_shutdown`], but a signal first waits for the tasks of `probes`, so that nothing is left behind.
+/// Another signal ends that wait.
 pub async fn run_until_shutdown_join_probes<T>(
     work: impl Future<Output = Result<T>>,
     shutdown: &mut ShutdownSignal,
     probes: &TaskTracker,
 ) -> Result<T> {
     let done = run_until_shutdown(work, shutdown).await;
-    if done.as_ref().is_err_and(Report::is::<EarlyExit>) && !wait_for_probes(probes, exit_code_on_signal()).await {
+    let was_interrupted = done.as_ref().is_err_and(Report::is::<EarlyExit>);
+    if was_interrupted && !wait_for_probes(probes, exit_code_on_signal()).await {
         // Standard error may be closed by now.
-        drop(print_message("replab clean removes what is left"));
+        let _ = print_message("replab clean removes what is left");
     }
     done
 }
 
-/// Waits for the tasks of `proofs`, until `again` resolves or the time limit is reached; true if they finished.
+/// Waits for the tasks of `probes`, until `second_signal` resolves or the time limit is reached; true if they finished.
 async fn wait_for_probes(probes: &TaskTracker, second_signal: impl Future<Output = u8>) -> bool {
     probes.close();
     tokio::select! {

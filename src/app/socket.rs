@@ -1,5 +1,6 @@
-//! The lab's control socket, a private Unix socket for `replab do`, `replab notes` and others. JSON lines; each side's first line has the version.
-//! Only this user and root are served. Bad requests are refused before the lab sees them; valid ones become messages like any other.
+//! The lab's control socket, a private Unix socket for `replab do`, `replab notes` and others. JSON lines; each side's
+//! first line has the version. Only this user and root are served. Bad requests are refused before the lab sees them;
+//! valid ones become messages like any other.
 
 mod directory;
 mod shell;
@@ -13,9 +14,20 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
+use replab_model::commands::Command;
+use replab_model::lab::journal::Actor;
+use replab_model::lab::messages::Playback;
+use replab_model::work::trace::TraceReport;
+use replab_model::work::verdict::Verdict;
+use replab_model::{Lab, Model, OpId, Shared, Stamp};
+use replab_runtime::{Shell, ShellOutput, owner};
+use replab_ui::keys::{self, KeyInput};
+use replab_ui::notes::Notes;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+pub use shell::{ShellRequest, open_requested_shell};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
@@ -24,18 +36,6 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::app::{files, print};
-use crate::keys::{self, KeyInput};
-use crate::model::commands::Command;
-use crate::model::lab::journal::Actor;
-use crate::model::lab::messages::Playback;
-use crate::model::work::trace::TraceReport;
-use crate::model::work::verdict::Verdict;
-use crate::model::{Lab, Model, OpId, Shared, Stamp};
-use crate::runtime::{Shell, ShellOutput, owner};
-use crate::ui::notes::Notes;
-
-pub use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
-pub use shell::{ShellRequest, open_requested_shell};
 
 /// The version of the protocol.
 pub const VERSION: u64 = 1;
@@ -50,6 +50,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for a client to read a line.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CLIENTS: usize = 16;
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The first line of a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +65,8 @@ pub struct SocketRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestBody {
-    /// A command as typed at the prompt, or a lesson control like `next`. Answered by one [`SocketResponse::Done`] when it finishes.
+    /// A command as typed at the prompt, or a lesson control like `next`. Answered by one [`SocketResponse::Done`] when
+    /// it finishes.
     Do(String),
     /// The presenter's notes, now and after each change.
     Notes,
@@ -145,14 +147,17 @@ impl Reply {
 /// Converts a message for the journal, or an error.
 impl From<Result<String, String>> for Reply {
     fn from(result: Result<String, String>) -> Self {
-        result.map_or_else(Self::failed, |message| Self {
-            journal: vec![message],
-            ..Self::empty_success()
-        })
+        match result {
+            Ok(message) => Self {
+                journal: vec![message],
+                ..Self::empty_success()
+            },
+            Err(why) => Self::failed(why),
+        }
     }
 }
 
-/// What [`RequestBody::Do`] and [`RequestBody::Press`] may ask for.
+/// What a client's request asks the lab to do.
 #[derive(Clone, Debug)]
 pub enum SocketAction {
     Command(Command),
@@ -183,8 +188,15 @@ impl FromStr for SocketAction {
         if let Some(address) = keys::parse_share_argument(text) {
             return Ok(Self::Share(address.to_owned()));
         }
-        let command = text.parse::<Command>().map(Self::Command);
-        command.or_else(|why| text.parse().map(Self::Play).map_err(|_: String| why.to_string()))
+
+        let not_a_command = match text.parse::<Command>() {
+            Ok(command) => return Ok(Self::Command(command)),
+            Err(why) => why,
+        };
+        match text.parse::<Playback>() {
+            Ok(control) => Ok(Self::Play(control)),
+            Err(_) => Err(not_a_command.to_string()),
+        }
     }
 }
 
@@ -198,7 +210,7 @@ pub struct PendingRequest {
 impl PendingRequest {
     pub fn answer(self, reply: Reply) {
         // The client may have gone.
-        drop(self.reply.send(reply));
+        let _ = self.reply.send(reply);
     }
 }
 
@@ -209,7 +221,7 @@ struct PendingCommand {
     /// Its operations; None until the model has answered.
     ops: Option<Vec<OpId>>,
     /// The number of journal entries before it.
-    from: usize,
+    entries_before: usize,
 }
 
 /// The lab's side: accepts requests, and answers when their commands are done. Dropping it removes the socket.
@@ -218,7 +230,7 @@ pub struct CommandSocket {
     path: PathBuf,
     requests: mpsc::Receiver<PendingRequest>,
     waiting: BTreeMap<u64, PendingCommand>,
-    next: u64,
+    next_number: u64,
     notes: watch::Sender<Option<Notes>>,
     stop: CancellationToken,
 }
@@ -243,6 +255,7 @@ impl CommandSocket {
             path.with_extension(OWNER_EXTENSION),
             json_line(&owner::this_process_as_owner(lab)),
         )?;
+
         let started = jiff::Timestamp::now() - jiff::SignedDuration::from_micros(age.0.cast_signed());
         let replab = env!("CARGO_PKG_VERSION").to_owned();
         let greeting = Greeting {
@@ -253,21 +266,23 @@ impl CommandSocket {
             description,
         };
         let greeting = json_line(&greeting).into();
-        let (out, requests) = mpsc::channel(MAX_CLIENTS);
-        let (notes, seen) = watch::channel(None);
+
+        let (requests_tx, requests) = mpsc::channel(MAX_CLIENTS);
+        let (notes, notes_rx) = watch::channel(None);
         let stop = CancellationToken::new();
         let service = SocketService {
             greeting,
-            requests: out,
-            notes: seen,
+            requests: requests_tx,
+            notes: notes_rx,
             stop: stop.clone(),
         };
         tokio::spawn(accept_clients(listener, service));
+
         Ok(Self {
             path,
             requests,
             waiting: BTreeMap::new(),
-            next: 0,
+            next_number: 0,
             notes,
             stop,
         })
@@ -280,6 +295,7 @@ impl CommandSocket {
         if fs::read_to_string(&path).is_ok_and(|existing| existing == text) {
             return Ok(path);
         }
+
         fs::write(&path, "")?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
         fs::write(&path, text)?;
@@ -292,17 +308,16 @@ impl CommandSocket {
 
     /// Registers a command that the model is about to get. Returns its number.
     pub fn register_pending_command(&mut self, command: Command, request: PendingRequest, lab: &Shared) -> u64 {
-        let number = self.next;
-        self.next += 1;
-        self.waiting.insert(
-            number,
-            PendingCommand {
-                request,
-                command,
-                ops: None,
-                from: lab.journal.total_entries_written(),
-            },
-        );
+        let number = self.next_number;
+        self.next_number += 1;
+
+        let pending = PendingCommand {
+            request,
+            command,
+            ops: None,
+            entries_before: lab.journal.total_entries_written(),
+        };
+        self.waiting.insert(number, pending);
         number
     }
 
@@ -319,10 +334,9 @@ impl CommandSocket {
 
     /// Answers the clients whose commands have finished.
     pub fn reply_to_finished_commands(&mut self, lab: &Lab) {
-        let is_finished = |w: &PendingCommand| {
-            w.ops
-                .as_ref()
-                .is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)))
+        let is_finished = |waiting: &PendingCommand| match &waiting.ops {
+            Some(ops) => ops.iter().all(|id| !lab.shared.ops.contains_key(id)),
+            None => false,
         };
         for (_, waiting) in self.waiting.extract_if(.., |_, waiting| is_finished(waiting)) {
             let reply = build_command_reply(lab, &waiting);
@@ -332,15 +346,18 @@ impl CommandSocket {
 
     /// Sends the notes to the clients that follow them, if they have changed.
     pub fn send_presenter_notes(&self, notes: Option<Notes>) {
-        self.notes
-            .send_if_modified(|sent| std::mem::replace(sent, notes) != *sent);
+        self.notes.send_if_modified(|sent| {
+            let has_changed = *sent != notes;
+            *sent = notes;
+            has_changed
+        });
     }
 }
 
 impl Drop for CommandSocket {
     fn drop(&mut self) {
         self.stop.cancel();
-        drop(directory::remove_socket_and_its_files(&self.path));
+        let _ = directory::remove_socket_and_its_files(&self.path);
     }
 }
 
@@ -349,36 +366,39 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
     let entries = lab
         .shared
         .journal
-        .entries_since(waiting.from)
+        .entries_since(waiting.entries_before)
         .filter(|entry| matches!(entry.actor, Actor::Lab | Actor::External));
     let journal = entries
         .map(|entry| print::journal_line(entry).trim_end().to_owned())
         .collect();
+
     let answers: Vec<_> = ops.iter().filter_map(|id| lab.shared.sql_results.get(id)).collect();
-    let failed = ops
+    let op_error = ops
         .iter()
         .find_map(|id| lab.shared.finished_ops.get(id).cloned().flatten());
-    let refused = answers
+    let sql_error = answers
         .iter()
-        .find_map(|a| a.error.as_ref())
+        .find_map(|answer| answer.error.as_ref())
         .map(|(state, text)| format!("SQLSTATE {state}: {text}"));
-    let error = failed.or(refused).or_else(|| {
+    let error = op_error.or(sql_error).or_else(|| {
         lab.iter()
             .find_map(|group| guarantee_violation(group, &waiting.command))
     });
+
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
     let mut rows = Vec::new();
-    for answer in answers.into_iter().filter(|a| !a.columns.is_empty()) {
+    for answer in answers.into_iter().filter(|answer| !answer.columns.is_empty()) {
         rows.push(answer.columns.clone());
         rows.extend(answer.rows.iter().map(|row| row.iter().map(text).collect()));
     }
-    let is_trace = error.is_none() && waiting.command.split_group().1.facts().traces;
-    let trace = lab
-        .shared
-        .traces
-        .last()
-        .filter(|_| is_trace)
-        .map(|trace| Box::new(trace.report(lab.shared.now)));
+
+    let (_, command) = waiting.command.split_group();
+    let is_trace = error.is_none() && command.facts().traces;
+    let trace = match lab.shared.traces.last() {
+        Some(trace) if is_trace => Some(Box::new(trace.report(lab.shared.now))),
+        _ => None,
+    };
+
     Reply {
         ok: error.is_none(),
         journal,
@@ -388,10 +408,13 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
     }
 }
 
-/// A `verify` that finds a violated durability guarantee has failed.
+/// The error of a `verify` command that found a violated durability guarantee. None for any other command.
 fn guarantee_violation(model: Model, command: &Command) -> Option<String> {
-    let verification = model.verification.as_ref().filter(|_| *command == Command::VERIFY)?;
-    match &verification.verdict {
+    if *command != Command::VERIFY {
+        return None;
+    }
+
+    match &model.verification.as_ref()?.verdict {
         Verdict::Broken(findings) => Some(format!("a durability guarantee was violated: {}", findings.join("; "))),
         Verdict::Sound | Verdict::Unknown(_) => None,
     }
@@ -408,6 +431,7 @@ fn create_private_dir(dir: &Path) -> io::Result<()> {
             dir.display()
         )));
     }
+
     fs::set_permissions(dir, Permissions::from_mode(0o700))
 }
 
@@ -419,11 +443,17 @@ pub fn json_line(value: &impl Serialize) -> String {
 async fn accept_clients(listener: UnixListener, service: SocketService) {
     let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
     while let Some(client) = service.stop.run_until_cancelled(listener.accept()).await {
-        let (Ok((stream, _)), Ok(permit)) = (client, Arc::clone(&permits).try_acquire_owned()) else {
-            // Too many clients, or no file descriptors left: the client may try again, and this loop must not spin.
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        // With no file descriptors left or too many clients, the client may try again, and this loop must not spin.
+        let Ok((stream, _)) = client else {
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+            drop(stream);
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+            continue;
+        };
+
         let service = service.clone();
         tokio::spawn(async move {
             let stop = service.stop.clone();
@@ -440,16 +470,18 @@ async fn serve_client(stream: UnixStream, mut service: SocketService) -> io::Res
     if uid != geteuid().as_raw() && uid != 0 {
         return Ok(());
     }
+
     let (input, mut out) = stream.into_split();
-    let mut first = Vec::new();
+    let mut first_line = Vec::new();
     let mut input = BufReader::new(input.take(MAX_REQUEST_BYTES));
-    timeout(REQUEST_TIMEOUT, input.read_until(b'\n', &mut first)).await??;
-    if first.is_empty() {
+    timeout(REQUEST_TIMEOUT, input.read_until(b'\n', &mut first_line)).await??;
+    if first_line.is_empty() {
         return Ok(());
     }
+
     write_with_timeout(&mut out, &service.greeting).await?;
     let (opened, mut shells) = mpsc::channel(1);
-    let action = match parse_request(&first) {
+    let action = match parse_request(&first_line) {
         Ok(RequestBody::Shell(request)) => Ok(SocketAction::Shell(request, opened)),
         Ok(RequestBody::Notes) => return stream_notes(&mut out, &mut service.notes).await,
         Ok(RequestBody::Do(text)) => text.parse(),
@@ -457,25 +489,27 @@ async fn serve_client(stream: UnixStream, mut service: SocketService) -> io::Res
         Ok(RequestBody::Press(key)) => key.parse().map(KeyInput::Key).map(SocketAction::Press),
         Err(why) => Err(why),
     };
+
     let action = match action {
         Ok(action) => action,
         Err(why) => return write_with_timeout(&mut out, &json_line(&SocketResponse::Refused(why))).await,
     };
-    let (reply, answer) = oneshot::channel();
-    let sent = service.requests.send(PendingRequest { action, reply }).await;
+
     // If the lab has ended, the closed connection notifies the client.
-    let (Ok(()), Ok(reply)) = (sent, answer.await) else {
+    let (reply, answer) = oneshot::channel();
+    if service.requests.send(PendingRequest { action, reply }).await.is_err() {
+        return Ok(());
+    }
+    let Ok(reply) = answer.await else {
         return Ok(());
     };
+
     write_with_timeout(&mut out, &json_line(&SocketResponse::Done(reply))).await?;
     if let Ok(shell) = shells.try_recv() {
         input.get_mut().set_limit(u64::MAX);
         // In its own task, so that open shells don't count as clients.
-        tokio::spawn(
-            service
-                .stop
-                .run_until_cancelled_owned(shell::relay_shell(shell, input, out)),
-        );
+        let relay = shell::relay_shell(shell, input, out);
+        tokio::spawn(service.stop.run_until_cancelled_owned(relay));
     }
     Ok(())
 }
@@ -487,13 +521,15 @@ fn parse_request(first_line: &[u8]) -> Result<RequestBody, String> {
             MAX_REQUEST_BYTES >> 10
         ));
     }
+
     let request = parse_versioned_line(first_line, "not a replab request")?;
     let request: SocketRequest =
         serde_json::from_value(request).map_err(|why| format!("unsupported request: {why}"))?;
     Ok(request.body)
 }
 
-/// Parses either side's first line, if it has this protocol version. `foreign` is the error for a line without a version.
+/// Parses either side's first line, if it has this protocol version. `missing_version_error` is the error for a line
+/// without a version.
 pub fn parse_versioned_line(first_line: &[u8], missing_version_error: &str) -> Result<Value, String> {
     let value: Value = serde_json::from_slice(first_line).map_err(|_| missing_version_error)?;
     match value["replab_socket"].as_u64().ok_or(missing_version_error)? {
@@ -507,8 +543,8 @@ pub fn parse_versioned_line(first_line: &[u8], missing_version_error: &str) -> R
 async fn stream_notes(out: &mut OwnedWriteHalf, notes: &mut watch::Receiver<Option<Notes>>) -> io::Result<()> {
     notes.mark_changed();
     while notes.changed().await.is_ok() {
-        let now = notes.borrow_and_update().clone();
-        write_with_timeout(out, &json_line(&SocketResponse::Notes(now))).await?;
+        let latest = notes.borrow_and_update().clone();
+        write_with_timeout(out, &json_line(&SocketResponse::Notes(latest))).await?;
     }
     Ok(())
 }
@@ -539,6 +575,7 @@ mod tests {
                 .unwrap_err()
                 .contains("use the replab that opened the lab")
         );
+
         for garbage in [
             &b"\xff\xfe\n"[..],
             b"{}\n",
@@ -552,6 +589,7 @@ mod tests {
                 "{garbage:?}"
             );
         }
+
         assert!(
             parse_request(&vec![b'x'; MAX_REQUEST_BYTES as usize])
                 .unwrap_err()

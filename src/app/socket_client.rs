@@ -4,6 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
+use replab_model::escape_control_chars;
+use replab_runtime::{ShellInput, ShellOutput};
+use replab_ui::notes::Notes;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines, Take};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -13,9 +16,6 @@ use tokio::time::timeout;
 use crate::app::paths;
 use crate::app::socket::{self, Greeting, Reply, RequestBody, ShellRequest, SocketRequest, SocketResponse, VERSION};
 use crate::cli::UsageError;
-use crate::model::escape_control_chars;
-use crate::runtime::{ShellInput, ShellOutput};
-use crate::ui::notes::Notes;
 
 /// Names the lab of a client that has no `--lab`. `replab testdb` sets it for its command.
 pub const LAB_VARIABLE: &str = "REPLAB_LAB";
@@ -41,22 +41,18 @@ impl LabConnection {
         let inherited = std::env::var(LAB_VARIABLE).ok().filter(|lab| !lab.is_empty());
         let lab_id = lab_id.or(inherited.as_deref());
         let running = socket::list_reachable_labs(&paths::sockets_dir()?);
-        let is_choice = lab_id.is_none() && running.len() > 1;
+
+        // With several labs to choose from, each is asked what it runs.
+        let must_choose = lab_id.is_none() && running.len() > 1;
         let mut labs = Vec::new();
         for (lab, path) in running {
-            let probe = if is_choice {
-                Self::connect(&lab, &path, RequestBody::Notes).await.ok()
-            } else {
-                None
-            };
-            labs.push((
-                lab,
-                path,
-                probe.map_or(String::new(), |connection| {
-                    escape_control_chars(&connection.description)
-                }),
-            ));
+            let mut description = String::new();
+            if must_choose && let Ok(connection) = Self::connect(&lab, &path, RequestBody::Notes).await {
+                description = escape_control_chars(&connection.description);
+            }
+            labs.push((lab, path, description));
         }
+
         let (lab, path) = choose_lab(lab_id, body == RequestBody::Notes, labs)?;
         Self::connect(&lab, &path, body).await
     }
@@ -74,6 +70,7 @@ impl LabConnection {
         out.write_all(socket::json_line(&request).as_bytes())
             .await
             .wrap_err_with(|| format!("can't send a request to lab {lab}"))?;
+
         let mut lines = BufReader::new(input.take(MAX_RECEIVED_BYTES)).lines();
         let first = timeout(GREETING_TIMEOUT, lines.next_line())
             .await
@@ -81,6 +78,7 @@ impl LabConnection {
         let first = first
             .wrap_err_with(|| format!("lab {lab} doesn't answer"))?
             .unwrap_or_default();
+
         let greeting = parse_greeting(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
         let started = greeting.started.parse().wrap_err("invalid start time from the lab")?;
         Ok(Self {
@@ -103,7 +101,7 @@ impl LabConnection {
         }
     }
 
-    /// The next notes; None when the lab has ended.
+    /// The next notes; `Some(None)` while no lesson is playing, and None when the lab has ended.
     pub async fn next_presenter_notes(&mut self) -> Option<Option<Notes>> {
         loop {
             if let SocketResponse::Notes(notes) = self.next_response().await? {
@@ -149,12 +147,16 @@ pub async fn open_shell(lab: Option<&str>, request: ShellRequest) -> Result<Shel
         (Some(SocketResponse::Done(reply)), Some(out)) => (reply.journal, out),
         _ => bail!(UsageError(format!("lab {} ended before it answered", connection.lab))),
     };
+
     let (input, mut inputs) = mpsc::channel::<ShellInput>(16);
     tokio::spawn(async move {
-        while let Some(next) = inputs.recv().await
-            && out.write_all(socket::json_line(&next).as_bytes()).await.is_ok()
-        {}
+        while let Some(next) = inputs.recv().await {
+            if out.write_all(socket::json_line(&next).as_bytes()).await.is_err() {
+                break;
+            }
+        }
     });
+
     Ok(ShellConnection {
         connection,
         banner,
@@ -162,7 +164,7 @@ pub async fn open_shell(lab: Option<&str>, request: ShellRequest) -> Result<Shel
     })
 }
 
-/// Chooses among the running labs, each given with its description.
+/// Chooses among the running labs, each given as its id, its socket and its description. Returns the id and the socket.
 fn choose_lab<T>(
     wanted: Option<&str>,
     for_presenter_notes: bool,
@@ -173,35 +175,39 @@ fn choose_lab<T>(
             "no lab of yours is running; open one first: replab up".to_owned(),
         ));
     }
+
     let describe = |(lab, _, description): &(String, T, String)| match description.as_str() {
         "" => lab.clone(),
         description => format!("{lab} ({description})"),
     };
     let all = running.iter().map(describe).collect::<Vec<_>>().join(", ");
-    let mut lessons = running
+    let lessons: Vec<usize> = running
         .iter()
         .enumerate()
-        .filter(|(_, (.., description))| description.starts_with("lesson"));
-    let at = match (wanted, running.len(), lessons.next(), lessons.next()) {
-        (Some(wanted), ..) => {
-            let at = running.iter().position(|(lab, ..)| lab == wanted);
-            at.ok_or_else(|| {
-                UsageError(format!(
-                    "no lab {} is running; running labs: {all}",
-                    escape_control_chars(wanted)
-                ))
-            })?
-        }
-        (None, 1, ..) => 0,
-        (None, _, Some((at, _)), None) if for_presenter_notes => at,
-        _ => {
+        .filter(|(_, (.., description))| description.starts_with("lesson"))
+        .map(|(index, _)| index)
+        .collect();
+
+    let chosen = if let Some(wanted) = wanted {
+        let Some(index) = running.iter().position(|(lab, ..)| lab == wanted) else {
             return Err(UsageError(format!(
-                "several labs are running: {all}; choose one: --lab {}",
-                running[0].0
+                "no lab {} is running; running labs: {all}",
+                escape_control_chars(wanted)
             )));
-        }
+        };
+        index
+    } else if running.len() == 1 {
+        0
+    } else if for_presenter_notes && lessons.len() == 1 {
+        lessons[0]
+    } else {
+        return Err(UsageError(format!(
+            "several labs are running: {all}; choose one: --lab {}",
+            running[0].0
+        )));
     };
-    let (lab, path, _) = running.swap_remove(at);
+
+    let (lab, path, _) = running.swap_remove(chosen);
     Ok((lab, path))
 }
 
@@ -213,25 +219,33 @@ fn parse_greeting(first_line: &str) -> Result<Greeting, String> {
 /// Controls a lab's lesson, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
 pub async fn send_request_ignoring_reply(lab: &str, body: RequestBody) {
     if let Ok(mut connection) = LabConnection::open(Some(lab), body).await {
-        drop(connection.next_response().await);
+        let _ = connection.next_response().await;
     }
 }
 
-/// Sends a request to a lab. Returns its answer, or the lab's id if the lab ended before it answered.
-pub async fn send_command_unless_lab_ends(lab: Option<&str>, command_text: String) -> Result<Result<Reply, String>> {
+/// The lab ended before it answered a command.
+#[derive(Debug, thiserror::Error)]
+#[error("lab {lab} ended before it answered")]
+pub struct LabEnded {
+    pub lab: String,
+}
+
+/// Sends a command to a lab and returns its answer. A refusal is a [`UsageError`].
+pub async fn send_command_unless_lab_ends(lab: Option<&str>, command_text: String) -> Result<Result<Reply, LabEnded>> {
     let mut connection = LabConnection::open(lab, RequestBody::Do(command_text)).await?;
     match connection.next_response().await {
         Some(SocketResponse::Done(reply)) => Ok(Ok(reply)),
         Some(SocketResponse::Refused(why)) => bail!(UsageError(escape_control_chars(&why))),
-        Some(SocketResponse::Notes(_) | SocketResponse::Shell(_)) | None => Ok(Err(connection.lab)),
+        Some(SocketResponse::Notes(_) | SocketResponse::Shell(_)) | None => Ok(Err(LabEnded { lab: connection.lab })),
     }
 }
 
-/// Sends a request to a lab and returns the whole answer.
+/// Like [`send_command_unless_lab_ends`], but a lab that ends first is a [`UsageError`] too.
 pub async fn send_command(lab: Option<&str>, command_text: String) -> Result<Reply> {
-    Ok(send_command_unless_lab_ends(lab, command_text)
-        .await?
-        .map_err(|lab| UsageError(format!("lab {lab} ended before it answered")))?)
+    match send_command_unless_lab_ends(lab, command_text).await? {
+        Ok(reply) => Ok(reply),
+        Err(ended) => bail!(UsageError(ended.to_string())),
+    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,19 @@
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
+use replab_model::commands::CommandOrigin;
+use replab_model::lab::journal::Tone;
+use replab_model::lab::messages::Msg;
+use replab_model::{Lab, Stamp};
+use replab_recording::RecordingIndex;
+use replab_recording::keyframes::RecordingSource;
+use replab_ui::bindings::TABLE;
+use replab_ui::keys::{self, Intent, KeyInput, QuitMode, Seek};
+use replab_ui::next_lesson::NextLesson;
+use replab_ui::start_menu::{MenuTarget, StartIntent, StartMenu};
+use replab_ui::windows::command::CommandWindow;
+use replab_ui::windows::help::HelpWindow;
+use replab_ui::windows::share::ShareWindow;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
 use self::screen::Screen;
@@ -13,21 +26,6 @@ use crate::app::session::{LabSession, Projector};
 use crate::app::share::default_route_ip;
 use crate::app::signals::ShutdownSignal;
 use crate::cli::GlobalOptions;
-use crate::keys::{self, Intent, KeyInput, QuitMode, Seek};
-use crate::model::commands::CommandOrigin;
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::Msg;
-use crate::model::{Lab, Stamp};
-use crate::recording::RecordingIndex;
-use crate::recording::keyframes::RecordingSource;
-use crate::runtime::Runtime;
-use crate::ui;
-use crate::ui::bindings::TABLE;
-use crate::ui::next_lesson::NextLesson;
-use crate::ui::start_menu::{MenuTarget, StartIntent, StartMenu};
-use crate::ui::windows::command::CommandWindow;
-use crate::ui::windows::help::HelpWindow;
-use crate::ui::windows::share::ShareWindow;
 
 pub(super) mod inputs;
 pub(super) mod screen;
@@ -42,7 +40,7 @@ const TICK: Duration = Duration::from_millis(100);
 const MIN_FRAME_INTERVAL: Duration = Duration::from_millis(33);
 /// The frame interval while only routine messages arrive: drawing is an idle lab's main cost.
 const ROUTINE_FRAME_INTERVAL: Duration = Duration::from_millis(150);
-/// The same while no operation runs: the servers aren't sampled more often.
+/// The frame interval while no operation runs: the servers aren't sampled more often.
 const IDLE_FRAME_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How far before the present the history view starts.
@@ -52,30 +50,32 @@ const STEP_BACK_US: u64 = 5_000_000;
 pub async fn choose_from_start_menu(
     common: &GlobalOptions,
     mut menu: StartMenu,
-    ended: &mut ShutdownSignal,
+    shutdown: &mut ShutdownSignal,
 ) -> Result<Option<MenuTarget>> {
     let mut screen = Screen::enter(common)?;
     // The windows here belong to no lab.
-    let none = Lab::default();
+    let no_lab = Lab::default();
     loop {
-        screen.draw(|frame, view| ui::start_menu::render(frame, &menu, view))?;
-        let input = screen.next_input_or_shutdown(ended).await?;
+        screen.draw(|frame, view| replab_ui::start_menu::render(frame, &menu, view))?;
+        let input = screen.next_input_or_shutdown(shutdown).await?;
         if !screen.view.windows.is_empty() {
-            screen.view.handle_input(&none, input);
+            screen.view.handle_input(&no_lab, input);
             continue;
         }
+
         match menu.handle_input(screen.size(), &input) {
             Some(StartIntent::Help) => screen.view.windows.push(Box::new(HelpWindow::new(TABLE))),
-            Some(StartIntent::Open(opens)) => return Ok(Some(opens)),
+            Some(StartIntent::Open(target)) => return Ok(Some(target)),
             Some(StartIntent::Quit) => return Ok(None),
-            Some(StartIntent::Redraw) => drop(screen.redraw()),
+            Some(StartIntent::Redraw) => {
+                let _ = screen.redraw();
+            }
             Some(StartIntent::Suspend) => {
-                let why = suspend::suspend_process_group()
-                    .ok()
-                    .flatten()
-                    .map(|why| (Tone::Warn, why.to_owned()));
-                menu.notes.retain(|note| Some(note) != why.as_ref());
-                menu.notes.extend(why);
+                if let Ok(Some(why)) = suspend::suspend_process_group() {
+                    let warning = (Tone::Warn, why.to_owned());
+                    menu.notes.retain(|note| *note != warning);
+                    menu.notes.push(warning);
+                }
             }
             None => {}
         }
@@ -83,19 +83,21 @@ pub async fn choose_from_start_menu(
 }
 
 /// Shows a lab until the user leaves it. The `notice` stays until the first key.
-pub async fn show_lab_until_quit<R: Runtime>(
+pub async fn show_lab_until_quit(
     common: &GlobalOptions,
     mode: &RunMode,
-    session: &mut LabSession<R>,
+    session: &mut LabSession,
     notice: Option<String>,
-    ended: &mut ShutdownSignal,
+    shutdown: &mut ShutdownSignal,
 ) -> Result<QuitMode> {
     let course = common.open_course()?;
     let mut screen = Screen::enter(common)?;
-    (screen.view.keep, screen.view.class) = (mode.keep, mode.class.clone());
+    screen.view.keep = mode.keep;
+    screen.view.class.clone_from(&mode.class);
     if let Some(notice) = notice {
         screen.view.show_toast(Tone::Warn, notice);
     }
+
     session.projector = Some(Projector {
         class: mode.class.clone(),
         ..Projector::default()
@@ -107,32 +109,33 @@ pub async fn show_lab_until_quit<R: Runtime>(
     };
     let mut clock = interval(TICK);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut drawn = Instant::now();
-    let mut due = drawn;
+    let mut drawn_at = Instant::now();
+    let mut next_frame_at = drawn_at;
     let mut progress = ProgressTracker::default();
+
     loop {
         if let Some(warning) = progress.record_if_lesson_completed(&live.session.lab.shared, &course) {
             live.screen.view.show_toast(Tone::Warn, warning);
         }
-        if Instant::now() >= due {
+
+        if Instant::now() >= next_frame_at {
             if let Some(script) = live.session.lab.shared.lesson() {
                 let planned = live.session.classroom.planned_lesson_after(script, &course);
                 live.screen.view.next_lesson =
                     planned.unwrap_or_else(|| NextLesson::in_course(&course, script, mode.on_core_path));
             }
             live.draw()?;
-            drawn = Instant::now();
-            due = drawn + live.time_until_next_frame();
+            drawn_at = Instant::now();
+            next_frame_at = drawn_at + live.time_until_next_frame();
         }
-        let input = match live
-            .session
-            .sync_overlay_take_remote_key(live.screen.view.overlay_name())
-        {
+
+        let overlay = live.screen.view.overlay_name();
+        let input = match live.session.sync_overlay_take_remote_key(overlay) {
             Some(input) => input,
             None => tokio::select! {
                 is_notable = live.session.handle_next_messages() => {
                     if is_notable {
-                        due = drawn + MIN_FRAME_INTERVAL;
+                        next_frame_at = drawn_at + MIN_FRAME_INTERVAL;
                     }
                     continue;
                 }
@@ -140,26 +143,27 @@ pub async fn show_lab_until_quit<R: Runtime>(
                     live.session.handle_message(Msg::Tick);
                     continue;
                 }
-                () = sleep_until(due) => continue,
-                input = live.screen.next_input_or_shutdown(ended) => input?,
+                () = sleep_until(next_frame_at) => continue,
+                input = live.screen.next_input_or_shutdown(shutdown) => input?,
             },
         };
-        due = drawn + MIN_FRAME_INTERVAL;
-        if let Some(how) = live.handle_key(input)? {
-            return Ok(how);
+
+        next_frame_at = drawn_at + MIN_FRAME_INTERVAL;
+        if let Some(quit_mode) = live.handle_key(input)? {
+            return Ok(quit_mode);
         }
     }
 }
 
 /// The screen of the running lab.
-struct LiveScreen<'a, R: Runtime> {
+struct LiveScreen<'a> {
     screen: Screen,
-    session: &'a mut LabSession<R>,
+    session: &'a mut LabSession,
     /// The position in the lab's recording, while the screen shows the past.
     past: Option<Playhead>,
 }
 
-impl<R: Runtime> LiveScreen<'_, R> {
+impl LiveScreen<'_> {
     fn draw(&mut self) -> Result<()> {
         let view = &mut self.screen.view;
         if self.session.classroom.sync_view(view) && view.top_window::<ShareWindow>().is_none() {
@@ -194,7 +198,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
                     .enter(&self.session.context.id, node, lab, &mut self.screen.view);
             }
             Some(Intent::Stuck) => self.session.classroom.toggle_stuck_flag(),
-            Some(Intent::Quit(how)) => return Ok(Some(how)),
+            Some(Intent::Quit(quit_mode)) => return Ok(Some(quit_mode)),
             _ => {}
         }
         Ok(None)
@@ -203,9 +207,9 @@ impl<R: Runtime> LiveScreen<'_, R> {
     /// Advances playback while the past is shown.
     fn advance_playback(&mut self) {
         self.screen.view.past = None;
-        let (Some(playhead), Some(recorder)) = (&mut self.past, &self.session.recorder) else {
-            return;
-        };
+        let Some(playhead) = &mut self.past else { return };
+        let Some(recorder) = &self.session.recorder else { return };
+
         match playhead.advance(&recorder.index, &recorder.file) {
             Ok(()) => self.screen.view.past = Some(playhead.playback_status(&recorder.index, true)),
             Err(why) => self.abort_playback(why),
@@ -215,34 +219,38 @@ impl<R: Runtime> LiveScreen<'_, R> {
     /// Enters the past (None), seeks in it, or returns to the present.
     fn apply_playback_control(&mut self, control: Option<Seek>) {
         let Some(recorder) = &mut self.session.recorder else {
-            return self
-                .screen
+            self.screen
                 .view
                 .show_toast(Tone::Warn, "not now: this lab is not recorded; the log says why");
+            return;
         };
-        // Flush only when the latest position is requested: each flush writes a chunk, and keyframes are spaced by chunk count.
+
+        // Flush only when the latest position is requested: each flush writes a chunk, and keyframes are spaced by
+        // chunk count.
         if matches!(control, None | Some(Seek::End)) {
             recorder.flush();
         }
+
         self.screen.view.keep_latest_incidents(&self.session.lab);
-        let (index, source) = (&recorder.index, &recorder.file);
+        let index = &recorder.index;
+        let source = &recorder.file;
         let moved = match (control, self.past.take()) {
             (Some(Seek::Leave), _) => Ok(None),
             (Some(control), Some(mut playhead)) => playhead
                 .apply_playback_control(control, index, source)
                 .map(|()| Some(playhead)),
-            // Start slightly before the present, so that the user immediately sees that it is not live.
-            _ => Playhead::paused_at(
-                index,
-                source,
-                Stamp(index.last_message_at().0.saturating_sub(STEP_BACK_US)),
-            )
-            .map(Some),
+            _ => {
+                // Start slightly before the present, so that the user immediately sees that it is not live.
+                let start = Stamp(index.last_message_at().0.saturating_sub(STEP_BACK_US));
+                Playhead::paused_at(index, source, start).map(Some)
+            }
         };
+
         match moved {
             Ok(past) => self.past = past,
             Err(why) => self.abort_playback(why),
         }
+
         self.advance_playback();
     }
 
@@ -255,17 +263,15 @@ impl<R: Runtime> LiveScreen<'_, R> {
 
     /// Without an address the prompt suggests one: the user chooses where the lab listens.
     fn share_or_prompt_for_address(&mut self, address: &str) {
-        let (classroom, view) = (&self.session.classroom, &mut self.screen.view);
+        let classroom = &self.session.classroom;
+        let view = &mut self.screen.view;
         match classroom.set_sharing_address(address) {
             // The window with the address opens instead.
             Ok(_) if classroom.class_status().is_some() => {}
             Ok(message) => view.show_toast(Tone::Good, message),
             Err(_) if address.is_empty() => {
-                view.windows.push(Box::new(CommandWindow::with_text(format!(
-                    "{} {}",
-                    keys::SHARE,
-                    default_route_ip()
-                ))));
+                let suggestion = format!("{} {}", keys::SHARE, default_route_ip());
+                view.windows.push(Box::new(CommandWindow::with_text(suggestion)));
             }
             Err(why) => view.show_toast(Tone::Bad, why),
         }
@@ -278,7 +284,7 @@ pub async fn show_recording(
     source: &impl RecordingSource,
     index: &RecordingIndex,
     end: &Lab,
-    ended: &mut ShutdownSignal,
+    shutdown: &mut ShutdownSignal,
 ) -> Result<()> {
     let mut screen = Screen::enter(common)?;
     screen.view.keep_latest_incidents(end);
@@ -289,14 +295,16 @@ pub async fn show_recording(
     if let Some(why) = &index.damage {
         screen.view.show_toast(Tone::Bad, why.clone());
     }
+
     loop {
         playhead.advance(index, source).map_err(unreadable_recording_error)?;
         screen.view.past = Some(playhead.playback_status(index, false));
         screen.draw_lab(playhead.lab())?;
         let input = tokio::select! {
-            input = screen.next_input_or_shutdown(ended) => input?,
+            input = screen.next_input_or_shutdown(shutdown) => input?,
             () = sleep(MIN_FRAME_INTERVAL), if playhead.is_playing() => continue,
         };
+
         match screen.handle_key(playhead.lab(), input)? {
             Some(Intent::Seek(Seek::Leave) | Intent::Quit(_)) => return Ok(()),
             Some(Intent::Seek(control)) => {

@@ -1,8 +1,10 @@
-//! The kinds of faults, one row each, as lab commands. `admit` decides whether the lab accepts a command when it is due.
+//! The kinds of faults, and the lab commands of each. `check_admission` decides whether the lab accepts a command when
+//! it is due.
 
-use super::rng::SeededRng;
+use replab_model::NodeName;
+use replab_model::basics::rng::SeededRng;
+
 use super::{ChaosAction, NodeRoles, parse_generated_command};
-use crate::model::NodeName;
 
 #[derive(Debug)]
 pub struct ChaosFaultKind {
@@ -10,47 +12,122 @@ pub struct ChaosFaultKind {
     pub name: &'static str,
     /// Its description in `--help`.
     pub help: &'static str,
-    /// Whether it may change the primary: a round has at most one such kind, because a durability guarantee covers the loss of one primary.
+    /// Whether it may change the primary: a round has at most one such kind, because a durability guarantee covers the
+    /// loss of one primary.
     pub changes_primary: bool,
     /// Its commands for one round.
     pub(super) plan: fn(&mut SeededRng, &NodeRoles) -> Vec<ChaosAction>,
 }
 
-macro_rules! kinds {
-    ($($name:literal $changes_primary:literal $help:literal => $plan:expr;)*) => {
-        pub const KINDS: &[ChaosFaultKind] = &[$(ChaosFaultKind { name: $name, help: $help, changes_primary: $changes_primary, plan: $plan }),*];
-    };
-}
-
-kinds! {
-    "kill" false "SIGKILL of a standby, sometimes of the primary" => |d, c| vec![immediate_action(format!("kill {}", random_node(d, c, 30)))];
-    "stop" false "a clean shutdown of a standby" => |d, c| vec![immediate_action(format!("stop {}", random_standby(d, c)))];
-    "freeze" false "a standby is frozen, sometimes the primary" => |d, c| vec![immediate_action(format!("freeze {}", random_node(d, c, 30)))];
-    "replay" false "replay is paused on a standby" => |d, c| vec![immediate_action(format!("replay pause {}", random_standby(d, c)))];
-    "cut" false "a link is cut: in both directions, in one, from the clients, or between the primary and several standbys" => random_link_cut;
-    "isolate" false "a node, or the clients, are cut off from everything else" => |d, c| vec![immediate_action(format!("isolate {}", random_node_or_clients(d, c)))];
-    "refuse" false "connections to the primary are refused" => |d, c| vec![immediate_action(format!("refuse {} {}", random_standby_or_clients(d, c), c.primary))];
-    "slow" false "a link is slow, with jitter" => random_link_delay;
-    "throttle" false "a link's bandwidth is limited" => |d, c| vec![immediate_action(format!("throttle {} {} {}kB/s", c.primary, random_standby_or_clients(d, c), 64 << d.below(4)))];
-    "release" false "commits that wait for a standby are cancelled, or their sessions terminated" => |d, _| vec![immediate_action((if d.chance(60) { "cancel" } else { "terminate" }).to_owned())];
-    "failover" true "the primary is killed, frozen or cut off, and replaced by an election" => manual_failover_actions;
-    "switchover" true "a planned switchover to a standby" => |d, c| vec![delayed_action(format!("switchover {}", random_standby(d, c)), 0, 1_000)];
-    "auto" true "automatic failover is enabled, and the primary is killed, frozen or cut off" => auto_failover_actions;
-}
+/// All kinds. A seed chooses among them by position, so a change of their order changes the rounds of every seed.
+pub const KINDS: &[ChaosFaultKind] = &[
+    ChaosFaultKind {
+        name: "kill",
+        help: "SIGKILL of a standby, sometimes of the primary",
+        changes_primary: false,
+        plan: |rng, roles| vec![immediate_action(format!("kill {}", random_node(rng, roles, 30)))],
+    },
+    ChaosFaultKind {
+        name: "stop",
+        help: "a clean shutdown of a standby",
+        changes_primary: false,
+        plan: |rng, roles| vec![immediate_action(format!("stop {}", random_standby(rng, roles)))],
+    },
+    ChaosFaultKind {
+        name: "freeze",
+        help: "a standby is frozen, sometimes the primary",
+        changes_primary: false,
+        plan: |rng, roles| vec![immediate_action(format!("freeze {}", random_node(rng, roles, 30)))],
+    },
+    ChaosFaultKind {
+        name: "replay",
+        help: "replay is paused on a standby",
+        changes_primary: false,
+        plan: |rng, roles| vec![immediate_action(format!("replay pause {}", random_standby(rng, roles)))],
+    },
+    ChaosFaultKind {
+        name: "cut",
+        help: "a link is cut: in both directions, in one, from the clients, or between the primary and several standbys",
+        changes_primary: false,
+        plan: random_link_cut,
+    },
+    ChaosFaultKind {
+        name: "isolate",
+        help: "a node, or the clients, are cut off from everything else",
+        changes_primary: false,
+        plan: |rng, roles| {
+            let isolated = random_node_or_clients(rng, roles);
+            vec![immediate_action(format!("isolate {isolated}"))]
+        },
+    },
+    ChaosFaultKind {
+        name: "refuse",
+        help: "connections to the primary are refused",
+        changes_primary: false,
+        plan: |rng, roles| {
+            let refused = random_standby_or_clients(rng, roles);
+            vec![immediate_action(format!("refuse {refused} {}", roles.primary))]
+        },
+    },
+    ChaosFaultKind {
+        name: "slow",
+        help: "a link is slow, with jitter",
+        changes_primary: false,
+        plan: random_link_delay,
+    },
+    ChaosFaultKind {
+        name: "throttle",
+        help: "a link's bandwidth is limited",
+        changes_primary: false,
+        plan: |rng, roles| {
+            let other = random_standby_or_clients(rng, roles);
+            let rate = 64 << rng.below(4);
+            vec![immediate_action(format!(
+                "throttle {} {other} {rate}kB/s",
+                roles.primary
+            ))]
+        },
+    },
+    ChaosFaultKind {
+        name: "release",
+        help: "commits that wait for a standby are cancelled, or their sessions terminated",
+        changes_primary: false,
+        plan: |rng, _| {
+            let command = if rng.chance(60) { "cancel" } else { "terminate" };
+            vec![immediate_action(command.to_owned())]
+        },
+    },
+    ChaosFaultKind {
+        name: "failover",
+        help: "the primary is killed, frozen or cut off, and replaced by an election",
+        changes_primary: true,
+        plan: manual_failover_actions,
+    },
+    ChaosFaultKind {
+        name: "switchover",
+        help: "a planned switchover to a standby",
+        changes_primary: true,
+        plan: |rng, roles| {
+            let standby = random_standby(rng, roles);
+            vec![delayed_action(format!("switchover {standby}"), 0, 1_000)]
+        },
+    },
+    ChaosFaultKind {
+        name: "auto",
+        help: "automatic failover is enabled, and the primary is killed, frozen or cut off",
+        changes_primary: true,
+        plan: auto_failover_actions,
+    },
+];
 
 impl ChaosFaultKind {
     pub fn find_by_name(name: &str) -> Option<&'static Self> {
-        KINDS.iter().find(|k| k.name == name)
+        KINDS.iter().find(|kind| kind.name == name)
     }
 
     /// Whether it affects only links.
     pub fn affects_only_links(&self) -> bool {
         matches!(self.name, "cut" | "isolate" | "refuse" | "slow" | "throttle")
-    }
-
-    /// Whether it may freeze a node.
-    pub fn may_freeze_node(&self) -> bool {
-        matches!(self.name, "freeze" | "failover" | "auto")
     }
 }
 
@@ -71,7 +148,7 @@ fn random_standby<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
     rng.pick(&roles.standbys).unwrap_or(&roles.primary).as_str()
 }
 
-/// The primary with a probability of `percent` in 100, else a standby.
+/// The primary with a probability of `primary_percent` in 100, else a standby.
 fn random_node<'a>(rng: &mut SeededRng, roles: &'a NodeRoles, primary_percent: u64) -> &'a str {
     if rng.chance(primary_percent) {
         roles.primary.as_str()
@@ -97,13 +174,15 @@ fn random_standby_or_clients<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &
 }
 
 fn random_link_cut(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
-    let (p, other) = (&roles.primary, random_standby_or_clients(rng, roles).to_owned());
-    vec![immediate_action(match rng.below(5) {
-        0 => format!("cut {p} -> {other}"),
-        1 => format!("cut {other} -> {p}"),
-        2 => format!("cut {p} | {}", random_standby_names(rng, roles)),
-        _ => format!("cut {p} {other}"),
-    })]
+    let primary = &roles.primary;
+    let other = random_standby_or_clients(rng, roles);
+    let command = match rng.below(5) {
+        0 => format!("cut {primary} -> {other}"),
+        1 => format!("cut {other} -> {primary}"),
+        2 => format!("cut {primary} | {}", random_standby_names(rng, roles)),
+        _ => format!("cut {primary} {other}"),
+    };
+    vec![immediate_action(command)]
 }
 
 fn random_standby_names(rng: &mut SeededRng, roles: &NodeRoles) -> String {
@@ -123,10 +202,11 @@ fn random_link_delay(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction>
     } else {
         String::new()
     };
+
+    let other = random_standby_or_clients(rng, roles);
     vec![immediate_action(format!(
-        "slow {} {} {delay}ms{jitter}",
-        roles.primary,
-        random_standby_or_clients(rng, roles)
+        "slow {} {other} {delay}ms{jitter}",
+        roles.primary
     ))]
 }
 
@@ -148,10 +228,11 @@ fn manual_failover_actions(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosA
 
 fn auto_failover_actions(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
     let timeout = rng.pick(&["300ms", "500ms", "1s"]).copied().unwrap_or("1s");
-    let watch = immediate_action(format!("auto-failover on timeout {timeout}"));
-    // The detector must have seen the primary healthy once.
+    let enable = immediate_action(format!("auto-failover on timeout {timeout}"));
+
+    // The fault is delayed, because the detector must have seen the primary healthy once.
     vec![
-        watch,
+        enable,
         delayed_action(random_primary_fault_command(rng, roles), rng.between(400, 900), 0),
     ]
 }

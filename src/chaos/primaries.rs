@@ -1,15 +1,17 @@
 //! Chaos between groups that subscribe to each other and change the same rows: seeded rounds of faults, written as the
-//! steps of a scenario, each with the invariants that must hold once the faults are healed. Conflicts may leave the copies
-//! different: the lab must find those rows and make both servers converge. Which writes conflict depends on the cluster.
+//! steps of a scenario, each with the invariants that must hold once the faults are healed. Conflicts may leave the
+//! copies different: the lab must find those rows and make both servers converge. Which writes conflict depends on the
+//! cluster.
 
-use crate::chaos::rng::SeededRng;
-use crate::chaos::{FAULTS_PER_ROUND, parse_generated_command, with_chaos_settings};
-use crate::model::commands::{Command, Rate};
-use crate::model::lab::messages::WriterPlan;
-use crate::model::nodes::topology::Topology;
-use crate::model::primaries::row_changes::WriteMix;
-use crate::model::primaries::shared_rows::ConflictPolicy;
-use crate::scenario::draft::{Draft, DraftStep};
+use replab_model::basics::rng::SeededRng;
+use replab_model::commands::{Command, Rate};
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_model::primaries::row_changes::WriteMix;
+use replab_model::primaries::shared_rows::ConflictPolicy;
+use replab_scenario::draft::{Draft, DraftStep};
+
+use crate::{FAULTS_PER_ROUND, parse_generated_command, with_chaos_settings};
 
 /// About how long a round takes.
 const ROUND_MS: u64 = 8_000;
@@ -18,7 +20,7 @@ const WITHIN_MS: u64 = 30_000;
 /// Milliseconds after each fault.
 const HOLD_MS: (u64, u64) = (300, 1_500);
 
-/// The faults; `{a}` and `{b}` are two of the primaries.
+/// The faults; `{a}` and `{b}` are two of the primaries, and `{n}` is a random number.
 const KINDS: [&str; 9] = [
     "kill {a}",
     "stop {a}",
@@ -40,32 +42,31 @@ pub fn generate_scenario_draft(seed: u64, (primaries, standbys_each): (usize, us
         .flatten()
         .map(|group| group.to_string())
         .collect();
+
     let mut entries: Vec<DraftStep> = names
         .iter()
         .map(|name| await_peer_writes_step(name, names.len()))
         .collect();
-    entries.push(writer_step_for_each_group(
-        &format!(
-            "mix {}",
-            WriteMix {
-                updates: 30,
-                deletes: 5,
-                rows: 50
-            }
-        ),
-        &names,
-    ));
-    for number in 1..=u32::try_from(length_ms.div_ceil(ROUND_MS))
-        .unwrap_or(u32::MAX)
-        .clamp(1, 25)
-    {
+    let mix = WriteMix {
+        updates: 30,
+        deletes: 5,
+        rows: 50,
+    };
+    entries.push(writer_step_for_each_group(&format!("mix {mix}"), &names));
+
+    let rounds = length_ms.div_ceil(ROUND_MS).clamp(1, 25) as u32;
+    for number in 1..=rounds {
         append_round_steps(&mut entries, &mut SeededRng::new(seed, number), number, &names);
     }
+
     Draft {
         title: format!("Chaos, seed {seed}, {primaries} primaries"),
         summary: "Faults between primaries that replicate to each other. After each round no acknowledged write may be missing, and the copies must be equal".to_owned(),
         topology,
-        writer: WriterPlan { rate: Rate::PerSecond(40), ..WriterPlan::default() },
+        writer: WriterPlan {
+            rate: Rate::PerSecond(40),
+            ..WriterPlan::default()
+        },
         entries,
         command_within_ms: Some(WITHIN_MS),
     }
@@ -73,16 +74,17 @@ pub fn generate_scenario_draft(seed: u64, (primaries, standbys_each): (usize, us
 
 fn append_round_steps(entries: &mut Vec<DraftStep>, rng: &mut SeededRng, number: u32, names: &[String]) {
     let policy = rng.pick(&ConflictPolicy::ALL).copied().unwrap_or_default();
-    let faults: Vec<String> = (0..rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1))
+    let fault_count = rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1);
+    let faults: Vec<String> = (0..fault_count)
         .filter_map(|_| random_fault_command(rng, names))
         .collect();
+
     entries.push(DraftStep::Say(format!(
         "# Round {number}\nConflict policy: {policy}. Faults: {}.",
         faults.join(", ")
     )));
-    entries.push(must_succeed_step(vec![parse_generated_command(&format!(
-        "conflict-policy {policy}"
-    ))]));
+    entries.push(command_step(&format!("conflict-policy {policy}")));
+
     for fault in &faults {
         // A primary that is down already can't be killed: the round continues anyway.
         entries.push(DraftStep::Do {
@@ -92,37 +94,34 @@ fn append_round_steps(entries: &mut Vec<DraftStep>, rng: &mut SeededRng, number:
         });
         entries.push(DraftStep::Pause(rng.between(HOLD_MS.0, HOLD_MS.1)));
     }
+
     entries.push(must_succeed_step(vec![Command::HEAL]));
     entries.extend(names.iter().map(|name| await_peer_writes_step(name, names.len())));
     entries.push(writer_step_for_each_group("pause", names));
+
     let first = &names[0];
     for other in &names[1..] {
-        entries.push(must_succeed_step(vec![parse_generated_command(&format!(
-            "diff {first} {other}"
-        ))]));
+        entries.push(command_step(&format!("diff {first} {other}")));
         entries.push(DraftStep::Expect("copies != unknown".to_owned()));
-        entries.push(must_succeed_step(vec![parse_generated_command(&format!(
-            "resolve {first} {other} keep {first}"
-        ))]));
+        entries.push(command_step(&format!("resolve {first} {other} keep {first}")));
         entries.push(DraftStep::Expect("copies = converged".to_owned()));
     }
+
     entries.push(must_succeed_step(vec![Command::VERIFY]));
     for name in names {
         for condition in ["verdict(@) = sound", "lost(@) = 0", "not_arrived(@) = 0"] {
             entries.push(DraftStep::Expect(condition.replace('@', name)));
         }
     }
+
     entries.push(writer_step_for_each_group("resume", names));
 }
 
 fn random_fault_command(rng: &mut SeededRng, names: &[String]) -> Option<String> {
     let kind = rng.pick(&KINDS)?;
     let [a, b] = <[String; 2]>::try_from(rng.sample(names, 2)).ok()?;
-    Some(
-        kind.replace("{a}", &a)
-            .replace("{b}", &b)
-            .replace("{n}", &rng.between(2, 15).to_string()),
-    )
+    let amount = rng.between(2, 15).to_string();
+    Some(kind.replace("{a}", &a).replace("{b}", &b).replace("{n}", &amount))
 }
 
 /// Waits until the writes of all other groups reach this one.
@@ -133,6 +132,11 @@ fn await_peer_writes_step(name: &str, group_count: usize) -> DraftStep {
     }
 }
 
+/// A step with one command, which must succeed.
+fn command_step(command: &str) -> DraftStep {
+    must_succeed_step(vec![parse_generated_command(command)])
+}
+
 fn must_succeed_step(commands: Vec<Command>) -> DraftStep {
     DraftStep::Do {
         commands,
@@ -141,20 +145,17 @@ fn must_succeed_step(commands: Vec<Command>) -> DraftStep {
     }
 }
 
-/// A command for the writer of each group.
-fn writer_step_for_each_group(words: &str, groups: &[String]) -> DraftStep {
-    must_succeed_step(
-        groups
-            .iter()
-            .map(|group| parse_generated_command(&format!("{words} by {group}")))
-            .collect(),
-    )
+/// A step that gives `command` to the writer of each group.
+fn writer_step_for_each_group(command: &str, groups: &[String]) -> DraftStep {
+    let for_group = |group| parse_generated_command(&format!("{command} by {group}"));
+    must_succeed_step(groups.iter().map(for_group).collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     proptest! {
         /// Every seed gives a valid scenario, and the same seed gives the same one.
@@ -162,7 +163,7 @@ mod tests {
         fn every_seed_gives_a_scenario(seed: u64, primaries in 2_usize..5, standbys_each in 0_usize..2) {
             let text = generate_scenario_draft(seed, (primaries, standbys_each), 30_000).to_toml();
             prop_assert_eq!(&text, &generate_scenario_draft(seed, (primaries, standbys_each), 30_000).to_toml());
-            let read = crate::scenario::parse("chaos", &text);
+            let read = replab_scenario::parse("chaos", &text);
             prop_assert!(read.is_ok(), "{}", read.err().map(|e| e.to_string()).unwrap_or_default());
             prop_assert_eq!(read.unwrap().topology.subscriptions.len(), primaries * (primaries - 1));
         }

@@ -1,15 +1,16 @@
 //! Repairs a lab after a round: picks the next command from the model, until every standby is streaming again.
 
-use crate::model::basics::terms::Stream;
-use crate::model::commands::{Command, HandoverCommand, MemberCommand, PrimaryEffect, ProcessEffect};
-use crate::model::nodes::sample::Role;
-use crate::model::replication::status::LinkStatus;
-use crate::model::{Fault, LabStage, Model, Node, NodeName, Op, Stamp};
+use replab_model::basics::terms::Stream;
+use replab_model::commands::{Command, HandoverCommand, MemberCommand, PrimaryEffect, ProcessEffect};
+use replab_model::nodes::sample::Role;
+use replab_model::replication::status::LinkStatus;
+use replab_model::{Fault, LabStage, Model, Node, NodeName, Op, Stamp};
 
 /// A standby that isn't streaming this long after the last command won't recover on its own and must rejoin.
 pub const STUCK_MS: u64 = 2_500;
 
-/// The next command, or None to wait. `ms_since_last_command` is the time since the last command ran. Call again when the command has finished.
+/// The next command, or None to wait. `ms_since_last_command` is the time since the last command ran. Call again when
+/// the command has finished.
 pub fn next_repair_command(model: Model, ms_since_last_command: u64) -> Option<Command> {
     if model.shared.stage != LabStage::Live || model.shared.ops.values().any(|op| !may_run_in_background(model, op)) {
         return None;
@@ -20,6 +21,7 @@ pub fn next_repair_command(model: Model, ms_since_last_command: u64) -> Option<C
     if model.faults().iter().any(|f| should_heal_fault(model, f)) {
         return Some(Command::HEAL);
     }
+
     let primary = model.primary_node().filter(|n| n.is_responding())?;
     let mut others = model
         .nodes
@@ -28,15 +30,16 @@ pub fn next_repair_command(model: Model, ms_since_last_command: u64) -> Option<C
     others.find_map(|n| repair_command_for_node(model, n, &primary.name, ms_since_last_command))
 }
 
-/// Whether other nodes can be repaired during `op`: yes while a standby starts or rejoins, but not earlier, so that none gets two commands.
+/// Whether other nodes can be repaired during `op`. They can while a standby starts or rejoins, but not while that
+/// command is still deferred, so that no node gets two commands.
 pub fn may_run_in_background(model: Model, op: &Op) -> bool {
-    let own = |node: &NodeName| model.primary.as_ref() == Some(node);
+    let is_primary = |node: &NodeName| model.primary.as_ref() == Some(node);
     let rejoins = |command: &Command| {
         let facts = command.facts();
         facts.primary_effect == PrimaryEffect::Uncertain
             && facts
                 .process_effect
-                .is_some_and(|(fate, node)| fate != ProcessEffect::Terminates && !own(&node))
+                .is_some_and(|(effect, node)| effect != ProcessEffect::Terminates && !is_primary(&node))
     };
     !op.deferred && op.command.as_ref().is_some_and(rejoins)
 }
@@ -45,8 +48,8 @@ pub fn may_run_in_background(model: Model, op: &Op) -> bool {
 fn should_heal_fault(model: Model, fault: &Fault) -> bool {
     match fault {
         Fault::Rival(_) | Fault::AtRecoveryTarget(_) => false,
-        Fault::Down(n) if model.pending_start_of(n).is_some() => false,
-        Fault::Down(n) => model.primary.as_ref() == Some(n) || model.node(n).is_some_and(is_standby),
+        Fault::Down(name) if model.pending_start_of(name).is_some() => false,
+        Fault::Down(name) => model.primary.as_ref() == Some(name) || model.node(name).is_some_and(Node::is_standby),
         Fault::Link(_)
         | Fault::ArchiveFails(_)
         | Fault::SegmentLost(_)
@@ -58,49 +61,44 @@ fn should_heal_fault(model: Model, fault: &Fault) -> bool {
     }
 }
 
-fn is_standby(node: &Node) -> bool {
-    node.is_standby()
-}
-
+/// The command that brings a node closer to streaming from the primary; None if it streams, or may still do so.
 fn repair_command_for_node(
     model: Model,
     node: &Node,
     primary: &NodeName,
     ms_since_last_command: u64,
 ) -> Option<Command> {
-    let rejoin = || {
-        Some(
-            MemberCommand::Rejoin {
-                node: node.name.clone(),
-                method: None,
-            }
-            .into(),
-        )
-    };
-    match &node.upstream {
-        _ if model.rival_primaries().any(|rival| rival.name == node.name) => {
-            Some(HandoverCommand::Fence(node.name.clone()).into())
-        }
-        // It was a primary, or an earlier rejoin failed.
-        _ if !is_standby(node) || node.reported.forked || model.has_diverged_from_primary(node) => rejoin(),
-        _ if !node.is_running() => rejoin(),
-        Some(up) if up == primary && ms_since_last_command >= STUCK_MS && !is_streaming(model, node) => rejoin(),
-        Some(up) if up == primary => None,
-        _ => Some(
-            MemberCommand::Follow {
-                standby: node.name.clone(),
-                upstream: primary.clone(),
-            }
-            .into(),
-        ),
+    if model.rival_primaries().any(|rival| rival.name == node.name) {
+        return Some(HandoverCommand::Fence(node.name.clone()).into());
     }
+
+    // It was a primary, or an earlier rejoin failed.
+    let has_other_history = !node.is_standby() || node.reported.forked || model.has_diverged_from_primary(node);
+    let follows_primary = node.upstream.as_ref() == Some(primary);
+    let is_stuck = follows_primary && ms_since_last_command >= STUCK_MS && !is_streaming(model, node);
+
+    let command = if has_other_history || !node.is_running() || is_stuck {
+        MemberCommand::Rejoin {
+            node: node.name.clone(),
+            method: None,
+        }
+    } else if follows_primary {
+        return None;
+    } else {
+        MemberCommand::Follow {
+            standby: node.name.clone(),
+            upstream: primary.clone(),
+        }
+    };
+    Some(command.into())
 }
 
 fn is_streaming(model: Model, node: &Node) -> bool {
     model.standby_status(node).link == LinkStatus::Connected(Stream::Streaming)
 }
 
-/// An error unless the lab is healthy in samples started after `since`: no fault, and every node responds and streams on the primary's timeline.
+/// An error unless the lab is healthy in samples started after `since`: no fault, and every node responds and streams
+/// on the primary's timeline.
 pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
     if let Some(op) = model.shared.ops.values().next() {
         let what = op
@@ -109,22 +107,25 @@ pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
             .map_or_else(|| "bring-up".to_owned(), ToString::to_string);
         return Err(format!("`{what}` has not finished"));
     }
+
     if !model.faults().is_empty() {
         return Err(format!("{} faults are active", model.faults().len()));
     }
+
     let primary = model.primary_node().ok_or("there is no primary")?;
     for node in &model.nodes {
         let name = &node.name;
-        let sample = node
-            .sample
-            .as_ref()
-            .filter(|_| node.is_responding())
-            .ok_or_else(|| format!("{name} doesn't answer"))?;
+        let sample = match &node.sample {
+            Some(sample) if node.is_responding() => sample,
+            _ => return Err(format!("{name} doesn't answer")),
+        };
         if node.sample_started_at().is_none_or(|started| started < since) {
             return Err(format!("{name} has not been sampled since"));
         }
-        let timeline = primary.sample.as_ref().map(|s| s.timeline);
-        match (sample.role, name == &primary.name) {
+
+        let timeline = primary.sample.as_ref().map(|sample| sample.timeline);
+        let should_be_primary = *name == primary.name;
+        match (sample.role, should_be_primary) {
             (Role::Primary, false) => return Err(format!("{name} is a primary too")),
             (Role::Standby, true) => return Err(format!("{name} is a standby, and should be the primary")),
             (Role::Standby, false) if !node.follows(&primary.name) => {
@@ -159,19 +160,19 @@ fn describe_link(model: Model, node: &Node) -> String {
     }
 }
 
-/// An error unless, in samples started after `since`, the lab is healthy, no write is in flight, and every standby has replayed everything.
+/// An error unless, in samples started after `since`, the lab is healthy, no write is in flight, and every standby has
+/// replayed everything.
 pub fn check_caught_up(model: Model, since: Stamp) -> Result<(), String> {
     check_healthy(model, since)?;
     let pending = model.ledger.counts().pending;
     if pending > 0 {
         return Err(format!("{pending} writes are still in flight"));
     }
-    match model.replication_status().into_iter().find(|r| r.behind != Some(0)) {
-        Some(r) => Err(format!(
-            "{} is {} bytes behind",
-            r.name,
-            r.behind.map_or("unknown".to_owned(), |b| b.to_string())
-        )),
-        None => Ok(()),
+
+    let statuses = model.replication_status();
+    if let Some(status) = statuses.iter().find(|status| status.behind != Some(0)) {
+        let bytes = status.behind.map_or("unknown".to_owned(), |bytes| bytes.to_string());
+        return Err(format!("{} is {bytes} bytes behind", status.name));
     }
+    Ok(())
 }

@@ -1,12 +1,14 @@
-//! Logs a run's commands and pauses as a scenario, so that a failing seed can be replayed, watched on the screen, and minimised by hand.
+//! Logs a run's commands and pauses as a scenario, so that a failing seed can be replayed, watched on the screen, and
+//! minimised by hand.
 
 use std::collections::BTreeMap;
 
-use crate::chaos::NodeRoles;
-use crate::model::commands::Command;
-use crate::model::lab::messages::WriterPlan;
-use crate::model::nodes::topology::{NodePlan, Topology};
-use crate::scenario::draft::{Draft, DraftStep};
+use replab_model::commands::Command;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::{NodePlan, Topology};
+use replab_scenario::draft::{Draft, DraftStep};
+
+use crate::NodeRoles;
 
 /// The step limit, below that of scenarios in general. The oldest rounds are dropped.
 const MAX_STEPS: usize = 900;
@@ -44,8 +46,9 @@ impl CommandLog {
     pub fn start_round(&mut self, number: u32, heading: &str, roles: NodeRoles) {
         let entries = vec![DraftStep::Say(format!("# Round {number}\n{heading}"))];
         self.rounds.push(LoggedRound { roles, entries });
-        let kept = |rounds: &[LoggedRound]| rounds.iter().map(|c| c.entries.len()).sum::<usize>();
-        while self.rounds.len() > 1 && kept(&self.rounds) > MAX_STEPS / 2 {
+
+        let step_count = |rounds: &[LoggedRound]| rounds.iter().map(|round| round.entries.len()).sum::<usize>();
+        while self.rounds.len() > 1 && step_count(&self.rounds) > MAX_STEPS / 2 {
             self.rounds.remove(0);
         }
     }
@@ -75,9 +78,9 @@ impl CommandLog {
 
     /// Adds a command issued while other nodes were still rejoining. Consecutive rejoins become one step.
     pub fn add_concurrent_command(&mut self, command: &Command) {
-        let returns = |c: &Command| c.facts().is_rejoin();
+        let is_rejoin = |command: &Command| command.facts().is_rejoin();
         match self.rounds.last_mut().and_then(|round| round.entries.last_mut()) {
-            Some(DraftStep::Do { commands, together, .. }) if returns(command) && commands.iter().all(returns) => {
+            Some(DraftStep::Do { commands, together, .. }) if is_rejoin(command) && commands.iter().all(is_rejoin) => {
                 commands.push(command.clone());
                 *together = true;
             }
@@ -85,7 +88,8 @@ impl CommandLog {
         }
     }
 
-    /// Expects that many standbys to stream, and writes to continue. Names no nodes, since a replay may elect another one.
+    /// Expects that many standbys to stream, and writes to continue. Names no nodes, since a replay may elect another
+    /// one.
     pub fn expect_healthy(&mut self, standby_count: usize, within_ms: u64) {
         self.add_step(DraftStep::Wait {
             condition: format!("streaming = {standby_count}"),
@@ -105,7 +109,7 @@ impl CommandLog {
         });
     }
 
-    /// Expects a sound verdict from the preceding `verify`, and the other invariants (chaos/invariants.rs).
+    /// Expects a sound verdict from the preceding `verify`, and the other [invariants](crate::invariants).
     pub fn expect_invariants_hold(&mut self) {
         for condition in [
             "verdict = sound",
@@ -117,12 +121,13 @@ impl CommandLog {
         }
     }
 
-    /// The text of the scenario's file. `why`: what went wrong at the end.
+    /// The text of the scenario's file. `failure_reason` says what went wrong at the end, and becomes its summary.
     pub fn to_scenario_text(&self, failure_reason: &str) -> String {
         let Some(first) = self.rounds.first() else {
             return String::new();
         };
-        let entries = self.rounds.iter().flat_map(|c| &c.entries);
+
+        let entries = self.rounds.iter().flat_map(|round| &round.entries);
         let draft = Draft {
             title: format!("Chaos, seed {}", self.seed),
             summary: failure_reason.to_owned(),
@@ -154,11 +159,12 @@ impl NodeRoles {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::chaos::Chaos;
-    use crate::model::NodeName;
-    use crate::model::lessons::script::StepKind;
     use proptest::prelude::*;
+    use replab_model::NodeName;
+    use replab_model::lessons::script::StepKind;
+
+    use super::*;
+    use crate::Chaos;
 
     fn roles() -> NodeRoles {
         NodeRoles {
@@ -178,6 +184,7 @@ mod tests {
                 command_log.add_pause(action.after_ms);
                 command_log.add_command(&action.command);
             }
+
             command_log.expect_healthy(2, 5_000);
             command_log.expect_caught_up(10_000);
             command_log.add_command(&Command::VERIFY);
@@ -191,19 +198,26 @@ mod tests {
         #[test]
         fn log_parses_as_scenario(seed: u64, rounds in 1u32..40) {
             let command_log = command_log(seed, rounds);
-            let lesson = crate::scenario::parse("chaos", &command_log.to_scenario_text("s1 \"broke\"\n it\\")).map_err(|e| TestCaseError::fail(e.to_string()))?;
+            let lesson = replab_scenario::parse("chaos", &command_log.to_scenario_text("s1 \"broke\"\n it\\")).map_err(|e| TestCaseError::fail(e.to_string()))?;
             prop_assert_eq!(lesson.topology.primary().map(NodeName::as_str), Some("s1"));
             prop_assert_eq!(lesson.topology.nodes.len(), 3);
             prop_assert_eq!(&lesson.writer, &WriterPlan::default());
             prop_assert_eq!(&lesson.topology.settings["wal_sender_timeout"], "2s");
-            let done: Vec<Command> = lesson.script.steps.iter().filter_map(|s| match &s.kind {
-                StepKind::Do(commands) => { assert!(s.may_fail && s.within_ms == Some(30_000)); commands.first().cloned() }
-                _ => None,
-            }).collect();
-            let wanted: Vec<Command> = command_log.rounds.iter().flat_map(|c| &c.entries).filter_map(|e| match e {
-                DraftStep::Do { commands, .. } => commands.first().cloned(),
-                _ => None,
-            }).collect();
+
+            let mut done: Vec<Command> = Vec::new();
+            for step in &lesson.script.steps {
+                if let StepKind::Do(commands) = &step.kind {
+                    assert!(step.may_fail && step.within_ms == Some(30_000));
+                    done.extend(commands.first().cloned());
+                }
+            }
+
+            let mut wanted: Vec<Command> = Vec::new();
+            for entry in command_log.rounds.iter().flat_map(|round| &round.entries) {
+                if let DraftStep::Do { commands, .. } = entry {
+                    wanted.extend(commands.first().cloned());
+                }
+            }
             prop_assert_eq!(done, wanted);
         }
     }
@@ -216,6 +230,7 @@ mod tests {
         for command in ["rejoin p", "rejoin s1", "follow s2 p"] {
             command_log.add_concurrent_command(&command.parse().unwrap());
         }
+
         command_log.add_command(&"rejoin s2".parse().unwrap());
         let text = command_log.to_scenario_text("why");
         let steps: Vec<&str> = text.lines().filter(|line| line.starts_with("do = ")).collect();
@@ -236,7 +251,7 @@ mod tests {
     #[test]
     fn long_log_keeps_last_rounds() {
         let command_log = command_log(3, 500);
-        assert!(crate::scenario::parse("chaos", &command_log.to_scenario_text("why")).is_ok());
+        assert!(replab_scenario::parse("chaos", &command_log.to_scenario_text("why")).is_ok());
         let text = command_log.to_scenario_text("why");
         assert!(
             text.contains("Round 500") && text.contains("Round 499") && !text.contains("Round 1\n"),
@@ -248,6 +263,7 @@ mod tests {
             "unexpected_rows = 0",
             "differing = 0",
         ];
+
         let wanted: String = invariants
             .iter()
             .map(|c| format!("[[step]]\nexpect = \"{c}\"\n\n"))

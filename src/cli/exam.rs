@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use replab_model::work::exam::{TRIALS, Trial};
 
 use super::values::{parse_duration, parse_report_path};
-use crate::model::work::exam::{TRIALS, Trial};
 
 /// The application, trials and cluster of an exam.
 #[derive(Args, Clone, Debug)]
@@ -61,7 +61,8 @@ pub struct ExamLimits {
     /// The application must write within this time after its start.
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_duration)]
     pub start: Duration,
-    /// How long the application runs before its first fault. Work that repeats four times by then must resume after each fault.
+    /// How long the application runs before its first fault. Work that repeats four times by then must resume after
+    /// each fault.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub warm_up: Duration,
     /// How long the failover of the trial `outage` takes.

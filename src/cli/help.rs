@@ -1,10 +1,11 @@
-//! Help texts: subcommands grouped by purpose, each with the global options that affect it, and the list of lab commands.
+//! Help texts: subcommands grouped by purpose, each with the global options that affect it, and the list of lab
+//! commands.
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _};
+use replab_model::commands::all_command_specs;
 
 use crate::cli::Cli;
-use crate::model::commands::all_command_specs;
 
 /// Sets of global options, by their long names.
 type OptionSets = &'static [&'static [&'static str]];
@@ -110,7 +111,8 @@ const REFUSED: [(&str, &str); 7] = [
     ("share", "read-only"),
 ];
 
-/// The subcommand as a warning names it, and the global options that affect it. Narrower than [`SECTIONS`] where the arguments matter.
+/// The subcommand as a warning names it, and the global options that affect it. Narrower than [`SECTIONS`] where the
+/// arguments matter.
 fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     let (name, args) = matches.subcommand()?;
     let (_, listed) = SECTIONS
@@ -128,13 +130,15 @@ fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     Some(found)
 }
 
-/// A warning about the global options on the command line that have no effect on the subcommand. None if an effective `--quiet` hides it.
+/// A warning about the global options on the command line that have no effect on the subcommand. None if there are
+/// none, or if an effective `--quiet` hides the warning.
 pub fn unused_options_warning(matches: &ArgMatches) -> Option<String> {
     let (subcommand, option_sets) = effective_options(matches)?;
     let applies = |long: &str| option_sets.iter().any(|set| set.contains(&long));
     if applies("quiet") && matches.get_flag("quiet") {
         return None;
     }
+
     let root = Cli::command();
     let unused: Vec<String> = root
         .get_arguments()
@@ -143,12 +147,19 @@ pub fn unused_options_warning(matches: &ArgMatches) -> Option<String> {
         .filter(|&long| !applies(long) && !REFUSED.contains(&(subcommand, long)))
         .map(|long| format!("--{long}"))
         .collect();
+    if unused.is_empty() {
+        return None;
+    }
+
     let verb = if unused.len() == 1 { "has" } else { "have" };
-    (!unused.is_empty()).then(|| format!("warning: {} {verb} no effect on {subcommand}", unused.join(", ")))
+    Some(format!(
+        "warning: {} {verb} no effect on {subcommand}",
+        unused.join(", ")
+    ))
 }
 
-/// The command line as it is parsed. Every subcommand accepts all global options, because released scripts may pass them, but its help shows
-/// only those that affect it.
+/// The command line as it is parsed. Every subcommand accepts all global options, because released scripts may pass
+/// them, but its help shows only those that affect it.
 pub fn build_clap_command() -> Command {
     let mut root = Cli::command();
     let globals: Vec<Arg> = root.get_arguments().cloned().collect();
@@ -163,14 +174,17 @@ pub fn build_clap_command() -> Command {
                     .iter()
                     .any(|set| set.contains(&arg.get_long().unwrap_or_default()))
             };
+
             // clap propagates a global option only to subcommands that don't define it.
             let options = globals
                 .iter()
                 .map(|arg| arg.clone().hide(!applies(arg)).help_heading("Common options"));
             root = root.mut_subcommand(name, |subcommand| subcommand.args(options));
         }
+
         overview.push('\n');
     }
+
     root.help_template(format!(
         "{{about}}\n\nUsage: replab [COMMAND] [OPTIONS]\n\n{overview}\
          Without a command, replab opens the start screen. Or try: replab play 01\n\
@@ -181,12 +195,9 @@ pub fn build_clap_command() -> Command {
 /// What `replab do help` prints: each command of the lab, with its arguments and its description.
 pub fn lab_commands_help() -> String {
     all_command_specs()
-        .map(|row| {
-            format!(
-                "{}\n    {}\n",
-                format!("{} {}", row.verb, row.usage).trim_end(),
-                row.help
-            )
+        .map(|spec| {
+            let synopsis = format!("{} {}", spec.verb, spec.usage);
+            format!("{}\n    {}\n", synopsis.trim_end(), spec.help)
         })
         .collect()
 }
@@ -221,6 +232,7 @@ mod tests {
                 subcommand.get_name()
             );
         }
+
         assert_eq!(help(&["help"]), text);
     }
 

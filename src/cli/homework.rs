@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use replab_homework::{AttemptRule, is_placeholder_name};
+use replab_model::basics::text::is_terminal_control_char;
 
 use super::values::parse_writable_path;
-use crate::homework::{AttemptRule, is_placeholder_name};
-use crate::model::basics::text::is_terminal_control_char;
 
-const NAME_CHARS: usize = 100;
+const MAX_NAME_CHARS: usize = 100;
 
 /// The options of `replab play` for a student.
 #[derive(Args, Clone, Debug)]
@@ -63,11 +63,10 @@ pub enum GradesFormat {
 }
 
 fn parse_grades_path(text: &str) -> Result<(GradesFormat, PathBuf), String> {
-    let format = match Path::new(text)
+    let extension = Path::new(text)
         .extension()
-        .map(|end| end.to_string_lossy().to_lowercase())
-        .as_deref()
-    {
+        .map(|extension| extension.to_string_lossy().to_lowercase());
+    let format = match extension.as_deref() {
         Some("csv") => GradesFormat::Csv,
         Some("json") => GradesFormat::Json,
         Some("html") => GradesFormat::Html,
@@ -84,7 +83,7 @@ fn attempt_rule_parser() -> impl TypedValueParser<Value = AttemptRule> {
     })
 }
 
-/// Invisible characters come with a name that was copied from a web page.
+/// Normalises white space, and removes the invisible characters that come with a name copied from a web page.
 fn parse_student_name(text: &str) -> Result<String, String> {
     let name = text
         .split_whitespace()
@@ -93,9 +92,9 @@ fn parse_student_name(text: &str) -> Result<String, String> {
         .replace(is_terminal_control_char, "");
     if is_placeholder_name(&name) {
         Err("write your own name instead of this example".to_owned())
-    } else if (1..=NAME_CHARS).contains(&name.trim().chars().count()) {
+    } else if (1..=MAX_NAME_CHARS).contains(&name.trim().chars().count()) {
         Ok(name.trim().to_owned())
     } else {
-        Err(format!("a name has 1 to {NAME_CHARS} characters"))
+        Err(format!("a name has 1 to {MAX_NAME_CHARS} characters"))
     }
 }

@@ -4,13 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-
+use replab_chaos::kinds::{ChaosFaultKind, KINDS};
+use replab_model::Stamp;
+use replab_model::basics::text::is_setting_name;
 use rustix::fs::{Access, access};
-
-use crate::chaos::kinds::{ChaosFaultKind, KINDS};
-use crate::model::Stamp;
-use crate::model::basics::text::is_setting_name;
-use crate::report;
 
 pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("a setting is NAME=VALUE")?;
@@ -33,7 +30,8 @@ pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// A report file, checked now because it is written later.
 pub(super) fn parse_report_path(text: &str) -> Result<PathBuf, String> {
-    report::parse_path(text).and_then(|_| parse_writable_path(text))
+    replab_report::parse_path(text)?;
+    parse_writable_path(text)
 }
 
 /// A file that can be written later: its directory exists and is writable by this user.
@@ -43,16 +41,17 @@ pub(super) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
         .parent()
         .filter(|dir| !dir.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    let file = if path.exists() { &path } else { dir };
-    match access(file, Access::WRITE_OK) {
+    let must_be_writable = if path.exists() { &path } else { dir };
+
+    match access(must_be_writable, Access::WRITE_OK) {
         Ok(()) if path.is_dir() => Err("this is a directory".to_owned()),
         Ok(()) if !dir.is_dir() => Err(format!("{} is not a directory", dir.display())),
         Ok(()) => Ok(path),
-        Err(why) => Err(format!("{}: {}", file.display(), std::io::Error::from(why))),
+        Err(why) => Err(format!("{}: {}", must_be_writable.display(), std::io::Error::from(why))),
     }
 }
 
-/// A position in a recording.
+/// Parses a time since the lab started, such as `12.5s`.
 pub(super) fn parse_recording_position(text: &str) -> Result<Stamp, String> {
     let parsed = text
         .parse::<jiff::SignedDuration>()
@@ -79,7 +78,7 @@ pub(super) fn fault_kind_parser() -> impl TypedValueParser<Value = &'static Chao
 }
 
 pub(super) fn parse_byte_size(text: &str) -> Result<u64, String> {
-    crate::model::lessons::condition::parse_size_bytes(text).map_err(|e| format!("{e}, for example 2GB, or 0"))
+    replab_model::lessons::condition::parse_size_bytes(text).map_err(|e| format!("{e}, for example 2GB, or 0"))
 }
 
 #[cfg(test)]

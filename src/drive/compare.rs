@@ -1,4 +1,5 @@
-//! `compare`: benchmarks alternatives in turn on the lab's servers, using a temporary table. Each result is shown immediately.
+//! `compare`: benchmarks alternatives in turn on the lab's servers, using a temporary table. Each result is shown
+//! immediately.
 
 pub mod cleanup;
 mod load;
@@ -11,35 +12,33 @@ mod wal;
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-
-use crate::drive::link::Link;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result};
-use crate::model::lab::messages::{Milestone, OpOutput};
-use crate::model::work::comparison::{
+use load::{BenchClient, BenchStatement};
+use replab_model::lab::messages::{Milestone, OpOutput};
+use replab_model::work::comparison::{
     BenchTarget, ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable,
 };
-use crate::model::{NodeName, lock_ignoring_poison};
-use crate::pg::console::{Privileges, QueryLimits};
-use crate::pg::control::ServerError;
-use crate::pg::sql::compare;
-use crate::pg::sql::rows::TextRows;
-use crate::runtime::{Nodes, Power};
-use load::{BenchClient, BenchStatement};
+use replab_model::{NodeName, lock_ignoring_poison};
+use replab_pg::console::{Privileges, QueryLimits};
+use replab_pg::sql::compare;
+use replab_pg::sql::rows::TextRows;
+use tokio::time::{Instant, sleep};
+
+use crate::link::Link;
+use crate::{ActionResult, Context, Failure, Operation, Result};
 
 /// Standbys that are still behind after this time are measured as they are.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A comparison in progress.
-struct ComparisonRun<'a, R: Power> {
-    op: &'a Operation<R>,
-    lab: &'a Context<R>,
+struct ComparisonRun<'a> {
+    op: &'a Operation,
+    lab: &'a Context,
     bench: &'a BenchTarget,
     results: ComparisonTable,
 }
 
-impl<R: Power> ComparisonRun<'_, R> {
+impl ComparisonRun<'_> {
     async fn measure_all_cases(&mut self) -> Result<()> {
         self.run_and_show_sql(&self.bench.primary, compare::CREATE).await?;
         match self.results.subject {
@@ -59,7 +58,9 @@ impl<R: Power> ComparisonRun<'_, R> {
         mut metrics: Vec<(ComparisonColumn, f64)>,
     ) -> Result<()> {
         metrics.retain(|(_, value)| value.is_finite());
-        let name = name.parse().map_err(|error| Failure(format!("{name}: {error}")))?;
+        let name = name
+            .parse()
+            .map_err(|error| Failure::Other(format!("{name}: {error}")))?;
         self.results.cases.push(ComparisonCase {
             name,
             label: label.to_owned(),
@@ -86,7 +87,7 @@ impl<R: Power> ComparisonRun<'_, R> {
         Ok(link)
     }
 
-    /// A client that connects as the lab's writers do; `level` is its `synchronous_commit`.
+    /// Connects a client in the same way as the lab's writers. `commit_level` is its `synchronous_commit`.
     async fn connect_bench_client(
         &self,
         node: &NodeName,
@@ -112,6 +113,7 @@ impl<R: Power> ComparisonRun<'_, R> {
             .control_connection(&self.bench.primary)?
             .wal_insert_lsn()
             .await?;
+
         for standby in &self.bench.standbys {
             let control = self.lab.control_connection(standby)?;
             while control.sample().await?.replayed < Some(written) && Instant::now() < end {
@@ -123,59 +125,64 @@ impl<R: Power> ComparisonRun<'_, R> {
 }
 
 /// Measures all cases of one subject.
-pub async fn run_comparison(
-    op: &Operation<impl Power>,
-    subject: ComparisonSubject,
-    bench: &BenchTarget,
-) -> ActionResult {
-    let (lab, found) = (
-        &op.lab,
-        ComparisonTable {
-            subject,
-            cases: Vec::new(),
-            notes: Vec::new(),
-        },
-    );
+pub async fn run_comparison(op: &Operation, subject: ComparisonSubject, bench: &BenchTarget) -> ActionResult {
+    let lab = &op.lab;
     let mut comparing = ComparisonRun {
         op,
         lab,
         bench,
-        results: found,
+        results: ComparisonTable {
+            subject,
+            cases: Vec::new(),
+            notes: Vec::new(),
+        },
     };
     if subject == ComparisonSubject::Rules && lab.runtime.sidecar_reason().is_some() {
         comparing.add_note("the relays run in a sidecar, which applies a cut slightly later: a few more writes may be lost than the table says");
     }
+
     op.report_progress(Milestone::Compared(comparing.results.clone())).await;
     *lock_ignoring_poison(&lab.comparison) = Some((subject, bench.clone()));
-    let done = comparing.measure_all_cases().await;
+    let measured = comparing.measure_all_cases().await;
+
     op.steps.record_sql(&bench.primary, compare::DROP);
     let undone = cleanup::undo_pending_comparison(lab).await;
-    if let (Err(why), Err(_)) = (&done, &undone) {
-        let left = if subject == ComparisonSubject::Rules {
+    if let Err(why) = &measured
+        && undone.is_err()
+    {
+        let rule_note = if subject == ComparisonSubject::Rules {
             ", and the rule that was tried stays until then"
         } else {
             ""
         };
-        return Err(Failure(format!(
-            "{why}; {} is cleaned up when it restarts{left}",
+        return Err(Failure::Other(format!(
+            "{why}; {} is cleaned up when it restarts{rule_note}",
             bench.primary
         )));
     }
-    done.and(undone)?;
+
+    measured?;
+    undone?;
     Ok(OpOutput::Compared(comparing.results))
 }
 
-/// Runs each text in its own transaction, in a separate session whose commits wait for no standby. Returns the rows of the last result.
-async fn query_with_local_commit(lab: &Context<impl Nodes>, node: &NodeName, statements: &[&str]) -> Result<TextRows> {
+/// Runs each statement in its own transaction, in a separate session whose commits wait for no standby. Returns the
+/// rows of the last result.
+async fn query_with_local_commit(lab: &Context, node: &NodeName, statements: &[&str]) -> Result<TextRows> {
     let mut console = lab
         .control_connection(node)?
         .open_console(Privileges::Owner, QueryLimits::default().time)
         .await?;
+
     let mut rows = TextRows::new();
     for text in [compare::LOCAL].iter().chain(statements) {
         let results = console.run(text, QueryLimits::default()).await?.results();
-        let why = |error: Option<ServerError>| error.map_or("no answer in time".to_owned(), |error| error.message);
-        rows = results.map_err(|error| Failure(why(error)))?.pop().unwrap_or_default();
+        let mut results = match results {
+            Ok(results) => results,
+            Err(Some(error)) => return Err(Failure::Other(error.message)),
+            Err(None) => return Err(Failure::Other("no answer in time".to_owned())),
+        };
+        rows = results.pop().unwrap_or_default();
     }
     Ok(rows)
 }

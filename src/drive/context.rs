@@ -1,32 +1,34 @@
 //! State shared by all actions of a lab.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use futures_util::future::join_all;
+use replab_model::lab::messages::Msg;
+use replab_model::nodes::sample::{NodeObservation, Observation, Sample};
+use replab_model::work::comparison::{BenchTarget, ComparisonSubject};
+use replab_model::{NodeName, OpId, lock_ignoring_poison};
+use replab_observe::addresses::AddressBook;
+use replab_pg::conf::{InvalidSetting, PASSFILE, Setting};
+use replab_pg::console::Privileges;
+use replab_pg::control::{Control, ControlError};
+use replab_pg::secret::{Passwords, Secret, TemplateKey};
+use replab_pg::versions::major_of;
+use replab_runtime::AnyRuntime;
+use replab_runtime::{NodePath, RuntimeError};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::drive::Result;
-use crate::drive::archive::store::StoreWatch;
-use crate::drive::lab::consoles::Consoles;
-use crate::drive::link::Network;
-use crate::drive::subscriptions::Subscriptions;
-use crate::drive::trace::TraceGeneration;
-use crate::drive::watch::Readers;
-use crate::drive::workload::Clients;
-use crate::model::lab::messages::Msg;
-use crate::model::nodes::sample::{NodeObservation, Observation, Sample};
-use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
-use crate::model::{NodeName, OpId, lock_ignoring_poison};
-use crate::observe::addresses::AddressBook;
-use crate::pg::conf::{InvalidSetting, PASSFILE, Setting};
-use crate::pg::console::Privileges;
-use crate::pg::control::{Control, ControlError};
-use crate::pg::secret::{Passwords, Secret, TemplateKey};
-use crate::runtime::versions::major_of;
-use crate::runtime::{NodePath, Nodes, RuntimeError};
+use crate::Result;
+use crate::archive::store::StoreWatch;
+use crate::lab::consoles::Consoles;
+use crate::link::Network;
+use crate::subscriptions::Subscriptions;
+use crate::trace::TraceGeneration;
+use crate::watch::Readers;
+use crate::workload::Clients;
 
 #[derive(Clone, Debug)]
 pub(super) struct NodeHandle {
@@ -34,12 +36,14 @@ pub(super) struct NodeHandle {
     pub(super) sampler_token: CancellationToken,
     /// The node that it follows, for its link and its slot.
     pub(super) upstream: Option<NodeName>,
+    /// Set once the node has the password file of its shells.
+    pub(super) shell_passfile: Arc<tokio::sync::OnceCell<()>>,
 }
 
 /// One lab: its runtime, and everything that its actions share.
 #[derive(Debug)]
-pub struct Context<R: Nodes> {
-    pub runtime: R,
+pub struct Context {
+    pub runtime: AnyRuntime,
     pub id: String,
     pub passwords: Passwords,
     pub key: TemplateKey,
@@ -74,9 +78,9 @@ pub(super) struct Cluster {
     pub(super) own_slots: Mutex<BTreeSet<String>>,
 }
 
-impl<R: Nodes> Context<R> {
+impl Context {
     /// A lab without nodes.
-    pub fn new(runtime: R, id: String, key: TemplateKey, out: mpsc::Sender<Msg>) -> std::io::Result<Self> {
+    pub fn new(runtime: AnyRuntime, id: String, key: TemplateKey, out: mpsc::Sender<Msg>) -> std::io::Result<Self> {
         Ok(Self {
             runtime,
             id,
@@ -133,7 +137,8 @@ impl<R: Nodes> Context<R> {
         vec![self.passwords.control.clone(), self.key.secret.clone()]
     }
 
-    /// The same for a copy of the template that has not run yet: each refused log-in costs time and a line in the server's log.
+    /// The same passwords, in the order to try them on a copy of the template that has not run yet. Each refused log-in
+    /// costs time and a line in the server's log.
     pub(super) fn template_passwords(&self) -> Vec<Secret> {
         vec![self.key.secret.clone(), self.passwords.control.clone()]
     }
@@ -152,7 +157,8 @@ impl<R: Nodes> Context<R> {
             .server_side_path(node, &NodePath::Private(PASSFILE.to_owned()))
     }
 
-    /// Whether standbys keep copies of the slots of other groups' subscriptions: from 17 on (facts, "Logical replication").
+    /// Whether standbys keep copies of the slots of other groups' subscriptions. That needs PostgreSQL 17
+    /// (docs/facts.md, "Differences between versions").
     pub(super) fn syncs_failover_slots(&self) -> bool {
         self.cluster.has_groups.load(Ordering::Relaxed) && self.version_at_least(17)
     }
@@ -164,16 +170,16 @@ impl<R: Nodes> Context<R> {
 
     /// Whether the lab's PostgreSQL has this major version or a later one.
     pub(super) fn version_at_least(&self, major: u32) -> bool {
-        major_of(&self.runtime.postgres_version()).is_some_and(|own| own >= major)
+        major_of(&self.runtime.postgres_version()).is_some_and(|actual| actual >= major)
     }
 
     /// The control connection of a node; an error where the node has never been started.
     pub fn control_connection(&self, node: &NodeName) -> Result<Control> {
         let control = self.nodes().get(node).map(|handle| handle.control.clone());
-        control.ok_or_else(|| Failure(format!("{node} has never been started")))
+        control.ok_or_else(|| Failure::Other(format!("{node} has never been started")))
     }
 
-    /// Like [`Self::control`], after a restart of the node: its port may have changed.
+    /// Like [`Self::control_connection`], after a restart of the node: its port may have changed.
     pub(super) async fn refresh_control(&self, node: &NodeName) -> Result<Control> {
         let control = self.control_connection(node)?;
         control.set_address(self.runtime.control_address(node).await?).await;
@@ -181,7 +187,7 @@ impl<R: Nodes> Context<R> {
         Ok(control)
     }
 
-    /// Enters the address under which other nodes reach a started node without a relay.
+    /// Records the address under which other nodes reach a started node without a relay.
     pub(super) async fn note_direct_address(&self, node: &NodeName) {
         if let Ok((host, port)) = self.runtime.direct_address(node).await {
             self.cluster.addresses.insert(&host, port, node);
@@ -200,7 +206,7 @@ impl<R: Nodes> Context<R> {
             .await;
     }
 
-    /// Shows what is being done to a node; an empty text: nothing.
+    /// Shows what is being done to a node. An empty text clears it.
     pub(super) async fn show_node_activity(&self, node: &NodeName, text: &str) {
         self.send_to_model(Msg::Phase(Some(node.clone()), text.to_owned()))
             .await;
@@ -229,30 +235,35 @@ impl<R: Nodes> Context<R> {
 
 /// Why an action failed, as a message for the user, with the next step if known.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Failure(pub String);
+pub enum Failure {
+    /// A session's statement didn't get a lock. It may succeed later.
+    #[error("{0}")]
+    Lock(String),
+    #[error("{0}")]
+    Other(String),
+}
 
 impl From<RuntimeError> for Failure {
     fn from(error: RuntimeError) -> Self {
-        let hint = error.hint.as_ref().map_or(String::new(), |h| format!(" ({h})"));
-        Self(format!("{error}{hint}"))
+        let hint = error.hint.as_ref().map_or(String::new(), |hint| format!(" ({hint})"));
+        Self::Other(format!("{error}{hint}"))
     }
 }
 
 impl From<ControlError> for Failure {
     fn from(error: ControlError) -> Self {
-        Self(error.to_string())
+        Self::Other(error.to_string())
     }
 }
 
 impl From<InvalidSetting> for Failure {
     fn from(error: InvalidSetting) -> Self {
-        Self(error.to_string())
+        Self::Other(error.to_string())
     }
 }
 
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
-        Self(error.to_string())
+        Self::Other(error.to_string())
     }
 }

@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use replab_model::NodeName;
+use replab_model::lab::messages::Msg;
+use replab_model::lessons::script::{GoalQuery, QueryRun};
+use replab_pg::console::{Privileges, QueryLimits};
+use replab_pg::sql;
 use tokio::time::timeout;
 
-use crate::drive::lab::consoles::to_sql_result;
-use crate::drive::shell::{last_lines, open_shell, read_until_exit};
-use crate::drive::{Context, Failure, Result};
-use crate::model::NodeName;
-use crate::model::lab::messages::Msg;
-use crate::model::lessons::script::{GoalQuery, QueryRun};
-use crate::pg::console::{Privileges, QueryLimits};
-use crate::pg::sql;
-use crate::runtime::{Runtime, ShellInput, ShellSpec};
+use crate::lab::consoles::to_sql_result;
+use crate::shell::{last_lines, run_line};
+use crate::{Context, Failure, Result};
 
 const LIMITS: QueryLimits = QueryLimits {
     rows: 1,
@@ -22,12 +21,12 @@ const LIMITS: QueryLimits = QueryLimits {
 };
 
 /// Runs the query once, and reports its value or why it has none.
-pub async fn answer_goal_query<R: Runtime>(lab: Arc<Context<R>>, run: QueryRun, query: GoalQuery) {
+pub async fn answer_goal_query(lab: Arc<Context>, run: QueryRun, query: GoalQuery) {
     report(&lab, run, read_value(&lab, &query)).await;
 }
 
 /// Reports why the node's configuration files aren't in force. Only a superuser may read them.
-pub async fn check_config_files<R: Runtime>(lab: Arc<Context<R>>, run: QueryRun, node: NodeName) {
+pub async fn check_config_files(lab: Arc<Context>, run: QueryRun, node: NodeName) {
     report(
         &lab,
         run,
@@ -36,28 +35,21 @@ pub async fn check_config_files<R: Runtime>(lab: Arc<Context<R>>, run: QueryRun,
     .await;
 }
 
-async fn report<R: Runtime>(lab: &Context<R>, run: QueryRun, answer: impl Future<Output = Result<String>>) {
+async fn report(lab: &Context, run: QueryRun, answer: impl Future<Output = Result<String>>) {
     tokio::select! {
-        answer = answer => lab.send_to_model(Msg::Queried(run, answer.map_err(|Failure(why)| why))).await,
+        answer = answer => {
+            let answer = answer.map_err(|failure| failure.to_string());
+            lab.send_to_model(Msg::Queried(run, answer)).await;
+        }
         () = lab.shutdown.cancelled() => {}
     }
 }
 
-/// Whether a line of `sh` exits with 0; for feedback, what it prints if it does.
-async fn run_test<R: Runtime>(lab: &Context<R>, query: &GoalQuery) -> Result<String> {
-    let argv = ["sh", "-c", &query.text].map(str::to_owned).to_vec();
-    let mut shell = open_shell(
-        lab,
-        &query.node,
-        ShellSpec {
-            argv,
-            ..ShellSpec::default()
-        },
-    )
-    .await?;
-    drop(shell.input.send(ShellInput::End).await);
+/// Runs the query as a line of `sh`, and answers "yes" if it exits with 0, else "no". A query that gives a sentence
+/// answers with its last lines of output instead, or with nothing if it fails.
+async fn run_shell_query(lab: &Context, query: &GoalQuery) -> Result<String> {
     let mut output = Vec::new();
-    let has_succeeded = read_until_exit(&mut shell, &mut output).await.map_err(Failure)? == 0;
+    let has_succeeded = run_line(lab, &query.node, &query.text, &mut output).await? == 0;
     Ok(match (query.gives_sentence, has_succeeded) {
         (true, true) => last_lines(lab, &output),
         (true, false) => String::new(),
@@ -66,32 +58,29 @@ async fn run_test<R: Runtime>(lab: &Context<R>, query: &GoalQuery) -> Result<Str
     })
 }
 
-async fn read_value<R: Runtime>(lab: &Context<R>, query: &GoalQuery) -> Result<String> {
+async fn read_value(lab: &Context, query: &GoalQuery) -> Result<String> {
     if query.in_shell {
-        let answer = timeout(LIMITS.time, run_test(lab, query)).await;
-        return answer.map_err(|_| Failure(format!("{} doesn't answer", query.node)))?;
+        let answer = timeout(LIMITS.time, run_shell_query(lab, query)).await;
+        return answer.map_err(|_| Failure::Other(format!("{} doesn't answer", query.node)))?;
     }
     select_value(lab, &query.node, &query.text, lab.sql_privileges(true)).await
 }
 
-async fn select_value<R: Runtime>(
-    lab: &Context<R>,
-    node: &NodeName,
-    query: &str,
-    privileges: Privileges<'_>,
-) -> Result<String> {
+async fn select_value(lab: &Context, node: &NodeName, query: &str, privileges: Privileges<'_>) -> Result<String> {
     let response = lab
         .control_connection(node)?
         .run_sql_text(privileges, &sql::read_only(query), LIMITS)
         .await;
-    let response = response.map_err(|_| Failure(format!("{node} doesn't answer")))?;
+    let response = response.map_err(|_| Failure::Other(format!("{node} doesn't answer")))?;
+
     let is_unfinished = response.unfinished;
     let result = to_sql_result(response);
+
     match (result.error, result.rows.first().map(Vec::as_slice)) {
-        (Some((_, message)), _) => Err(Failure(message)),
-        _ if is_unfinished => Err(Failure(format!("{node} doesn't answer"))),
+        (Some((_, message)), _) => Err(Failure::Other(message)),
+        _ if is_unfinished => Err(Failure::Other(format!("{node} doesn't answer"))),
         (None, Some([value])) if result.more == 0 => Ok(value.clone().unwrap_or_else(|| "NULL".to_owned())),
-        (None, Some(_)) => Err(Failure("more than one value".to_owned())),
-        (None, None) => Err(Failure("no rows".to_owned())),
+        (None, Some(_)) => Err(Failure::Other("more than one value".to_owned())),
+        (None, None) => Err(Failure::Other("no rows".to_owned())),
     }
 }

@@ -1,4 +1,5 @@
-//! Failover and switchover. The model makes the decisions; the steps here are ordered to avoid data loss and minimise downtime.
+//! Failover and switchover. The model makes the decisions; the steps here are ordered to avoid data loss and minimise
+//! downtime.
 
 pub mod poll_standbys;
 pub mod probes;
@@ -7,18 +8,18 @@ pub mod promotion;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use replab_model::NodeName;
+use replab_model::lab::messages::{HandoverResult, Milestone, OpOutput};
+use replab_model::nodes::sample::Sample;
+use replab_model::replication::sync_rule::SyncRule;
+use replab_pg::conf::Upstream;
+use replab_pg::control::Control;
+use replab_pg::programs;
 
-use crate::drive::member::{rejoin, standby};
-use crate::drive::polling::{POLL_INTERVAL, poll_until_accepted, poll_until_true};
-use crate::drive::subscriptions::failover;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, node};
-use crate::model::NodeName;
-use crate::model::lab::messages::{HandoverResult, Milestone, OpOutput};
-use crate::model::nodes::sample::Sample;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::pg::conf::{self, Upstream};
-use crate::pg::control::Control;
-use crate::runtime::{Nodes, Power, Runtime};
+use crate::member::{rejoin, standby};
+use crate::polling::{POLL_INTERVAL, poll_until_accepted, poll_until_true};
+use crate::subscriptions::failover;
+use crate::{ActionResult, Context, Failure, Operation, Result, link, node};
 
 /// A standby that doesn't follow the new primary within this is reported.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,12 +31,13 @@ const FAILED_PROMOTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A standby, and its link to the new primary.
 type StandbyRoute<'a> = (&'a NodeName, Result<Upstream>);
-/// A standby, and the settings that it got by SQL (none: in its files), or why it doesn't follow.
+/// A standby, and the settings that SQL changed on it, or why it doesn't follow. There are no changes if its files
+/// were written instead.
 type Repointed = (NodeName, Result<standby::Changes>);
 
 /// Promotes the elected standby, and makes the others follow it.
 pub async fn promote_and_repoint_standbys(
-    op: &Operation<impl Power>,
+    op: &Operation,
     node: &NodeName,
     rule: Option<&SyncRule>,
     standbys: &[NodeName],
@@ -49,66 +51,78 @@ pub async fn promote_and_repoint_standbys(
     finish_handover(op, node, &control, repointed).await
 }
 
-/// A planned change of primary: stops the old one, promotes the standby once it has replayed all, and makes the old one follow, without a rewind.
+/// A planned change of primary: stops the old one, promotes the standby once it has replayed all, and makes the old one
+/// follow, without a rewind.
 pub async fn switch_over(
-    op: &Operation<impl Runtime>,
+    op: &Operation,
     old: &NodeName,
     node: &NodeName,
     rule: Option<&SyncRule>,
     standbys: &[NodeName],
 ) -> ActionResult {
-    let kept = |Failure(why)| Failure(format!("{why}; {old} was not stopped, and stays the primary"));
-    require_prompt_replay(&op.lab, node).await.map_err(kept)?;
+    let with_unchanged_primary =
+        |why: Failure| Failure::Other(format!("{why}; {old} was not stopped, and stays the primary"));
+    require_prompt_replay(&op.lab, node)
+        .await
+        .map_err(with_unchanged_primary)?;
+
     node::stop(op, old).await?;
     op.report_progress(Milestone::Stopped).await;
     if let Err(failure) = wait_for_catch_up(op, old, node).await {
         return Err(restart_old_primary(op, old, failure).await);
     }
+
     op.report_progress(Milestone::Chosen(node.clone())).await;
-    let all: Vec<NodeName> = standbys.iter().chain([old]).cloned().collect();
+    let future_standbys: Vec<NodeName> = standbys.iter().chain([old]).cloned().collect();
     let (routes, control) = tokio::join!(
         prepare_standby_routes(&op.lab, standbys, node),
-        promotion::promote(op, node, rule, &all)
+        promotion::promote(op, node, rule, &future_standbys)
     );
     let control = match control {
         Ok(control) => control,
         Err(failure) => return Err(recover_from_failed_promotion(op, old, node, failure).await),
     };
-    let back = async {
+
+    let demote_old = async {
         let op = op.with_hidden_steps();
         failover::move_subscribers(&op, old, node).await;
         rejoin::follow_without_rewind(&op, old, node).await
     };
-    let (mut repointed, back) = tokio::join!(repoint_standbys(&op.lab, routes, node), back);
-    repointed.push((old.clone(), back.map(|()| Vec::new())));
+    let (mut repointed, demoted) = tokio::join!(repoint_standbys(&op.lab, routes, node), demote_old);
+    repointed.push((old.clone(), demoted.map(|()| Vec::new())));
     op.steps
         .record_note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
+
     failover::spawn_slot_sync(&op.lab, node);
     finish_handover(op, node, &control, repointed).await
 }
 
-/// Fails unless the standby replays promptly what it has received. The primary's shutdown waits until it has received the rest, but not for replay.
-async fn require_prompt_replay(lab: &Context<impl Nodes>, node: &NodeName) -> Result<()> {
+/// Fails unless the standby replays promptly what it has received. The primary's shutdown waits until it has received
+/// the rest, but not for replay.
+async fn require_prompt_replay(lab: &Context, node: &NodeName) -> Result<()> {
     let control = lab.control_connection(node)?;
     let first = control.sample().await?;
     if let Some(hold) = first.describe_replay_hold(node, CATCH_UP_TIMEOUT.as_millis() as u64) {
-        return Err(Failure(hold));
+        return Err(Failure::Other(hold));
     }
-    let has_replayed = |now: &Sample| now.replayed >= Some(first.wal);
-    if has_replayed(&first)
-        || has_replayed(
-            &poll_until_accepted(
-                CATCH_UP_TIMEOUT,
-                CATCH_UP_POLL_INTERVAL,
-                || control.sample(),
-                has_replayed,
-            )
-            .await?,
-        )
-    {
+
+    let has_replayed = |sample: &Sample| sample.replayed >= Some(first.wal);
+    if has_replayed(&first) {
         return Ok(());
     }
-    Err(Failure(format!(
+
+    let last = poll_until_accepted(
+        CATCH_UP_TIMEOUT,
+        CATCH_UP_POLL_INTERVAL,
+        || control.sample(),
+        has_replayed,
+    )
+    .await?;
+    if has_replayed(&last) {
+        return Ok(());
+    }
+
+    Err(Failure::Other(format!(
         "{node} has not replayed within {} s the WAL that it had received",
         CATCH_UP_TIMEOUT.as_secs()
     )))
@@ -116,7 +130,7 @@ async fn require_prompt_replay(lab: &Context<impl Nodes>, node: &NodeName) -> Re
 
 /// Links to the new primary are created during the promotion, to save time.
 async fn prepare_standby_routes<'a>(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     standbys: &'a [NodeName],
     primary: &NodeName,
 ) -> Vec<StandbyRoute<'a>> {
@@ -130,11 +144,7 @@ async fn prepare_standby_routes<'a>(
 }
 
 /// Points all standbys to the new primary at once, and waits until they stream.
-async fn repoint_standbys<'a>(
-    lab: &Context<impl Nodes>,
-    routes: Vec<StandbyRoute<'a>>,
-    primary: &NodeName,
-) -> Vec<Repointed> {
+async fn repoint_standbys<'a>(lab: &Context, routes: Vec<StandbyRoute<'a>>, primary: &NodeName) -> Vec<Repointed> {
     let repoint = |(standby, route): StandbyRoute<'a>| async move {
         let changes = async {
             let changes = standby::set_primary_conninfo(lab, standby, &route?).await?;
@@ -150,13 +160,14 @@ async fn repoint_standbys<'a>(
 }
 
 async fn finish_handover(
-    op: &Operation<impl Nodes>,
+    op: &Operation,
     node: &NodeName,
     control: &Control,
-    all: Vec<Repointed>,
+    repointed: Vec<Repointed>,
 ) -> ActionResult {
-    let (mut followed, mut missed) = (Vec::new(), Vec::new());
-    for (standby, done) in all {
+    let mut followed = Vec::new();
+    let mut missed = Vec::new();
+    for (standby, done) in repointed {
         match done {
             Ok(changes) => {
                 for (name, value) in changes {
@@ -164,13 +175,15 @@ async fn finish_handover(
                 }
                 followed.push(standby);
             }
-            Err(Failure(why)) => missed.push((standby, why)),
+            Err(why) => missed.push((standby, why.to_string())),
         }
     }
+
     // If all standbys failed, there is no moment at which they follow.
     if missed.is_empty() || !followed.is_empty() {
         op.report_progress(Milestone::Followed).await;
     }
+
     let sample = control.sample().await?;
     let fork = control.fork_point(sample.timeline).await.ok().flatten();
     op.lab.sample_node(node).await;
@@ -186,38 +199,40 @@ async fn finish_handover(
 }
 
 /// Waits until the standby has replayed the stopped primary's last record, which that one's control file names.
-async fn wait_for_catch_up(op: &Operation<impl Runtime>, old_primary: &NodeName, node: &NodeName) -> Result<()> {
-    let job = op.lab.runtime.run(old_primary, &conf::control_data_job()).await?;
-    let end = match conf::parse_shutdown_and_checkpoint(&job.output) {
+async fn wait_for_catch_up(op: &Operation, old_primary: &NodeName, node: &NodeName) -> Result<()> {
+    let job = op.lab.runtime.run(old_primary, &programs::control_data_job()).await?;
+    let end = match programs::parse_shutdown_and_checkpoint(&job.output) {
         Some((true, at)) => at,
-        Some((false, _)) => return Err(Failure(format!("{old_primary} was not shut down cleanly"))),
-        None => return Err(Failure(format!("{old_primary}'s control file can't be read"))),
+        Some((false, _)) => return Err(Failure::Other(format!("{old_primary} was not shut down cleanly"))),
+        None => return Err(Failure::Other(format!("{old_primary}'s control file can't be read"))),
     };
     op.steps.record_note(format!(
         "{old_primary}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"
     ));
+
     let control = op.lab.control_connection(node)?;
     let sample = poll_until_accepted(
         CATCH_UP_TIMEOUT,
         CATCH_UP_POLL_INTERVAL,
         || control.sample(),
-        |now| now.replayed > Some(end),
+        |sample| sample.replayed > Some(end),
     )
     .await?;
     let replayed = sample.replayed.unwrap_or_default();
     if replayed <= end {
-        return Err(Failure(format!(
+        return Err(Failure::Other(format!(
             "{node} has replayed up to {replayed} only; {old_primary}'s last record is at {end}"
         )));
     }
+
     op.steps
         .record_note(format!("{node}: replayed up to {replayed} (self-reported)"));
     Ok(())
 }
 
-/// If `node` became a primary anyway, that is reported; else `old` is started again.
+/// If `node` became a primary anyway, that is reported; else `old_primary` is started again.
 async fn recover_from_failed_promotion(
-    op: &Operation<impl Power>,
+    op: &Operation,
     old_primary: &NodeName,
     node: &NodeName,
     why: Failure,
@@ -226,13 +241,13 @@ async fn recover_from_failed_promotion(
         return restart_old_primary(op, old_primary, why).await;
     }
     promotion::report_writable(op, node).await;
-    Failure(format!(
+    Failure::Other(format!(
         "{why}; {node} is the primary all the same: `follow all {node}` and `rejoin {old_primary}` bring the others back"
     ))
 }
 
 /// Waits a little, because the promotion may still be in progress.
-async fn has_left_recovery(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
+async fn has_left_recovery(lab: &Context, node: &NodeName) -> bool {
     let Ok(control) = lab.control_connection(node) else {
         return false;
     };
@@ -242,10 +257,10 @@ async fn has_left_recovery(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
         .unwrap_or(false)
 }
 
-async fn restart_old_primary(op: &Operation<impl Power>, old_primary: &NodeName, why: Failure) -> Failure {
+async fn restart_old_primary(op: &Operation, old_primary: &NodeName, why: Failure) -> Failure {
     match node::start(op, old_primary).await {
-        Ok(()) => Failure(format!("{why}; {old_primary} is started again and stays the primary")),
-        Err(also) => Failure(format!(
+        Ok(()) => Failure::Other(format!("{why}; {old_primary} is started again and stays the primary")),
+        Err(also) => Failure::Other(format!(
             "{why}; {old_primary} was stopped for it and failed to restart: {also}"
         )),
     }

@@ -10,44 +10,46 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join, try_join_all};
+use replab_model::lab::messages::{Msg, OpOutput, Platform};
+use replab_model::network::regions::Regions;
+use replab_model::nodes::limits::ORIGINS;
+use replab_model::nodes::topology::Topology;
+use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::{NodeName, lock_ignoring_poison};
+use replab_pg::conf::{self, Setting};
+use replab_pg::sql::application;
+use replab_runtime::TemplateSpec;
+use startup::Startup;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::drive::member::{self, standby};
-use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
-use crate::drive::subscriptions::{self, failover};
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, archive, link};
-use crate::model::lab::messages::{Msg, OpOutput, Platform};
-use crate::model::network::regions::Regions;
-use crate::model::nodes::limits::ORIGINS;
-use crate::model::nodes::topology::Topology;
-use crate::model::work::node_rows::{ClusterReading, NodeReading};
-use crate::model::{NodeName, lock_ignoring_poison};
-use crate::pg::conf::{self, Setting};
-use crate::pg::sql::application;
-use crate::runtime::{Nodes, Runtime, TemplateSpec};
-use startup::Startup;
+use crate::member::{self, standby};
+use crate::polling::{POLL_INTERVAL, poll_until_true};
+use crate::subscriptions::{self, failover};
+use crate::{ActionResult, Context, Failure, Operation, Result, archive, link};
 
 /// With this setting a server knows when a row was written, and by which origin (manual, "Replication").
 const TRACK_COMMIT_TIMESTAMP: &str = "track_commit_timestamp";
 /// PostgreSQL's default is ten. Other limits are in the template, but versions before 18 don't know this one.
 const MAX_ORIGINS: &str = "40";
-/// What a standby needs to copy its primary's slots (manual, "Replication Slot Synchronization"), besides a slot of its own and a database in `primary_conninfo`.
+/// What a standby needs to copy its primary's slots (manual, "Replication Slot Synchronization"), besides a slot of its
+/// own and a database in `primary_conninfo`.
 const SLOT_SYNC_SETTINGS: [&str; 2] = [conf::SYNC_SLOTS, "hot_standby_feedback"];
 /// How long a standby may take to replay what a new cluster was filled with.
 const REPLAY_TIMEOUT: Duration = Duration::from_mins(2);
 
-pub async fn bring_up_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
+pub async fn bring_up_cluster(op: &Operation, topology: &Topology) -> ActionResult {
     op.lab.cluster.is_starting.store(true, Ordering::Relaxed);
     let done = start_cluster(op, topology).await;
     op.lab.cluster.is_starting.store(false, Ordering::Relaxed);
     done
 }
 
-async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
+async fn start_cluster(op: &Operation, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
     store_settings_and_regions(lab, topology)?;
     prepare_templates(lab, topology).await?;
+
     let started = Instant::now();
     let startup = Startup::new(lab, topology)?;
     let standbys = startup.standbys.iter().map(|plan| startup.bring_up_standby(plan));
@@ -58,12 +60,14 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Act
         .map(|plan| startup.bring_up_primary(plan));
     let (identifiers, _) = try_join(try_join_all(primaries), try_join_all(standbys)).await?;
     let Some((first, others)) = identifiers.split_first() else {
-        return Err(Failure("the topology has no primary".to_owned()));
+        return Err(Failure::Other("the topology has no primary".to_owned()));
     };
+
     for primary in topology.primaries() {
         op.steps
             .record_container_command(primary, "run", "postgres on a copy of the template");
     }
+
     for plan in &startup.standbys {
         op.steps.record_container_command(
             &plan.name,
@@ -71,25 +75,27 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Act
             "postgres on a copy of the template, with standby.signal and primary_conninfo",
         );
     }
+
     subscriptions::create_all(op, topology).await?;
-    topology
-        .primaries()
-        .for_each(|primary| failover::spawn_slot_sync(lab, primary));
+    for primary in topology.primaries() {
+        failover::spawn_slot_sync(lab, primary);
+    }
+
     let ms = started.elapsed().as_millis() as u64;
-    startup
-        .standbys
-        .iter()
-        .for_each(|plan| reset_retry_interval(lab, plan.name.clone()));
+    for plan in &startup.standbys {
+        reset_retry_interval(lab, plan.name.clone());
+    }
+
     // The next command may name any node, and needs to know its role.
     let reads = topology
         .nodes
         .iter()
         .map(|plan| async { Some((plan.name.clone(), lab.read_sample(&plan.name).await?)) });
     let samples = join_all(reads).await.into_iter().flatten().collect();
-    topology
-        .nodes
-        .iter()
-        .for_each(|plan| member::spawn_sampler(lab, &plan.name));
+    for plan in &topology.nodes {
+        member::spawn_sampler(lab, &plan.name);
+    }
+
     link::clients::update_client_relays(op).await?;
     let direct_links = lab.no_relay_reason().clone();
     Ok(OpOutput::BroughtUp {
@@ -101,42 +107,49 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Act
         platform: Platform {
             direct_links,
             sidecar_reason: lab.runtime.sidecar_reason(),
-            no_freezer: lab.runtime.freeze_unsupported_reason(),
+            no_freezer: None,
         },
     })
 }
 
 /// Records the settings of all servers and the regions of nodes and clients.
-fn store_settings_and_regions(lab: &Context<impl Nodes>, topology: &Topology) -> Result<()> {
+fn store_settings_and_regions(lab: &Context, topology: &Topology) -> Result<()> {
     // The lab reads the servers' logs, so the language that is set is for sessions only (`Startup`).
     let settings = topology.settings.iter().filter(|(name, _)| *name != conf::LANGUAGE);
     let mut settings = settings
         .map(|(name, value)| Setting::new(name, value))
         .collect::<Result<Vec<_>, _>>()?;
-    let several = topology.groups().len() > 1;
-    lab.cluster.has_groups.store(several, Ordering::Relaxed);
+
+    let has_groups = topology.groups().len() > 1;
+    lab.cluster.has_groups.store(has_groups, Ordering::Relaxed);
     lab.cluster
         .has_test_database
         .store(topology.test_database, Ordering::Relaxed);
-    if several && !settings.iter().any(|s| s.name() == TRACK_COMMIT_TIMESTAMP) {
+
+    if has_groups && !settings.iter().any(|setting| setting.name() == TRACK_COMMIT_TIMESTAMP) {
         // Without it PostgreSQL 18 doesn't see that another origin wrote a row last.
-        settings.extend(Setting::new(TRACK_COMMIT_TIMESTAMP, "on"));
+        settings.push(Setting::new(TRACK_COMMIT_TIMESTAMP, "on")?);
     }
-    if several && lab.version_at_least(18) && !settings.iter().any(|s| s.name() == ORIGINS) {
-        settings.extend(Setting::new(ORIGINS, MAX_ORIGINS));
+
+    if has_groups && lab.version_at_least(18) && !settings.iter().any(|setting| setting.name() == ORIGINS) {
+        settings.push(Setting::new(ORIGINS, MAX_ORIGINS)?);
     }
     if lab.syncs_failover_slots() {
-        settings.extend(SLOT_SYNC_SETTINGS.iter().flat_map(|name| Setting::new(name, "on")));
+        for name in SLOT_SYNC_SETTINGS {
+            settings.push(Setting::new(name, "on")?);
+        }
     }
+
     *lock_ignoring_poison(&lab.cluster.settings) = settings;
     if !topology.archive.is_off() {
         archive::set_lab_mode(lab, topology.archive)?;
     }
+
     lab.network_conditions().regions = Regions::from_topology(topology);
     Ok(())
 }
 
-async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topology) -> Result<()> {
+async fn prepare_templates(lab: &Arc<Context>, topology: &Topology) -> Result<()> {
     let (progress, mut phases) = mpsc::unbounded_channel();
     let listener = Arc::clone(lab);
     let showing = tokio::spawn(async move {
@@ -144,6 +157,7 @@ async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topolog
             listener.send_to_model(Msg::Phase(None, text)).await;
         }
     });
+
     let templates: Vec<TemplateSpec> = if topology.test_database {
         vec![conf::test_template_spec(&lab.key)]
     } else {
@@ -151,13 +165,14 @@ async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topolog
             .map(|group| conf::template_spec(&lab.key, group))
             .collect()
     };
+
     let done = lab.runtime.prepare_templates(&templates, &progress).await;
     showing.abort();
     Ok(done?)
 }
 
 /// Bring-up is over: the standby no longer needs to retry every 20 ms. Nothing waits for this change.
-fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
+fn reset_retry_interval(lab: &Context, name: NodeName) {
     let Ok(control) = lab.control_connection(&name) else {
         return;
     };
@@ -169,18 +184,19 @@ fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
 }
 
 /// Waits until all other nodes have replayed what the primary has written so far. Fails after two minutes.
-pub async fn wait_for_standbys_to_replay(lab: &Context<impl Nodes>, primary: &NodeName) -> Result<()> {
+pub async fn wait_for_standbys_to_replay(lab: &Context, primary: &NodeName) -> Result<()> {
     let written: String = lab
         .control_connection(primary)?
         .with_long_timeout()
         .query_value(application::WAL_POSITION)
         .await?;
     let has_replayed = application::has_replayed(&written);
+
     for name in lab.node_names().iter().filter(|name| *name != primary) {
         let control = lab.control_connection(name)?.with_long_timeout();
         if !poll_until_true(REPLAY_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_replayed)).await? {
             let limit = REPLAY_TIMEOUT.as_secs();
-            return Err(Failure(format!(
+            return Err(Failure::Other(format!(
                 "{name} has not replayed the WAL of {primary} within {limit} s"
             )));
         }
@@ -188,7 +204,7 @@ pub async fn wait_for_standbys_to_replay(lab: &Context<impl Nodes>, primary: &No
     Ok(())
 }
 
-pub async fn reset_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
+pub async fn reset_cluster(op: &Operation, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
     lab.stop_writers().await;
     consoles::close_all_sessions(lab);
@@ -196,6 +212,7 @@ pub async fn reset_cluster(op: &Operation<impl Runtime>, topology: &Topology) ->
     for handle in std::mem::take(&mut *lab.nodes()).into_values() {
         handle.sampler_token.cancel();
     }
+
     link::remove_all_links(lab);
     lab.clients.configs.lock().await.clear();
     let gone = join_all(names.iter().map(|name| lab.runtime.destroy(name))).await;
@@ -205,40 +222,46 @@ pub async fn reset_cluster(op: &Operation<impl Runtime>, topology: &Topology) ->
         op.steps
             .record_container_command(name, "rm -f -v", "stopped and its directory removed");
     }
+
     let done = bring_up_cluster(op, topology).await;
     lab.start_writers(topology.groups().len())?;
     done
 }
 
 /// Reads the rows of every node, for the verdict.
-pub async fn read_rows_for_verification(op: &Operation<impl Nodes>, nodes: &[NodeName]) -> ActionResult {
+pub async fn read_rows_for_verification(op: &Operation, nodes: &[NodeName]) -> ActionResult {
     op.steps.record_note(
         "every node: the rows of replab.writes as unbroken runs; its system_identifier and the marker row",
     );
-    let read = join_all(nodes.iter().map(|node| async {
-        let read = async { Ok::<_, Failure>(op.lab.control_connection(node)?.read_visible_writes().await?) };
-        (
-            node.clone(),
-            read.await.unwrap_or_else(|Failure(why)| NodeReading::Unreadable(why)),
-        )
-    }));
-    let read = read.await;
+    let readings = join_all(nodes.iter().map(|node| read_writes_of_node(&op.lab, node))).await;
+
     let mut written = BTreeMap::new();
-    for (node, reading) in &read {
+    for (node, reading) in nodes.iter().zip(&readings) {
         if matches!(reading, NodeReading::Rows { .. })
-            && let Ok(own) = op.lab.control_connection(node)?.changes_per_writer().await
+            && let Ok(changes) = op.lab.control_connection(node)?.changes_per_writer().await
         {
-            written.insert(node.clone(), own);
+            written.insert(node.clone(), changes);
         }
     }
+
     Ok(OpOutput::Verified(ClusterReading {
-        nodes: read.into_iter().collect(),
+        nodes: nodes.iter().cloned().zip(readings).collect(),
         written,
     }))
 }
 
+async fn read_writes_of_node(lab: &Context, node: &NodeName) -> NodeReading {
+    let control = match lab.control_connection(node) {
+        Ok(control) => control,
+        Err(why) => return NodeReading::Unreadable(why.to_string()),
+    };
+
+    let reading = control.read_visible_writes().await;
+    reading.unwrap_or_else(|why| NodeReading::Unreadable(why.to_string()))
+}
+
 /// Removes everything of the lab, when it closes.
-pub async fn tear_down_lab<R: Runtime>(lab: &Arc<Context<R>>) -> Result<()> {
+pub async fn tear_down_lab(lab: &Arc<Context>) -> Result<()> {
     lab.shutdown.cancel();
     lab.stop_writers().await;
     lab.links().clear();

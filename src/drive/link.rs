@@ -11,22 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
-use crate::drive::{ActionResult, Context, Failure, Operation, Result};
-use crate::model::lab::messages::{Msg, OpOutput};
-use crate::model::network::links::{DirectionFaults, LinkEnd, LinkFaultKind, Links, Traffic};
-use crate::model::nodes::sample::Observation;
-use crate::model::{ExactStep, NodeName, lock_ignoring_poison};
-use crate::observe::{skipping_interval, tick_unless_stopped};
-use crate::pg::conf::{self, Upstream};
-use crate::pg::control::Control;
-use crate::pg::sql;
-use crate::relay::{DialTarget, RelayFaults, RelaySite};
-use crate::runtime::Nodes;
 use endpoints::Endpoints;
-
+use futures_util::future::join_all;
 pub use relay::{Link, LinkEnds, NetworkConditions};
+use replab_model::lab::messages::{Msg, OpOutput};
+use replab_model::network::links::{DirectionFaults, LinkEnd, LinkFaultKind, Links, Traffic};
+use replab_model::nodes::sample::Observation;
+use replab_model::{ExactStep, NodeName, lock_ignoring_poison};
+use replab_observe::{skipping_interval, tick_unless_stopped};
+use replab_pg::conf::{self, Upstream};
+use replab_pg::control::Control;
+use replab_pg::sql;
+use replab_relay::{DialTarget, RelayFaults, RelaySite};
+
+use crate::{ActionResult, Context, Failure, Operation, Result};
 
 const TRAFFIC_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -46,7 +44,7 @@ pub struct Network {
     direct: Mutex<Option<String>>,
 }
 
-impl<R: Nodes> Context<R> {
+impl Context {
     pub(super) fn links(&self) -> MutexGuard<'_, BTreeMap<LinkEnds, Arc<Link>>> {
         lock_ignoring_poison(&self.network.links)
     }
@@ -71,16 +69,12 @@ pub fn client_link_ends(node: &NodeName) -> LinkEnds {
 }
 
 /// The relay through which a standby reaches this upstream, if it has one.
-pub fn find_link_between(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
+pub fn find_link_between(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
     lab.links().get(&replication_link_ends(standby, upstream)).cloned()
 }
 
 /// How `standby` connects to `upstream`, which may run already.
-pub async fn open_link_to_upstream(
-    lab: &Context<impl Nodes>,
-    standby: &NodeName,
-    upstream: &NodeName,
-) -> Result<Upstream> {
+pub async fn open_link_to_upstream(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
     let from = prepare_link_to_upstream(lab, standby, upstream).await?;
     if lab.no_relay_reason().is_none() && lab.runtime.relay_dial_target(upstream).await.is_ok() {
         point_relays_at_node(lab, upstream).await?;
@@ -89,11 +83,14 @@ pub async fn open_link_to_upstream(
 }
 
 /// How a shell on `node` connects to `other`, which may be down and be started by hand later.
-pub async fn open_link_for_shell(lab: &Context<impl Nodes>, node: &NodeName, other: &NodeName) -> Result<Upstream> {
+pub async fn open_link_for_shell(lab: &Context, node: &NodeName, other: &NodeName) -> Result<Upstream> {
     lock_ignoring_poison(&lab.network.of_shells).insert(replication_link_ends(node, other));
     let to = prepare_link_to_upstream(lab, node, other).await?;
-    let link = find_link_between(lab, node, other).inspect(|link| link.require_tcp());
-    if let Some(link) = link.filter(|link| !link.has_target()) {
+    let Some(link) = find_link_between(lab, node, other) else {
+        return Ok(to);
+    };
+
+    if !link.has_target() {
         let _guard = lab.network.dialling.lock().await;
         link.set_target(current_address(lab, other).await.unwrap_or(DialTarget::Down));
         link.relay.wait_for_faults_applied().await;
@@ -101,12 +98,9 @@ pub async fn open_link_for_shell(lab: &Context<impl Nodes>, node: &NodeName, oth
     Ok(to)
 }
 
-/// How `standby` will connect to `upstream`: directly, or through a relay, created here if missing. A new relay lets nothing through before [`dial`].
-pub async fn prepare_link_to_upstream(
-    lab: &Context<impl Nodes>,
-    standby: &NodeName,
-    upstream: &NodeName,
-) -> Result<Upstream> {
+/// How `standby` will connect to `upstream`: directly, or through a relay, created here if missing. A new relay lets
+/// nothing through before [`point_relays_at_node`].
+pub async fn prepare_link_to_upstream(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
     if lab.no_relay_reason().is_none() {
         match lab.runtime.relay_site_and_host().await {
             Ok((site, host)) => {
@@ -117,25 +111,28 @@ pub async fn prepare_link_to_upstream(
             Err(why) => *lab.no_relay_reason() = Some(why.to_string()),
         }
     }
+
     let (host, port) = lab.runtime.direct_address(upstream).await?;
     Ok(Upstream::with_slot(host, port, standby))
 }
 
 /// The port of a pair's relay, which is started if missing.
-fn ensure_relay_port(lab: &Context<impl Nodes>, pair: LinkEnds, site: RelaySite) -> Result<u16> {
-    let (conditions, mut links) = (lab.network_conditions(), lab.links());
+fn ensure_relay_port(lab: &Context, pair: LinkEnds, site: RelaySite) -> Result<u16> {
+    let conditions = lab.network_conditions();
+    let mut links = lab.links();
     if !links.contains_key(&pair) {
-        let link = Link::start(site)?;
+        let link = Link::start_between_nodes(site)?;
         link.apply_network_conditions(&pair, &conditions);
         links.insert(pair.clone(), Arc::new(link));
     }
     Ok(links[&pair].relay.port())
 }
 
-/// Whether a running standby tries to connect to its relay and never arrives there: then it can't reach this host. From now on relays run
-/// in a container on the nodes' network; where that fails, links are direct, beginning with this standby's. `probe` asks the standby.
+/// Checks whether a running standby tries to connect to its relay and never arrives there, which means that it can't
+/// reach this host. If so, this returns true, and from now on relays run in a container on the nodes' network. Where
+/// that fails, links are direct, beginning with this standby's. `probe` is a connection to the standby.
 pub async fn move_relays_if_firewalled(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     probe: &Control,
     standby: &NodeName,
     upstream: &NodeName,
@@ -144,16 +141,20 @@ pub async fn move_relays_if_firewalled(
     let Some(link) = find_link_between(lab, standby, upstream).filter(|link| link.relay.helper().is_none()) else {
         return Ok(false);
     };
+
     let port = link.relay.port();
+    let is_stuck = probe.has_row(&sql::is_stuck_connecting_to(port)).await.unwrap_or(false);
     // A connection may have come while the standby was asked.
-    if !probe.has_row(&sql::is_stuck_connecting_to(port)).await.unwrap_or(false) || link.relay.stats().opened > 0 {
+    if !is_stuck || link.relay.stats().opened > 0 {
         return Ok(false);
     }
+
     let host = lab
         .runtime
         .relay_site_and_host()
         .await
         .map_or_else(|why| why.to_string(), |(_, host)| host);
+
     let allow = lab
         .runtime
         .firewall_allow_command()
@@ -166,40 +167,43 @@ pub async fn move_relays_if_firewalled(
             refusal.why
         ));
     }
+
     remove_link(lab, standby, upstream);
-    let conninfo = conf::primary_conninfo(
-        standby,
-        &open_link_to_upstream(lab, standby, upstream).await?,
-        &lab.passfile_path(standby),
-    );
+    let from = open_link_to_upstream(lab, standby, upstream).await?;
+    let conninfo = conf::primary_conninfo(standby, &from, &lab.passfile_path(standby));
     probe.alter_system("primary_conninfo", Some(&conninfo)).await?;
     Ok(true)
 }
 
-/// How often a standby has connected to its relay; None where their link has a fault, or where no firewall can interfere.
-pub fn connection_count(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
+/// How often a standby has connected to its relay; None where their link has a fault, or where no firewall can
+/// interfere.
+pub fn connection_count(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
     lab.runtime.firewall_allow_command()?;
     let (from, to) = replication_link_ends(standby, upstream);
     let has_fault = lab.network_conditions().faults.has_fault(&from, &to);
-    Some(
-        find_link_between(lab, standby, upstream)
-            .filter(|_| !has_fault)?
-            .relay
-            .stats()
-            .opened,
-    )
+    if has_fault {
+        return None;
+    }
+
+    let link = find_link_between(lab, standby, upstream)?;
+    Some(link.relay.stats().opened)
 }
 
-/// Why a standby doesn't reach its relay; None if it has connected since `then`, an earlier result of [`connection_count`].
+/// The error for a standby that doesn't reach its relay. None if it has connected since [`connection_count`] returned
+/// `earlier_connection_count`.
 pub fn firewall_failure(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     standby: &NodeName,
     upstream: &NodeName,
     earlier_connection_count: Option<u64>,
 ) -> Option<Failure> {
-    let connected = connection_count(lab, standby, upstream)? > earlier_connection_count?;
+    let has_connected = connection_count(lab, standby, upstream)? > earlier_connection_count?;
+    if has_connected {
+        return None;
+    }
+
     let command = lab.runtime.firewall_allow_command()?;
-    (!connected).then(|| Failure(firewall_hint(standby, upstream, command)))
+    Some(Failure::Other(firewall_hint(standby, upstream, command)))
 }
 
 fn firewall_hint(standby: &NodeName, upstream: &NodeName, command: &str) -> String {
@@ -210,22 +214,26 @@ fn firewall_hint(standby: &NodeName, upstream: &NodeName, command: &str) -> Stri
 }
 
 /// Gives the relays the address of a node that was started.
-pub async fn point_relays_at_node(lab: &Context<impl Nodes>, upstream: &NodeName) -> Result<()> {
-    if !lab.links().keys().any(|(_, to)| to.node() == Some(upstream)) && !lab.has_endpoints_to(upstream) {
+pub async fn point_relays_at_node(lab: &Context, upstream: &NodeName) -> Result<()> {
+    let has_links = lab.links().keys().any(|(_, to)| to.node() == Some(upstream));
+    if !has_links && !lab.has_endpoints_to(upstream) {
         return Ok(());
     }
+
     let _guard = lab.network.dialling.lock().await;
     let address = lab.runtime.relay_dial_target(upstream).await?;
     if let DialTarget::Tcp(at) | DialTarget::Sidecar(_, at) = &address {
         lab.cluster.addresses.insert(&at.ip().to_string(), at.port(), upstream);
     }
+
     for_each_link_to(lab, upstream, |link| link.set_target(address.clone()));
     Ok(())
 }
 
-/// A node has ended or started, perhaps without the lab: relays that had its address get the current one.
-/// While it is down they get none, because an engine gives its address to the next container that starts.
-pub async fn refresh_relay_targets(lab: &Context<impl Nodes>, upstream: &NodeName) {
+/// Gives the current address of a node to the relays that had its old one. Call it when the node has ended or started,
+/// even if the lab didn't cause that. While the node is down they get none, because an engine gives its address to the
+/// next container that starts.
+pub async fn refresh_relay_targets(lab: &Context, upstream: &NodeName) {
     // Startup is latency-sensitive, and engine calls are slow.
     let is_dialled = lab
         .links()
@@ -234,33 +242,38 @@ pub async fn refresh_relay_targets(lab: &Context<impl Nodes>, upstream: &NodeNam
     if !is_dialled && !lab.has_endpoints_to(upstream) {
         return;
     }
+
     let _guard = lab.network.dialling.lock().await;
     let Some(address) = current_address(lab, upstream).await else {
         return;
     };
+
     if address == DialTarget::Down {
         // After `pg_ctl stop` a program in the node's shell, such as pg_rewind, may have connected already.
         let mut spared = lock_ignoring_poison(&lab.network.of_shells).clone();
         spared.retain(|(from, _)| from.node() == Some(upstream));
         close_connections_of(lab, upstream, &spared);
     }
+
     for_each_link_to(lab, upstream, |link| link.update_target_if_set(address.clone()));
 }
 
-/// Where relays find a node: nowhere while it is down. None if the engine doesn't answer: the node may still run, so its links stay as they are.
-async fn current_address(lab: &Context<impl Nodes>, node: &NodeName) -> Option<DialTarget> {
+/// Where relays find a node: nowhere while it is down. None if the engine doesn't answer: the node may still run, so
+/// its links stay as they are.
+async fn current_address(lab: &Context, node: &NodeName) -> Option<DialTarget> {
     match lab.runtime.relay_dial_target(node).await {
         Ok(address) => Some(address),
         Err(_) => lab.runtime.is_up(node).await.is_ok().then_some(DialTarget::Down),
     }
 }
 
-/// A server has ended: what it had sent, and relays still hold, is lost with it.
-pub fn on_node_stopped(lab: &Context<impl Nodes>, node: &NodeName) {
+/// Closes the relayed connections of a server that has ended. Data that it had sent, and that relays still hold, is
+/// lost.
+pub fn on_node_stopped(lab: &Context, node: &NodeName) {
     close_connections_of(lab, node, &BTreeSet::new());
 }
 
-fn close_connections_of(lab: &Context<impl Nodes>, node: &NodeName, spared: &BTreeSet<LinkEnds>) {
+fn close_connections_of(lab: &Context, node: &NodeName, spared: &BTreeSet<LinkEnds>) {
     for (ends, link) in lab.links().iter() {
         if [ends.0.node(), ends.1.node()].contains(&Some(node)) && !spared.contains(ends) {
             link.relay.close_all_connections();
@@ -270,11 +283,11 @@ fn close_connections_of(lab: &Context<impl Nodes>, node: &NodeName, spared: &BTr
 }
 
 /// Notifies the relays that a started node now responds.
-pub fn on_node_ready(lab: &Context<impl Nodes>, upstream: &NodeName) {
+pub fn on_node_ready(lab: &Context, upstream: &NodeName) {
     for_each_link_to(lab, upstream, |link| link.relay.notify_upstream_ready());
 }
 
-fn for_each_link_to(lab: &Context<impl Nodes>, upstream: &NodeName, apply: impl Fn(&Link)) {
+fn for_each_link_to(lab: &Context, upstream: &NodeName, apply: impl Fn(&Link)) {
     for ((_, to), link) in lab.links().iter() {
         if to.node() == Some(upstream) {
             apply(link);
@@ -284,12 +297,13 @@ fn for_each_link_to(lab: &Context<impl Nodes>, upstream: &NodeName, apply: impl 
 }
 
 /// Replaces the active faults; does nothing if a later action has already set others.
-pub async fn set_faults(op: &Operation<impl Nodes>, faults: &Links) -> ActionResult {
+pub async fn set_faults(op: &Operation, faults: &Links) -> ActionResult {
     {
         let mut conditions = op.lab.network_conditions();
         if conditions.set_by.is_some_and(|last| last > op.id) {
             return Ok(OpOutput::Plain);
         }
+
         conditions.set_by = Some(op.id);
         let before = std::mem::replace(&mut conditions.faults, faults.clone());
         for (pair, link) in op.lab.links().iter() {
@@ -309,8 +323,9 @@ pub async fn set_faults(op: &Operation<impl Nodes>, faults: &Links) -> ActionRes
     wait_until_applied(op).await
 }
 
-/// Returns when every relay has applied its latest faults (relays in a container do that a moment later), and the clients have theirs.
-pub async fn wait_until_applied(op: &Operation<impl Nodes>) -> ActionResult {
+/// Returns when every relay has applied its latest faults (relays in a container do that a moment later), and the
+/// clients have theirs.
+pub async fn wait_until_applied(op: &Operation) -> ActionResult {
     let links: Vec<Arc<Link>> = op.lab.links().values().cloned().collect();
     join_all(links.iter().map(|link| link.relay.wait_for_faults_applied())).await;
     clients::update_client_relays(op).await?;
@@ -318,16 +333,14 @@ pub async fn wait_until_applied(op: &Operation<impl Nodes>) -> ActionResult {
 }
 
 /// Temporarily blocks all traffic between two nodes, or restores their configured faults.
-pub async fn set_traffic_blocked(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2], held: bool) {
-    let cut = |lane| DirectionFaults { cut: true, ..lane };
-    for link in [
+pub async fn set_traffic_blocked(lab: &Context, [a, b]: &[NodeName; 2], blocked: bool) {
+    let cut = |direction| DirectionFaults { cut: true, ..direction };
+    let links = [
         restore_configured_faults(lab, a, b),
         restore_configured_faults(lab, b, a),
-    ]
-    .into_iter()
-    .flatten()
-    {
-        if held {
+    ];
+    for link in links.into_iter().flatten() {
+        if blocked {
             let faults = link.relay.faults();
             link.relay.set_faults(RelayFaults {
                 up: cut(faults.up),
@@ -338,9 +351,14 @@ pub async fn set_traffic_blocked(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 
     }
 }
 
-/// Simulates power loss on the upstream: connections close, in-flight data is lost and new connections are refused. `severed = false` reverts it.
-pub fn set_link_severed(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName, severed: bool) {
-    if let Some(link) = restore_configured_faults(lab, standby, upstream).filter(|_| severed) {
+/// Simulates power loss on the upstream: connections close, in-flight data is lost and new connections are refused.
+/// `severed = false` reverts it.
+pub fn set_link_severed(lab: &Context, standby: &NodeName, upstream: &NodeName, severed: bool) {
+    let Some(link) = restore_configured_faults(lab, standby, upstream) else {
+        return;
+    };
+
+    if severed {
         let faults = link.relay.faults();
         link.relay.set_faults(RelayFaults {
             up: DirectionFaults {
@@ -353,20 +371,20 @@ pub fn set_link_severed(lab: &Context<impl Nodes>, standby: &NodeName, upstream:
 }
 
 /// Restores a link's configured faults and returns it.
-fn restore_configured_faults(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
+fn restore_configured_faults(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
     let link = find_link_between(lab, standby, upstream)?;
     link.apply_network_conditions(&replication_link_ends(standby, upstream), &lab.network_conditions());
     Some(link)
 }
 
 /// How many bytes have passed between a standby and its upstream; None without a relay.
-pub fn bytes_transferred(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
+pub fn bytes_transferred(lab: &Context, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
     let reading = find_link_between(lab, standby, upstream)?.relay.stats();
     Some(reading.up.bytes + reading.down.bytes)
 }
 
 pub fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
-    let one = |a: &LinkEnd, b: &LinkEnd| {
+    let describe_direction = |a: &LinkEnd, b: &LinkEnd| {
         let kinds: Vec<String> = faults
             .direction_faults(a, b)
             .active_faults_worst_first()
@@ -374,7 +392,11 @@ pub fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
             .collect();
         (!kinds.is_empty()).then(|| format!("{a} to {b} {}", kinds.join(", ")))
     };
-    let both: Vec<String> = [one(from, to), one(to, from)].into_iter().flatten().collect();
+
+    let both: Vec<String> = [describe_direction(from, to), describe_direction(to, from)]
+        .into_iter()
+        .flatten()
+        .collect();
     if both.is_empty() {
         "carries everything".to_owned()
     } else {
@@ -383,27 +405,28 @@ pub fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
 }
 
 /// Reports the relays' traffic until the lab ends.
-pub fn spawn_traffic_reporter<R: Nodes>(lab: &Arc<Context<R>>) {
+pub fn spawn_traffic_reporter(lab: &Arc<Context>) {
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
-        let (mut clock, mut last) = (skipping_interval(TRAFFIC_REPORT_INTERVAL), Vec::new());
+        let mut clock = skipping_interval(TRAFFIC_REPORT_INTERVAL);
+        let mut last = Vec::new();
         while tick_unless_stopped(&mut clock, &lab.shutdown).await {
-            let mut now: Vec<Traffic> = lab
+            let mut traffic: Vec<Traffic> = lab
                 .links()
                 .iter()
                 .map(|(pair, link)| link.traffic(pair.clone()))
                 .collect();
-            now.extend(lab.application_traffic());
-            if now != last {
-                last.clone_from(&now);
-                lab.send_to_model(Msg::Observed(Observation::Traffic(now))).await;
+            traffic.extend(lab.application_traffic());
+            if traffic != last {
+                last.clone_from(&traffic);
+                lab.send_to_model(Msg::Observed(Observation::Traffic(traffic))).await;
             }
         }
     });
 }
 
 /// Removes all relays and faults, for a reset.
-pub fn remove_all_links(lab: &Context<impl Nodes>) {
+pub fn remove_all_links(lab: &Context) {
     lab.network_conditions().faults = Links::default();
     *lab.no_relay_reason() = None;
     lab.trace_generation.advance();
@@ -412,7 +435,7 @@ pub fn remove_all_links(lab: &Context<impl Nodes>) {
 }
 
 /// Removes the relays and faults of a node that is gone.
-pub fn remove_links_of_node(lab: &Context<impl Nodes>, node: &NodeName) {
+pub fn remove_links_of_node(lab: &Context, node: &NodeName) {
     let mut conditions = lab.network_conditions();
     conditions.faults.remove_faults_of_node(node);
     conditions.regions.forget(node);
@@ -420,7 +443,9 @@ pub fn remove_links_of_node(lab: &Context<impl Nodes>, node: &NodeName) {
         .retain(|(from, to), _| from.node() != Some(node) && to.node() != Some(node));
 }
 
-pub fn remove_link(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) {
+/// Removes a standby's relay to an upstream. If a shell was given its address, the relay stays, and only its
+/// connections are closed.
+pub fn remove_link(lab: &Context, standby: &NodeName, upstream: &NodeName) {
     let ends = replication_link_ends(standby, upstream);
     if !lock_ignoring_poison(&lab.network.of_shells).contains(&ends) {
         lab.links().remove(&ends);

@@ -7,88 +7,98 @@ pub mod standby;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::drive::subscriptions::failover;
-use crate::drive::{ActionResult, Context, Failure, NodeHandle, Operation, Result, link, node};
-use crate::model::lab::messages::OpOutput;
-use crate::model::{NodeName, lock_ignoring_poison};
-use crate::observe;
-use crate::pg::control::Control;
-use crate::pg::secret::Secret;
-use crate::pg::{archive, conf, sql};
-use crate::runtime::{DataOrigin, Nodes, Power, Runtime};
+use replab_model::lab::messages::OpOutput;
+use replab_model::{NodeName, lock_ignoring_poison};
+use replab_pg::control::Control;
+use replab_pg::programs;
+use replab_pg::secret::Secret;
+use replab_pg::{archive, conf, sql};
+use replab_runtime::DataOrigin;
 
-pub async fn follow_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> ActionResult {
+use crate::subscriptions::failover;
+use crate::{ActionResult, Context, Failure, NodeHandle, Operation, Result, link, node};
+
+pub async fn follow_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) -> ActionResult {
     op.run_and_show_sql(upstream, &sql::create_slots(&[standby.as_str()]))
         .await?;
+
     let from = link::open_link_to_upstream(&op.lab, standby, upstream).await?;
     for (name, value) in standby::set_primary_conninfo(&op.lab, standby, &from).await? {
         op.steps.record_setting_change(standby, name, Some(&value));
     }
+
     standby::change_upstream(op, standby, upstream).await;
     failover::spawn_slot_sync(&op.lab, upstream);
     op.lab.sample_all_nodes().await;
     Ok(OpOutput::Plain)
 }
 
-pub async fn make_standbys_follow(
-    op: &Operation<impl Nodes>,
-    standbys: &[NodeName],
-    upstream: &NodeName,
-) -> ActionResult {
+pub async fn make_standbys_follow(op: &Operation, standbys: &[NodeName], upstream: &NodeName) -> ActionResult {
     let mut missed = Vec::new();
     for standby in standbys {
-        if let Err(Failure(why)) = follow_upstream(op, standby, upstream).await {
-            missed.push((standby.clone(), why));
+        if let Err(why) = follow_upstream(op, standby, upstream).await {
+            missed.push((standby.clone(), why.to_string()));
         }
     }
     Ok(OpOutput::Followed { missed })
 }
 
-pub async fn add_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> ActionResult {
+pub async fn add_standby(op: &Operation, name: &NodeName, upstream: &NodeName) -> ActionResult {
     op.lab.control_connection(upstream)?;
     op.lab.network_conditions().regions.place_with_upstream(name, upstream);
     op.run_and_show_sql(upstream, &sql::create_slots(&[name.as_str()]))
         .await?;
+
     if let Err(failure) = create_standby(op, name, upstream).await {
         clean_up_failed_add(&op.lab, name, Some(upstream)).await;
         return Err(failure);
     }
+
     link::clients::update_client_relays(op).await?;
     op.lab.sample_all_nodes().await;
     Ok(OpOutput::Plain)
 }
 
-async fn create_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> Result<()> {
+async fn create_standby(op: &Operation, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.show_node_activity(name, "pg_basebackup").await;
     lab.runtime
         .create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)])
         .await?;
+
     let from = link::open_link_to_upstream(lab, name, upstream).await?;
-    let arrivals = link::connection_count(lab, name, upstream);
-    let copied = standby::run_postgres_program(op, name, &conf::base_backup_job(&from)).await;
+    let earlier_connections = link::connection_count(lab, name, upstream);
+    let copied = standby::run_postgres_program(op, name, &programs::base_backup_job(&from)).await;
+
     // The program may have failed before it tried to connect, so its own error stays.
-    copied.map_err(|why| match link::firewall_failure(lab, name, upstream, arrivals) {
-        Some(firewall) if why.0.contains("connection to server") => Failure(format!("{why}; {firewall}")),
-        _ => why,
-    })?;
+    if let Err(why) = copied {
+        return Err(match link::firewall_failure(lab, name, upstream, earlier_connections) {
+            Some(firewall) if why.to_string().contains("connection to server") => {
+                Failure::Other(format!("{why}; {firewall}"))
+            }
+            _ => why,
+        });
+    }
+
     let needed = lab.control_connection(upstream)?.altered_limit_settings().await?;
     let files = standby::build_config_files(lab, name, &from, &needed)?;
     op.steps.record_written_files(name, &files);
     lab.runtime.write_files(name, &files).await?;
+
     lab.show_node_activity(name, "starting").await;
     let control = tokio::select! {
         started = launch_and_wait_until_ready(lab, name, Some(upstream)) => started?,
         why = standby::detect_blocked_startup(lab, name, upstream) => return Err(why),
     };
     spawn_sampler(lab, name);
+
     link::point_relays_at_node(lab, name).await?;
     standby::wait_for_streaming(lab, name, upstream, standby::STREAM_TIMEOUT).await?;
     failover::spawn_slot_sync(lab, upstream);
     Ok(control.alter_system(standby::RETRY_INTERVAL, None).await?)
 }
 
-pub async fn add_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> ActionResult {
+pub async fn add_initdb_node(op: &Operation, name: &NodeName) -> ActionResult {
     if let Err(failure) = create_initdb_node(op, name).await {
         clean_up_failed_add(&op.lab, name, None).await;
         return Err(failure);
@@ -97,22 +107,25 @@ pub async fn add_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> A
     Ok(OpOutput::Plain)
 }
 
-async fn create_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> Result<()> {
+async fn create_initdb_node(op: &Operation, name: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.show_node_activity(name, "initdb").await;
     lab.runtime
         .create(
             name,
             DataOrigin::Empty,
-            &[conf::superuser_password_file(&lab.passwords)?],
+            &[programs::superuser_password_file(&lab.passwords)?],
         )
         .await?;
-    standby::run_postgres_program(op, name, &conf::initdb_job(&lab.key)).await?;
-    // Its segments have the same names as the cluster's.
+
+    standby::run_postgres_program(op, name, &programs::initdb_job(&lab.key)).await?;
+
+    // It must not archive: its WAL segments have the same names as the cluster's.
     let settings = archive::without_archiving(lab.settings());
     lab.runtime
         .write_files(name, &conf::files_after_initdb(name, &lab.passwords, &settings, &[]))
         .await?;
+
     lab.show_node_activity(name, "starting").await;
     launch_and_wait_until_ready(lab, name, None).await?;
     spawn_sampler(lab, name);
@@ -120,7 +133,7 @@ async fn create_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> Re
 }
 
 /// Creates a node without data. It is sampled from now on, so the lab sees the server that the user starts there.
-pub async fn add_empty_node(op: &Operation<impl Runtime>, name: &NodeName) -> ActionResult {
+pub async fn add_empty_node(op: &Operation, name: &NodeName) -> ActionResult {
     let lab = &op.lab;
     op.steps.record_note(format!("{name}: an empty data directory"));
     lab.runtime
@@ -131,9 +144,10 @@ pub async fn add_empty_node(op: &Operation<impl Runtime>, name: &NodeName) -> Ac
     Ok(OpOutput::Plain)
 }
 
-/// Starts a new node, and doesn't wait until it answers. New links to the node stay closed until [`link::point_relays_at_node`].
+/// Starts a new node, and doesn't wait until it answers. New links to the node stay closed until
+/// [`link::point_relays_at_node`].
 pub async fn launch_without_waiting(
-    lab: &Context<impl Power>,
+    lab: &Context,
     node: &NodeName,
     upstream: Option<&NodeName>,
     passwords: Vec<Secret>,
@@ -144,7 +158,7 @@ pub async fn launch_without_waiting(
 }
 
 async fn register_node(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     node: &NodeName,
     upstream: Option<&NodeName>,
     passwords: Vec<Secret>,
@@ -154,29 +168,27 @@ async fn register_node(
         control: control.clone(),
         sampler_token: lab.shutdown.child_token(),
         upstream: upstream.cloned(),
+        shell_passfile: Arc::default(),
     };
     if let Some(old) = lab.nodes().insert(node.clone(), handle) {
         old.sampler_token.cancel();
     }
+
     lab.note_direct_address(node).await;
     Ok(control)
 }
 
 /// Like [`launch_without_waiting`], but waits until the node responds.
-async fn launch_and_wait_until_ready(
-    lab: &Context<impl Power>,
-    node: &NodeName,
-    upstream: Option<&NodeName>,
-) -> Result<Control> {
+async fn launch_and_wait_until_ready(lab: &Context, node: &NodeName, upstream: Option<&NodeName>) -> Result<Control> {
     let control = launch_without_waiting(lab, node, upstream, lab.control_passwords()).await?;
     node::wait_until_ready(lab, node, &control).await?;
     Ok(control)
 }
 
-pub fn spawn_sampler(lab: &Context<impl Nodes>, node: &NodeName) {
+pub fn spawn_sampler(lab: &Context, node: &NodeName) {
     if let Some(handle) = lab.nodes().get(node) {
         let subscribes = lab.cluster.has_groups.load(Ordering::Relaxed);
-        observe::sample_until_stopped(
+        replab_observe::sample_until_stopped(
             node.clone(),
             handle.control.clone(),
             lab.cluster.addresses.clone(),
@@ -188,35 +200,35 @@ pub fn spawn_sampler(lab: &Context<impl Nodes>, node: &NodeName) {
     }
 }
 
-pub async fn clean_up_failed_add(lab: &Context<impl Runtime>, name: &NodeName, upstream: Option<&NodeName>) {
+pub async fn clean_up_failed_add(lab: &Context, name: &NodeName, upstream: Option<&NodeName>) {
     if let Err(why) = remove_node(lab, name, upstream).await {
         tracing::warn!(%name, %why, "could not clean up after a failed add");
     }
 }
 
-pub async fn run_remove_action(
-    op: &Operation<impl Runtime>,
-    node: &NodeName,
-    upstream: Option<&NodeName>,
-) -> ActionResult {
+pub async fn run_remove_action(op: &Operation, node: &NodeName, upstream: Option<&NodeName>) -> ActionResult {
     op.steps
         .record_container_command(node, "rm -f -v", "stopped and its directory removed");
     if let Some(upstream) = upstream {
         op.steps.record_sql(upstream, sql::drop_slot(node.as_str()));
     }
+
     remove_node(&op.lab, node, upstream).await?;
     op.lab.sample_all_nodes().await;
     Ok(OpOutput::Plain)
 }
 
-async fn remove_node(lab: &Context<impl Runtime>, node: &NodeName, upstream: Option<&NodeName>) -> Result<()> {
+async fn remove_node(lab: &Context, node: &NodeName, upstream: Option<&NodeName>) -> Result<()> {
     if let Some(handle) = lab.nodes().remove(node) {
         handle.sampler_token.cancel();
     }
+
     lab.runtime.destroy(node).await?;
     link::remove_links_of_node(lab, node);
     lab.cluster.addresses.forget(node);
-    if let Some(control) = upstream.and_then(|upstream| lab.control_connection(upstream).ok()) {
+    if let Some(upstream) = upstream
+        && let Ok(control) = lab.control_connection(upstream)
+    {
         standby::drop_slot(&control, node.as_str()).await?;
     }
     Ok(())

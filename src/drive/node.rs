@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
+use replab_model::lab::messages::OpOutput;
+use replab_model::{NodeName, commands};
+use replab_pg::conf::{self, Setting};
+use replab_pg::console::{Privileges, QueryLimits};
+use replab_pg::control::Control;
+use replab_pg::sql;
+use replab_pg::sql::files::FILES;
+use replab_runtime::{NodeFile, NodePath};
 use tokio::time::{sleep, timeout};
 
-use crate::drive::compare::cleanup;
-use crate::drive::lab::consoles::to_sql_result;
-use crate::drive::polling::{RELOAD_TIMEOUT, sample_until};
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
-use crate::model::lab::messages::OpOutput;
-use crate::model::{NodeName, commands};
-use crate::pg::conf::{self, Setting};
-use crate::pg::console::{Privileges, QueryLimits};
-use crate::pg::control::Control;
-use crate::pg::sql;
-use crate::pg::sql::files::FILES;
-use crate::runtime::{NodeFile, NodePath, Nodes, Power, Runtime};
+use crate::compare::cleanup;
+use crate::lab::consoles::to_sql_result;
+use crate::polling::{RELOAD_TIMEOUT, sample_until};
+use crate::{ActionResult, Context, Failure, Operation, Result, link};
 
-/// Longer than wal_sender_timeout (60 s), which a fast stop with a frozen standby takes: else it becomes a crash (facts, "Stop, freeze, kill").
+/// Longer than wal_sender_timeout (60 s), which a fast stop with a frozen standby takes: else it becomes a crash
+/// (docs/facts.md, "Stop, freeze, kill").
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How often the lab checks that a starting server still runs: asking the engine costs a little.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(400);
@@ -27,16 +28,14 @@ const START_TIMEOUT: Duration = Duration::from_mins(1);
 const FINAL_SAMPLE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Kills, stops, starts, freezes or thaws all processes of a node.
-pub async fn apply_power_action(
-    op: &Operation<impl Power>,
-    power: commands::PowerAction,
-    node: &NodeName,
-) -> ActionResult {
+pub async fn apply_power_action(op: &Operation, power: commands::PowerAction, node: &NodeName) -> ActionResult {
     let lab = &op.lab;
     if matches!(power, commands::PowerAction::Kill | commands::PowerAction::Freeze) {
-        // The node's position is needed later, when it can't answer any more. A node that doesn't answer now has nothing new to report.
+        // The node's position is needed later, when it can't answer any more. A node that doesn't answer now has
+        // nothing new to report.
         timeout(FINAL_SAMPLE_TIMEOUT, lab.sample_node(node)).await.ok();
     }
+
     match power {
         commands::PowerAction::Kill => {
             op.steps
@@ -51,22 +50,29 @@ pub async fn apply_power_action(
             start(op, node).await?;
         }
         commands::PowerAction::Freeze => {
-            op.steps
-                .record_container_command(node, "pause", "kill -STOP of the postmaster and all its children");
+            op.steps.record_container_command(
+                node,
+                "kill --signal TSTP",
+                "kill -STOP of the postmaster and all its children",
+            );
             lab.runtime.freeze(node).await?;
         }
         commands::PowerAction::Thaw => {
-            op.steps
-                .record_container_command(node, "unpause", "kill -CONT of the postmaster and all its children");
+            op.steps.record_container_command(
+                node,
+                "kill --signal CONT",
+                "kill -CONT of the postmaster and all its children",
+            );
             lab.runtime.thaw(node).await?;
             lab.control_connection(node)?.reset_connection().await;
             lab.sample_all_nodes().await;
         }
     }
+
     Ok(OpOutput::Plain)
 }
 
-pub async fn stop(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
+pub async fn stop(op: &Operation, node: &NodeName) -> Result<()> {
     op.steps.record_container_command(node, "stop", "pg_ctl stop -m fast");
     op.lab.show_node_activity(node, "stopping").await;
     let done = op.lab.runtime.stop(node, STOP_TIMEOUT).await;
@@ -76,7 +82,7 @@ pub async fn stop(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
     Ok(())
 }
 
-pub async fn start(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
+pub async fn start(op: &Operation, node: &NodeName) -> Result<()> {
     op.steps.record_container_command(node, "start", "pg_ctl start");
     op.lab.show_node_activity(node, "starting").await;
     let done = start_server(&op.lab, node).await;
@@ -84,14 +90,16 @@ pub async fn start(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
     done
 }
 
-async fn start_server(lab: &Context<impl Power>, node: &NodeName) -> Result<()> {
+async fn start_server(lab: &Context, node: &NodeName) -> Result<()> {
     lab.runtime.start(node).await?;
     let control = lab.refresh_control(node).await?;
+
     // A server that has ended already has no address.
     match link::point_relays_at_node(lab, node).await {
         Err(_) if !lab.runtime.is_up(node).await.unwrap_or(true) => return Err(startup_exit_failure(node).await),
-        dialled => dialled?,
+        result => result?,
     }
+
     wait_until_ready(lab, node, &control).await?;
     link::on_node_ready(lab, node);
     cleanup::undo_comparison_after_restart(lab, node).await;
@@ -102,11 +110,11 @@ async fn start_server(lab: &Context<impl Power>, node: &NodeName) -> Result<()> 
 /// Waits for the server's last log lines: they are still in transit, and belong to the failure.
 async fn startup_exit_failure(node: &NodeName) -> Failure {
     sleep(LIVENESS_INTERVAL).await;
-    Failure(format!("{node} ended while it started; its log says why"))
+    Failure::Other(format!("{node} ended while it started; its log says why"))
 }
 
 /// Waits until the server answers; an error as soon as it has ended.
-pub async fn wait_until_ready(lab: &Context<impl Power>, node: &NodeName, control: &Control) -> Result<()> {
+pub async fn wait_until_ready(lab: &Context, node: &NodeName, control: &Control) -> Result<()> {
     tokio::select! {
         ready = control.wait_until_ready(START_TIMEOUT) => Ok(ready?),
         failure = wait_for_exit(lab, node) => Err(failure),
@@ -114,7 +122,7 @@ pub async fn wait_until_ready(lab: &Context<impl Power>, node: &NodeName, contro
 }
 
 /// Returns when a server that is being started has ended.
-pub async fn wait_for_exit(lab: &Context<impl Power>, node: &NodeName) -> Failure {
+pub async fn wait_for_exit(lab: &Context, node: &NodeName) -> Failure {
     loop {
         sleep(LIVENESS_INTERVAL).await;
         if !lab.runtime.is_up(node).await.unwrap_or(true) {
@@ -123,69 +131,71 @@ pub async fn wait_for_exit(lab: &Context<impl Power>, node: &NodeName) -> Failur
     }
 }
 
-pub async fn alter_setting_on_nodes(
-    op: &Operation<impl Nodes>,
-    nodes: &[NodeName],
-    name: &str,
-    value: &str,
-) -> ActionResult {
-    let value = (!value.eq_ignore_ascii_case("default")).then_some(value);
-    let (mut missed, mut reached) = (Vec::new(), Vec::new());
+pub async fn alter_setting_on_nodes(op: &Operation, nodes: &[NodeName], name: &str, value: &str) -> ActionResult {
+    let is_reset = value.eq_ignore_ascii_case("default");
+    let value = if is_reset { None } else { Some(value) };
+
+    let mut missed = Vec::new();
+    let mut reached = Vec::new();
     for node in nodes {
         let control = op.lab.control_connection(node)?;
         // ALTER SYSTEM would change nothing now, and might keep the server from starting next time.
         if control.has_row(&sql::needs_restart(name)).await.unwrap_or(false) {
-            return Err(Failure(format!(
+            return Err(Failure::Other(format!(
                 "{name} takes effect only when a server starts; `set` changes what a reload can"
             )));
         }
+
         op.steps.record_setting_change(node, name, value);
         match control.alter_system(name, value).await {
             Ok(()) => reached.push(node.as_str()),
             Err(why) => missed.push(format!("{node}: {why}")),
         }
     }
+
     op.lab.sample_all_nodes().await;
-    match (missed.is_empty(), reached.is_empty()) {
-        (true, _) => Ok(OpOutput::Plain),
-        (_, true) => Err(Failure(missed.join("; "))),
-        _ => Err(Failure(format!(
-            "{}; it is in force on {}",
-            missed.join("; "),
-            reached.join(", ")
-        ))),
+    if missed.is_empty() {
+        return Ok(OpOutput::Plain);
     }
+
+    let why = missed.join("; ");
+    if reached.is_empty() {
+        return Err(Failure::Other(why));
+    }
+    Err(Failure::Other(format!(
+        "{why}; it is in force on {}",
+        reached.join(", ")
+    )))
 }
 
 /// Raises settings that need a restart, in the file that ALTER SYSTEM writes: the server may be down because of them.
-pub async fn raise_restart_settings(
-    op: &Operation<impl Runtime>,
-    node: &NodeName,
-    settings: &[(String, u64)],
-) -> ActionResult {
+pub async fn raise_restart_settings(op: &Operation, node: &NodeName, settings: &[(String, u64)]) -> ActionResult {
     let runtime = &op.lab.runtime;
     if runtime.is_up(node).await? {
         stop(op, node).await?;
     }
+
     let found = runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?;
-    let text = found.ok_or_else(|| Failure(format!("there is no database in {node}")))?;
+    let text = found.ok_or_else(|| Failure::Other(format!("there is no database in {node}")))?;
     let raised = settings
         .iter()
-        .map(|(name, value)| Setting::new(name, &value.to_string()));
-    let file = [conf::auto_conf_with_settings(
-        &text,
-        &raised.collect::<Result<Vec<_>, _>>()?,
-    )];
+        .map(|(name, value)| Setting::new(name, &value.to_string()))
+        .collect::<Result<Vec<_>, _>>()?;
+    let file = [conf::auto_conf_with_settings(&text, &raised)];
+
     op.steps.record_written_files(node, &file);
     runtime.write_files(node, &file).await?;
     start(op, node).await?;
     Ok(OpOutput::Plain)
 }
 
-/// Appends a line to one of a server's files: the last line of a setting wins.
-pub async fn append_config_line(op: &Operation<impl Runtime>, node: &NodeName, file: &str, line: &str) -> ActionResult {
-    let (lab, path) = (&op.lab, NodePath::Data(file.to_owned()));
+/// Appends a line to one of a server's files: the last line of a setting wins. `{to NODE}` in it stands for a
+/// connection string that leads to that node.
+pub async fn append_config_line(op: &Operation, node: &NodeName, file: &str, line: &str) -> ActionResult {
+    let lab = &op.lab;
+    let path = NodePath::Data(file.to_owned());
     let before = lab.runtime.read(node, &path).await?.unwrap_or_default();
+
     let mut line = line.to_owned();
     for upstream in lab.node_names() {
         let placeholder = format!("{{to {upstream}}}");
@@ -194,6 +204,7 @@ pub async fn append_config_line(op: &Operation<impl Runtime>, node: &NodeName, f
             line = line.replace(&placeholder, &conf::escaped_conninfo(&from, &lab.passfile_path(node)));
         }
     }
+
     op.steps.record_written_files(
         node,
         &[NodeFile {
@@ -201,6 +212,7 @@ pub async fn append_config_line(op: &Operation<impl Runtime>, node: &NodeName, f
             text: line.clone(),
         }],
     );
+
     let text = if line.is_empty() {
         before
     } else {
@@ -211,7 +223,7 @@ pub async fn append_config_line(op: &Operation<impl Runtime>, node: &NodeName, f
 }
 
 /// What a server's configuration files set, apart from defaults.
-pub async fn read_config_file_settings(op: &Operation<impl Nodes>, node: &NodeName) -> ActionResult {
+pub async fn read_config_file_settings(op: &Operation, node: &NodeName) -> ActionResult {
     op.steps.record_sql(node, FILES);
     let answer = op
         .lab
@@ -221,15 +233,14 @@ pub async fn read_config_file_settings(op: &Operation<impl Nodes>, node: &NodeNa
     Ok(OpOutput::Files(to_sql_result(answer)))
 }
 
-pub async fn set_wal_replay_paused(op: &Operation<impl Nodes>, node: &NodeName, pause: bool) -> ActionResult {
-    op.run_and_show_sql(node, if pause { sql::REPLAY_PAUSE } else { sql::REPLAY_RESUME })
-        .await?;
+pub async fn set_wal_replay_paused(op: &Operation, node: &NodeName, pause: bool) -> ActionResult {
+    let statement = if pause { sql::REPLAY_PAUSE } else { sql::REPLAY_RESUME };
+    op.run_and_show_sql(node, statement).await?;
     if pause {
-        sample_until(&op.lab.control_connection(node)?, RELOAD_TIMEOUT, |sample| {
-            sample.replay_paused
-        })
-        .await?;
+        let control = op.lab.control_connection(node)?;
+        sample_until(&control, RELOAD_TIMEOUT, |sample| sample.replay_paused).await?;
     }
+
     op.lab.sample_node(node).await;
     Ok(OpOutput::Plain)
 }

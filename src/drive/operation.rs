@@ -3,23 +3,24 @@
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
-use crate::drive::{Context, Result, session};
-use crate::model::lab::messages::{Milestone, Msg};
-use crate::model::{ExactStep, NodeName, OpId, lock_ignoring_poison};
-use crate::pg::sql;
-use crate::runtime::{NodeFile, NodeJob, NodePath, Nodes};
+use replab_model::lab::messages::{Milestone, Msg};
+use replab_model::{ExactStep, NodeName, OpId, lock_ignoring_poison};
+use replab_pg::sql;
+use replab_runtime::{NodeFile, NodeJob, NodePath};
+
+use crate::{Context, Result, session};
 
 /// An action in progress.
-pub struct Operation<R: Nodes> {
-    pub lab: Arc<Context<R>>,
+pub struct Operation {
+    pub lab: Arc<Context>,
     pub id: OpId,
     pub steps: Steps,
 }
 
-impl<R: Nodes> Operation<R> {
-    pub fn new(lab: &Arc<Context<R>>, id: OpId) -> Self {
+impl Operation {
+    pub fn new(lab: &Arc<Context>, id: OpId) -> Self {
         let steps = Steps {
-            command_line: lab.runtime.engine_cli_and_name_prefix(),
+            engine_cli_and_name_prefix: lab.runtime.engine_cli_and_name_prefix(),
             all: Mutex::default(),
         };
         Self {
@@ -34,8 +35,8 @@ impl<R: Nodes> Operation<R> {
         Self::new(&self.lab, self.id)
     }
 
-    pub async fn report_progress(&self, report_progress: Milestone) {
-        self.lab.send_to_model(Msg::Reached(self.id, report_progress)).await;
+    pub async fn report_progress(&self, milestone: Milestone) {
+        self.lab.send_to_model(Msg::Reached(self.id, milestone)).await;
     }
 
     /// Runs SQL on a node, and shows it among the steps.
@@ -45,7 +46,7 @@ impl<R: Nodes> Operation<R> {
         Ok(control.execute(text).await?)
     }
 
-    /// The same for SQL that may wait for a lock or for another server: it gets a [`session`] of its own.
+    /// Runs and shows SQL that may wait for a lock or for another server: it gets a [`session`] of its own.
     pub async fn run_apart_and_show_sql(&self, node: &NodeName, text: &str) -> Result<()> {
         self.steps.record_sql(node, text);
         session::run_apart(&self.lab, node, text).await.map(drop)
@@ -54,8 +55,8 @@ impl<R: Nodes> Operation<R> {
 
 /// The steps so far.
 pub struct Steps {
-    /// See `Nodes::command_line`.
-    command_line: Option<(&'static str, String)>,
+    /// The container engine's program, and what precedes a node's name in its container's name; None without one.
+    engine_cli_and_name_prefix: Option<(&'static str, String)>,
     all: Mutex<Vec<ExactStep>>,
 }
 
@@ -112,10 +113,11 @@ impl Steps {
         self.push(ExactStep::Note(text.to_string()));
     }
 
-    /// A verb of the engine ("kill", "pause") on a node, and what the lab does instead where the engine has no program.
+    /// Records a command of the container engine ("kill", "stop") for a node. Where there is no such program, it
+    /// records `process_equivalent` as a note.
     pub fn record_container_command(&self, node: &NodeName, docker_verb: &str, process_equivalent: &str) {
-        self.push(match &self.command_line {
-            Some((program, names)) => ExactStep::Engine(format!("{program} {docker_verb} {names}{node}")),
+        self.push(match &self.engine_cli_and_name_prefix {
+            Some((program, prefix)) => ExactStep::Engine(format!("{program} {docker_verb} {prefix}{node}")),
             None => ExactStep::Note(format!("{node}: {process_equivalent}")),
         });
     }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use replab_model::nodes::sample::Sample;
+use replab_pg::control::Control;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::{Failure, Result};
-use crate::model::nodes::sample::Sample;
-use crate::pg::control::Control;
+use crate::{Failure, Result};
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
@@ -49,7 +49,7 @@ pub async fn sample_until(control: &Control, limit: Duration, accept: impl Fn(&S
             Ok(sample) if accept(&sample) => return Ok(sample),
             _ if Instant::now() < deadline => sleep(SAMPLE_INTERVAL).await,
             Ok(_) => {
-                return Err(Failure(format!(
+                return Err(Failure::Other(format!(
                     "timed out after {} s; see the node's log",
                     limit.as_secs()
                 )));

@@ -1,20 +1,21 @@
 //! The distances between regions.
 
-use crate::drive::{ActionResult, Operation, link};
-use crate::model::network::regions::Regions;
-use crate::runtime::Nodes;
+use replab_model::network::regions::Regions;
+
+use crate::{ActionResult, Operation, link};
 
 /// Sets the distances between nodes and clients; faults stay.
-pub async fn set_distances(op: &Operation<impl Nodes>, regions: &Regions) -> ActionResult {
+pub async fn set_distances(op: &Operation, regions: &Regions) -> ActionResult {
     {
         let mut conditions = op.lab.network_conditions();
         conditions.regions = regions.clone();
         for (pair, link) in op.lab.links().iter() {
             if link.apply_network_conditions(pair, &conditions) {
-                let away = regions
+                let distance = regions
                     .distance_between(&pair.0, &pair.1)
-                    .map_or("next to it".to_owned(), |away| away.to_string());
-                op.steps.record_note(format!("relay {} to {}: {away}", pair.0, pair.1));
+                    .map_or("next to it".to_owned(), |distance| distance.to_string());
+                op.steps
+                    .record_note(format!("relay {} to {}: {distance}", pair.0, pair.1));
             }
         }
     }

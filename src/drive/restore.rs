@@ -1,35 +1,37 @@
-//! Takes base backups, and restores them into new nodes. The programs run in a node's shell, which sees the lab's store.
+//! Takes base backups, and restores them into new nodes. The programs run in a node's shell, which sees the lab's
+//! store.
 
 use std::time::Duration;
 
+use replab_model::basics::text::format_bytes;
+use replab_model::commands::ArchiveAction;
+use replab_model::lab::messages::OpOutput;
+use replab_model::nodes::sample::{NodeObservation, Role};
+use replab_model::restore::plan::{DiskSpace, RestoreAction, RestorePlan};
+use replab_model::restore::target::Target;
+use replab_model::restore::{BackupContents, BackupName, CopyReading, RestoreOutput};
+use replab_model::{ExactStep, Lsn, NodeName};
+use replab_pg::control::Control;
+use replab_pg::sql::restore as sql;
+use replab_pg::{conf, restore};
+use replab_runtime::DataOrigin;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::drive::handover::promotion;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, archive, boxed, link, member, node, shell};
-use crate::model::basics::text::format_bytes;
-use crate::model::commands::ArchiveAction;
-use crate::model::lab::messages::OpOutput;
-use crate::model::nodes::sample::{NodeObservation, Role};
-use crate::model::restore::plan::{RestoreAction, RestorePlan};
-use crate::model::restore::target::Target;
-use crate::model::restore::{BackupContents, BackupName, CopyReading, RestoreOutput};
-use crate::model::{ExactStep, Lsn, NodeName};
-use crate::pg::control::Control;
-use crate::pg::sql::restore as sql;
-use crate::pg::{conf, restore};
-use crate::runtime::{DataOrigin, Nodes, Runtime};
+use crate::handover::promotion;
+use crate::{ActionResult, Context, Failure, Operation, Result, archive, boxed, link, member, node, shell};
 
 /// The time for a copy, and for recovery.
 const TIMEOUT: Duration = Duration::from_mins(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The shortest time between two questions to a recovering server. It grows, because each refused connection costs the server a process.
+/// The shortest time between two queries to a recovering server. It grows, because each refused connection costs the
+/// server a process.
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
 
-pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> ActionResult {
+pub async fn execute(op: &Operation, action: &RestoreAction) -> ActionResult {
     let started = Instant::now();
     let output = match action {
-        RestoreAction::Backup { name, source, room } => {
-            boxed(|| take_backup(op, name, source, room.as_ref(), started)).await?
+        RestoreAction::Backup { name, source, space } => {
+            boxed(|| take_backup(op, name, source, space, started)).await?
         }
         RestoreAction::CreatePoint { node, name } => {
             let statement = sql::create_restore_point(name.as_str());
@@ -46,7 +48,7 @@ pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> Ac
         RestoreAction::Count(node) => {
             op.steps
                 .record_note(format!("{node}: the rows of replab.writes, compared with the ledger"));
-            let control = own_connection(&op.lab, node).await?;
+            let control = open_dedicated_connection(&op.lab, node).await?;
             RestoreOutput::Counted(read_copy(&op.lab, node, &control, started).await?)
         }
         RestoreAction::Promote {
@@ -55,15 +57,17 @@ pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> Ac
             archives,
         } => {
             boxed(|| promotion::promote_manually(op, node)).await?;
-            let control = own_connection(&op.lab, node).await?;
+            let control = open_dedicated_connection(&op.lab, node).await?;
             if *resets_lock_timeout {
                 op.steps.record_setting_change(node, restore::LOCK_TIMEOUT, None);
                 control.alter_system(restore::LOCK_TIMEOUT, None).await?;
             }
+
             let reading = read_copy(&op.lab, node, &control, started).await?;
             if *archives {
                 archive_first_segment(op, node).await?;
             }
+
             RestoreOutput::Counted(reading)
         }
     };
@@ -71,37 +75,47 @@ pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> Ac
 }
 
 async fn take_backup(
-    op: &Operation<impl Runtime>,
+    op: &Operation,
     name: &BackupName,
     source: &NodeName,
-    room: Option<&(u64, String)>,
+    space: &DiskSpace,
     started: Instant,
 ) -> Result<RestoreOutput> {
-    let control = own_connection(&op.lab, source).await?;
+    let control = open_dedicated_connection(&op.lab, source).await?;
     let clock_us = clock_at(&control, started).await?;
     let bytes: u64 = control.query_value(sql::CLUSTER_BYTES).await?;
-    if let Some((_, why)) = room.filter(|(room, _)| bytes > *room) {
-        return Err(Failure(format!("the backup needs {}, but {why}", format_bytes(bytes))));
+    if bytes > space.bytes {
+        let needed = format_bytes(bytes);
+        return Err(Failure::Other(format!(
+            "the backup needs {needed}, but {}",
+            space.limited_by
+        )));
     }
+
     record_command(op, source, &restore::backup_command(&format!("$BACKUPS/{name}")));
-    let printed = shell::run_own_script(&op.lab, source, &restore::backup_script(name), &[], TIMEOUT).await?;
+    let printed = shell::run_checked(&op.lab, source, &restore::backup_script(name), TIMEOUT).await?;
     let contents = restore::parse_backup_output(&printed);
-    let contents = contents.ok_or_else(|| Failure("pg_basebackup did not report its WAL positions".to_owned()))?;
+    let contents =
+        contents.ok_or_else(|| Failure::Other("pg_basebackup did not report its WAL positions".to_owned()))?;
+
     // The backup is complete, even if its server has just stopped.
     let xmin = control.query_value(sql::XMIN).await.unwrap_or(0);
+
     // The next backup must know the store's size. If this fails, the periodic listing catches up.
-    drop(archive::store::refresh(&op.lab).await);
+    let _ = archive::store::refresh(&op.lab).await;
     Ok(RestoreOutput::BackedUp {
         contents: BackupContents { xmin, ..contents },
         clock_us,
     })
 }
 
-async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started: Instant) -> Result<RestoreOutput> {
-    let (lab, name) = (&op.lab, &plan.request.node);
+async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> Result<RestoreOutput> {
+    let lab = &op.lab;
+    let name = &plan.request.node;
     lab.show_node_activity(name, "copying").await;
     let files = [conf::passfile(&lab.passwords.replication)];
     boxed(|| lab.runtime.create(name, DataOrigin::Empty, &files)).await?;
+
     let (backup, target) = boxed(|| resolve_target(op, plan)).await?;
     let lines = restore::recovery_settings(plan, &target, &lab.runtime.store_path());
     let settings = format!(
@@ -111,6 +125,7 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
         lines.join("\n")
     );
     record_command(op, name, &restore::copy_command(&backup));
+
     for (path, lines) in [(conf::AUTO_CONF, lines), ("recovery.signal", Vec::new())] {
         op.steps.push(ExactStep::File {
             node: name.clone(),
@@ -118,7 +133,9 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
             lines,
         });
     }
-    shell::run_own_script(lab, name, &restore::restore_script(&backup), &[settings], TIMEOUT).await?;
+
+    shell::run_checked(lab, name, &restore::restore_script(&backup, &settings), TIMEOUT).await?;
+
     lab.show_node_activity(name, "recovering").await;
     record_command(op, name, "pg_ctl start");
     let control = boxed(|| member::launch_without_waiting(lab, name, None, lab.control_passwords())).await?;
@@ -127,21 +144,25 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
         .get(name)
         .map(|handle| handle.sampler_token.clone())
         .unwrap_or_default();
+
     tokio::select! {
-        () = removed.cancelled() => return Err(Failure(format!("{name} was removed meanwhile"))),
+        () = removed.cancelled() => return Err(Failure::Other(format!("{name} was removed meanwhile"))),
         stopped = timeout(TIMEOUT, wait_until_recovery_stops(&control)) => {
-            stopped.map_err(|_| Failure(format!("recovery has not ended after {} s", TIMEOUT.as_secs())))??;
+            stopped.map_err(|_| Failure::Other(format!("recovery has not ended after {} s", TIMEOUT.as_secs())))??;
         }
-        _ = boxed(|| node::wait_for_exit(lab, name)) => return Err(Failure("the server ended during recovery".to_owned())),
+        _ = boxed(|| node::wait_for_exit(lab, name)) => return Err(Failure::Other("the server ended during recovery".to_owned())),
     }
+
     op.steps
         .record_note("(to save time, the lab turns fsync off until here; don't do that on a real server)");
     let control = control.with_long_timeout();
     control.alter_system(restore::FSYNC, None).await?;
+
     let reading = read_copy(lab, name, &control, started).await?;
     if plan.request.archives && target == Target::Latest {
         archive_first_segment(op, name).await?;
     }
+
     member::spawn_sampler(lab, name);
     boxed(|| link::point_relays_at_node(lab, name)).await?;
     boxed(|| link::clients::update_client_relays(op)).await?;
@@ -149,22 +170,23 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
 }
 
 /// The backup to use, and the target that PostgreSQL gets.
-async fn resolve_target(op: &Operation<impl Runtime>, plan: &RestorePlan) -> Result<(BackupName, Target)> {
+async fn resolve_target(op: &Operation, plan: &RestorePlan) -> Result<(BackupName, Target)> {
     let name = &plan.request.node;
     let (target, position) = if plan.request.target == Target::BeforeDrop {
         record_command(op, name, restore::FIND_DROP_COMMAND);
-        let record = shell::run_own_script(&op.lab, name, restore::FIND_DROP_SCRIPT, &[], TIMEOUT).await?;
-        let none =
+        let record = shell::run_checked(&op.lab, name, restore::FIND_DROP_SCRIPT, TIMEOUT).await?;
+        let no_drop =
             "no archived transaction has dropped a table. If one just did, `archive switch` archives its segment";
-        let (xid, lsn) = restore::parse_commit_record(&record).ok_or_else(|| Failure(none.to_owned()))?;
+        let (xid, lsn) = restore::parse_commit_record(&record).ok_or_else(|| Failure::Other(no_drop.to_owned()))?;
         op.steps
             .record_note(format!("(the last one is transaction {xid}, at {lsn})"));
         (Target::BeforeXid(xid), lsn)
     } else {
         (plan.request.target.clone(), Lsn(u64::MAX))
     };
+
     let (backup, _) = plan.backups.iter().rfind(|(_, end)| *end <= position).ok_or_else(|| {
-        Failure(format!(
+        Failure::Other(format!(
             "the backup is newer than the last archived drop, at {position}, and recovery only goes forward. If a table \
              was dropped since, `archive switch` archives that segment"
         ))
@@ -172,13 +194,14 @@ async fn resolve_target(op: &Operation<impl Runtime>, plan: &RestorePlan) -> Res
     Ok((backup.clone(), target))
 }
 
-/// Until the archive has a segment of the new timeline, recovery falls back to those of its parent, and the copy would mislead no restore.
-async fn archive_first_segment(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> {
+/// Archives a segment of a promoted copy's new timeline. Until the archive has one, other restores fall back to the
+/// segments of the parent timeline, and so would not follow the copy.
+async fn archive_first_segment(op: &Operation, node: &NodeName) -> Result<()> {
     let switch = ArchiveAction::Switch(node.clone());
     boxed(|| archive::run_archive_action(op, &switch)).await.map(drop)
 }
 
-/// A server that ends meanwhile is not noticed here.
+/// Waits until recovery has paused at its target or ended. It doesn't notice if the server exits meanwhile.
 async fn wait_until_recovery_stops(control: &Control) -> Result<()> {
     let started = Instant::now();
     loop {
@@ -193,12 +216,7 @@ async fn wait_until_recovery_stops(control: &Control) -> Result<()> {
 }
 
 /// Reads a restored copy, without waiting for a lock of replay. The model gets a sample first.
-async fn read_copy(
-    lab: &Context<impl Nodes>,
-    name: &NodeName,
-    control: &Control,
-    started: Instant,
-) -> Result<CopyReading> {
+async fn read_copy(lab: &Context, name: &NodeName, control: &Control, started: Instant) -> Result<CopyReading> {
     let locked = control.query_column(sql::LOCKED_TABLES).await?;
     let rows = async {
         if locked.iter().any(|table| table == sql::WRITES_TABLE) {
@@ -211,6 +229,7 @@ async fn read_copy(
     let sample = sample?;
     lab.report_observation(name, NodeObservation::Sample(Box::new(sample.clone())))
         .await;
+
     let end = match sample.role {
         Role::Primary => control.ancestor_fork_points(sample.timeline).await?.pop(),
         Role::Standby => Some((
@@ -218,11 +237,10 @@ async fn read_copy(
             sample.replayed.unwrap_or(sample.wal),
         )),
     };
-    let reached_us = control
-        .query_column(sql::REACHED)
-        .await?
-        .first()
-        .and_then(|us| us.parse().ok());
+
+    let reached = control.query_column(sql::REACHED).await?;
+    let reached_us = reached.first().and_then(|us| us.parse().ok());
+
     Ok(CopyReading {
         clock_us: clock_at(control, started).await?,
         reached_us,
@@ -232,23 +250,23 @@ async fn read_copy(
     })
 }
 
-/// A connection apart from the sampler's: a copy keeps a small machine busy, and a sample that times out closes that one.
-async fn own_connection(lab: &Context<impl Nodes>, node: &NodeName) -> Result<Control> {
+/// Opens a connection that isn't shared with the sampler. A copy keeps a small machine busy, and a sample that times
+/// out closes the sampler's connection.
+async fn open_dedicated_connection(lab: &Context, node: &NodeName) -> Result<Control> {
     let control = Control::new(lab.control_connection(node)?.address(), lab.control_passwords()).with_long_timeout();
     control.wait_until_ready(CONNECT_TIMEOUT).await?;
     Ok(control)
 }
 
-/// The server's clock at an earlier moment, in microseconds since 1970. The time that the query takes makes it late, never early.
+/// The server's clock at an earlier moment, in microseconds since 1970. The time that the query takes makes it late,
+/// never early.
 async fn clock_at(control: &Control, moment: Instant) -> Result<i64> {
     let elapsed = moment.elapsed().as_micros() as u64;
-    Ok(control
-        .query_value::<i64>(sql::CLOCK)
-        .await?
-        .saturating_sub_unsigned(elapsed))
+    let clock_us: i64 = control.query_value(sql::CLOCK).await?;
+    Ok(clock_us.saturating_sub_unsigned(elapsed))
 }
 
-fn record_command(op: &Operation<impl Nodes>, node: &NodeName, command: &str) {
+fn record_command(op: &Operation, node: &NodeName, command: &str) {
     op.steps.push(ExactStep::Program {
         node: node.clone(),
         argv: vec![command.to_owned()],

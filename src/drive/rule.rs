@@ -2,23 +2,26 @@
 
 use std::time::Duration;
 
-use crate::drive::polling::{RELOAD_TIMEOUT, SAMPLE_INTERVAL, poll_until_true, sample_until};
-use crate::drive::{ActionResult, Failure, Operation};
-use crate::model::NodeName;
-use crate::model::lab::messages::OpOutput;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::pg::control::{Control, ControlError};
-use crate::pg::sql;
-use crate::runtime::Nodes;
+use replab_model::NodeName;
+use replab_model::lab::messages::OpOutput;
+use replab_model::replication::sync_rule::SyncRule;
+use replab_pg::control::{Control, ControlError};
+use replab_pg::sql;
+
+use crate::polling::{RELOAD_TIMEOUT, SAMPLE_INTERVAL, poll_until_true, sample_until};
+use crate::{ActionResult, Failure, Operation};
 
 pub const SETTING: &str = "synchronous_standby_names";
 /// On a busy disk a checkpoint delays a new rule for seconds.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// `nudge`: also makes a small local write, so that standbys reply: commits that wait under the old rule are rechecked
-/// only at the next reply (facts, "Lag and detection"). The nudge is part of the heartbeat, and is left out while that is off.
+/// Sets `synchronous_standby_names`, and waits until it takes effect.
+///
+/// With `wake_waiting_commits` it also makes a small local write (the nudge), so that standbys reply: commits that wait
+/// under the old rule are rechecked only at the next reply (docs/facts.md, "Lag and detection"). The nudge is part of
+/// the heartbeat, and is left out while that is off.
 pub async fn apply_sync_rule(
-    op: &Operation<impl Nodes>,
+    op: &Operation,
     node: &NodeName,
     rule: &SyncRule,
     wake_waiting_commits: bool,
@@ -34,16 +37,19 @@ pub async fn apply_sync_rule(
     } else {
         control.alter_system(SETTING, Some(&names)).await?;
     }
+
     sample_until(&control, RELOAD_TIMEOUT, |sample| {
         sample.settings.synchronous_standby_names == names
     })
     .await?;
+
     if !wait_until_effective(&control, APPLY_TIMEOUT).await? {
         let limit = APPLY_TIMEOUT.as_secs();
-        return Err(Failure(format!(
+        return Err(Failure::Other(format!(
             "the rule is set, but {node} may not follow it yet: its checkpointer has been busy for {limit} s. Commits wait only after that"
         )));
     }
+
     op.lab.sample_node(node).await;
     Ok(OpOutput::Rule { names })
 }
@@ -53,7 +59,7 @@ pub async fn wait_until_effective(control: &Control, limit: Duration) -> Result<
     poll_until_true(limit, SAMPLE_INTERVAL, || control.has_row(sql::CHECKPOINTER_RESPONSIVE)).await
 }
 
-pub async fn cancel_waiting_commits(op: &Operation<impl Nodes>, node: &NodeName, terminate: bool) -> ActionResult {
+pub async fn cancel_waiting_commits(op: &Operation, node: &NodeName, terminate: bool) -> ActionResult {
     let text = sql::cancel_sync_waits(terminate);
     op.steps.record_sql(node, &text);
     let count = op.lab.control_connection(node)?.query_value(&text).await?;

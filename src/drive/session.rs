@@ -1,20 +1,19 @@
-//! Sessions for statements that may take long or wait. They have their own connections, so sampling continues and the server isn't taken for dead.
-//! While a statement waits, its node shows what for; so does the error if it times out.
+//! Sessions for statements that may take long or wait. They have their own connections, so sampling continues and the
+//! server isn't taken for dead. While a statement waits, its node shows what for; so does the error if it times out.
 
 use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, JoinAll, Map, join_all};
+use replab_model::NodeName;
+use replab_model::lab::messages::Msg;
+use replab_pg::console::{Console, QueryLimits};
+use replab_pg::control::{Control, ServerError};
+use replab_pg::sql::rows::TextRows;
+use replab_pg::sql::waits;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::drive::{Context, Failure, Result};
-use crate::model::NodeName;
-use crate::model::lab::messages::Msg;
-use crate::pg::console::{Console, QueryLimits};
-use crate::pg::control::{Control, ServerError};
-use crate::pg::sql::rows::TextRows;
-use crate::pg::sql::waits;
-use crate::runtime::Nodes;
+use crate::{Context, Failure, Result};
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_mins(2);
 /// A server that answers neither a log-in nor the control connection for this long is given up.
@@ -37,7 +36,7 @@ pub struct Session {
 
 impl Session {
     /// Logs in as the lab's superuser, or with a lesson's privileges.
-    pub async fn open(lab: &Context<impl Nodes>, node: &NodeName, as_lesson: bool) -> Result<Self> {
+    pub async fn open(lab: &Context, node: &NodeName, as_lesson: bool) -> Result<Self> {
         let control = lab.control_connection(node)?;
         let login = timeout(
             SILENCE_TIMEOUT,
@@ -45,8 +44,9 @@ impl Session {
         );
         let console = login
             .await
-            .map_err(|_| silent(node))?
-            .map_err(|why| Failure(format!("{node}: {why}")))?;
+            .map_err(|_| silence_error(node))?
+            .map_err(|why| Failure::Other(format!("{node}: {why}")))?;
+
         let mut session = Self {
             node: node.clone(),
             console: Some(console),
@@ -58,7 +58,8 @@ impl Session {
         Ok(session)
     }
 
-    /// Runs statements, and returns the rows of the last one that has any. An error names the node, and ends with the SQLSTATE if there is one.
+    /// Runs statements, and returns the rows of the last one that has any. An error names the node, and ends with the
+    /// SQLSTATE if there is one.
     pub async fn query(&mut self, text: &str) -> Result<TextRows> {
         let answer = self.try_query(text).await?;
         answer.map_err(|error| self.describe_error(&error))
@@ -66,12 +67,8 @@ impl Session {
 
     /// The first column of [`Self::query`], without NULLs.
     pub async fn column(&mut self, text: &str) -> Result<Vec<String>> {
-        Ok(self
-            .query(text)
-            .await?
-            .into_iter()
-            .filter_map(|row| row.into_iter().next()?)
-            .collect())
+        let rows = self.query(text).await?;
+        Ok(rows.into_iter().filter_map(|row| row.into_iter().next()?).collect())
     }
 
     /// Like [`Self::query`], for callers that expect the server's error.
@@ -80,25 +77,31 @@ impl Session {
         let mut console = self
             .console
             .take()
-            .ok_or_else(|| Failure(format!("the session on {node} has ended")))?;
+            .ok_or_else(|| Failure::Other(format!("the session on {node} has ended")))?;
+
         // The server's own timeout comes first, except during a commit.
         let time = STATEMENT_TIMEOUT + SILENCE_TIMEOUT;
         let mut wait = None;
         let answer = tokio::select! {
             answer = console.run(text, QueryLimits { rows: usize::MAX, value: usize::MAX, time }) => {
-                answer.map_err(|why| Failure(format!("{node}: {why}")))
+                answer.map_err(|why| Failure::Other(format!("{node}: {why}")))
             }
-            () = self.show_waits_until_silent(&mut wait) => Err(silent(&node)),
+            () = self.show_waits_until_silent(&mut wait) => Err(silence_error(&node)),
         };
         if wait.is_some() {
             self.show_activity(String::new()).await;
         }
+
         let answer = answer?;
         let lost = answer.lost.clone();
-        self.console = (!answer.unfinished).then_some(console);
+        if !answer.unfinished {
+            self.console = Some(console);
+        }
+
         let waited = wait
             .map(|wait| format!(", after waiting for {wait}"))
             .unwrap_or_default();
+
         match answer.results() {
             Ok(mut results) => Ok(Ok(results.pop().unwrap_or_default())),
             Err(Some(error)) if is_timeout(&error) => Ok(Err(ServerError {
@@ -108,25 +111,35 @@ impl Session {
             Err(Some(error)) => Ok(Err(error)),
             Err(None) => {
                 let why = lost.unwrap_or_else(|| format!("the statement has not ended within {} s", time.as_secs()));
-                Err(Failure(format!("{node}: {why}{waited}")))
+                Err(Failure::Other(format!("{node}: {why}{waited}")))
             }
         }
     }
 
     pub fn describe_error(&self, error: &ServerError) -> Failure {
-        Failure(format!("{}: {} (SQLSTATE {})", self.node, error.message, error.code))
+        let message = format!("{}: {} (SQLSTATE {})", self.node, error.message, error.code);
+        if waits::LOCK_ERRORS.contains(&error.code.as_str()) {
+            Failure::Lock(message)
+        } else {
+            Failure::Other(message)
+        }
     }
 
-    /// Keeps the last wait in `shown`. Returns only when the server doesn't answer the control connection either.
+    /// Shows what the running statement waits for, and keeps the last such wait in `shown`. Returns only when the
+    /// server doesn't answer the control connection either.
     async fn show_waits_until_silent(&self, shown: &mut Option<String>) {
-        let (query, mut answered) = (waits::describe_wait(self.pid), Instant::now());
+        let query = waits::describe_wait(self.pid);
+        let mut answered = Instant::now();
         while answered.elapsed() < SILENCE_TIMEOUT {
             sleep(WAIT_POLL_INTERVAL).await;
             let Ok(mut found) = self.control.query_column(&query).await else {
                 continue;
             };
+
             answered = Instant::now();
-            if let Some(wait) = found.pop().filter(|wait| shown.as_ref() != Some(wait)) {
+            if let Some(wait) = found.pop()
+                && shown.as_ref() != Some(&wait)
+            {
                 let text = format!("waits for {wait}");
                 *shown = Some(wait);
                 self.show_activity(text).await;
@@ -140,27 +153,22 @@ impl Session {
     }
 }
 
-fn silent(node: &NodeName) -> Failure {
-    Failure(format!("{node} has not answered for {} s", SILENCE_TIMEOUT.as_secs()))
+fn silence_error(node: &NodeName) -> Failure {
+    Failure::Other(format!("{node} has not answered for {} s", SILENCE_TIMEOUT.as_secs()))
 }
 
-/// 57014 is query_canceled, as after `statement_timeout`.
+/// Whether a statement ran out of time or didn't get a lock. 57014 is query_canceled, as after `statement_timeout`.
 fn is_timeout(error: &ServerError) -> bool {
     error.code == "57014" || waits::LOCK_ERRORS.contains(&error.code.as_str())
 }
 
 /// Runs statements in a new session of the lab's superuser.
-pub async fn run_apart(lab: &Context<impl Nodes>, node: &NodeName, text: &str) -> Result<TextRows> {
+pub async fn run_apart(lab: &Context, node: &NodeName, text: &str) -> Result<TextRows> {
     Session::open(lab, node, false).await?.query(text).await
 }
 
 /// A session on each of these nodes, which has run `setup`.
-pub async fn open_all(
-    lab: &Context<impl Nodes>,
-    nodes: &[NodeName],
-    as_lesson: bool,
-    setup: &str,
-) -> Result<Vec<Session>> {
+pub async fn open_all(lab: &Context, nodes: &[NodeName], as_lesson: bool, setup: &str) -> Result<Vec<Session>> {
     let mut sessions = all_or_first_error(nodes.iter().map(|node| Session::open(lab, node, as_lesson))).await?;
     query_all(&mut sessions, setup).await?;
     Ok(sessions)
@@ -171,7 +179,8 @@ pub async fn query_all(sessions: &mut [Session], text: &str) -> Result<Vec<TextR
     all_or_first_error(sessions.iter_mut().map(|session| session.query(text))).await
 }
 
-/// Unlike `try_join_all`, it lets all work end: a session is of no use after an interrupted statement.
+/// Runs all work at once, and returns all results or the first error. Unlike `try_join_all`, it lets all work end: a
+/// session is of no use after an interrupted statement.
 pub fn all_or_first_error<T, F: Future<Output = Result<T>>>(work: impl IntoIterator<Item = F>) -> AllResults<T, F> {
     join_all(work).map(|results| results.into_iter().collect())
 }
@@ -179,20 +188,16 @@ pub fn all_or_first_error<T, F: Future<Output = Result<T>>>(work: impl IntoItera
 /// A named type, because the compiler can't prove that an `async fn` over such an iterator is `Send`.
 type AllResults<T, F> = Map<JoinAll<F>, fn(Vec<Result<T>>) -> Result<Vec<T>>>;
 
-/// Whether a [`Session`]'s statement failed because it didn't get a lock.
-pub fn is_lock_error(Failure(why): &Failure) -> bool {
-    waits::LOCK_ERRORS
-        .iter()
-        .any(|code| why.ends_with(&format!("(SQLSTATE {code})")))
-}
-
-/// Pauses before the next attempt if this one failed for want of a lock. Returns any other failure, and this one after `deadline`.
+/// Pauses before the next attempt if this one failed for want of a lock. Returns any other failure, and this one after
+/// `deadline`.
 pub async fn pause_if_locked(failure: Failure, deadline: Instant) -> Result<()> {
-    if !is_lock_error(&failure) {
+    if !matches!(failure, Failure::Lock(_)) {
         return Err(failure);
     }
     if Instant::now() >= deadline {
-        return Err(Failure(format!("{failure}. End that transaction, and try again")));
+        return Err(Failure::Other(format!(
+            "{failure}. End that transaction, and try again"
+        )));
     }
     sleep(LOCK_RETRY_DELAY).await;
     Ok(())

@@ -10,25 +10,25 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join, try_join};
-use tokio::time::{Instant, sleep};
-
-use crate::drive::polling::{POLL_INTERVAL, poll_until_accepted};
-use crate::drive::session::{self, Session};
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, subscriptions};
-use crate::model::NodeName;
-use crate::model::lab::messages::OpOutput;
-use crate::model::nodes::sample::{NodeObservation, SubscriberSample, SubscriptionRow};
-use crate::model::primaries::row_changes::ContentionResult;
-use crate::model::primaries::shared_rows::{
+use markers::{DRAIN_TIMEOUT, DiffRounds};
+use replab_model::NodeName;
+use replab_model::lab::messages::OpOutput;
+use replab_model::nodes::sample::{NodeObservation, SubscriberSample, SubscriptionRow};
+use replab_model::primaries::row_changes::ContentionResult;
+use replab_model::primaries::shared_rows::{
     ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ITEMS, ReplicationPair, RowDifference, SharedRow,
 };
-use crate::pg::control::Control;
-use crate::pg::sql::shared_rows;
-use crate::runtime::Nodes;
-use markers::{DRAIN_TIMEOUT, DiffRounds};
+use replab_pg::control::Control;
+use replab_pg::sql::shared_rows;
 use resolve::Repair;
+use tokio::time::{Instant, sleep};
 
-/// A server that has not counted a conflict within this doesn't count it. An apply worker reports its counts once a second at most.
+use crate::polling::{POLL_INTERVAL, poll_until_accepted};
+use crate::session::{self, Session};
+use crate::{ActionResult, Context, Failure, Operation, Result, link, subscriptions};
+
+/// A server that has not counted a conflict within this doesn't count it. An apply worker reports its counts once a
+/// second at most.
 const CONFLICT_COUNT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const COUNT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How many rows both sides change at once, for as long as [`CONTENTION_DURATION`].
@@ -37,10 +37,11 @@ const CONTENTION_DURATION: Duration = Duration::from_secs(2);
 /// The maximum number of differing rows shown.
 const MAX_ROWS_SHOWN: usize = 20;
 
-/// One of the two servers; `subscription`: its subscription to the other one.
+/// One of the two servers.
 struct PeerServer<'a> {
     name: &'a NodeName,
     control: Control,
+    /// The name of its subscription to the other server.
     subscription: &'a str,
 }
 
@@ -54,21 +55,25 @@ impl PeerServer<'_> {
     }
 
     /// The names of the conflict counters that have grown.
-    fn grown_conflict_counters(&self, before: &SubscriberSample, now: &SubscriberSample) -> Vec<String> {
-        let old = |name: &String| {
+    fn grown_conflict_counters(&self, before: &SubscriberSample, after: &SubscriberSample) -> Vec<String> {
+        let Some(row) = self.subscription_row(after) else {
+            return Vec::new();
+        };
+
+        let count_before = |name: &String| {
             self.subscription_row(before)
                 .and_then(|row| row.conflicts.get(name).copied())
                 .unwrap_or(0)
         };
-        let counters = self.subscription_row(now).into_iter().flat_map(|row| &row.conflicts);
-        counters
-            .filter(|(name, count)| **count > old(name))
+        row.conflicts
+            .iter()
+            .filter(|(name, count)| **count > count_before(name))
             .map(|(name, _)| name.clone())
             .collect()
     }
 }
 
-fn peer_servers_of<'a>(lab: &Context<impl Nodes>, pair: &'a ReplicationPair) -> Result<PeerServers<'a>> {
+fn peer_servers_of<'a>(lab: &Context, pair: &'a ReplicationPair) -> Result<PeerServers<'a>> {
     let side = |n: usize| {
         lab.control_connection(&pair.nodes[n]).map(|control| PeerServer {
             name: &pair.nodes[n],
@@ -80,35 +85,35 @@ fn peer_servers_of<'a>(lab: &Context<impl Nodes>, pair: &'a ReplicationPair) -> 
 }
 
 /// Makes both sides write the same row while neither receives the other's changes.
-pub async fn provoke_conflict(
-    op: &Operation<impl Nodes>,
-    kind: ConflictKind,
-    pair: &ReplicationPair,
-) -> Result<ConflictOutcome> {
-    let (lab, sides) = (&op.lab, peer_servers_of(&op.lab, pair)?);
+pub async fn provoke_conflict(op: &Operation, kind: ConflictKind, pair: &ReplicationPair) -> Result<ConflictOutcome> {
+    let lab = &op.lab;
+    let sides = peer_servers_of(&op.lab, pair)?;
     let [a, b] = &pair.nodes;
     let id = next_unused_row_key(&sides).await?;
     if kind.needs_existing_row() {
         op.run_apart_and_show_sql(a, &shared_rows::insert(id, a, None)).await?;
         wait_for_mutual_replication(lab, pair).await?;
     }
+
     let before = read_conflict_counters(&sides).await?;
     link::set_traffic_blocked(lab, &pair.nodes, true).await;
     op.steps.record_note(format!("relays between {a} and {b}: silent"));
-    let written = write_until_first_refusal(op, &sides, conflicting_statements(kind, id, a, b)).await;
+    let written = write_in_turn(op, &sides, conflicting_statements(kind, id, a, b)).await;
     link::set_traffic_blocked(lab, &pair.nodes, false).await;
     let refused = written?;
     op.steps
         .record_note(format!("relays between {a} and {b}: carry everything"));
     let copies = compare_item_copies(&op.lab, pair, &before).await?;
+
     // A refused write makes no conflict, so there is none to wait for.
     let limit = if refused.is_some() {
         Duration::ZERO
     } else {
         CONFLICT_COUNT_TIMEOUT
     };
-    let counted = |now: &Counters| [0, 1].map(|n| sides[n].grown_conflict_counters(&before[n], &now[n]));
-    let is_counted = |now: &Counters| !now[0].counts_conflicts || counted(now).iter().all(|names| !names.is_empty());
+    let counted = |current: &Counters| [0, 1].map(|n| sides[n].grown_conflict_counters(&before[n], &current[n]));
+    let is_counted =
+        |current: &Counters| !current[0].counts_conflicts || counted(current).iter().all(|names| !names.is_empty());
     let after = poll_until_accepted(
         limit,
         COUNT_POLL_INTERVAL,
@@ -117,30 +122,30 @@ pub async fn provoke_conflict(
     )
     .await?;
     report_conflict_counters(lab, pair, &after).await;
-    let items = if has_converged(&copies) {
+
+    let items = if copies.has_converged() {
         read_items(lab, a).await?
     } else {
         Vec::new()
     };
-    let left = items.into_iter().find(|item| item.id == id).map(|item| {
-        let winner = usize::from(item.writer == b.as_str());
-        (item, winner)
+
+    let survivor = items.into_iter().find(|item| item.id == id).map(|item| {
+        let winner_index = usize::from(item.writer == b.as_str());
+        (item, winner_index)
     });
-    let (stopped, counts) = (
-        sides_with_new_apply_errors(&sides, &before, &after),
-        after[0].counts_conflicts,
-    );
+    let stopped = sides_with_new_apply_errors(&sides, &before, &after);
+    let counts = after[0].counts_conflicts;
     Ok(ConflictOutcome {
         copies,
         stopped,
         counted: counted(&after),
         counts,
-        survivor: left,
+        survivor,
         refused,
     })
 }
 
-/// The statements of both sides, alternating, starting with the first.
+/// The statements that cause a conflict. They run on `a` and `b` in turn, starting with `a`.
 fn conflicting_statements(kind: ConflictKind, id: i32, a: &NodeName, b: &NodeName) -> Vec<String> {
     use shared_rows::{delete, insert, update};
     let code = format!("code {id}");
@@ -154,12 +159,9 @@ fn conflicting_statements(kind: ConflictKind, id: i32, a: &NodeName, b: &NodeNam
     }
 }
 
-/// Writes one after the other, so that it is known which write is the later one. Returns the first refusal, if any.
-async fn write_until_first_refusal(
-    op: &Operation<impl Nodes>,
-    sides: &PeerServers<'_>,
-    statements: Vec<String>,
-) -> Result<Option<String>> {
+/// Runs the statements on the two sides in turn, one after the other, so that it is known which write is the later one.
+/// All of them run; the first refusal is returned, if there is one.
+async fn write_in_turn(op: &Operation, sides: &PeerServers<'_>, statements: Vec<String>) -> Result<Option<String>> {
     let mut refused = None;
     for (text, side) in statements.iter().zip(sides.iter().cycle()) {
         let mut session = Session::open(&op.lab, side.name, false).await?;
@@ -175,48 +177,45 @@ async fn write_until_first_refusal(
     Ok(refused)
 }
 
-/// Provokes every conflict under every conflict policy; diverged copies are repaired in between.
+/// Provokes every conflict under every conflict policy; diverged copies are repaired in between. At the end it restores
+/// `original_policy`.
 pub async fn rehearse_all_conflicts(
-    op: &Operation<impl Nodes>,
+    op: &Operation,
     pair: &ReplicationPair,
     nodes: &[NodeName],
-    before: ConflictPolicy,
+    original_policy: ConflictPolicy,
 ) -> ActionResult {
-    let all = provoke_under_each_policy(op, pair, nodes).await;
-    subscriptions::set_conflict_policy(op, nodes, before).await?;
-    all
+    let outcome = provoke_under_each_policy(op, pair, nodes).await;
+    subscriptions::set_conflict_policy(op, nodes, original_policy).await?;
+    outcome
 }
 
-async fn provoke_under_each_policy(
-    op: &Operation<impl Nodes>,
-    pair: &ReplicationPair,
-    nodes: &[NodeName],
-) -> ActionResult {
-    let (mut conflicts, mut contests) = (Vec::new(), Vec::new());
+async fn provoke_under_each_policy(op: &Operation, pair: &ReplicationPair, nodes: &[NodeName]) -> ActionResult {
+    let mut conflicts = Vec::new();
+    let mut contests = Vec::new();
     for policy in ConflictPolicy::ALL {
         subscriptions::set_conflict_policy(op, nodes, policy).await?;
         for kind in ConflictKind::ALL {
             let outcome = provoke_conflict(op, kind, pair).await?;
-            if !has_converged(&outcome.copies) {
+            if !outcome.copies.has_converged() {
                 resolve_items(op, pair, 0).await?;
             }
             conflicts.push((policy, kind, outcome));
         }
+
         let contest = write_contending_updates(op, pair).await?;
-        if !has_converged(&contest.copies) {
+        if !contest.copies.has_converged() {
             resolve_items(op, pair, 0).await?;
         }
+
         contests.push((policy, contest));
     }
+
     Ok(OpOutput::Rehearsed { conflicts, contests })
 }
 
-fn has_converged(copies: &DiffResult) -> bool {
-    copies.convergence_label() == "converged"
-}
-
 /// Both sides change the same rows for a while, in opposite order, so that conflicts happen now and then.
-pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &ReplicationPair) -> Result<ContentionResult> {
+pub async fn write_contending_updates(op: &Operation, pair: &ReplicationPair) -> Result<ContentionResult> {
     let sides = peer_servers_of(&op.lab, pair)?;
     let [a, b] = &sides;
     let first = next_unused_row_key(&sides).await?;
@@ -225,6 +224,7 @@ pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &Replica
         op.run_apart_and_show_sql(a.name, &shared_rows::insert(*id, a.name, None))
             .await?;
     }
+
     wait_for_mutual_replication(&op.lab, pair).await?;
     let before = read_conflict_counters(&sides).await?;
     let reversed: Vec<i32> = ids.iter().rev().copied().collect();
@@ -234,12 +234,14 @@ pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &Replica
         "and so on, for {} s, on a connection to each",
         CONTENTION_DURATION.as_secs()
     ));
+
     let ((updates_a, refused_a), (updates_b, refused_b)) = try_join(
         a.control.update_rows_for_duration(&ids, a.name, CONTENTION_DURATION),
         b.control
             .update_rows_for_duration(&reversed, b.name, CONTENTION_DURATION),
     )
     .await?;
+
     let copies = compare_item_copies(&op.lab, pair, &before).await?;
     let (at_a, at_b) = try_join(a.control.lost_version_names(&ids), b.control.lost_version_names(&ids)).await?;
     let lost = [at_a, at_b].map(|versions| versions.into_iter().collect());
@@ -250,6 +252,7 @@ pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &Replica
         &lost,
         copies,
     );
+
     Ok(ContentionResult {
         counted: a.control.count_row_changes(&ids).await?,
         refused: [refused_a, refused_b],
@@ -260,28 +263,24 @@ pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &Replica
 /// A key that no row of these servers has had yet.
 async fn next_unused_row_key([a, b]: &PeerServers<'_>) -> Result<i32> {
     let text = shared_rows::next_conflict_key();
-    Ok(a.control
-        .query_value::<i32>(&text)
-        .await?
-        .max(b.control.query_value(&text).await?))
+    let next_on_a: i32 = a.control.query_value(&text).await?;
+    let next_on_b: i32 = b.control.query_value(&text).await?;
+    Ok(next_on_a.max(next_on_b))
 }
 
 async fn read_conflict_counters([a, b]: &PeerServers<'_>) -> Result<Counters> {
-    Ok(
-        try_join(a.control.sample_subscriptions(), b.control.sample_subscriptions())
-            .await?
-            .into(),
-    )
+    let (of_a, of_b) = try_join(a.control.sample_subscriptions(), b.control.sample_subscriptions()).await?;
+    Ok([of_a, of_b])
 }
 
 /// For each side, whether it has failed to apply a change since `before`.
-fn sides_with_new_apply_errors(sides: &PeerServers<'_>, before: &Counters, now: &Counters) -> [bool; 2] {
+fn sides_with_new_apply_errors(sides: &PeerServers<'_>, before: &Counters, after: &Counters) -> [bool; 2] {
     let errors = |n: usize, counters: &Counters| sides[n].subscription_row(&counters[n]).map_or(0, |row| row.errors);
-    [0, 1].map(|n| errors(n, now) > errors(n, before))
+    [0, 1].map(|n| errors(n, after) > errors(n, before))
 }
 
 /// Shows the counters of both sides on the screen before the next sample is due.
-async fn report_conflict_counters(lab: &Context<impl Nodes>, pair: &ReplicationPair, counters: &Counters) {
+async fn report_conflict_counters(lab: &Context, pair: &ReplicationPair, counters: &Counters) {
     for (node, found) in pair.nodes.iter().zip(counters) {
         lab.report_observation(node, NodeObservation::Subscriptions(found.clone()))
             .await;
@@ -289,7 +288,7 @@ async fn report_conflict_counters(lab: &Context<impl Nodes>, pair: &ReplicationP
 }
 
 /// Compares the two copies once everything has arrived, or can't arrive.
-pub async fn diff_items(op: &Operation<impl Nodes>, pair: &ReplicationPair) -> ActionResult {
+pub async fn diff_items(op: &Operation, pair: &ReplicationPair) -> ActionResult {
     let sides = peer_servers_of(&op.lab, pair)?;
     let before = read_conflict_counters(&sides).await?;
     for side in &sides {
@@ -299,11 +298,7 @@ pub async fn diff_items(op: &Operation<impl Nodes>, pair: &ReplicationPair) -> A
 }
 
 /// Reads both copies until each row is known to be equal or not.
-async fn compare_item_copies(
-    lab: &Context<impl Nodes>,
-    pair: &ReplicationPair,
-    before: &Counters,
-) -> Result<DiffResult> {
+async fn compare_item_copies(lab: &Context, pair: &ReplicationPair, before: &Counters) -> Result<DiffResult> {
     let sides = &peer_servers_of(lab, pair)?;
     let versions = |row: &RowDifference| {
         (
@@ -312,16 +307,19 @@ async fn compare_item_copies(
         )
     };
     let mut readings = DiffRounds::with_time_limit(DRAIN_TIMEOUT);
+
     loop {
         let drained = wait_which_writes_arrive(sides, before).await?;
         let mut mismatched = read_rows_of_both_sides(lab, &pair.nodes).await?;
         let identical = mismatched.extract_if(.., |row| row.sides[0] == row.sides[1]).count() as u64;
-        let moving = if drained == [true; 2] {
+
+        let changing = if drained == [true; 2] {
             readings.drop_and_count_changing_rows(&mut mismatched, versions)
         } else {
             0
         };
-        if readings.is_finished(moving) {
+
+        if readings.is_finished(changing) {
             let differing = mismatched.len() as u64;
             mismatched.truncate(MAX_ROWS_SHOWN);
             return Ok(DiffResult {
@@ -329,21 +327,21 @@ async fn compare_item_copies(
                 identical,
                 differences: mismatched,
                 differing,
-                changing: moving,
+                changing,
                 ..DiffResult::default()
             });
         }
     }
 }
 
-async fn read_items(lab: &Context<impl Nodes>, node: &NodeName) -> Result<Vec<SharedRow>> {
+async fn read_items(lab: &Context, node: &NodeName) -> Result<Vec<SharedRow>> {
     let rows = session::run_apart(lab, node, shared_rows::ALL).await?;
     let items: Option<Vec<SharedRow>> = rows.into_iter().map(shared_rows::parse_shared_row).collect();
-    items.ok_or_else(|| Failure(format!("{node}: the lab's own columns of {ITEMS} have been altered")))
+    items.ok_or_else(|| Failure::Other(format!("{node}: the lab's own columns of {ITEMS} have been altered")))
 }
 
 /// Every row that either side has, by its key.
-async fn read_rows_of_both_sides(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2]) -> Result<Vec<RowDifference>> {
+async fn read_rows_of_both_sides(lab: &Context, [a, b]: &[NodeName; 2]) -> Result<Vec<RowDifference>> {
     let (at_a, at_b) = join(read_items(lab, a), read_items(lab, b)).await;
     let mut all: BTreeMap<i32, [Option<SharedRow>; 2]> = BTreeMap::new();
     for (n, items) in [at_a?, at_b?].into_iter().enumerate() {
@@ -357,7 +355,7 @@ async fn read_rows_of_both_sides(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 
 
 /// Waits until the writes of each side have reached the other.
 async fn wait_for_mutual_replication(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     ReplicationPair { nodes: [a, b], .. }: &ReplicationPair,
 ) -> Result<()> {
     try_join(
@@ -368,71 +366,73 @@ async fn wait_for_mutual_replication(
     .map(drop)
 }
 
-/// Like [`wait_for_mutual_replication`], but gives up where a side can't apply a change, or after a while. Whether the writes of the first side arrived, and those of the second.
+/// Like [`wait_for_mutual_replication`], but gives up where a side can't apply a change, or after a while. Returns for
+/// each side whether its writes have reached the other.
 async fn wait_which_writes_arrive(sides: &PeerServers<'_>, before: &Counters) -> Result<[bool; 2]> {
-    let ([a, b], started) = (sides, Instant::now());
-    let (of_a, of_b) = try_join(
+    let [a, b] = sides;
+    let started = Instant::now();
+    let (token_a, token_b) = try_join(
         a.control.write_catch_up_token(a.name),
         b.control.write_catch_up_token(b.name),
     )
     .await?;
     let mut arrived = [false; 2];
+
     while started.elapsed() < DRAIN_TIMEOUT {
-        arrived = try_join(
-            b.control.has_catch_up_token(a.name, &of_a),
-            a.control.has_catch_up_token(b.name, &of_b),
+        let (reached_b, reached_a) = try_join(
+            b.control.has_catch_up_token(a.name, &token_a),
+            a.control.has_catch_up_token(b.name, &token_b),
         )
-        .await?
-        .into();
-        let failed = sides_with_new_apply_errors(sides, before, &read_conflict_counters(sides).await?);
-        if (arrived[0] || failed[1]) && (arrived[1] || failed[0]) {
+        .await?;
+        arrived = [reached_b, reached_a];
+
+        let [a_failed, b_failed] = sides_with_new_apply_errors(sides, before, &read_conflict_counters(sides).await?);
+        if (reached_b || b_failed) && (reached_a || a_failed) {
             break;
         }
+
         sleep(POLL_INTERVAL).await;
     }
     Ok(arrived)
 }
 
-/// Gives both sides the items of one, also where replication has stopped over them.
-pub async fn resolve_items(op: &Operation<impl Nodes>, pair: &ReplicationPair, keep: usize) -> ActionResult {
-    let (lab, sides) = (&op.lab, peer_servers_of(&op.lab, pair)?);
+/// Gives both sides the items of the side with the index `keep`, even if these rows have stopped replication.
+pub async fn resolve_items(op: &Operation, pair: &ReplicationPair, keep: usize) -> ActionResult {
+    let lab = &op.lab;
+    let sides = peer_servers_of(&op.lab, pair)?;
     let mut copies = compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await?;
-    if !has_converged(&copies) {
+    if !copies.has_converged() {
         let is_blocked = copies.drained != [true; 2];
-        let notes = Repair {
+        let repair = Repair {
             op,
             pair,
             keep,
             selection: ITEMS,
             is_blocked,
-        }
-        .run()
-        .await?;
+        };
+        let notes = repair.run().await?;
+
         copies = DiffResult {
             notes,
             ..compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await?
         };
     }
+
     report_conflict_counters(lab, pair, &read_conflict_counters(&sides).await?).await;
     Ok(OpOutput::Diffed(copies))
 }
 
-/// Gives both sides the rows that one has in these tables, and compares them again.
-pub async fn resolve_tables(
-    op: &Operation<impl Nodes>,
-    pair: &ReplicationPair,
-    keep: usize,
-    selection: &str,
-) -> ActionResult {
-    let notes = Repair {
+/// Gives both sides the rows that the side with the index `keep` has in the selected tables, and compares them again.
+pub async fn resolve_tables(op: &Operation, pair: &ReplicationPair, keep: usize, selection: &str) -> ActionResult {
+    let repair = Repair {
         op,
         pair,
         keep,
         selection,
         is_blocked: false,
-    }
-    .run()
-    .await?;
+    };
+    let notes = repair.run().await?;
+
     let mut copies = diff::diff_tables(op, &pair.nodes, selection).await?;
     copies.notes.extend(notes);
     Ok(OpOutput::Diffed(copies))

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use replab_model::basics::text::escape_each_line;
+use replab_model::commands::ShellCommand;
+use replab_model::lab::messages::OpOutput;
+use replab_model::{ExactStep, NodeName};
+use replab_pg::conf;
+use replab_pg::sql::{CONTROL_ROLE, DATABASE, REPL_ROLE};
+use replab_runtime::{Shell, ShellInput, ShellSpec};
 use tokio::time::timeout;
 
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, boxed, link};
-use crate::model::basics::text::escape_each_line;
-use crate::model::commands::ShellCommand;
-use crate::model::lab::messages::OpOutput;
-use crate::model::{ExactStep, NodeName};
-use crate::pg::conf;
-use crate::pg::sql::{CONTROL_ROLE, DATABASE, REPL_ROLE};
-use crate::runtime::{Nodes, Runtime, Shell, ShellInput, ShellOutput, ShellSpec};
+use crate::{ActionResult, Context, Failure, Operation, Result, boxed, link};
 
 const SCRIPT_TIMEOUT: Duration = Duration::from_mins(2);
 const OBSERVE_TIMEOUT: Duration = Duration::from_millis(600);
@@ -20,144 +20,145 @@ const OUTPUT_BYTES: usize = 4 * 1024;
 const RECORDED_LINES: usize = 12;
 
 /// Starts a shell on a node, with the superuser's login and a link to every other node added to `spec`.
-pub async fn open_shell(lab: &Context<impl Runtime>, node: &NodeName, mut spec: ShellSpec) -> Result<Shell> {
-    spec.env
-        .extend([("PGUSER", CONTROL_ROLE), ("PGDATABASE", DATABASE)].map(|(n, v)| (n.to_owned(), v.to_owned())));
+pub async fn open_shell(lab: &Context, node: &NodeName, mut spec: ShellSpec) -> Result<Shell> {
+    spec.env.push(("PGUSER".to_owned(), CONTROL_ROLE.to_owned()));
+    spec.env.push(("PGDATABASE".to_owned(), DATABASE.to_owned()));
+
     for other in lab.node_names().iter().filter(|other| *other != node) {
-        let (to, name) = (
-            link::open_link_for_shell(lab, node, other).await?,
-            other.as_str().to_ascii_uppercase(),
-        );
+        let address = link::open_link_for_shell(lab, node, other).await?;
+        let name = other.as_str().to_ascii_uppercase();
         spec.env.extend([
-            (format!("{name}_HOST"), to.host),
-            (format!("{name}_PORT"), to.port.to_string()),
+            (format!("{name}_HOST"), address.host),
+            (format!("{name}_PORT"), address.port.to_string()),
         ]);
     }
+
     lab.use_store();
-    spec.first_files.push(conf::shell_passfile(&lab.passwords));
+    write_passfile_once(lab, node).await?;
     Ok(lab.runtime.open_shell(node, &spec).await?)
 }
 
+/// Gives a node the superuser's password before its first shell. From then on the file is the user's.
+///
+/// A node without shells doesn't get it, because its server would use it for a lesson's connection strings too.
+async fn write_passfile_once(lab: &Context, node: &NodeName) -> Result<()> {
+    let handle = lab.nodes().get(node).cloned();
+    let is_written = handle.map(|handle| handle.shell_passfile).unwrap_or_default();
+    let files = [conf::shell_passfile(&lab.passwords)];
+    is_written
+        .get_or_try_init(|| lab.runtime.write_files(node, &files))
+        .await?;
+    Ok(())
+}
+
 /// The lines that an interactive shell begins with.
-pub fn shell_banner(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
+pub fn shell_banner(lab: &Context, node: &NodeName) -> Vec<String> {
     let is_local = lab.runtime.engine_cli_and_name_prefix().is_none();
-    let place = if is_local {
+    let location = if is_local {
         "on your own machine: rm removes real files"
     } else {
         "in its container"
     };
+
     let mut lines = vec![
-        format!("A shell for {node}, {place}. exit leaves."),
+        format!("A shell for {node}, {location}. exit leaves."),
         "psql and pg_ctl act on this node. edit $PGDATA/FILE opens your editor.".to_owned(),
     ];
     let others: Vec<NodeName> = lab.node_names().into_iter().filter(|other| other != node).collect();
     if let Some((first, rest)) = others.split_first() {
         let name = first.as_str().to_ascii_uppercase();
-        let more = match rest {
+        let likewise = match rest {
             [] => String::new(),
             [one] => format!(" (likewise {one})"),
             [one, ..] => format!(" (likewise {one} and the others)"),
         };
+
         let faults = if lab.no_relay_reason().is_some() {
             ""
         } else {
             "; link faults apply"
         };
         lines.push(format!(
-            "To reach {first}{more}: -h ${name}_HOST -p ${name}_PORT{faults}."
+            "To reach {first}{likewise}: -h ${name}_HOST -p ${name}_PORT{faults}."
         ));
     }
+
     lines.push(format!(
         "Roles {CONTROL_ROLE} (superuser, default) and {REPL_ROLE}: passwords are in ~/.pgpass."
     ));
     lines
 }
 
-/// Runs one line of `sh` to its end. Fails unless its exit code is 0.
-pub async fn run_script(op: &Operation<impl Runtime>, node: &NodeName, script: &str) -> ActionResult {
-    let argv = ["sh", "-c", script].map(str::to_owned).to_vec();
+/// Runs a user's line of `sh` in a new shell. Returns its exit code; `tail` gets the end of its output, even if this is
+/// cancelled.
+pub(super) async fn run_line(lab: &Context, node: &NodeName, line: &str, tail: &mut Vec<u8>) -> Result<u8> {
+    let spec = ShellSpec {
+        argv: argv_of_line(line),
+        ..ShellSpec::default()
+    };
+    let mut shell = open_shell(lab, node, spec).await?;
+    // If this fails, the output says why the shell has ended.
+    let _ = shell.input.send(ShellInput::End).await;
+    shell.read_until_exit(tail, OUTPUT_BYTES).await.map_err(Failure::Other)
+}
+
+fn argv_of_line(line: &str) -> Vec<String> {
+    ["sh", "-c", line].map(str::to_owned).to_vec()
+}
+
+/// The command `shell`: runs one line of `sh` to its end. Fails unless its exit code is 0.
+pub async fn run_script(op: &Operation, node: &NodeName, script: &str) -> ActionResult {
     op.steps.push(ExactStep::Program {
         node: node.clone(),
-        argv: argv.clone(),
+        argv: argv_of_line(script),
     });
-    let mut shell = open_shell(
-        &op.lab,
-        node,
-        ShellSpec {
-            argv,
-            ..ShellSpec::default()
-        },
-    )
-    .await?;
-    drop(shell.input.send(ShellInput::End).await);
+
     let mut tail = Vec::new();
-    let ended = timeout(SCRIPT_TIMEOUT, read_until_exit(&mut shell, &mut tail)).await;
-    drop(shell);
+    let ended = timeout(SCRIPT_TIMEOUT, run_line(&op.lab, node, script, &mut tail)).await;
+
     // The next command must know whether the script has started, stopped or promoted the server.
-    let observe = async { (op.lab.runtime.is_up(node).await.ok(), op.lab.sample_node(node).await) };
-    timeout(OBSERVE_TIMEOUT, observe).await.ok();
+    let observe = async {
+        let _ = op.lab.runtime.is_up(node).await;
+        op.lab.sample_node(node).await;
+    };
+    let _ = timeout(OBSERVE_TIMEOUT, observe).await;
+
     let printed = last_lines(&op.lab, &tail);
     let why = match ended {
         Ok(Ok(0)) => return Ok(OpOutput::Printed(printed)),
         Ok(Ok(code)) => format!("exit code {code}"),
-        Ok(Err(why)) => why,
+        Ok(Err(why)) => why.to_string(),
         Err(_) => format!("not done after {} s", SCRIPT_TIMEOUT.as_secs()),
     };
-    Err(Failure(if printed.is_empty() {
-        why
-    } else {
-        format!("{why}: {}", ShellCommand::summarize_output(&printed))
-    }))
+    if printed.is_empty() {
+        return Err(Failure::Other(why));
+    }
+    Err(Failure::Other(format!(
+        "{why}: {}",
+        ShellCommand::summarize_output(&printed)
+    )))
 }
 
-/// Runs a script of the lab's own in a node's shell, with messages in English. Returns the end of its output; fails unless its exit code is 0.
-pub(super) async fn run_own_script(
-    lab: &Context<impl Runtime>,
-    node: &NodeName,
-    script: &str,
-    args: &[String],
-    limit: Duration,
-) -> Result<String> {
-    let command = ["env", "LC_ALL=C", "sh", "-c", script, "sh"].map(str::to_owned);
-    let words = command.into_iter().chain(args.iter().cloned()).collect();
-    let spec = ShellSpec {
-        argv: words,
-        first_files: vec![conf::shell_passfile(&lab.passwords)],
-        ..ShellSpec::default()
+/// Runs a script of the lab's own on a node, and returns the end of its output. Unless its exit code is 0, it fails
+/// with a summary of that output.
+pub(super) async fn run_checked(lab: &Context, node: &NodeName, script: &str, limit: Duration) -> Result<String> {
+    let done = boxed(|| lab.runtime.run_script(node, script, limit)).await?;
+    let why = match done.code {
+        Some(0) => return Ok(done.output),
+        _ if !done.output.is_empty() => ShellCommand::summarize_output(&last_lines(lab, done.output.as_bytes())),
+        Some(code) => format!("exit code {code}"),
+        None => "it was killed".to_owned(),
     };
-    let mut shell = boxed(|| lab.runtime.open_shell(node, &spec)).await?;
-    drop(shell.input.send(ShellInput::End).await);
-    let mut tail = Vec::new();
-    match timeout(limit, read_until_exit(&mut shell, &mut tail)).await {
-        Ok(Ok(0)) => Ok(String::from_utf8_lossy(&tail).into_owned()),
-        Ok(Ok(code)) if tail.is_empty() => Err(Failure(format!("exit code {code}"))),
-        Ok(Ok(_)) => Err(Failure(ShellCommand::summarize_output(&last_lines(lab, &tail)))),
-        Ok(Err(why)) => Err(Failure(why)),
-        Err(_) => Err(Failure(format!("not done after {} s", limit.as_secs()))),
-    }
-}
-
-pub(super) async fn read_until_exit(shell: &mut Shell, tail: &mut Vec<u8>) -> Result<u8, String> {
-    loop {
-        match shell.output.recv().await {
-            Some(ShellOutput::Stdout(bytes) | ShellOutput::Stderr(bytes)) => {
-                tail.extend(bytes);
-                tail.drain(..tail.len().saturating_sub(OUTPUT_BYTES));
-            }
-            Some(ShellOutput::Exit(code)) => return Ok(code),
-            Some(ShellOutput::Lost(why)) => return Err(why),
-            None => return Err("the shell has ended".to_owned()),
-        }
-    }
+    Err(Failure::Other(why))
 }
 
 /// The last lines of an output, without the lab's passwords: they are recorded.
-pub(super) fn last_lines(lab: &Context<impl Nodes>, tail: &[u8]) -> String {
-    let text = String::from_utf8_lossy(tail).into_owned();
-    let text = lab
-        .secrets()
-        .iter()
-        .fold(text, |text, secret| text.replace(secret.reveal(), "(password)"));
+pub(super) fn last_lines(lab: &Context, tail: &[u8]) -> String {
+    let mut text = String::from_utf8_lossy(tail).into_owned();
+    for secret in lab.secrets() {
+        text = text.replace(secret.reveal(), "(password)");
+    }
+
     let lines = escape_each_line(&text);
     let lines: Vec<&str> = lines
         .iter()

@@ -7,21 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use futures_util::future::try_join_all;
+use replab_model::lab::messages::{Msg, OpOutput};
+use replab_model::nodes::topology::{GroupName, Subscription, Topology};
+use replab_model::primaries::shared_rows::{ConflictPolicy, ITEMS};
+use replab_model::primaries::subscriptions::ResolvedSubscription;
+use replab_model::{Lsn, NodeName, lock_ignoring_poison};
+use replab_pg::conf::{self, Setting};
+use replab_pg::sql::{self, shared_rows, waits};
 use tokio::time::Instant;
 
-use crate::drive::member::standby::{STREAM_TIMEOUT, drop_slot};
-use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
-use crate::drive::session::{self, LOCK_PATIENCE, Session};
-use crate::drive::shared_rows::tables::read_tables;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
-use crate::model::lab::messages::{Msg, OpOutput};
-use crate::model::nodes::topology::{GroupName, Subscription, Topology};
-use crate::model::primaries::shared_rows::{ConflictPolicy, ITEMS};
-use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::model::{Lsn, NodeName, lock_ignoring_poison};
-use crate::pg::conf::{self, Setting};
-use crate::pg::sql::{self, shared_rows, waits};
-use crate::runtime::Nodes;
+use crate::member::standby::{STREAM_TIMEOUT, drop_slot};
+use crate::polling::{POLL_INTERVAL, poll_until_true};
+use crate::session::{self, LOCK_PATIENCE, Session};
+use crate::shared_rows::tables::read_tables;
+use crate::{ActionResult, Context, Failure, Operation, Result, link};
 
 /// What the lab keeps of the subscriptions between groups.
 #[derive(Debug, Default)]
@@ -47,12 +46,10 @@ impl Subscriptions {
 }
 
 /// Creates all subscriptions of a topology. Nothing has been written yet, so there are no rows to copy.
-pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Result<()> {
+pub async fn create_all(op: &Operation, topology: &Topology) -> Result<()> {
     let locate = |plan: &Subscription| {
-        let (publisher, subscriber) = (
-            topology.primary_of(&plan.from)?.clone(),
-            topology.primary_of(&plan.to)?.clone(),
-        );
+        let publisher = topology.primary_of(&plan.from)?.clone();
+        let subscriber = topology.primary_of(&plan.to)?.clone();
         Some(ResolvedSubscription {
             plan: plan.clone(),
             publisher,
@@ -64,6 +61,7 @@ pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Resu
     if placed.is_empty() {
         return Ok(());
     }
+
     op.lab
         .send_to_model(Msg::Phase(None, "joining the groups".to_owned()))
         .await;
@@ -72,7 +70,7 @@ pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Resu
 
 /// Creates subscriptions between running groups.
 pub async fn subscribe_running_groups(
-    op: &Operation<impl Nodes>,
+    op: &Operation,
     subscriptions: &[ResolvedSubscription],
     policy: ConflictPolicy,
 ) -> ActionResult {
@@ -80,6 +78,7 @@ pub async fn subscribe_running_groups(
         // An old slot would send old changes.
         drop_slot(&op.lab.control_connection(publisher)?, &plan.name()).await?;
     }
+
     set_conflict_policy(op, &endpoint_nodes(subscriptions), policy).await?;
     if let Err(failure) = create_slots_and_subscribe(op, subscriptions).await {
         // A slot without its subscription would keep WAL for ever.
@@ -88,10 +87,12 @@ pub async fn subscribe_running_groups(
         }
         return Err(failure);
     }
+
     lock_ignoring_poison(&op.lab.subscriptions.placed).extend_from_slice(subscriptions);
     for subscription in subscriptions {
         failover::spawn_slot_sync(&op.lab, &subscription.publisher);
     }
+
     Ok(OpOutput::Plain)
 }
 
@@ -104,11 +105,14 @@ fn endpoint_nodes(subscriptions: &[ResolvedSubscription]) -> Vec<NodeName> {
     ends.into_iter().cloned().collect()
 }
 
-async fn create_slots_and_subscribe(op: &Operation<impl Nodes>, subscriptions: &[ResolvedSubscription]) -> Result<()> {
-    let (lab, synced) = (&op.lab, op.lab.syncs_failover_slots());
+async fn create_slots_and_subscribe(op: &Operation, subscriptions: &[ResolvedSubscription]) -> Result<()> {
+    let lab = &op.lab;
+    let synced = op.lab.syncs_failover_slots();
     lock_ignoring_poison(&lab.cluster.own_slots).extend(subscriptions.iter().map(|one| one.plan.name()));
+
     run_serially_per_server(subscriptions, |one| &one.publisher, |one| create_slot(lab, one)).await?;
     run_serially_per_server(subscriptions, |one| &one.subscriber, |one| subscribe(lab, one)).await?;
+
     for ResolvedSubscription {
         plan,
         publisher,
@@ -122,6 +126,7 @@ async fn create_slots_and_subscribe(op: &Operation<impl Nodes>, subscriptions: &
             sql::create_subscription(&plan.name(), "...", plan.origin_option(), synced),
         );
     }
+
     run_serially_per_server(subscriptions, |one| &one.publisher, |one| wait_for_streaming(lab, one)).await
 }
 
@@ -138,6 +143,7 @@ async fn run_serially_per_server<'a, F: Future<Output = Result<()>>>(
             .or_default()
             .push(work(subscription));
     }
+
     let in_turn = |works: Vec<F>| async {
         for work in works {
             work.await?;
@@ -147,12 +153,12 @@ async fn run_serially_per_server<'a, F: Future<Output = Result<()>>>(
     try_join_all(servers.into_values().map(in_turn)).await.map(drop)
 }
 
-async fn create_slot(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
+async fn create_slot(lab: &Context, subscription: &ResolvedSubscription) -> Result<()> {
     let text = sql::create_logical_slot(&subscription.plan.name(), lab.syncs_failover_slots());
     session::run_apart(lab, &subscription.publisher, &text).await.map(drop)
 }
 
-async fn subscribe(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
+async fn subscribe(lab: &Context, subscription: &ResolvedSubscription) -> Result<()> {
     let ResolvedSubscription { plan, subscriber, .. } = subscription;
     let conninfo = publisher_conninfo(lab, subscription).await?;
     let text = sql::create_subscription(
@@ -164,7 +170,7 @@ async fn subscribe(lab: &Context<impl Nodes>, subscription: &ResolvedSubscriptio
     session::run_apart(lab, subscriber, &text).await.map(drop)
 }
 
-async fn publisher_conninfo(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<String> {
+async fn publisher_conninfo(lab: &Context, subscription: &ResolvedSubscription) -> Result<String> {
     let from = link::open_link_to_upstream(lab, &subscription.subscriber, &subscription.publisher).await?;
     Ok(conf::subscription_conninfo(
         &from,
@@ -172,16 +178,18 @@ async fn publisher_conninfo(lab: &Context<impl Nodes>, subscription: &ResolvedSu
     ))
 }
 
-async fn wait_for_streaming(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
+async fn wait_for_streaming(lab: &Context, subscription: &ResolvedSubscription) -> Result<()> {
     let ResolvedSubscription {
         plan,
         publisher: from,
         subscriber: to,
     } = subscription;
-    let (control, names) = (lab.control_connection(from)?, [plan.name()]);
+    let control = lab.control_connection(from)?;
+    let names = [plan.name()];
+
     if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, || control.is_streaming_to_all(&names)).await? {
         let limit = STREAM_TIMEOUT.as_secs();
-        return Err(Failure(format!(
+        return Err(Failure::Other(format!(
             "{to} has received no changes from {from} after {limit} s; its log says why"
         )));
     }
@@ -189,24 +197,25 @@ async fn wait_for_streaming(lab: &Context<impl Nodes>, subscription: &ResolvedSu
 }
 
 /// Drops subscriptions. An unresponsive server blocks nothing: leftovers are reported and can be dropped later.
-pub async fn drop_subscriptions(op: &Operation<impl Nodes>, subscriptions: &[ResolvedSubscription]) -> ActionResult {
+pub async fn drop_subscriptions(op: &Operation, subscriptions: &[ResolvedSubscription]) -> ActionResult {
     let mut missed = Vec::new();
     for subscription in subscriptions {
         let name = subscription.plan.name();
-        let left = drop_and_list_leftovers(op, subscription).await;
-        if left.is_empty() {
+        let leftovers = drop_and_list_leftovers(op, subscription).await;
+        if leftovers.is_empty() {
             lock_ignoring_poison(&op.lab.subscriptions.placed).retain(|kept| kept.plan.name() != name);
         }
-        missed.extend(left.into_iter().map(|why| (name.clone(), why)));
+        missed.extend(leftovers.into_iter().map(|why| (name.clone(), why)));
     }
+
     let still_joined = endpoint_nodes(&op.lab.subscriptions.all());
-    for node in endpoint_nodes(subscriptions)
-        .into_iter()
-        .filter(|node| !still_joined.contains(node))
-    {
-        // A server without subscriptions needs no conflict policy.
-        drop(set_conflict_policy(op, &[node], ConflictPolicy::Off).await);
+    for node in endpoint_nodes(subscriptions) {
+        if !still_joined.contains(&node) {
+            // A server without subscriptions needs no conflict policy.
+            drop(set_conflict_policy(op, &[node], ConflictPolicy::Off).await);
+        }
     }
+
     Ok(OpOutput::Reconnected {
         moved: Vec::new(),
         new_slots: Vec::new(),
@@ -214,54 +223,52 @@ pub async fn drop_subscriptions(op: &Operation<impl Nodes>, subscriptions: &[Res
     })
 }
 
-/// Drops a subscription without contacting its publisher, which may be gone, and then drops its slot. Says what is left, and why.
-async fn drop_and_list_leftovers(op: &Operation<impl Nodes>, subscription: &ResolvedSubscription) -> Vec<String> {
+/// Drops a subscription without contacting its publisher, which may be gone, and then drops its slot. Says what is
+/// left, and why.
+async fn drop_and_list_leftovers(op: &Operation, subscription: &ResolvedSubscription) -> Vec<String> {
     let ResolvedSubscription {
         plan,
         publisher,
         subscriber,
     } = subscription;
-    let (name, mut left) = (plan.name(), Vec::new());
+    let name = plan.name();
+    let mut leftovers = Vec::new();
+
     op.steps.record_sql(subscriber, sql::drop_subscription(&name));
-    let dropped = async {
-        if op
-            .lab
-            .control_connection(subscriber)?
-            .has_row(&sql::has_subscription(&name))
-            .await?
-        {
-            let mut session = Session::open(&op.lab, subscriber, false).await?;
-            for statement in sql::drop_subscription(&name).split("; ") {
-                session.query(statement).await?;
-            }
-        }
-        Ok::<_, Failure>(())
-    };
-    left.extend(
-        dropped
-            .await
-            .err()
-            .map(|why| format!("{subscriber} still has {name}: {why}")),
-    );
+    if let Err(why) = drop_subscription_if_exists(&op.lab, subscriber, &name).await {
+        leftovers.push(format!("{subscriber} still has {name}: {why}"));
+    }
     link::remove_link(&op.lab, subscriber, publisher);
+
     op.steps.record_sql(publisher, sql::drop_slot(&name));
-    let freed = async { drop_slot(&op.lab.control_connection(publisher)?, &name).await };
-    left.extend(
-        freed
-            .await
-            .err()
-            .map(|why| format!("{publisher} still keeps WAL for {name}: {why}")),
-    );
-    left
+    let slot_dropped = async { drop_slot(&op.lab.control_connection(publisher)?, &name).await };
+    if let Err(why) = slot_dropped.await {
+        leftovers.push(format!("{publisher} still keeps WAL for {name}: {why}"));
+    }
+    leftovers
 }
 
-/// Sets the conflict policy of these servers, or of none. Reports what their publications leave out of the table that it applies to.
-pub async fn set_conflict_policy(
-    op: &Operation<impl Nodes>,
-    nodes: &[NodeName],
-    policy: ConflictPolicy,
-) -> ActionResult {
-    let (text, deadline) = (shared_rows::set_conflict_policy(policy), Instant::now() + LOCK_PATIENCE);
+async fn drop_subscription_if_exists(lab: &Context, subscriber: &NodeName, name: &str) -> Result<()> {
+    let exists = lab
+        .control_connection(subscriber)?
+        .has_row(&sql::has_subscription(name))
+        .await?;
+    if !exists {
+        return Ok(());
+    }
+
+    let mut session = Session::open(lab, subscriber, false).await?;
+    for statement in sql::drop_subscription(name).split("; ") {
+        session.query(statement).await?;
+    }
+    Ok(())
+}
+
+/// Sets the conflict policy on all of these servers; if one of them refuses it, none gets it. Reports what their
+/// publications leave out of the table that the policy applies to.
+pub async fn set_conflict_policy(op: &Operation, nodes: &[NodeName], policy: ConflictPolicy) -> ActionResult {
+    let text = shared_rows::set_conflict_policy(policy);
+    let deadline = Instant::now() + LOCK_PATIENCE;
     let mut sessions = session::open_all(&op.lab, nodes, false, waits::SHORT_LOCK_TIMEOUT).await?;
     while let Err(failure) = session::query_all(&mut sessions, &format!("BEGIN; {text}")).await {
         // A session that has ended is rolled back too.
@@ -269,19 +276,24 @@ pub async fn set_conflict_policy(
         session::pause_if_locked(failure, deadline).await?;
     }
     session::query_all(&mut sessions, "COMMIT").await?;
+
     let mut unsent = BTreeSet::new();
     for session in &mut sessions {
         op.steps.record_sql(&session.node, &text);
         let Some(items) = read_tables(session).await?.remove(ITEMS) else {
             continue;
         };
+
         let columns = items.columns.iter().filter(|column| !column.is_sent);
-        let mut own: Vec<String> = columns.map(|column| format!("the column {}", column.name)).collect();
-        if own.is_empty() && !(items.is_published && items.filters.is_empty()) {
-            own.push("some rows".to_owned());
+        let mut omitted: Vec<String> = columns.map(|column| format!("the column {}", column.name)).collect();
+        let sends_all_rows = items.is_published && items.filters.is_empty();
+        if omitted.is_empty() && !sends_all_rows {
+            omitted.push("some rows".to_owned());
         }
-        unsent.extend(own);
+
+        unsent.extend(omitted);
     }
+
     Ok(if unsent.is_empty() {
         OpOutput::Plain
     } else {
@@ -291,31 +303,30 @@ pub async fn set_conflict_policy(
 
 /// Makes a subscription skip a transaction that it can't apply.
 pub async fn skip_failing_transaction(
-    op: &Operation<impl Nodes>,
+    op: &Operation,
     subscription_name: &str,
     node: &NodeName,
     finish_lsn: Lsn,
 ) -> ActionResult {
     op.run_apart_and_show_sql(node, &sql::skip_transaction(subscription_name, finish_lsn))
         .await?;
-    let (control, has_skipped) = (op.lab.control_connection(node)?, sql::is_skip_done(subscription_name));
-    // `disable_on_error` may have disabled it.
+    let control = op.lab.control_connection(node)?;
+    let has_skipped = sql::is_skip_done(subscription_name);
+
+    // `disable_on_error` may have disabled the subscription.
     session::run_apart(&op.lab, node, &sql::enable_subscription(subscription_name, true)).await?;
     if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_skipped)).await? {
         let limit = STREAM_TIMEOUT.as_secs();
-        return Err(Failure(format!(
+        return Err(Failure::Other(format!(
             "{node} has not skipped the transaction after {limit} s; its log says why"
         )));
     }
+
     Ok(OpOutput::Plain)
 }
 
 /// Sets whether subscriptions are disabled when a change can't be applied, or try again.
-pub async fn set_disable_on_error(
-    op: &Operation<impl Nodes>,
-    subscriptions: &[ResolvedSubscription],
-    on: bool,
-) -> ActionResult {
+pub async fn set_disable_on_error(op: &Operation, subscriptions: &[ResolvedSubscription], on: bool) -> ActionResult {
     for ResolvedSubscription { plan, subscriber, .. } in subscriptions {
         op.run_apart_and_show_sql(subscriber, &sql::disable_on_error(&plan.name(), on))
             .await?;

@@ -5,31 +5,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use replab_model::lab::messages::{Msg, OpOutput};
+use replab_model::nodes::watch::{RowSet, WatchAnswer};
+use replab_model::{NodeName, OpId, lock_ignoring_poison};
+use replab_pg::watch::{WATCH_TIMEOUT, WatchSession};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::DropGuard;
 
-use crate::drive::{ActionResult, Context, Failure, Operation};
-use crate::model::lab::messages::{Msg, OpOutput};
-use crate::model::nodes::watch::{RowSet, WatchAnswer};
-use crate::model::{NodeName, OpId, lock_ignoring_poison};
-use crate::pg::watch::{WATCH_TIMEOUT, WatchSession};
-use crate::runtime::{Nodes, Runtime};
+use crate::{ActionResult, Context, Failure, Operation};
 
 /// The time between two rounds of readings.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// The same while every round brings a change: each change is recorded.
+/// The time between rounds while every round brings a change. It is longer, because each change is recorded.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after the query failed on a server: each failure is a line in its log.
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
 /// How long the command waits for a login.
 const FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Nothing waits for a later one, and a loaded machine is slow to open a session.
+/// How long a later login may take. Nothing waits for it, and a loaded machine is slow to open a session.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much longer than `statement_timeout` an answer may take.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// A server's rows, or the query's error there; None if the server didn't answer.
+/// A server's rows, or the query's error there. `Err(None)` means that the server didn't answer.
 type Outcome = Result<RowSet, Option<String>>;
 
 pub(super) type Readers = BTreeMap<NodeName, Reader>;
@@ -38,7 +37,7 @@ pub(super) type Readers = BTreeMap<NodeName, Reader>;
 #[derive(Debug, Default)]
 pub(super) struct Reader {
     session: Option<WatchSession>,
-    /// What the model has.
+    /// The outcome that was last sent to the model.
     reported: Option<Outcome>,
     /// When the last successful reading began.
     read_at: Option<Instant>,
@@ -48,18 +47,19 @@ pub(super) struct Reader {
 
 impl Reader {
     async fn query(&mut self, query: &str) -> Outcome {
-        let (mut session, began) = (self.session.take().ok_or(None)?, Instant::now());
-        let answer = timeout(WATCH_TIMEOUT + GRACE, session.read(query))
-            .await
-            .ok()
-            .and_then(Result::ok)
-            .ok_or(None)?;
+        let mut session = self.session.take().ok_or(None)?;
+        let began = Instant::now();
+        let Ok(Ok(answer)) = timeout(WATCH_TIMEOUT + GRACE, session.read(query)).await else {
+            return Err(None);
+        };
         self.session = Some(session);
+
         if answer.is_ok() {
             self.read_at = Some(began);
         } else {
             self.paused_until = Some(Instant::now() + ERROR_PAUSE);
         }
+
         answer.map_err(|error| Some(format!("{} (SQLSTATE {})", error.message, error.code)))
     }
 
@@ -68,18 +68,24 @@ impl Reader {
         if self.paused_until.is_some_and(|end| Instant::now() < end) {
             return None;
         }
+
         let outcome = self.query(query).await;
         if self.reported.as_ref() == Some(&outcome) {
             return None;
         }
+
         self.reported = Some(outcome.clone());
         let read_ms_ago = self.read_at.map_or(0, |at| at.elapsed().as_millis() as u64);
-        Some(outcome.map_or_else(|error| WatchAnswer::Failed { error, read_ms_ago }, WatchAnswer::Rows))
+        Some(match outcome {
+            Ok(rows) => WatchAnswer::Rows(rows),
+            Err(error) => WatchAnswer::Failed { error, read_ms_ago },
+        })
     }
 }
 
-/// The samples report why a server accepts no connection, so the reason is dropped here.
-async fn log_in<R: Nodes>(lab: Arc<Context<R>>, node: NodeName, limit: Duration) -> (NodeName, Option<WatchSession>) {
+/// Opens a session on a node, if it can. The samples report why a server accepts no connection, so the reason is
+/// dropped here.
+async fn log_in(lab: Arc<Context>, node: NodeName, limit: Duration) -> (NodeName, Option<WatchSession>) {
     let Ok(control) = lab.control_connection(&node) else {
         return (node, None);
     };
@@ -97,75 +103,77 @@ async fn read_round(readers: &mut Readers, query: &str) -> Vec<(NodeName, WatchA
 }
 
 /// The first reading of every node. It fails if the query fails on every server that answers.
-pub(super) async fn read_all_nodes(op: &Operation<impl Nodes>, query: &str) -> ActionResult {
+pub(super) async fn read_all_nodes(op: &Operation, query: &str) -> ActionResult {
     op.steps.record_note(format!(
         "every node, again and again, read-only as replab_lesson: {query}"
     ));
-    let sessions = join_all(
-        op.lab
-            .node_names()
-            .into_iter()
-            .map(|node| log_in(Arc::clone(&op.lab), node, FIRST_LOGIN_TIMEOUT)),
-    )
-    .await;
-    let mut readers: Readers = sessions
+
+    let nodes = op.lab.node_names();
+    let logins = nodes
         .into_iter()
-        .map(|(node, session)| {
-            (
-                node,
-                Reader {
-                    session,
-                    ..Reader::default()
-                },
-            )
-        })
-        .collect();
+        .map(|node| log_in(Arc::clone(&op.lab), node, FIRST_LOGIN_TIMEOUT));
+    let mut readers = Readers::new();
+    for (node, session) in join_all(logins).await {
+        readers.entry(node).or_default().session = session;
+    }
+
     let answers = read_round(&mut readers, query).await;
     let has_rows = answers.iter().any(|(_, answer)| matches!(answer, WatchAnswer::Rows(_)));
-    for (node, answer) in answers.iter().filter(|_| !has_rows) {
-        if let WatchAnswer::Failed { error: Some(error), .. } = answer {
-            return Err(Failure(format!("{node} refused: {error}")));
+    if !has_rows {
+        for (node, answer) in &answers {
+            if let WatchAnswer::Failed { error: Some(error), .. } = answer {
+                return Err(Failure::Other(format!("{node} refused: {error}")));
+            }
         }
     }
+
     lock_ignoring_poison(&op.lab.new_watches).insert(op.id, readers);
     Ok(OpOutput::Watched(answers))
 }
 
 /// Continues the watch that operation `id` began, until the guard is dropped. Nodes that are added later are read too.
-pub fn spawn_watch<R: Runtime>(lab: &Arc<Context<R>>, id: OpId, query: String) -> DropGuard {
-    let readers = std::mem::take(&mut *lock_ignoring_poison(&lab.new_watches))
-        .remove(&id)
-        .unwrap_or_default();
+pub fn spawn_watch(lab: &Arc<Context>, id: OpId, query: String) -> DropGuard {
+    let mut new_watches = std::mem::take(&mut *lock_ignoring_poison(&lab.new_watches));
+    let readers = new_watches.remove(&id).unwrap_or_default();
+
     let stop = lab.shutdown.child_token();
-    tokio::spawn(
-        stop.clone()
-            .run_until_cancelled_owned(read_in_rounds(Arc::clone(lab), id, query, readers)),
-    );
+    let rounds = read_in_rounds(Arc::clone(lab), id, query, readers);
+    tokio::spawn(stop.clone().run_until_cancelled_owned(rounds));
     stop.drop_guard()
 }
 
-/// A node that stops answering delays one round. Logging in again delays none.
-async fn read_in_rounds<R: Runtime>(lab: Arc<Context<R>>, id: OpId, query: String, mut readers: Readers) {
-    let (mut logins, mut logging_in, mut is_busy) = (JoinSet::new(), BTreeSet::new(), false);
+/// Reads all nodes again and again, and reports the changes. A node that stops answering delays one round. Logging in
+/// again delays none.
+async fn read_in_rounds(lab: Arc<Context>, id: OpId, query: String, mut readers: Readers) {
+    let mut logins = JoinSet::new();
+    let mut logging_in = BTreeSet::new();
+    let mut is_busy = false;
     loop {
         while let Some(Ok((node, session))) = logins.try_join_next() {
             logging_in.remove(&node);
             readers.entry(node).or_default().session = session;
         }
-        let (began, nodes) = (Instant::now(), lab.node_names());
+
+        let began = Instant::now();
+        let nodes = lab.node_names();
         readers.retain(|node, _| nodes.contains(node));
         for node in nodes {
-            if readers.get(&node).is_none_or(|reader| reader.session.is_none()) && logging_in.insert(node.clone()) {
+            let needs_login = readers.get(&node).is_none_or(|reader| reader.session.is_none());
+            if needs_login && logging_in.insert(node.clone()) {
                 logins.spawn(log_in(Arc::clone(&lab), node, LOGIN_TIMEOUT));
             }
         }
+
         let changes = read_round(&mut readers, &query).await;
         // A slow query keeps the servers busy half of the time at most.
-        let (least, is_changed) = (began.elapsed() * 2, !changes.is_empty());
+        let min_interval = began.elapsed() * 2;
+        let is_changed = !changes.is_empty();
         if is_changed {
             lab.send_to_model(Msg::Watched(id, changes)).await;
         }
-        sleep_until(began + least.max(if is_changed && is_busy { BUSY_INTERVAL } else { INTERVAL })).await;
+
+        let interval = if is_changed && is_busy { BUSY_INTERVAL } else { INTERVAL };
+        sleep_until(began + interval.max(min_interval)).await;
         is_busy = is_changed;
     }
 }

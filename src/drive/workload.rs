@@ -6,17 +6,16 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use replab_model::lab::groups::client_id_range_of;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::network::links::LinkEnd;
+use replab_model::work::readers::ReadTargets;
+use replab_model::{NodeName, lock_ignoring_poison};
+use replab_workload::{ReaderPool, Writers};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::{Context, Result};
-use crate::model::lab::groups::client_id_range_of;
-use crate::model::lab::messages::WriterPlan;
-use crate::model::network::links::LinkEnd;
-use crate::model::work::readers::ReadTargets;
-use crate::model::{NodeName, lock_ignoring_poison};
-use crate::runtime::Nodes;
-use crate::workload::{self, ReaderPool, Writers};
+use crate::{Context, Result};
 
 /// How long a move of clients waits for writes in flight. A commit that waits for a standby takes longer.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -63,22 +62,23 @@ impl ClientConfig {
     }
 }
 
-impl<R: Nodes> Context<R> {
+impl Context {
     fn lock_running_clients(&self) -> MutexGuard<'_, Vec<GroupClients>> {
         lock_ignoring_poison(&self.clients.running)
     }
 
-    /// Starts the clients of `groups` groups. Their numbers start at 1, and one million later in
+    /// Starts the clients of `group_count` groups. Their numbers start at 1, and one million later in
     /// each next group. No table of this cluster has rows of earlier clients with the same numbers.
     pub fn start_writers(&self, group_count: usize) -> std::io::Result<()> {
         for group in 0..group_count.max(1) {
-            let (events, forwarding_writes) = workload::spawn_write_event_forwarder(self.out.clone(), group);
+            let (events, forwarding_writes) = replab_workload::spawn_write_event_forwarder(self.out.clone(), group);
             let writers = Writers::spawn(
                 self.passwords.writer.clone(),
                 *client_id_range_of(group).start(),
                 events,
             )?;
-            let (metrics, forwarding_reads) = workload::spawn_read_metrics_forwarder(self.out.clone(), group);
+
+            let (metrics, forwarding_reads) = replab_workload::spawn_read_metrics_forwarder(self.out.clone(), group);
             let readers = ReaderPool::spawn(self.passwords.writer.clone(), writers.acked_writes(), metrics)?;
             self.lock_running_clients().push(GroupClients {
                 writers,
@@ -89,7 +89,8 @@ impl<R: Nodes> Context<R> {
         Ok(())
     }
 
-    /// Ends the clients; returns when their last results have been sent: later results come from new clients, even under the same numbers.
+    /// Ends the clients; returns when their last results have been sent: later results come from new clients, even
+    /// under the same numbers.
     pub(super) async fn stop_writers(&self) {
         let all = std::mem::take(&mut *self.lock_running_clients());
         for GroupClients {
@@ -107,7 +108,7 @@ impl<R: Nodes> Context<R> {
 
     /// Whether any client is currently writing continuously.
     pub(super) fn has_write_load(&self) -> bool {
-        let writes = |plan: workload::WriterConfig| !(plan.paused || plan.held || plan.clients == 0);
+        let writes = |plan: replab_workload::WriterConfig| !(plan.paused || plan.held || plan.clients == 0);
         self.lock_running_clients()
             .iter()
             .any(|group| writes(group.writers.plan()))
@@ -125,10 +126,8 @@ impl<R: Nodes> Context<R> {
         let mut all = self.clients.configs.lock().await;
         let config = ClientConfig::get_or_insert_for_group(&mut all, group);
         config.writes.clone_from(plan);
-        config.target = plan
-            .target
-            .clone()
-            .zip(self.optional_client_address(plan.target.as_ref()).await);
+        let address = self.optional_client_address(plan.target.as_ref()).await;
+        config.target = plan.target.clone().zip(address);
         self.send_write_plan(config, plan.paused);
     }
 
@@ -142,9 +141,9 @@ impl<R: Nodes> Context<R> {
 
     fn send_write_plan(&self, config: &ClientConfig, paused: bool) {
         if let Some(group) = self.lock_running_clients().get(config.group) {
-            group.writers.set_plan(workload::WriterConfig {
+            group.writers.set_plan(replab_workload::WriterConfig {
                 paused,
-                ..workload::plan(&config.writes, config.target_address())
+                ..replab_workload::plan(&config.writes, config.target_address())
             });
         }
     }
@@ -156,13 +155,16 @@ impl<R: Nodes> Context<R> {
                 Some(region) => self.node_address_for_region(region, node).await,
                 None => self.client_address(node).await,
             };
-            servers.extend(address.map(|address| (node.clone(), address)));
+            if let Ok(address) = address {
+                servers.push((node.clone(), address));
+            }
         }
+
         let written_at = self.optional_client_address(reads.written_at.as_ref()).await;
         if let Some(group) = self.lock_running_clients().get(*group) {
             group
                 .readers
-                .set_plan(workload::build_read_plan(reads, servers, written_at));
+                .set_plan(replab_workload::build_read_plan(reads, servers, written_at));
         }
     }
 
@@ -187,11 +189,13 @@ impl<R: Nodes> Context<R> {
         self.send_write_plan(config, true);
         self.wait_for_writers(config, DRAIN_TIMEOUT, |_, in_flight| in_flight == 0)
             .await;
+
         config.target = Some((node.clone(), address));
         self.send_write_plan(config, true);
         let clients = config.writes.clients as usize;
         self.wait_for_writers(config, LOGIN_TIMEOUT, |connected, _| connected >= clients)
             .await;
+
         self.send_write_plan(config, config.writes.paused);
     }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::NodeName;
+use replab_model::NodeName;
 
-/// An activity is regular after so many pauses between its runs. With fewer it may have been part of the program's setup.
+/// An activity is regular after so many pauses between its runs. With fewer it may have been part of the program's
+/// setup.
 const REGULAR_PAUSES: u64 = 3;
 /// Runs within a shorter time are one burst.
 const MIN_SPAN_MS: u64 = 1_000;
@@ -79,7 +80,7 @@ impl Default for Activities {
 }
 
 impl Activities {
-    /// The cluster is healthy again.
+    /// Records that the cluster is healthy again, so that pauses are measured from now on.
     pub(super) fn resume(&mut self, now: u64) {
         self.healthy_since = Some(now);
     }
@@ -99,31 +100,32 @@ impl Activities {
             cadence.total_pause += pause;
             cadence.longest_pause = cadence.longest_pause.max(pause);
         }
+
         cadence.last = now;
         cadence.node.clone_from(node);
     }
 
-    /// A fault starts. Returns what it interrupts, given that the program has `limit_ms` to recover.
+    /// Records the start of a fault. Returns the activities that it interrupts, given that the program has `limit_ms`
+    /// to recover.
     ///
-    /// A seldom activity is left out if it has not happened since the last migration, or since the previous trial, whose report has named it.
+    /// A seldom activity is left out if it has not happened since the last migration, or since the previous trial,
+    /// whose report has named it.
     pub(super) fn interrupt(&mut self, now: u64, limit_ms: u64) -> BTreeMap<Activity, Awaited> {
-        let named_from = self.healthy_since.take().unwrap_or(now).max(self.migrated_at);
+        let seldom_cutoff = self.healthy_since.take().unwrap_or(now).max(self.migrated_at);
         let mut awaited = BTreeMap::new();
         for (activity, cadence) in &self.cadences {
             let regularity = cadence.regularity(now, limit_ms);
-            if regularity == Regularity::Seldom && cadence.last < named_from {
+            if regularity == Regularity::Seldom && cadence.last < seldom_cutoff {
                 continue;
             }
-            let Cadence { text, node, last, .. } = cadence;
-            awaited.insert(
-                activity.clone(),
-                Awaited {
-                    regularity,
-                    text: text.clone(),
-                    node: node.clone(),
-                    last: *last,
-                },
-            );
+
+            let entry = Awaited {
+                regularity,
+                text: cadence.text.clone(),
+                node: cadence.node.clone(),
+                last: cadence.last,
+            };
+            awaited.insert(activity.clone(), entry);
         }
         awaited
     }

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use jiff::civil::DateTime;
-
-use crate::model::basics::text::joined;
-use crate::model::escape_control_chars;
+use replab_model::basics::text::joined;
+use replab_model::escape_control_chars;
 
 /// A statement's changes of one table are complete up to this many rows.
 pub const MAX_RECORDED_ROWS: usize = 10_000;
-/// A timestamp that moves less than this was refreshed. One that moves further, such as the end of a subscription, was changed.
+/// A timestamp that moves less than this was refreshed. One that moves further, such as the end of a subscription, was
+/// changed.
 const REFRESH_SECONDS: i64 = 600;
 /// How many characters of a value are shown.
 const SHOWN_CHARS: usize = 40;
@@ -44,7 +44,8 @@ pub struct RowChanges {
     pub epoch_seconds: i64,
 }
 
-/// Whether `name` means this column. It is `COLUMN` or `TABLE.COLUMN`, and a table outside the schema public may have its schema before it.
+/// Whether `name` means this column. It is `COLUMN` or `TABLE.COLUMN`, and a table outside the schema public may have
+/// its schema before it.
 pub fn is_column_name(name: &str, table: &str, column: &str) -> bool {
     let schema = if table.contains('.') { "" } else { "public." };
     format!(".{schema}{table}.{column}")
@@ -53,7 +54,8 @@ pub fn is_column_name(name: &str, table: &str, column: &str) -> bool {
 }
 
 impl RowChanges {
-    /// Replaces the values that aren't compared: those of the `ignored` columns, and numbers that are the current time since 1970.
+    /// Replaces the values that aren't compared: those of the `ignored` columns, and numbers that are the current time
+    /// since 1970.
     pub fn mask_values(&mut self, ignored: &[String]) {
         let is_ignored = |column: &String| ignored.iter().any(|name| is_column_name(name, &self.table, column));
         let ignored: Vec<bool> = self.columns.iter().map(is_ignored).collect();
@@ -66,6 +68,7 @@ impl RowChanges {
         }
     }
 
+    /// Whether the statement changed more rows than were recorded.
     pub(super) fn is_incomplete(&self) -> bool {
         self.old.len().max(self.new.len()) > MAX_RECORDED_ROWS
     }
@@ -84,37 +87,39 @@ pub(super) struct NetChange<'a> {
 /// The rows that differ after these changes, other than by a refreshed timestamp.
 pub(super) fn net_changes<'a>(changes: &[&'a RowChanges]) -> Vec<NetChange<'a>> {
     let mut rows: Vec<NetChange<'a>> = Vec::new();
+    // The indexes in `rows` of the rows that have each table and value so far.
     let mut by_value: HashMap<(&str, &str), Vec<usize>> = HashMap::new();
-    for RowChanges {
-        table,
-        old,
-        new,
-        generated,
-        columns,
-        ..
-    } in changes.iter().copied()
-    {
+    for &change in changes {
+        let table = change.table.as_str();
         let mut written = Vec::new();
-        for number in 0..old.len().max(new.len()) {
-            let (before, after) = (old.get(number).map(String::as_str), new.get(number).map(String::as_str));
-            let earlier = before.and_then(|row| by_value.get_mut(&(table.as_str(), row))?.pop());
-            let index = earlier.unwrap_or_else(|| {
+        for number in 0..change.old.len().max(change.new.len()) {
+            let before = change.old.get(number).map(String::as_str);
+            let after = change.new.get(number).map(String::as_str);
+            let earlier = before.and_then(|row| by_value.get_mut(&(table, row))?.pop());
+            let index = if let Some(index) = earlier {
+                rows[index].after = after;
+                index
+            } else {
                 rows.push(NetChange {
                     table,
                     before,
                     after,
-                    generated,
-                    columns,
+                    generated: &change.generated,
+                    columns: &change.columns,
                 });
                 rows.len() - 1
-            });
-            rows[index].after = after;
-            written.extend(after.map(|row| (row, index)));
+            };
+
+            if let Some(row) = after {
+                written.push((row, index));
+            }
         }
+
         for (row, index) in written {
-            by_value.entry((table.as_str(), row)).or_default().push(index);
+            by_value.entry((table, row)).or_default().push(index);
         }
     }
+
     rows.retain(|row| match (row.before, row.after) {
         (Some(before), Some(after)) => values(before)
             .zip(values(after))
@@ -125,14 +130,15 @@ pub(super) fn net_changes<'a>(changes: &[&'a RowChanges]) -> Vec<NetChange<'a>> 
 }
 
 impl NetChange<'_> {
-    /// For each column, what a repetition of this change would have in common with it. That excludes a new row's generated values and timestamps.
-    /// Of an updated number it is the difference.
+    /// For each column, what a repetition of this change would have in common with it. That excludes a new row's
+    /// generated values and timestamps. Of an updated number it is the difference.
     pub(super) fn repeatable_values(&self) -> Vec<String> {
         let updated = |(old, new): (&str, &str)| match (old.parse::<f64>(), new.parse::<f64>()) {
             _ if timestamp(new).is_some() => String::new(),
             (Ok(from), Ok(to)) if old != new => format!("{:+.6}", to - from),
             _ => new.to_owned(),
         };
+
         let inserted = |(column, value): (usize, &str)| {
             let is_new_each_time = self.generated.get(column) == Some(&true) || timestamp(value).is_some();
             if is_new_each_time {
@@ -141,18 +147,20 @@ impl NetChange<'_> {
                 value.to_owned()
             }
         };
+
         match (self.before, self.after) {
             (Some(before), Some(after)) => values(before).zip(values(after)).map(updated).collect(),
             (None, Some(after)) => values(after).enumerate().map(inserted).collect(),
-            (before, None) => before.into_iter().map(str::to_owned).collect(),
+            (Some(before), None) => vec![before.to_owned()],
+            (None, None) => Vec::new(),
         }
     }
 
     /// The columns that an update has changed, other than by a refreshed timestamp.
     pub(super) fn updated_columns(&self) -> Vec<&str> {
-        let Some((before, after)) = self.before.zip(self.after) else {
-            return Vec::new();
-        };
+        let Some(before) = self.before else { return Vec::new() };
+        let Some(after) = self.after else { return Vec::new() };
+
         let columns = self.columns.iter().zip(values(before).zip(values(after)));
         columns
             .filter(|(_, (old, new))| !is_unchanged(old, new))
@@ -189,23 +197,26 @@ fn values(row: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// A value as a date and time, to the second; None if it isn't a timestamp.
 fn timestamp(value: &str) -> Option<DateTime> {
     const LONGEST: usize = "2000-01-01T00:00:00.000000000+00:00".len();
     let value = value.trim_matches('"');
-    value
-        .get(.."2000-01-01 00:00:00".len())
-        .filter(|_| value.len() <= LONGEST)?
-        .parse()
-        .ok()
+    if value.len() > LONGEST {
+        return None;
+    }
+
+    value.get(.."2000-01-01 00:00:00".len())?.parse().ok()
 }
 
-/// Whether a value is a time close to `epoch_seconds`, in seconds, milliseconds, microseconds or nanoseconds since 1970.
+/// Whether a value is a time close to `epoch_seconds`, in seconds, milliseconds, microseconds or nanoseconds
+/// since 1970.
 fn is_current_time(value: &str, epoch_seconds: i64) -> bool {
     let Ok(number) = value.parse::<f64>() else { return false };
     let is_close = |per_second: f64| (number / per_second - epoch_seconds as f64).abs() < REFRESH_SECONDS as f64;
     [1.0, 1e3, 1e6, 1e9].into_iter().any(is_close)
 }
 
+/// Whether two values are equal, or timestamps that are less than `REFRESH_SECONDS` apart.
 fn is_unchanged(old: &str, new: &str) -> bool {
     let is_refreshed = |(old, new): (DateTime, DateTime)| new.duration_since(old).as_secs().abs() < REFRESH_SECONDS;
     old == new || timestamp(old).zip(timestamp(new)).is_some_and(is_refreshed)

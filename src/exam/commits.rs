@@ -1,15 +1,19 @@
-//! Evaluates what a program committed during a trial: the wire says which transactions it sent, and the database what they changed.
+//! Evaluates what a program committed during a trial: the wire says which transactions it sent, and the database what
+//! they changed.
 //!
-//! A later transaction repeats an unanswered one if they share a statement or a row change of a kind that the program otherwise never repeats.
+//! A later transaction repeats an unanswered one if they share a statement or a row change of a kind that the program
+//! otherwise never repeats.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use replab_model::NodeName;
+use replab_model::basics::text::{count_with_noun, joined};
+
 use super::changes::{NetChange, Operation, RowChanges, net_changes};
 use super::{Problem, Transaction, TrialReport, hash};
-use crate::model::NodeName;
-use crate::model::basics::text::{count_with_noun, joined};
 
-/// The rows of so many transactions before an unanswered one are compared with it, and of so many after it on each server.
+/// The rows of so many transactions before an unanswered one are compared with it, and of so many after it on each
+/// server.
 const COMPARED_TRANSACTIONS: usize = 100;
 
 const USE_A_KEY: &str = "Give each write a key that the client chooses once, store it in the same transaction, and retry with ON CONFLICT DO NOTHING.";
@@ -42,22 +46,27 @@ pub struct History(pub Vec<SentTransaction>);
 impl History {
     /// The IDs of the statements whose changes [`Self::evaluate`] needs, by database.
     pub fn statements_to_read(&self) -> BTreeMap<String, Vec<String>> {
-        let (mut wanted, features) = (BTreeSet::new(), self.statement_features());
+        let mut wanted = BTreeSet::new();
+        let features = self.statement_features();
         for (index, sent) in self.unanswered() {
             let tables: HashSet<&str> = sent.transaction.tables().collect();
             let is_related = |other: &usize| self.0[*other].transaction.tables().any(|table| tables.contains(table));
             wanted.insert(index);
             wanted.extend((0..index).rev().filter(is_related).take(COMPARED_TRANSACTIONS));
+
             let later = (index + 1..self.0.len()).filter(is_related);
-            for is_same_node in [true, false] {
-                let on_node = later
-                    .clone()
-                    .filter(|other| (self.0[*other].node == sent.node) == is_same_node);
-                wanted.extend(on_node.take(COMPARED_TRANSACTIONS));
-            }
+            let is_on_same_node = |other: &usize| self.0[*other].node == sent.node;
+            wanted.extend(later.clone().filter(is_on_same_node).take(COMPARED_TRANSACTIONS));
+            wanted.extend(
+                later
+                    .filter(|other| !is_on_same_node(other))
+                    .take(COMPARED_TRANSACTIONS),
+            );
+
             wanted.extend(self.find_repetition(index, &features));
             wanted.extend(self.find_remainder(index));
         }
+
         let mut statements: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for transaction in wanted.into_iter().map(|index| &self.0[index].transaction) {
             let ids = transaction.statements.iter().map(|statement| statement.id.clone());
@@ -66,12 +75,15 @@ impl History {
         statements
     }
 
-    /// Adds duplicated writes and partial transactions to the report. `recorded` has the committed changes of [`Self::statements_to_read`].
+    /// Adds duplicated writes and partial transactions to the report. `recorded` has the committed changes of
+    /// [`Self::statements_to_read`].
     ///
-    /// `has_clean_check`: the user's `--check` has returned no rows, which settles what the rows can't show.
+    /// `has_clean_check` says that the user's `--check` has returned no rows. A retry that the rows can't show then
+    /// doesn't make the trial inconclusive.
     pub fn evaluate(&self, recorded: &[RowChanges], has_clean_check: bool, report: &mut TrialReport) {
         let data = Committed::new(self, recorded);
-        let (mut repeated, mut is_countable) = (0, true);
+        let mut repeated = 0;
+        let mut is_countable = true;
         for (index, sent) in self.unanswered() {
             let is_withheld = sent.answer == Answer::Withheld;
             if data.changes[index].is_empty() {
@@ -84,9 +96,11 @@ impl History {
                     };
                     report.mark_inconclusive(why, advice);
                 }
+
                 data.evaluate_interruption(index, report);
                 continue;
             }
+
             report.metrics.unknown_commits += 1;
             match data.evaluate_retry(index) {
                 Retry::None => {}
@@ -110,20 +124,21 @@ impl History {
                 }
             }
         }
+
         report.metrics.sent_again = is_countable.then_some(repeated);
-        let unknown = count_with_noun(report.metrics.unknown_commits as u64, "commit");
-        match repeated {
-            _ if report.metrics.unknown_commits == 0 => {}
-            _ if !is_countable => {
-                report.add_to_pass(&format!(
-                    "{unknown} got no answer. The rows don't show whether it was sent again."
-                ));
-            }
-            0 => report.add_to_pass(&format!("{unknown} got no answer.")),
-            _ => report.add_to_pass(&format!(
-                "{unknown} got no answer. The program sent {repeated} again, with no further effect."
-            )),
+        if report.metrics.unknown_commits == 0 {
+            return;
         }
+
+        let unknown = count_with_noun(report.metrics.unknown_commits as u64, "commit");
+        let sentence = if !is_countable {
+            format!("{unknown} got no answer. The rows don't show whether it was sent again.")
+        } else if repeated == 0 {
+            format!("{unknown} got no answer.")
+        } else {
+            format!("{unknown} got no answer. The program sent {repeated} again, with no further effect.")
+        };
+        report.add_to_pass(&sentence);
     }
 
     fn unanswered(&self) -> impl Iterator<Item = (usize, &SentTransaction)> {
@@ -134,86 +149,103 @@ impl History {
     }
 
     fn acknowledged(&self) -> impl Iterator<Item = (usize, &Transaction)> + Clone {
-        let all = self
-            .0
+        self.0
             .iter()
             .enumerate()
-            .filter(|(_, sent)| sent.answer == Answer::Acknowledged);
-        all.map(|(index, sent)| (index, &sent.transaction))
+            .filter(|(_, sent)| sent.answer == Answer::Acknowledged)
+            .map(|(index, sent)| (index, &sent.transaction))
     }
 
+    /// For each transaction, one feature for each of its statements.
     fn statement_features(&self) -> Vec<Vec<Feature>> {
         let features = |sent: &SentTransaction| {
             sent.transaction
                 .statements
                 .iter()
-                .map(|one| Feature {
-                    kind: one.shape,
-                    value: one.hash,
+                .map(|statement| Feature {
+                    kind: statement.shape,
+                    value: statement.hash,
                 })
                 .collect()
         };
         self.0.iter().map(features).collect()
     }
 
-    /// The first later transaction that has the first identifying feature of the one at `index`. `features` has those of each transaction.
+    /// The first later transaction that has the first identifying feature of the one at `index`. `features` has those
+    /// of each transaction.
     ///
-    /// A feature identifies a transaction if its kind occurred before, and no two acknowledged transactions share a value of that kind.
+    /// A feature identifies a transaction if its kind occurred before, and no two acknowledged transactions share a
+    /// value of that kind.
     fn find_repetition(&self, index: usize, features: &[Vec<Feature>]) -> Option<usize> {
-        self.holders_of_identifying_features(index, features)
-            .into_iter()
-            .next()?
+        *self.later_matches(index, features).first()?
     }
 
-    /// For each identifying feature of the transaction at `index`, the later transaction that has it too.
-    fn holders_of_identifying_features(&self, index: usize, features: &[Vec<Feature>]) -> Vec<Option<usize>> {
-        let (mut holders, mut known, mut routine) = (HashMap::new(), HashSet::new(), HashSet::new());
+    /// For each identifying feature of the transaction at `index`, the later transaction that has it too, if there is
+    /// one.
+    fn later_matches(&self, index: usize, features: &[Vec<Feature>]) -> Vec<Option<usize>> {
+        let mut first_with_feature = HashMap::new();
+        let mut earlier_kinds = HashSet::new();
+        let mut routine_kinds = HashSet::new();
         for (other, _) in self.acknowledged() {
             for feature in &features[other] {
-                if *holders.entry(feature).or_insert(other) != other {
-                    routine.insert(feature.kind);
+                let first = *first_with_feature.entry(feature).or_insert(other);
+                if first != other {
+                    routine_kinds.insert(feature.kind);
                 }
-                known.extend((other < index).then_some(feature.kind));
+                if other < index {
+                    earlier_kinds.insert(feature.kind);
+                }
             }
         }
-        let own = features[index]
+
+        features[index]
             .iter()
-            .filter(|feature| known.contains(&feature.kind) && !routine.contains(&feature.kind));
-        own.map(|feature| holders.get(feature).copied())
-            .filter(|holder| holder.is_none_or(|other| other > index))
+            .filter(|feature| earlier_kinds.contains(&feature.kind) && !routine_kinds.contains(&feature.kind))
+            .map(|feature| first_with_feature.get(feature).copied())
+            .filter(|first| first.is_none_or(|other| other > index))
             .collect()
     }
 
-    /// A later transaction that has only later statements of the interrupted one at `index`, whose first statement was never sent again.
+    /// A later transaction that has only later statements of the interrupted one at `index`, whose first statement was
+    /// never sent again.
     ///
-    /// The earlier transactions that started with the same statement show how it would have continued. They must all agree.
+    /// The earlier transactions that started with the same statement show how it would have continued.
     fn find_remainder(&self, index: usize) -> Option<usize> {
-        let shapes = |transaction: &Transaction| transaction.statements.iter().map(|one| one.shape).collect::<Vec<_>>();
+        let shapes = |transaction: &Transaction| -> Vec<u64> {
+            transaction.statements.iter().map(|statement| statement.shape).collect()
+        };
         let first = self.0[index].transaction.statements.first()?;
         let earlier = self.acknowledged().filter(|(other, _)| *other < index);
         let later = self.acknowledged().filter(|(other, _)| *other > index);
+
         let usual: HashSet<Vec<u64>> = earlier.clone().map(|(_, transaction)| shapes(transaction)).collect();
-        let has_first = |transaction: &Transaction| transaction.statements.iter().any(|one| one.hash == first.hash);
+        let has_first = |transaction: &Transaction| {
+            transaction
+                .statements
+                .iter()
+                .any(|statement| statement.hash == first.hash)
+        };
         let is_routine = earlier.clone().any(|(_, transaction)| has_first(transaction));
         let is_unusual = |transaction: &Transaction| !usual.contains(&shapes(transaction));
-        if later
+
+        let is_retried = later
             .clone()
-            .any(|(_, transaction)| has_first(transaction) && (!is_routine || is_unusual(transaction)))
-        {
+            .any(|(_, transaction)| has_first(transaction) && (!is_routine || is_unusual(transaction)));
+        if is_retried {
             return None;
         }
-        let whole: Vec<&Vec<u64>> = usual
+
+        let with_same_start: Vec<&Vec<u64>> = usual
             .iter()
             .filter(|whole| whole.first() == Some(&first.shape))
             .collect();
         let is_remainder = |transaction: &Transaction| {
             let part = shapes(transaction);
-            let is_plausible = whole.len() == 1 || part.first() != Some(&first.shape);
-            is_plausible
-                && whole
-                    .iter()
-                    .any(|whole| whole[1..].windows(part.len().max(1)).any(|window| window == part))
+            let is_plausible = with_same_start.len() == 1 || part.first() != Some(&first.shape);
+            let has_part = |whole: &&Vec<u64>| whole[1..].windows(part.len().max(1)).any(|window| window == part);
+            is_plausible && with_same_start.iter().any(has_part)
         };
+
         later
             .filter(|(_, transaction)| is_unusual(transaction))
             .find(|(_, transaction)| is_remainder(transaction))
@@ -230,11 +262,13 @@ struct Feature {
 
 /// What followed a commit that got no answer.
 enum Retry {
+    /// The program didn't send it again.
     None,
+    /// The program sent it again, and that changed nothing.
     Harmless,
-    /// With what the two commits did.
+    /// The repetition changed the data again. The problem says what the two commits did.
     Duplicate(Problem),
-    /// With what couldn't be seen.
+    /// It can't be decided, for this reason.
     Unknown(String),
 }
 
@@ -255,17 +289,19 @@ impl<'a> Committed<'a> {
         for changes in recorded {
             by_statement.entry(&changes.statement).or_default().push(changes);
         }
+
         let changes_of = |sent: &SentTransaction| -> Vec<&RowChanges> {
             sent.transaction
                 .statements
                 .iter()
-                .filter_map(|one| by_statement.get(one.id.as_str()))
+                .filter_map(|statement| by_statement.get(statement.id.as_str()))
                 .flatten()
                 .copied()
                 .collect()
         };
         let changes: Vec<_> = history.0.iter().map(changes_of).collect();
         let net: Vec<_> = changes.iter().map(|changes| net_changes(changes)).collect();
+
         let feature = |row: &NetChange| {
             let kind = hash((row.table, row.before.is_some(), row.after.is_some()));
             Feature {
@@ -274,6 +310,7 @@ impl<'a> Committed<'a> {
             }
         };
         let rows = net.iter().map(|rows| rows.iter().map(feature).collect()).collect();
+
         Self {
             history,
             changes,
@@ -291,9 +328,11 @@ impl<'a> Committed<'a> {
         if let Some(repetition) = repetition {
             return self.evaluate_repetition(index, repetition);
         }
+
         let Some(original) = self.net[index].first() else {
             return Retry::None;
         };
+
         let is_identical = |other: usize| {
             self.rows[other] == self.rows[index]
                 || (self.statements[other] == self.statements[index] && !self.net[other].is_empty())
@@ -308,16 +347,14 @@ impl<'a> Committed<'a> {
             );
             return Retry::Unknown(why);
         }
-        let features = |(rows, statements): (&Vec<NetChange>, &Vec<Feature>)| {
+
+        let features_of = |(rows, statements): (&Vec<NetChange>, &Vec<Feature>)| {
             let shape = statements.first().map_or(0, |first| first.kind);
             rows.iter().flat_map(|row| similarity_features(row, shape)).collect()
         };
-        let features: Vec<Vec<Feature>> = self.net.iter().zip(&self.statements).map(features).collect();
-        let similar = history
-            .holders_of_identifying_features(index, &features)
-            .into_iter()
-            .flatten()
-            .next();
+        let features: Vec<Vec<Feature>> = self.net.iter().zip(&self.statements).map(features_of).collect();
+        let similar = history.later_matches(index, &features).into_iter().flatten().next();
+
         match similar.and_then(|other| self.changed_again(index, other)) {
             Some(row) => Retry::Unknown(format!(
                 "It {}. A later one {}. No other two writes are so similar: it may be a retry with new values.",
@@ -333,13 +370,15 @@ impl<'a> Committed<'a> {
         if changes.is_empty() {
             return Retry::Unknown("The program sent it again, but that commit is not on the primary.".to_owned());
         }
+
         let again = self.changed_again(index, repetition);
-        let deletes = changes.iter().any(|one| one.operation == Operation::Delete);
-        if changes.iter().any(|one| one.is_incomplete()) && (again.is_none() || deletes) {
+        let deletes = changes.iter().any(|change| change.operation == Operation::Delete);
+        if changes.iter().any(|change| change.is_incomplete()) && (again.is_none() || deletes) {
             return Retry::Unknown(
                 "The program sent it again, and it changed too many rows to compare them all.".to_owned(),
             );
         }
+
         let Some(again) = again else { return Retry::Harmless };
         let first = self.net[index].iter().find(|row| row.table == again.table);
         let twice = if again.before.is_none() {
@@ -356,47 +395,50 @@ impl<'a> Committed<'a> {
         Retry::Duplicate(Problem::new(why, advice))
     }
 
-    /// A row that the repetition changed in a table that the original had changed. Replacing the original's rows changes nothing.
+    /// A row that the repetition changed in a table that the original had changed. Replacing the original's rows
+    /// changes nothing.
     fn changed_again(&self, index: usize, repetition: usize) -> Option<&NetChange<'a>> {
         let mut tables: HashSet<&str> = self.net[index].iter().map(|row| row.table).collect();
-        for truncated in self.changes[repetition]
-            .iter()
-            .filter(|one| one.operation == Operation::Truncate)
-        {
-            tables.remove(truncated.table.as_str());
+        for change in &self.changes[repetition] {
+            if change.operation == Operation::Truncate {
+                tables.remove(change.table.as_str());
+            }
         }
+
         let written: HashSet<_> = self.net[index].iter().map(|row| (row.table, row.after)).collect();
         let is_undone = |row: &NetChange| row.after.is_none() && written.contains(&(row.table, row.before));
         let mut replaced: HashMap<&str, usize> = HashMap::new();
         for row in self.net[repetition].iter().filter(|row| is_undone(row)) {
             *replaced.entry(row.table).or_default() += 1;
         }
+
         // A larger batch has new writes too.
         let is_batch = self.statements[repetition].len() > self.statements[index].len();
         let original: HashSet<&Feature> = self.rows[index].iter().collect();
-        let mut rows = self.net[repetition].iter().zip(&self.rows[repetition]);
-        let found = rows.find(|(row, feature)| {
-            if let Some(count) = replaced
-                .get_mut(row.table)
-                .filter(|count| **count > 0 && row.before.is_none())
+        for (row, feature) in self.net[repetition].iter().zip(&self.rows[repetition]) {
+            // Each inserted row may replace one row of the original that the repetition has deleted.
+            if row.before.is_none()
+                && let Some(count) = replaced.get_mut(row.table)
+                && *count > 0
             {
                 *count -= 1;
-                return false;
+                continue;
             }
-            tables.contains(row.table) && !is_undone(row) && (!is_batch || original.contains(feature))
-        });
-        found.map(|(row, _)| row)
+
+            if tables.contains(row.table) && !is_undone(row) && (!is_batch || original.contains(feature)) {
+                return Some(row);
+            }
+        }
+        None
     }
 
     /// Fails the trial if the rest of the uncommitted transaction at `index` was committed without its start.
     fn evaluate_interruption(&self, index: usize, report: &mut TrialReport) {
-        let Some(row) = self
-            .history
-            .find_remainder(index)
-            .and_then(|remainder| self.net[remainder].first())
-        else {
+        let Some(remainder) = self.history.find_remainder(index) else {
             return;
         };
+        let Some(row) = self.net[remainder].first() else { return };
+
         report.metrics.partial_transactions += 1;
         if report.metrics.partial_transactions == 1 {
             let tables: BTreeSet<&str> = self.history.0[index].transaction.tables().collect();
@@ -411,23 +453,26 @@ impl<'a> Committed<'a> {
     }
 }
 
-/// Weaker signs of a repetition: each value of an inserted row, and the row itself, which a statement of this shape may change again.
+/// Weaker signs of a repetition: each value of an inserted row, and the row itself, which a statement of this shape may
+/// change again.
 fn similarity_features(row: &NetChange, shape: u64) -> Vec<Feature> {
-    let values = if row.before.is_none() {
-        row.repeatable_values()
-    } else {
-        Vec::new()
-    };
-    let values = values.iter().enumerate().filter(|(_, value)| !value.is_empty());
-    let values = values.map(|(column, value)| Feature {
-        kind: hash((row.table, column)),
-        value: hash(value),
-    });
-    let versions = row.before.into_iter().chain(row.after);
-    values
-        .chain(versions.map(|version| Feature {
+    let mut features = Vec::new();
+    if row.before.is_none() {
+        for (column, value) in row.repeatable_values().iter().enumerate() {
+            if !value.is_empty() {
+                features.push(Feature {
+                    kind: hash((row.table, column)),
+                    value: hash(value),
+                });
+            }
+        }
+    }
+
+    for version in [row.before, row.after].into_iter().flatten() {
+        features.push(Feature {
             kind: hash((row.table, shape)),
             value: hash(version),
-        }))
-        .collect()
+        });
+    }
+    features
 }

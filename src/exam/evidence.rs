@@ -1,19 +1,22 @@
-//! Evaluates whether a program has recovered, from the events on its connections. All times are milliseconds since the exam started.
+//! Evaluates whether a program has recovered, from the events on its connections. All times are milliseconds since the
+//! exam started.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use crate::exam::activities::{Activities, Activity, Regularity};
-use crate::exam::commits::{Answer, History, SentTransaction};
-use crate::exam::stalled::{SESSION_STATE, Stalled};
-use crate::exam::{Problem, Transaction, TrialMetrics, TrialReport, WireEvent, WriteEffect};
-use crate::model::NodeName;
-use crate::model::basics::text::{count_with_noun, format_micros, joined, singular_or_plural};
-use crate::model::work::exam::{Grade, Trial};
+use replab_model::NodeName;
+use replab_model::basics::text::{count_with_noun, format_micros, joined, singular_or_plural};
+use replab_model::work::exam::{Grade, Trial};
+
+use crate::activities::{Activities, Activity, Regularity};
+use crate::commits::{Answer, History, SentTransaction};
+use crate::stalled::{SESSION_STATE, Stalled};
+use crate::{Problem, Transaction, TrialMetrics, TrialReport, WireEvent, WriteEffect};
 
 /// A program has recovered when it has worked this long without a refused write.
 const STEADY_MS: u64 = 1_000;
-/// After a withheld commit it gets this long, unless it has sent that again: one thread may back off while the others work.
+/// After a withheld commit the program must work this long, unless it has sent that commit again: one thread may back
+/// off while the others work.
 const RETRY_MS: u64 = 3_000;
 /// A `LISTEN` that is younger at the fault may serve only one request.
 const LASTING_LISTEN_MS: u64 = 1_000;
@@ -21,10 +24,12 @@ const LASTING_LISTEN_MS: u64 = 1_000;
 const READ_ONLY: &str = "25006";
 /// `undefined_table`.
 const UNDEFINED_TABLE: &str = "42P01";
-/// The errors of a session that has lost its `search_path` or its prepared statements: a missing table, function, type, schema or statement.
+/// The errors of a session that has lost its `search_path` or its prepared statements: a missing table, function, type,
+/// schema or statement.
 const MISSING_OBJECT: [&str; 5] = [UNDEFINED_TABLE, "42883", "42704", "3F000", "26000"];
-/// How many transactions of the healthy cluster are kept at least, and how many in all at most.
+/// So many transactions of the healthy cluster are kept at least.
 const BASELINE_TRANSACTIONS: usize = 2_000;
+/// With so many transactions in the history, no more acknowledged ones are added.
 const MAX_TRANSACTIONS: usize = 50_000;
 
 /// What one run of the program has done.
@@ -34,7 +39,8 @@ pub struct Evidence {
     pub opened: u64,
     /// Whether it has opened one at the address of the standby.
     pub uses_standby: bool,
-    /// Whether it abandoned connections for lack of encryption. False once it has connected without: some drivers reconnect for that.
+    /// Whether it abandoned connections for lack of encryption. False once it has connected without: some drivers
+    /// reconnect for that.
     pub needs_encryption: Option<bool>,
     /// When it first committed, or last changed its schema.
     pub altered: Option<u64>,
@@ -76,31 +82,40 @@ enum Phase {
 #[derive(Debug)]
 struct ObservedConnection {
     node: NodeName,
+    /// Since when it has waited for an answer.
     waits_since: Option<u64>,
+    /// Since when its server has refused its writes.
     refused_since: Option<u64>,
     /// Since when it listens on each channel.
     channels: BTreeMap<String, u64>,
 }
 
+/// The fault of the current trial, and what the program has done since.
 #[derive(Debug, Default)]
 struct TrialFault {
+    /// When the outage began.
     at: u64,
+    /// The failed node; None if it is the primary again.
     node: Option<NodeName>,
-    /// The length of the history at that time.
+    /// The length of the history when the fault started.
     baseline: usize,
     stalled: Stalled,
+    /// The channels that the program listened on before the fault.
     channels: BTreeSet<String>,
-    ready: Option<u64>,
+    /// When the cluster accepted writes again.
+    writable_at: Option<u64>,
     /// The primary from then on, and how it became that.
     primary: Option<(NodeName, Takeover)>,
     /// Whether that primary has answered the program.
     has_reached_primary: bool,
-    recovered: Option<u64>,
+    /// When the program first committed after `writable_at`.
+    recovered_at: Option<u64>,
+    /// When a server last refused a write, and which server.
     refused: Option<(u64, NodeName)>,
-    /// The SQLSTATEs that it has answered with, other than the usual ones.
+    /// The SQLSTATEs that the new primary has answered with, other than the usual ones.
     new_errors: BTreeSet<String>,
     unanswered_commits: usize,
-    /// The first statement of the withheld transaction, until it is committed again.
+    /// The hash of the withheld transaction's first statement, until that is committed again.
     withheld: Option<u64>,
 }
 
@@ -134,17 +149,24 @@ fn format_ms(ms: u64) -> String {
 impl Evidence {
     /// Records an event on a connection to a node.
     pub fn record_wire_event(&mut self, now: u64, connection_id: u64, node: &NodeName, event: WireEvent) {
-        let new = || ObservedConnection {
-            node: node.clone(),
-            waits_since: None,
-            refused_since: None,
-            channels: BTreeMap::new(),
-        };
-        let connection = self.connections.entry(connection_id).or_insert_with(new);
+        let connection = self
+            .connections
+            .entry(connection_id)
+            .or_insert_with(|| ObservedConnection {
+                node: node.clone(),
+                waits_since: None,
+                refused_since: None,
+                channels: BTreeMap::new(),
+            });
+
         match event {
             WireEvent::Opened => self.opened += 1,
-            WireEvent::Login(database) => drop(self.logins.insert((node.clone(), database))),
-            WireEvent::RequestSent => connection.waits_since = connection.waits_since.or(Some(now)),
+            WireEvent::Login(database) => {
+                self.logins.insert((node.clone(), database));
+            }
+            WireEvent::RequestSent => {
+                connection.waits_since.get_or_insert(now);
+            }
             WireEvent::Answered => {
                 connection.waits_since = None;
                 self.needs_encryption = Some(false);
@@ -158,24 +180,25 @@ impl Evidence {
                 self.altered = Some(now);
                 self.activities.migrated_at = now;
             }
-            WireEvent::Listen(channel) => drop(connection.channels.entry(channel).or_insert(now)),
-            WireEvent::Unlisten(which) => {
-                connection
-                    .channels
-                    .retain(|channel, _| which.as_ref().is_some_and(|which| which != channel));
+            WireEvent::Listen(channel) => {
+                connection.channels.entry(channel).or_insert(now);
             }
+            WireEvent::Unlisten(Some(channel)) => {
+                connection.channels.remove(&channel);
+            }
+            WireEvent::Unlisten(None) => connection.channels.clear(),
             WireEvent::InTransaction => self.has_transactions = true,
             WireEvent::Committed(transaction) => {
                 connection.refused_since = None;
                 self.record_commit(now, node, &transaction);
-                self.remember(transaction, node, Answer::Acknowledged);
+                self.add_to_history(transaction, node, Answer::Acknowledged);
             }
             WireEvent::Withheld(transaction) => {
                 self.fault.unanswered_commits += 1;
                 self.fault.withheld = transaction.statements.first().map(|first| first.hash);
-                self.remember(transaction, node, Answer::Withheld);
+                self.add_to_history(transaction, node, Answer::Withheld);
             }
-            WireEvent::Unanswered(transaction) => self.remember(transaction, node, Answer::Missing),
+            WireEvent::Unanswered(transaction) => self.add_to_history(transaction, node, Answer::Missing),
             WireEvent::CommitUnanswered => self.fault.unanswered_commits += 1,
             WireEvent::Error(state, statement) => {
                 self.needs_encryption = Some(false);
@@ -184,49 +207,68 @@ impl Evidence {
                 if self.phase == Phase::Start {
                     self.usual_errors.insert(error);
                 } else if !self.usual_errors.contains(&error) {
+                    let (state, _) = error;
                     if self.fault.is_new_primary(node) {
-                        self.fault.new_errors.insert(error.0.clone());
+                        self.fault.new_errors.insert(state.clone());
                     }
-                    if error.0 == READ_ONLY {
+                    if state == READ_ONLY {
                         connection.refused_since.get_or_insert(now);
                         self.fault.refused = Some((now, node.clone()));
                     }
                 }
             }
-            WireEvent::NeedsEncryption => self.needs_encryption = self.needs_encryption.or(Some(true)),
-            WireEvent::Closed => drop(self.connections.remove(&connection_id)),
+            WireEvent::NeedsEncryption => {
+                self.needs_encryption.get_or_insert(true);
+            }
+            WireEvent::Closed => {
+                self.connections.remove(&connection_id);
+            }
         }
     }
 
-    fn remember(&mut self, transaction: Transaction, node: &NodeName, answer: Answer) {
-        let all = &mut self.history.0;
+    /// Keeps the latest acknowledged transactions of the healthy cluster, and those of all kinds during a fault.
+    fn add_to_history(&mut self, transaction: Transaction, node: &NodeName, answer: Answer) {
+        let history = &mut self.history.0;
         let is_kept = match (self.phase, answer) {
-            (Phase::Fault, Answer::Acknowledged) => all.len() < MAX_TRANSACTIONS,
+            (Phase::Fault, Answer::Acknowledged) => history.len() < MAX_TRANSACTIONS,
             (Phase::Fault, _) | (Phase::Start | Phase::Healthy, Answer::Acknowledged) => true,
             _ => false,
         };
-        all.extend(is_kept.then(|| SentTransaction {
-            transaction,
-            node: node.clone(),
-            answer,
-        }));
-        if matches!(self.phase, Phase::Start | Phase::Healthy) && all.len() > 2 * BASELINE_TRANSACTIONS {
-            all.drain(..BASELINE_TRANSACTIONS);
+
+        if is_kept {
+            history.push(SentTransaction {
+                transaction,
+                node: node.clone(),
+                answer,
+            });
+        }
+
+        if matches!(self.phase, Phase::Start | Phase::Healthy) && history.len() > 2 * BASELINE_TRANSACTIONS {
+            history.drain(..BASELINE_TRANSACTIONS);
         }
     }
 
     fn record_commit(&mut self, now: u64, node: &NodeName, transaction: &Transaction) {
-        let fault = &mut self.fault;
-        if self.committed.replace((now, node.clone())).is_none() {
+        if self.committed.is_none() {
             self.altered = Some(now);
         }
+        self.committed = Some((now, node.clone()));
         self.effect = self.effect.max(transaction.effect);
-        fault.recovered = fault.recovered.or(fault.ready.map(|_| now));
-        fault
-            .withheld
-            .take_if(|withheld| transaction.statements.iter().any(|one| one.hash == *withheld));
 
-        // Each counts once, however often the transaction has it.
+        let fault = &mut self.fault;
+        if fault.writable_at.is_some() {
+            fault.recovered_at.get_or_insert(now);
+        }
+        if let Some(withheld) = fault.withheld
+            && transaction
+                .statements
+                .iter()
+                .any(|statement| statement.hash == withheld)
+        {
+            fault.withheld = None;
+        }
+
+        // Each activity counts once, however often the transaction has it.
         let mut activities = BTreeMap::new();
         for statement in &transaction.statements {
             activities.insert(Activity::Statement(statement.shape), &statement.text);
@@ -237,13 +279,14 @@ impl Evidence {
                 activities.insert(Activity::Change(statement.shape, table.clone()), &statement.text);
             }
         }
+
         for (activity, text) in activities {
             self.record_activity(now, activity, text, node);
         }
     }
 
     fn record_activity(&mut self, now: u64, activity: Activity, text: &Arc<str>, node: &NodeName) {
-        if self.phase == Phase::Fault && self.fault.ready.is_some() {
+        if self.phase == Phase::Fault && self.fault.writable_at.is_some() {
             self.fault.stalled.record(&activity);
         }
         self.activities.record(now, activity, text, node);
@@ -254,7 +297,8 @@ impl Evidence {
         self.phase == Phase::Start
     }
 
-    /// The cluster is healthy, and the next trial begins. Retries after the last fault are not the program's usual behaviour.
+    /// Begins the next trial, on a healthy cluster. The transactions since the last fault are dropped from the history,
+    /// because retries are not the program's usual behaviour.
     pub fn start_trial(&mut self, now: u64) {
         if matches!(self.phase, Phase::Fault | Phase::Repair) {
             self.history.0.truncate(self.fault.baseline);
@@ -297,19 +341,24 @@ impl Evidence {
 
     /// The cluster accepts writes again, at this node. The program's recovery time starts now.
     pub fn record_cluster_writable(&mut self, now: u64, primary: &NodeName, takeover: Takeover) {
-        self.fault.ready = Some(now);
+        self.fault.writable_at = Some(now);
         self.fault.primary = Some((primary.clone(), takeover));
-        self.fault.node.take_if(|failed| failed == primary);
-        self.connections
-            .values_mut()
-            .filter(|one| one.node == *primary)
-            .for_each(|one| one.refused_since = None);
+        if self.fault.node.as_ref() == Some(primary) {
+            self.fault.node = None;
+        }
+
+        for connection in self.connections.values_mut() {
+            if connection.node == *primary {
+                connection.refused_since = None;
+            }
+        }
     }
 
-    /// Whether the program has recovered, once that is decided. `limit_ms` is the time to recover; `program_exit` says how the program ended, if it has.
+    /// Whether the program has recovered, once that is decided. `limit_ms` is the time to recover; `program_exit` says
+    /// how the program ended, if it has.
     pub fn verdict(&self, trial: Trial, now: u64, limit_ms: u64, program_exit: Option<&str>) -> Option<TrialReport> {
-        let ready = self.fault.ready?;
-        let metrics = self.trial_metrics(ready);
+        let writable_at = self.fault.writable_at?;
+        let metrics = self.trial_metrics(writable_at);
         let failure = match program_exit {
             Some(how) => Some(Problem::new(
                 format!("The program {how}"),
@@ -317,14 +366,15 @@ impl Evidence {
             )),
             None => self.find_failure(trial, now, limit_ms, &metrics),
         };
+
         let steady_ms = if self.fault.withheld.is_some() {
             RETRY_MS
         } else {
             STEADY_MS
         };
-        let is_steady = self.fault.recovered.is_some_and(|at| now >= at + steady_ms);
+        let is_steady = self.fault.recovered_at.is_some_and(|at| now >= at + steady_ms);
         let has_recovered = is_steady && failure.is_none() && !self.fault.stalled.has(Regularity::Probable);
-        if !has_recovered && program_exit.is_none() && now < ready + limit_ms + STEADY_MS {
+        if !has_recovered && program_exit.is_none() && now < writable_at + limit_ms + STEADY_MS {
             return None;
         }
 
@@ -336,6 +386,7 @@ impl Evidence {
             advice: String::new(),
             metrics,
         };
+
         if let Some(Problem { why, advice }) = failure {
             report.mark_failed(&why, &advice);
         } else if let Some(Problem { why, advice }) = self.fault.stalled.describe_doubt(&format_ms(limit_ms)) {
@@ -351,12 +402,13 @@ impl Evidence {
 
     fn trial_metrics(&self, writable_at_ms: u64) -> TrialMetrics {
         let fault = &self.fault;
-        let hangs = |one: &&ObservedConnection| {
-            fault.node.as_ref() == Some(&one.node) && one.waits_since.is_some_and(|since| since <= writable_at_ms)
+        let hangs = |connection: &&ObservedConnection| {
+            fault.node.as_ref() == Some(&connection.node)
+                && connection.waits_since.is_some_and(|since| since <= writable_at_ms)
         };
         let mut metrics = TrialMetrics {
             outage_ms: writable_at_ms - fault.at,
-            recovered_ms: fault.recovered.map(|at| at - writable_at_ms),
+            recovered_ms: fault.recovered_at.map(|at| at - writable_at_ms),
             errors: self.errors.clone(),
             stale_connections: self.refused_connections().count(),
             hanging_connections: self.connections.values().filter(hangs).count(),
@@ -368,13 +420,14 @@ impl Evidence {
         metrics
     }
 
-    /// A channel with a new name replaces an old one: some programs name a channel after their connection.
+    /// The channels that the program listened on before the fault, and doesn't now. None is lost if it listens on as
+    /// many as before: some programs name a channel after their connection.
     fn lost_channels(&self) -> Vec<String> {
         let served = self
             .connections
             .values()
-            .filter(|one| self.fault.node.as_ref() != Some(&one.node));
-        let live: BTreeSet<&String> = served.flat_map(|one| one.channels.keys()).collect();
+            .filter(|connection| self.fault.node.as_ref() != Some(&connection.node));
+        let live: BTreeSet<&String> = served.flat_map(|connection| connection.channels.keys()).collect();
         let lost = self.fault.channels.iter().filter(|channel| !live.contains(channel));
         if live.len() < self.fault.channels.len() {
             lost.cloned().collect()
@@ -383,10 +436,11 @@ impl Evidence {
         }
     }
 
+    /// For each connection whose server has refused its last write: since when, and that server.
     fn refused_connections(&self) -> impl Iterator<Item = (u64, &NodeName)> {
         self.connections
             .values()
-            .filter_map(|one| Some((one.refused_since?, &one.node)))
+            .filter_map(|connection| Some((connection.refused_since?, &connection.node)))
     }
 
     /// Why the program hasn't recovered by now, and what helps.
@@ -394,25 +448,24 @@ impl Evidence {
         const ONLY_PRIMARIES: &str = "Set target_session_attrs=read-write (JDBC: targetServerType=primary), or close a connection \
                                       after SQLSTATE 25006. A ping doesn't help: a standby answers it.";
         let name = |node: &NodeName| {
-            format!(
-                "the {} {node}",
-                if self.fault.node.as_ref() == Some(node) {
-                    "old primary"
-                } else {
-                    "standby"
-                }
-            )
+            let is_old_primary = self.fault.node.as_ref() == Some(node);
+            let role = if is_old_primary { "old primary" } else { "standby" };
+            format!("the {role} {node}")
         };
+
         if let Some((since, node)) = self.refused_connections().min() {
             let kept = count_with_noun(metrics.stale_connections as u64, "connection");
-            let (server, time) = (name(node), format_ms(now - since));
+            let server = name(node);
+            let time = format_ms(now - since);
             let why = format!("The program kept {kept} to {server} for {time}. {node} refuses writes.");
             return Some(Problem::new(why, ONLY_PRIMARIES));
         }
+
         if let Some((_, node)) = self.fault.refused.as_ref().filter(|(at, _)| now < at + STEADY_MS) {
             let why = format!("The program still sends writes to {}, which refuses them.", name(node));
             return Some(Problem::new(why, ONLY_PRIMARIES));
         }
+
         let limit = format_ms(limit_ms);
         let is_late = metrics.recovered_ms.is_none_or(|ms| ms > limit_ms);
         if is_late || metrics.hanging_connections > 0 {
@@ -423,13 +476,12 @@ impl Evidence {
             );
             return Some(self.explain_missing_writes(trial, why, metrics));
         }
-        if let Some(problem) = self
-            .fault
-            .stalled
-            .describe_failure(&limit, self.fault.primary_by(Takeover::Standby))
-        {
+
+        let promoted = self.fault.primary_by(Takeover::Standby);
+        if let Some(problem) = self.fault.stalled.describe_failure(&limit, promoted) {
             return Some(problem);
         }
+
         if !metrics.lost_channels.is_empty() {
             let channels = joined(&metrics.lost_channels, ", ");
             let why = format!(
@@ -459,6 +511,7 @@ impl Evidence {
             };
             return Problem::new(why, advice);
         }
+
         if !fault.has_reached_primary {
             // An attempt to connect to a server that is cut off never arrives, so it can't be seen.
             let timeout = if trial == Trial::Cut {
@@ -471,6 +524,7 @@ impl Evidence {
                 format!("{RECONNECT}{timeout}"),
             );
         }
+
         if fault.new_errors.is_empty() {
             return Problem::new(
                 format!("{why} The program reached the primary, and got no error there."),

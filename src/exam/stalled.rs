@@ -3,13 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::exam::activities::{Activity, Awaited, Regularity};
-use crate::exam::{Problem, TrialMetrics};
-use crate::model::NodeName;
-use crate::model::basics::text::joined;
+use replab_model::NodeName;
+use replab_model::basics::text::joined;
 
-/// A report's text names so many statements, and its JSON so many.
+use crate::activities::{Activity, Awaited, Regularity};
+use crate::{Problem, TrialMetrics};
+
+/// A report's text names at most so many statements.
 const NAMED_STATEMENTS: usize = 3;
+/// Each list in a report's JSON has at most so many statements.
 const LISTED_STATEMENTS: usize = 100;
 
 const RECONNECT: &str = "Every thread and worker must catch the error and reconnect, or be restarted when it exits.";
@@ -50,7 +52,7 @@ impl Stalled {
 
     /// Whether an activity of this regularity has not happened again.
     pub(super) fn has(&self, regularity: Regularity) -> bool {
-        self.with(regularity).next().is_some()
+        self.missing_with(regularity).next().is_some()
     }
 
     /// Adds the tables and statements to a trial's metrics.
@@ -63,15 +65,17 @@ impl Stalled {
                 metrics.seldom_statements.push(text);
             }
         }
+
         metrics.stalled_statements.truncate(LISTED_STATEMENTS);
         metrics.seldom_statements.truncate(LISTED_STATEMENTS);
     }
 
-    /// Describes the regular activities that didn't happen within `limit`; None if there are none. `promoted` is the new primary, if it was a standby.
+    /// Describes the regular activities that didn't happen within `limit`; None if there are none. `promoted` is the
+    /// new primary, if it was a standby.
     pub(super) fn describe_failure(&self, limit: &str, promoted: Option<&NodeName>) -> Option<Problem> {
         let mut lines = Vec::new();
         let mut advice = Vec::new();
-        let mut regular: Vec<_> = self.with(Regularity::Regular).collect();
+        let mut regular: Vec<_> = self.missing_with(Regularity::Regular).collect();
         regular.sort_by_key(|(_, awaited)| (Reverse(awaited.last), &awaited.text));
         for (activity, awaited) in regular {
             let text = &awaited.text;
@@ -101,11 +105,13 @@ impl Stalled {
                 Activity::Table(_) => {}
             }
         }
+
         if lines.is_empty() {
             let tables = self.tables(Regularity::Regular);
             lines.extend(tables.iter().map(|table| format!("nothing writes to {table}")));
             advice.push(RECONNECT);
         }
+
         if lines.is_empty() {
             return None;
         }
@@ -123,12 +129,10 @@ impl Stalled {
     pub(super) fn describe_doubt(&self, limit: &str) -> Option<Problem> {
         let mut lines = quoted(&self.statements(Regularity::Probable));
         if lines.is_empty() {
-            lines.extend(
-                self.tables(Regularity::Probable)
-                    .iter()
-                    .map(|table| format!("writes to {table}")),
-            );
+            let tables = self.tables(Regularity::Probable);
+            lines.extend(tables.iter().map(|table| format!("writes to {table}")));
         }
+
         if lines.is_empty() {
             return None;
         }
@@ -155,7 +159,7 @@ impl Stalled {
         ))
     }
 
-    fn with(&self, regularity: Regularity) -> impl Iterator<Item = (&Activity, &Awaited)> {
+    fn missing_with(&self, regularity: Regularity) -> impl Iterator<Item = (&Activity, &Awaited)> {
         self.missing
             .iter()
             .filter(move |(_, awaited)| awaited.regularity == regularity)
@@ -163,7 +167,7 @@ impl Stalled {
 
     fn tables(&self, regularity: Regularity) -> Vec<String> {
         let mut tables = Vec::new();
-        for (activity, _) in self.with(regularity) {
+        for (activity, _) in self.missing_with(regularity) {
             if let Activity::Table(table) = activity {
                 tables.push(table.clone());
             }
@@ -171,11 +175,11 @@ impl Stalled {
         tables
     }
 
-    /// Each text once, the one that ran last first.
+    /// The texts of the missing statements of this regularity, each once, the most recent first.
     fn statements(&self, regularity: Regularity) -> Vec<String> {
         let is_statement = |(activity, _): &(&Activity, &Awaited)| !matches!(activity, Activity::Table(_));
         let mut found: Vec<&Awaited> = self
-            .with(regularity)
+            .missing_with(regularity)
             .filter(is_statement)
             .map(|(_, awaited)| awaited)
             .collect();

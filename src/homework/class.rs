@@ -3,21 +3,22 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use replab_model::basics::text::{clip_chars, joined};
+use replab_report::learner::QuestionReport;
 use serde::Serialize;
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::homework::submitter::{Submitter, is_placeholder_name};
-use crate::homework::{
+use crate::submitter::{Submitter, is_placeholder_name};
+use crate::{
     Flag, FlagKind, GradedHandIn, Grades, LessonResults, QuestionResults, ReplayedHandIn, SkippedFile, Student,
     TeacherLesson,
 };
-use crate::model::basics::text::{clip_chars, joined};
-use crate::report::learner::QuestionReport;
 
 /// A flag names at most so many other files.
 const NAMED_FILES: usize = 3;
 
-/// Which of a student's hand-ins for one lesson counts. Those with a damaged file or a changed lesson count only if there is no other.
+/// Which of a student's hand-ins for one lesson counts. Those with a damaged file or a changed lesson count only if
+/// there is no other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AttemptRule {
@@ -31,7 +32,7 @@ pub enum AttemptRule {
 }
 
 impl AttemptRule {
-    fn words(self) -> &'static str {
+    fn word(self) -> &'static str {
         match self {
             Self::First => "first",
             Self::Last => "last",
@@ -54,37 +55,50 @@ pub struct GradedFile {
 impl GradedFile {
     /// Evaluates a hand-in by the teacher's lesson, if that is known.
     pub fn new(file: String, played: &ReplayedHandIn, lesson: Option<&TeacherLesson>) -> Self {
-        let (learner, change) = lesson.map(|lesson| lesson.evaluate(played)).unzip();
-        let unknown = || {
-            format!(
-                "name the file of \"{}\" with --lesson",
-                clip_chars(&played.script.title, 80)
-            )
-        };
-        let damage = |why: &String| format!("{why}; graded up to {}", played.now.format_elapsed());
         let student: String = played.hand_in.name.nfc().collect();
         let submitter = Submitter::from_path(&file);
-        let is_anonymous = submitter.is_none() && is_placeholder_name(&student);
-        let flags = [
-            (
+        let (learner, change) = match lesson {
+            Some(lesson) => {
+                let (learner, change) = lesson.evaluate(played);
+                (Some(learner), change)
+            }
+            None => (None, None),
+        };
+
+        let mut flags = Vec::new();
+        let mut flag = |kind, why| flags.push(Flag { kind, why });
+        if submitter.is_none() && is_placeholder_name(&student) {
+            flag(
                 FlagKind::NoName,
-                is_anonymous.then(|| format!("\"{student}\" is nobody's name: ask who sent this file")),
-            ),
-            (FlagKind::UnknownLesson, lesson.is_none().then(unknown)),
-            (FlagKind::ChangedLesson, change.flatten()),
-            (FlagKind::DamagedFile, played.damage.as_ref().map(damage)),
-        ];
+                format!("\"{student}\" is nobody's name: ask who sent this file"),
+            );
+        }
+        if lesson.is_none() {
+            let title = clip_chars(&played.script.title, 80);
+            flag(
+                FlagKind::UnknownLesson,
+                format!("name the file of \"{title}\" with --lesson"),
+            );
+        }
+        if let Some(change) = change {
+            flag(FlagKind::ChangedLesson, change);
+        }
+        if let Some(why) = &played.damage {
+            flag(
+                FlagKind::DamagedFile,
+                format!("{why}; graded up to {}", played.now.format_elapsed()),
+            );
+        }
+
         let result = GradedHandIn {
             file,
             lesson: lesson.map(|lesson| lesson.name.clone()),
             started: played.started.map(|at| at.to_string()).unwrap_or_default(),
             counts: false,
-            flags: flags
-                .into_iter()
-                .filter_map(|(kind, why)| Some(Flag { kind, why: why? }))
-                .collect(),
+            flags,
             learner,
         };
+
         Self {
             student,
             submitter,
@@ -114,23 +128,23 @@ impl GradedFile {
     }
 }
 
-/// Decomposed, so that Émile sorts with E.
+/// A name in lower case and decomposed, so that Émile sorts with E.
 fn comparable_name(name: &str) -> String {
     name.to_lowercase().nfd().collect()
 }
 
-/// One name for one lesson in two folders may be two people, since many platforms give each student a folder.
+/// Flags the files of a name that has hand-ins for one lesson in two folders. They may be from two people, since many
+/// platforms give each student a folder.
 fn flag_same_names(files: &mut [GradedFile]) {
     let has_only_typed_name = |file: &GradedFile| file.submitter.is_none() && !is_placeholder_name(&file.student);
     let mut first_folders = BTreeMap::new();
     let mut ambiguous = BTreeSet::new();
     for file in files.iter().filter(|file| has_only_typed_name(file)) {
         let name = comparable_name(&file.student);
-        if *first_folders
+        let first_folder = *first_folders
             .entry((name.clone(), &file.result.lesson))
-            .or_insert(file.folder())
-            != file.folder()
-        {
+            .or_insert(file.folder());
+        if first_folder != file.folder() {
             ambiguous.insert(name);
         }
     }
@@ -158,26 +172,28 @@ impl Grades {
         files.sort_by(|a, b| (a.started, &a.result.file).cmp(&(b.started, &b.result.file)));
         flag_identical_recordings(&mut files);
         flag_same_names(&mut files);
+
         let mut by_key = BTreeMap::new();
         for file in files {
             let key = file.student_key();
             let (platform_name, platform_id) = file.submitter.map(|submitter| (submitter.name, submitter.id)).unzip();
-            let new = Student {
+            let student = Student {
                 name: file.student,
                 platform_name,
                 platform_id,
                 points: 0,
                 hand_ins: Vec::new(),
             };
-            by_key.entry(key).or_insert(new).hand_ins.push(file.result);
+            by_key.entry(key).or_insert(student).hand_ins.push(file.result);
         }
+
         let mut students: Vec<Student> = by_key.into_values().collect();
         for student in &mut students {
-            student.points = lessons
-                .iter()
-                .map(|lesson| choose_attempt(student, &lesson.name, attempt))
-                .sum();
+            for lesson in lessons {
+                student.points += choose_attempt(student, &lesson.name, attempt);
+            }
         }
+
         let results = |lesson: &&TeacherLesson| LessonResults {
             lesson: lesson.name.clone(),
             title: lesson.scenario.script.title.clone(),
@@ -210,6 +226,7 @@ fn flag_identical_recordings(files: &mut [GradedFile]) {
     for (at, file) in files.iter().enumerate() {
         groups.entry(file.identity.clone()).or_default().push(at);
     }
+
     for group in groups.values().filter(|group| group.len() > 1) {
         for at in group {
             let others = group.iter().filter(|other| *other != at).take(NAMED_FILES);
@@ -218,6 +235,7 @@ fn flag_identical_recordings(files: &mut [GradedFile]) {
             if group.len() - 1 > NAMED_FILES {
                 why += &format!(" and {} more", group.len() - 1 - NAMED_FILES);
             }
+
             files[*at].result.flags.push(Flag {
                 kind: FlagKind::IdenticalRecordings,
                 why,
@@ -228,30 +246,35 @@ fn flag_identical_recordings(files: &mut [GradedFile]) {
 
 /// Marks the hand-in that counts for a lesson, and returns its points.
 fn choose_attempt(student: &mut Student, lesson: &str, rule: AttemptRule) -> u32 {
-    let points = |one: &GradedHandIn| one.learner.as_ref().map_or(0, |learner| learner.points);
-    let is_intact = |one: &GradedHandIn| {
-        !one.flags
+    let points = |hand_in: &GradedHandIn| hand_in.learner.as_ref().map_or(0, |learner| learner.points);
+    let is_intact = |hand_in: &GradedHandIn| {
+        !hand_in
+            .flags
             .iter()
             .any(|flag| matches!(flag.kind, FlagKind::DamagedFile | FlagKind::ChangedLesson))
     };
+
     let attempts: Vec<&mut GradedHandIn> = student
         .hand_ins
         .iter_mut()
-        .filter(|one| one.lesson.as_deref() == Some(lesson))
+        .filter(|hand_in| hand_in.lesson.as_deref() == Some(lesson))
         .collect();
-    let all_points: Vec<u32> = attempts.iter().map(|one| points(one)).collect();
-    let chosen = attempts.into_iter().enumerate().max_by_key(|(number, one)| {
+    let all_points: Vec<u32> = attempts.iter().map(|hand_in| points(hand_in)).collect();
+
+    let chosen = attempts.into_iter().enumerate().max_by_key(|(number, hand_in)| {
         let rank = match rule {
             AttemptRule::First => 0,
             AttemptRule::Last => *number,
             AttemptRule::Best => all_points[*number] as usize,
         };
-        (is_intact(one), rank, Reverse(*number))
+        (is_intact(hand_in), rank, Reverse(*number))
     });
     let Some((number, chosen)) = chosen else { return 0 };
     chosen.counts = true;
+
     if all_points.len() > 1 {
-        let (all, rule) = (joined(&all_points, ", "), rule.words());
+        let all = joined(&all_points, ", ");
+        let rule = rule.word();
         let why = format!(
             "their points are {all}; attempt {} counts (--attempt {rule})",
             number + 1
@@ -261,6 +284,7 @@ fn choose_attempt(student: &mut Student, lesson: &str, rule: AttemptRule) -> u32
             why,
         });
     }
+
     all_points[number]
 }
 
@@ -273,12 +297,12 @@ fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> 
             let (answered, wrong) = answers.entry((number, question.question.as_str())).or_default();
             *answered += 1;
             if !question.right {
-                *wrong
-                    .entry(question.first_answer.as_deref().unwrap_or_default())
-                    .or_default() += 1;
+                let answer = question.first_answer.as_deref().unwrap_or_default();
+                *wrong.entry(answer).or_default() += 1;
             }
         }
     }
+
     let results = answers
         .into_iter()
         .map(|((_, question), (answered, wrong))| QuestionResults {
@@ -291,18 +315,21 @@ fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> 
                 .map(|(answer, _)| answer.to_owned()),
         });
     let mut results: Vec<QuestionResults> = results.collect();
+
+    // The highest share of wrong answers comes first. Multiplying crosswise compares the shares without a division.
     results.sort_by(|a, b| (b.wrong * a.answered).cmp(&(a.wrong * b.answered)));
     results
 }
 
-/// Each question that the student has answered, by its number, from the first hand-in with an answer. Later ones knew the right answer.
+/// Each question that the student has answered, by its number, from the first hand-in with an answer. In later attempts
+/// the student knew the right answer.
 fn first_answers<'a>(student: &'a Student, lesson: &str) -> BTreeMap<usize, &'a QuestionReport> {
     let attempts = student
         .hand_ins
         .iter()
-        .filter(|one| one.lesson.as_deref() == Some(lesson));
+        .filter(|hand_in| hand_in.lesson.as_deref() == Some(lesson));
     let mut answers = BTreeMap::new();
-    for learner in attempts.filter_map(|one| one.learner.as_ref()) {
+    for learner in attempts.filter_map(|hand_in| hand_in.learner.as_ref()) {
         for (number, question) in learner.questions.iter().enumerate() {
             if question.first_answer.is_some() && !question.skipped {
                 answers.entry(number).or_insert(question);

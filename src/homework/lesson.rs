@@ -1,15 +1,17 @@
 //! The teacher's lesson: finds the one that a hand-in belongs to, compares the two, and evaluates the hand-in by it.
 //!
-//! A hand-in's messages only make sense with the steps that the student played, so it is replayed with these. Its results count for the
-//! questions and tasks that the teacher's lesson still has, with the teacher's right answers and points.
+//! A hand-in's messages only make sense with the steps that the student played, so it is replayed with these. Its
+//! results count for the questions and tasks that the teacher's lesson still has, with the teacher's right answers and
+//! points.
 
-use crate::homework::ReplayedHandIn;
-use crate::homework::pairing::{pair_goals, pair_questions, shared_steps, translate_choice};
-use crate::model::Stamp;
-use crate::model::basics::text::clip_chars;
-use crate::model::lessons::script::{Script, Step, StepKind};
-use crate::report::learner::LearnerReport;
-use crate::scenario::{self, Consent, Edition, LoadError, Scenario, StudentCopy};
+use replab_model::Stamp;
+use replab_model::basics::text::clip_chars;
+use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_report::learner::LearnerReport;
+use replab_scenario::{Consent, Edition, LoadError, Scenario, StudentCopy};
+
+use crate::ReplayedHandIn;
+use crate::pairing::{pair_goals, pair_questions, shared_steps, translate_choice};
 
 /// A lesson to grade by.
 #[derive(Clone, Debug)]
@@ -23,7 +25,7 @@ pub struct TeacherLesson {
 impl TeacherLesson {
     /// Loads a lesson by number, name or path. It needs no consent, because nothing of it is run.
     pub fn load(name: &str) -> Result<Self, LoadError> {
-        let scenario = scenario::load_with(name, Edition::default(), Consent::Given)?;
+        let scenario = replab_scenario::load_with(name, Edition::default(), Consent::Given)?;
         let fingerprint = StudentCopy::load(name, None)?.fingerprint;
         Ok(Self {
             name: scenario.script.file_stem().to_owned(),
@@ -53,15 +55,18 @@ impl TeacherLesson {
         LearnerReport::from_script(&self.scenario.script, Stamp(0)).max_points
     }
 
-    /// The edition for the student's version of PostgreSQL.
+    /// The lesson's edition for the student's version of PostgreSQL.
     fn script_for(&self, played: &ReplayedHandIn) -> &Script {
         let editions = &self.scenario.by_version;
-        let edition = played
-            .major
-            .and_then(|major| editions.range(..=major).next_back().or(editions.first_key_value()));
+        let Some(major) = played.major else {
+            return &self.scenario.script;
+        };
+
+        let edition = editions.range(..=major).next_back().or(editions.first_key_value());
         edition.map_or(&self.scenario.script, |(_, script)| script)
     }
 
+    /// Whether the hand-in was played with this lesson's cluster and writer.
     fn has_cluster_of(&self, played: &ReplayedHandIn) -> bool {
         self.scenario.topology == played.topology && self.scenario.writer == played.writer
     }
@@ -71,23 +76,19 @@ impl TeacherLesson {
         if !self.has_cluster_of(played) {
             return Some("the cluster, its settings or its writer".to_owned());
         }
-        let (mut ours, mut theirs) = (shared_steps(self.script_for(played)), shared_steps(&played.script));
+
+        let mut ours = shared_steps(self.script_for(played)).map(|(_, step)| step);
+        let mut theirs = shared_steps(&played.script).map(|(_, step)| step);
         let mut last_text = String::new();
         loop {
-            match (ours.next().map(|(_, step)| step), theirs.next().map(|(_, step)| step)) {
+            match (ours.next(), theirs.next()) {
                 (None, None) => return None,
                 (Some(ours), Some(theirs)) if is_same_step(&ours, &theirs) => {
                     if ours.is_text() {
                         last_text = ours.name;
                     }
                 }
-                (
-                    Some(Step {
-                        kind: StepKind::Goal { .. },
-                        ..
-                    }),
-                    _,
-                ) => {
+                (Some(ours), _) if matches!(ours.kind, StepKind::Goal { .. }) => {
                     return Some(format!("the goal or hints of \"{last_text}\""));
                 }
                 (ours, theirs) => return Some(format!("the step \"{}\"", clip_chars(&ours.or(theirs)?.name, 60))),
@@ -102,28 +103,31 @@ impl TeacherLesson {
         if self.has_cluster_of(played) {
             pairs.extend(pair_goals(&script, &played.script));
         }
+
         let record = &played.script.learner;
         script.learner = record.clone();
         script.learner.attempt = None;
         script.learner.steps.clear();
         for (ours, theirs) in &pairs {
             let mut result = record.of_step(*theirs, played.now);
-            if let Some((question, asked)) = script
-                .question_at_step(*ours)
-                .zip(played.script.question_at_step(*theirs))
+            if let Some(question) = script.question_at_step(*ours)
+                && let Some(asked) = played.script.question_at_step(*theirs)
             {
                 result.first_answer = result
                     .first_answer
                     .and_then(|choice| translate_choice(question, asked, choice));
             }
+
             script.learner.steps.insert(*ours, result);
         }
+
         script.hand_in = Some(played.hand_in.clone());
         let hints = record.steps.values().map(|step| step.hints).sum();
         let report = LearnerReport {
             hints,
             ..LearnerReport::from_script(&script, played.now)
         };
+
         let effect = match (report.questions.len() + report.tasks.len()).saturating_sub(pairs.len()) {
             0 => "all questions and tasks were graded".to_owned(),
             1 => "1 question or task is affected, and has no points".to_owned(),
@@ -136,21 +140,20 @@ impl TeacherLesson {
     }
 }
 
-/// A student's copy may lack the last hints. Older hand-ins have texts with the indentation that is now removed.
+/// Whether the student played our step. A student's copy may lack the last hints, and the texts of older hand-ins have
+/// indentation that lessons no longer keep.
 fn is_same_step(ours: &Step, theirs: &Step) -> bool {
     let hints = ours.hints.iter().take(theirs.hints.len()).cloned().collect();
     let ours = Step { hints, ..ours.clone() };
     ours == *theirs || without_blanks(&ours) == without_blanks(theirs)
 }
 
-/// A step as text, without its name: by default that is the start of its text, blanks included.
+/// A step as text, without its blanks. Its name is left out, because by default that is the start of its text, blanks
+/// included.
 fn without_blanks(step: &Step) -> String {
-    let text = format!(
-        "{:?}",
-        Step {
-            name: String::new(),
-            ..step.clone()
-        }
-    );
-    text.replace(' ', "").replace("\\t", "")
+    let unnamed = Step {
+        name: String::new(),
+        ..step.clone()
+    };
+    format!("{unnamed:?}").replace(' ', "").replace("\\t", "")
 }

@@ -1,11 +1,12 @@
-//! Finds the questions and goals of the teacher's lesson in the lesson that a student played. A corrected wording doesn't part them.
+//! Finds the questions and goals of the teacher's lesson ("ours") in the lesson that a student played ("theirs"). They
+//! are found even if the teacher has corrected the wording since.
 
 use std::collections::BTreeMap;
 
-use crate::model::lessons::script::{QuizQuestion, Script, Step, StepKind};
+use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind};
 
-/// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the program.
-/// So is feedback, which changes no result.
+/// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the
+/// program. So is feedback, which changes no result.
 pub(super) fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, Step)> {
     let is_recipe = |step: &Step| step.is_recipe() && matches!(step.kind, StepKind::Say(_));
     script
@@ -20,21 +21,20 @@ pub(super) fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, Step
             } else {
                 step.kind.clone()
             };
-            (
-                at,
-                Step {
-                    kind,
-                    note: None,
-                    points: None,
-                    feedback: Vec::new(),
-                    related_recipes: Vec::new(),
-                    ..step.clone()
-                },
-            )
+            let shared = Step {
+                kind,
+                note: None,
+                points: None,
+                feedback: Vec::new(),
+                related_recipes: Vec::new(),
+                ..step.clone()
+            };
+            (at, shared)
         })
 }
 
-/// For each of our questions, the step of theirs: the one with the same text, or else the one at its position among the questions.
+/// Maps the step index of each of our questions to that of theirs: the question with the same text, or else the one at
+/// the same position among the questions.
 ///
 /// Positions count only if both lessons have as many questions. Paired questions have as many choices.
 pub(super) fn pair_questions(ours: &Script, theirs: &Script) -> BTreeMap<usize, usize> {
@@ -71,7 +71,8 @@ fn questions(script: &Script) -> Vec<(usize, &QuizQuestion)> {
         .collect()
 }
 
-/// Our choice for the one that the student gave. Choices pair up by their text, else by its letters and digits, and the rest in order.
+/// Our choice for the one that the student gave. Choices pair up by their text, else by its letters and digits, and the
+/// rest in order.
 pub(super) fn translate_choice(ours: &QuizQuestion, theirs: &QuizQuestion, choice: usize) -> Option<usize> {
     let keys: [fn(&str) -> String; 3] = [
         str::to_owned,
@@ -79,17 +80,24 @@ pub(super) fn translate_choice(ours: &QuizQuestion, theirs: &QuizQuestion, choic
         |_| String::new(),
     ];
     let mut pairs = vec![None; theirs.choices.len()];
+
     for key in keys {
         for (at, given) in theirs.choices.iter().enumerate() {
+            if pairs[at].is_some() {
+                continue;
+            }
+
             let is_match =
                 |ours_at: &usize| !pairs.contains(&Some(*ours_at)) && key(&ours.choices[*ours_at]) == key(given);
-            pairs[at] = pairs[at].or_else(|| (0..ours.choices.len()).find(is_match));
+            pairs[at] = (0..ours.choices.len()).find(is_match);
         }
     }
+
     *pairs.get(choice)?
 }
 
-/// For each of our goals, the step of theirs, as long as the goals and all that was done to the cluster before them are the same.
+/// The step indexes of each of our goals and of theirs, as long as the goals and all that was done to the cluster
+/// before them are the same.
 pub(super) fn pair_goals(ours: &Script, theirs: &Script) -> Vec<(usize, usize)> {
     let actions = |script: &Script| -> Vec<(usize, Step)> {
         shared_steps(script)
@@ -97,13 +105,17 @@ pub(super) fn pair_goals(ours: &Script, theirs: &Script) -> Vec<(usize, usize)> 
             .map(|(at, step)| (at, without_wording(step)))
             .collect()
     };
-    let same = actions(ours)
-        .into_iter()
-        .zip(actions(theirs))
-        .take_while(|((_, ours), (_, theirs))| ours == theirs);
-    same.filter(|((_, step), _)| matches!(step.kind, StepKind::Goal { .. }))
-        .map(|((at, _), (other, _))| (at, other))
-        .collect()
+
+    let mut pairs = Vec::new();
+    for ((our_index, our_step), (their_index, their_step)) in actions(ours).into_iter().zip(actions(theirs)) {
+        if our_step != their_step {
+            break;
+        }
+        if matches!(our_step.kind, StepKind::Goal { .. }) {
+            pairs.push((our_index, their_index));
+        }
+    }
+    pairs
 }
 
 fn without_wording(mut step: Step) -> Step {

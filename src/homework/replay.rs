@@ -1,13 +1,13 @@
 //! Replays a hand-in's messages. The effects that `update` asks for are dropped.
 
+use replab_model::basics::text::clip_chars;
+use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::lessons::script::{HandIn, Script};
+use replab_model::nodes::topology::Topology;
+use replab_model::{Lab, Stamp, escape_control_chars, update};
+use replab_recording::RecordingError;
+use replab_recording::bounded::{self, ReadError};
 use sha2::{Digest as _, Sha256};
-
-use crate::model::basics::text::clip_chars;
-use crate::model::lab::messages::{LabConfig, Msg, WriterPlan};
-use crate::model::lessons::script::{HandIn, Script};
-use crate::model::nodes::topology::Topology;
-use crate::model::{Lab, Stamp, escape_control_chars, update};
-use crate::recording::{RecordingError, bounded};
 
 /// No more of a file is read: some five hours of a lesson.
 pub const MAX_FILE_BYTES: u64 = 32 << 20;
@@ -40,18 +40,36 @@ pub struct ReplayedHandIn {
     pub damage: Option<String>,
 }
 
-/// Replays a hand-in up to its first damage, or until `is_overdue`. None if it is no recording; the inner error says why a recording is
-/// no hand-in.
+/// Why the replay refuses a message that could be read.
+#[derive(Debug, thiserror::Error)]
+enum ReplayError {
+    #[error("a recording that was made without --hand-in and --name")]
+    PlainRecording,
+    #[error("its lesson is not valid")]
+    InvalidLesson,
+    #[error("its messages are out of order")]
+    OutOfOrder,
+    #[error("it is too long to replay")]
+    TooLong,
+}
+
+/// Replays a hand-in up to its first damage, or until `is_overdue`. None if it is no recording; the inner error says
+/// why a recording is no hand-in.
 pub fn replay_hand_in(bytes: &[u8], is_overdue: impl Fn() -> bool) -> Option<Result<ReplayedHandIn, String>> {
     let mut replay = Replay::default();
     let visit = |line: &[u8], at, msg| {
         if replay.messages >= MAX_MESSAGES || (replay.messages.is_multiple_of(64) && is_overdue()) {
-            return Err("it is too long to replay".to_owned());
+            return Err(ReplayError::TooLong);
         }
         replay.apply(line, at, msg)
     };
+
     match bounded::read_messages(bytes, visit) {
-        Ok((header, damage)) => Some(replay.finish(header.started.parse().ok(), damage)),
+        Ok((_, Some(ReadError::Refused(plain @ ReplayError::PlainRecording)))) => Some(Err(plain.to_string())),
+        Ok((header, error)) => {
+            let damage = error.map(|error| error.to_string());
+            Some(replay.finish(header.started.parse().ok(), damage))
+        }
         Err(RecordingError::Foreign) => None,
         Err(newer @ RecordingError::Newer(_)) => Some(Err(newer.to_string())),
     }
@@ -63,14 +81,13 @@ struct Replay {
     writer: WriterPlan,
     messages: usize,
     identity: Sha256,
-    is_plain_recording: bool,
 }
 
 impl Replay {
-    fn apply(&mut self, line: &[u8], at: Stamp, msg: Msg) -> Result<(), String> {
+    fn apply(&mut self, line: &[u8], at: Stamp, msg: Msg) -> Result<(), ReplayError> {
         let msg = match (msg, self.messages) {
             (Msg::Open(config), 0) => Msg::Open(Box::new(self.open(*config)?)),
-            (Msg::Open(_), _) | (_, 0) => return Err("its messages are out of order".to_owned()),
+            (Msg::Open(_), _) | (_, 0) => return Err(ReplayError::OutOfOrder),
             (msg, number) => {
                 if number <= IDENTIFYING_MESSAGES {
                     self.identity.update(line);
@@ -78,20 +95,23 @@ impl Replay {
                 msg
             }
         };
+
         self.messages += 1;
         update(&mut self.lab, at, msg);
         Ok(())
     }
 
-    /// Keeps only what the lesson's file and the command line gave: progress or results in the first message don't count.
-    fn open(&mut self, mut config: LabConfig) -> Result<LabConfig, String> {
+    /// Keeps only what the lesson's file and the command line gave: progress or results in the first message don't
+    /// count.
+    fn open(&mut self, mut config: LabConfig) -> Result<LabConfig, ReplayError> {
         let Some(given) = config.script.take().filter(|script| script.hand_in.is_some()) else {
-            self.is_plain_recording = true;
-            return Err(String::new());
+            return Err(ReplayError::PlainRecording);
         };
+
         if given.steps.len() > MAX_STEPS || !(1..=MAX_NODES).contains(&config.topology.nodes.len()) {
-            return Err("its lesson is not valid".to_owned());
+            return Err(ReplayError::InvalidLesson);
         }
+
         self.identity.update(&config.lab);
         self.writer = config.writer.clone();
         config.script = Some(Script {
@@ -105,9 +125,6 @@ impl Replay {
     }
 
     fn finish(self, started: Option<jiff::Timestamp>, damage: Option<String>) -> Result<ReplayedHandIn, String> {
-        if self.is_plain_recording {
-            return Err("a recording that was made without --hand-in and --name".to_owned());
-        }
         let shared = self.lab.shared;
         let script = shared.script.or(shared.suspended_script);
         let Some((mut hand_in, script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
@@ -116,22 +133,21 @@ impl Replay {
                 damage.as_deref().unwrap_or("it is empty")
             ));
         };
+
         let name = hand_in.name.split_whitespace().collect::<Vec<_>>().join(" ");
-        hand_in.name = escape_control_chars(&clip_chars(
-            if name.is_empty() { "(no name)" } else { &name },
-            NAME_CHARS,
-        ));
+        let name = if name.is_empty() { "(no name)" } else { &name };
+        hand_in.name = escape_control_chars(&clip_chars(name, NAME_CHARS));
+
+        let major_digits = shared.postgres.split(|c: char| !c.is_ascii_digit()).next();
+        let major = major_digits.and_then(|digits| digits.parse().ok());
+
         Ok(ReplayedHandIn {
             hand_in,
             started,
             script,
             topology: shared.topology,
             writer: self.writer,
-            major: shared
-                .postgres
-                .split(|c: char| !c.is_ascii_digit())
-                .next()
-                .and_then(|major| major.parse().ok()),
+            major,
             now: shared.now,
             identity: self.identity.finalize().to_vec(),
             damage,

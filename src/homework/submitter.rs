@@ -1,4 +1,5 @@
-//! Who has handed a file in. A course platform knows that, and writes it into the names of the folders or files that it exports.
+//! Who has handed a file in. A course platform knows that, and writes it into the names of the folders or files that it
+//! exports.
 
 use unicode_normalization::UnicodeNormalization as _;
 
@@ -16,12 +17,14 @@ pub(super) struct Submitter {
     pub name: String,
     /// Moodle's participant number in this assignment, or Canvas's user ID.
     pub id: String,
-    /// Whether only a platform writes such a name. Canvas's form may also be a student's own, such as `hw_1_2026_ada.replab`.
+    /// Whether only a platform writes such a name. Canvas's form may also be a student's own, such as
+    /// `hw_1_2026_ada.replab`.
     pub is_certain: bool,
 }
 
 impl Submitter {
-    /// The outermost name of a platform in a path counts: students choose the inner ones. Canvas names only files, which may be zip files.
+    /// The student that a platform names in a path. The outermost such name counts, because students choose the inner
+    /// ones. Canvas names only files, which may be zip files.
     pub(super) fn from_path(path: &str) -> Option<Self> {
         let parts: Vec<&str> = path.split(['/', '\\']).collect();
         parts.iter().enumerate().find_map(|(at, part)| {
@@ -38,15 +41,18 @@ impl Submitter {
         is_number(id).then(|| Self::new(name, id, true))
     }
 
-    /// `lovelaceada_4711_98765_hw.replab`, with `LATE` before the numbers if it was late. The second number is the file's.
+    /// `lovelaceada_4711_98765_hw.replab`, with `LATE` before the numbers if it was late. The second number is the
+    /// file's.
     fn from_canvas(part: &str) -> Option<Self> {
         let words: Vec<&str> = part.split('_').collect();
-        let (name, rest) = words.split_at(words.iter().position(|word| is_number(word))?);
+        let first_number = words.iter().position(|word| is_number(word))?;
+        let (name, rest) = words.split_at(first_number);
         let name = match name {
             [name @ .., "LATE" | "late"] | name => name.join("_"),
         };
         let [id, file_id, _, ..] = rest else { return None };
-        // The month of a date has two digits.
+
+        // A second number of only two digits is more likely the month of a date.
         let is_canvas =
             is_number(file_id) && file_id.len() > 2 && !name.is_empty() && !name.contains(char::is_uppercase);
         is_canvas.then(|| Self::new(&name, id, false))

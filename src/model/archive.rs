@@ -1,17 +1,18 @@
 //! The WAL archive, as samples show it.
 //!
-//! `listing` has the contents of the lab's store, `archiver` what each server does with it, `restorable` how far a restore gets, and `reports`
-//! the warnings. Only the first group of a lab has an archive.
+//! `listing` has the contents of the lab's store, `segment` the names of WAL files, `archiver` what each server does
+//! with the archive, `restorable` how far a restore gets, and `reports` the warnings. A lab of several groups has no
+//! archive.
 
-use serde::{Deserialize, Serialize};
-
-use crate::model::basics::terms::worded;
-use crate::model::basics::text::format_bytes;
-use crate::model::{Fault, Group, Model};
 use archiver::CommandKind;
 use listing::StoreListing;
 use reports::ReportedArchive;
 use restorable::SegmentStarts;
+use serde::{Deserialize, Serialize};
+
+use crate::basics::terms::worded;
+use crate::basics::text::format_bytes;
+use crate::{Fault, Group, Model};
 
 pub mod archiver;
 pub mod listing;
@@ -64,8 +65,9 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// The state at the start of a lab, or after a `reset`. The store is sampled separately.
-    pub(in crate::model) fn reset(&mut self, mode: ArchiveMode) {
+    /// Returns to the state at the start of a lab, or after a `reset`. The store's listing is kept: it is sampled
+    /// separately.
+    pub(crate) fn reset(&mut self, mode: ArchiveMode) {
         *self = Self {
             mode,
             store: std::mem::take(&mut self.store),
@@ -93,7 +95,7 @@ impl Group {
     }
 
     /// The faults that `archive fail` and `archive lose` have injected.
-    pub(in crate::model) fn archive_faults(&self) -> impl Iterator<Item = Fault> {
+    pub(crate) fn archive_faults(&self) -> impl Iterator<Item = Fault> {
         let broken = self
             .nodes
             .iter()
@@ -104,6 +106,7 @@ impl Group {
             .lost
             .iter()
             .filter(|segment| !self.archive.store.contains(**segment));
+
         broken
             .map(|node| Fault::ArchiveFails(node.name.clone()))
             .chain(lost.copied().map(Fault::SegmentLost))
@@ -111,16 +114,23 @@ impl Group {
 }
 
 impl Model<'_> {
-    /// Why the store takes nothing more, and what helps; None if it has space.
+    /// Why the store accepts no more files, and what helps; None if it has space.
     pub fn why_store_is_full(self) -> Option<String> {
-        let (size, limit) = (self.archive.store.total_bytes(), self.archive.limit_bytes());
+        let size = self.archive.store.total_bytes();
+        let limit = self.archive.limit_bytes();
         if size >= limit {
-            let (size, limit) = (format_bytes(size), format_bytes(limit));
+            let size = format_bytes(size);
+            let limit = format_bytes(limit);
             return Some(format!(
                 "the archive and the backups have {size}, and their limit is {limit}; `archive limit SIZE` raises it"
             ));
         }
-        let floor = self.shared.disk_low.then(|| format_bytes(self.shared.disk_floor))?;
+
+        if !self.shared.disk_low {
+            return None;
+        }
+
+        let floor = format_bytes(self.shared.disk_floor);
         Some(format!("the disk has less than {floor} free; free some disk space"))
     }
 }

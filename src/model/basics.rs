@@ -5,6 +5,7 @@ pub mod ids;
 pub mod lsn;
 pub mod mutex;
 pub mod ranges;
+pub mod rng;
 pub mod terms;
 pub mod text;
 pub mod time_axis;

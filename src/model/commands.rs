@@ -1,14 +1,15 @@
 //! The commands: everything that a user, a script or a lesson can ask of the lab.
 //!
-//! `kill p` reads the same in a lesson, at the `:` prompt, on the command line, in the journal and in a recording. Each family of commands
-//! has a file here: its syntax table, [`CommandFacts`], validation, the action to run, and the message that reports the result.
+//! `kill p` reads the same in a lesson, at the `:` prompt, on the command line, in the journal and in a recording. Each
+//! family of commands has a file here: its syntax table, [`CommandFacts`], validation, the action to run, and the
+//! message that reports the result.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::aliases::{resolve_alias, spelling_for_recordings};
+use crate::basics::aliases::{resolve_alias, spelling_for_recordings};
 
 pub mod action;
 pub mod admit;
@@ -71,7 +72,7 @@ pub use workload::{Rate, WorkloadCommand};
 
 macro_rules! families {
     ($($family:ident $command:ident $module:ident $help:literal;)*) => {
-        /// A command. `CommandSpec::help` of its row says what it does.
+        /// A command. The `help` of its [`CommandSpec`] says what it does.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
         #[serde(try_from = "String", into = "String")]
         pub enum Command {
@@ -147,10 +148,10 @@ pub enum ParseCommandError {
     /// The verb is right, the arguments are not.
     #[error("{}usage: {verb} {usage} ({help})", .why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default())]
     Usage {
-        /// What is wrong with them; None if there are none.
+        /// What is wrong with the arguments; None if no arguments were given.
         why: Option<String>,
         verb: &'static str,
-        /// Its arguments.
+        /// The arguments that the verb takes, as help shows them.
         usage: &'static str,
         /// What it does, with the limits.
         help: &'static str,
@@ -172,7 +173,8 @@ impl Command {
     }
 }
 
-/// "replay pause s2" for `pause` with "replay s2": the valid command that has this verb as its keyword.
+/// Corrects a command whose first two words are swapped: the verb `pause` with the arguments "replay s2" gives "replay
+/// pause s2". None if swapping them gives no valid command.
 fn with_verb_second(verb: &str, args: &str) -> Option<String> {
     let (first, rest) = args.trim().split_once(char::is_whitespace)?;
     let spec = all_command_specs().find(|spec| spec.verb == first && spec.usage.contains(verb))?;
@@ -190,30 +192,31 @@ impl FromStr for Command {
         if verb.is_empty() {
             return Err(ParseCommandError::Empty);
         }
-        match all_command_specs().find(|s| s.verb == resolve_alias(verb)) {
-            Some(spec) => {
-                let error = match (spec.parse)(args.trim()) {
-                    Ok(command) => return Ok(command),
-                    Err(error) => error,
-                };
-                if let Some(corrected) = with_verb_second(verb, args) {
-                    return Err(ParseCommandError::WordOrder(corrected));
-                }
-                for_group::parse_with_group_suffix(text).unwrap_or_else(|| {
-                    let CommandSpec { verb, usage, help, .. } = *spec;
-                    Err(ParseCommandError::Usage {
-                        why: error.describe(args),
-                        verb,
-                        usage,
-                        help,
-                    })
-                })
-            }
-            None => Err(ParseCommandError::Verb {
+
+        let Some(spec) = all_command_specs().find(|spec| spec.verb == resolve_alias(verb)) else {
+            return Err(ParseCommandError::Verb {
                 verb: verb.chars().take(20).collect(),
-                near: closest_spelling(verb, all_command_specs().map(|s| s.verb)),
-            }),
+                near: closest_spelling(verb, all_command_specs().map(|spec| spec.verb)),
+            });
+        };
+
+        let error = match (spec.parse)(args.trim()) {
+            Ok(command) => return Ok(command),
+            Err(error) => error,
+        };
+        if let Some(corrected) = with_verb_second(verb, args) {
+            return Err(ParseCommandError::WordOrder(corrected));
         }
+        if let Some(parsed) = for_group::parse_with_group_suffix(text) {
+            return parsed;
+        }
+
+        Err(ParseCommandError::Usage {
+            why: error.describe(args),
+            verb: spec.verb,
+            usage: spec.usage,
+            help: spec.help,
+        })
     }
 }
 
@@ -231,11 +234,14 @@ impl From<Command> for String {
     }
 }
 
-/// The word of `among` most similar to `word`, if it is close enough to be a typing error.
+/// The candidate that is most similar to `word`, if it is close enough to be a typing error.
 pub fn closest_spelling<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word: String = word.chars().take(40).collect();
-    let near = candidates.map(|w| (strsim::levenshtein(&word, w), w)).min();
-    near.filter(|(d, w)| *d <= 1 + w.len() / 4).map(|(_, w)| w)
+    let (distance, closest) = candidates
+        .map(|candidate| (strsim::levenshtein(&word, candidate), candidate))
+        .min()?;
+    let max_distance = 1 + closest.len() / 4;
+    (distance <= max_distance).then_some(closest)
 }
 
 /// Where a command came from.

@@ -1,32 +1,36 @@
-//! What happened to a group over time: the data of the timeline. It is derived from the other messages, and its size is bounded.
+//! What happened to a group over time: the data of the timeline. It is derived from the other messages, and its size is
+//! bounded.
 //!
-//! `lanes` has the states of nodes and clients, `acks` the time of each acknowledgement, `archive` the lanes of the WAL archive, and `diagram`
-//! puts an incident on an axis.
+//! `lanes` has the states of nodes and clients, `acks` the time of each acknowledgement, `archive` the lanes of the WAL
+//! archive, and `diagram` puts an incident on an axis.
 
-use serde::{Deserialize, Serialize};
-
-use crate::model::work::ledger::{Ack, IdRange, WriteIds, ids_difference, ids_intersection, ids_union};
-use crate::model::work::verdict::Verification;
-use crate::model::{LabStage, Model, ModelMut, NodeName, Stamp};
 use acks::{AckLog, AckPeriod};
 use lanes::{Lane, LaneOwner, LaneState, SpanDetail};
+use serde::{Deserialize, Serialize};
+
+use crate::work::ledger::{Ack, IdRange, WriteIds, ids_difference, ids_intersection, ids_union};
+use crate::work::verdict::Verification;
+use crate::{LabStage, Model, ModelMut, NodeName, Stamp};
 
 pub mod acks;
 pub mod archive;
 pub mod diagram;
 pub mod lanes;
 
-/// Of incidents, outages and losses, so many are kept.
+/// The log keeps at most this many incidents, and as many outages and losses.
 const MAX_KEPT: usize = 128;
 /// Beyond this many lanes, those of removed nodes are dropped.
 const MAX_LANES: usize = 48;
 
-/// A change begins a new incident after so long without one: if all was healthy, and if not.
+/// A change begins a new incident after so long without one, if all was healthy.
 const HEALTHY_GAP_MS: u64 = 5_000;
+/// A change begins a new incident after so long without one, even if something was still unhealthy.
 const UNHEALTHY_GAP_MS: u64 = 300_000;
+/// A change begins a new incident if the current one began this long ago.
 const MAX_INCIDENT_MS: u64 = 900_000;
 
-/// Without an acknowledgement for this long, the writer's last report decides the clients' state. It comes every 250 ms.
+/// Without an acknowledgement for this long, the writer's last report decides the clients' state. It comes every 250
+/// ms.
 const QUIET_MS: u64 = 300;
 /// A shorter outage on one server is a single failed write among others.
 const MIN_OUTAGE_MS: u64 = 100;
@@ -86,10 +90,11 @@ pub struct IncidentLog {
 }
 
 /// Brings the log up to date with the model.
-pub(in crate::model) fn record_changes(model: &mut ModelMut) {
+pub(crate) fn record_changes(model: &mut ModelMut) {
     if model.shared.stage != LabStage::Live {
         return;
     }
+
     let mut log = std::mem::take(&mut model.incidents);
     log.now = model.shared.now;
     if model.shared.is_resetting() {
@@ -101,6 +106,7 @@ pub(in crate::model) fn record_changes(model: &mut ModelMut) {
         log.record_rejoin(model.view());
         log.record_handover(model.view());
         log.record_losses(model.view());
+
         let primaries = log
             .lanes
             .iter()
@@ -108,6 +114,7 @@ pub(in crate::model) fn record_changes(model: &mut ModelMut) {
             .count();
         log.is_healthy = primaries < 2 && log.lanes.iter().all(|lane| lane.state().is_healthy());
     }
+
     model.incidents = log;
 }
 
@@ -117,25 +124,29 @@ impl IncidentLog {
         self.acks.writes_until(at)
     }
 
-    /// The index of an owner's lane, which is added if necessary.
+    /// The index of the lane whose owner satisfies `is_owner`. If there is none, a lane is added for `owner`.
     fn lane_index(&mut self, is_owner: impl Fn(&LaneOwner) -> bool, owner: impl FnOnce() -> LaneOwner) -> usize {
         if let Some(found) = self.lanes.iter().position(|lane| is_owner(&lane.owner)) {
             return found;
         }
+
         if self.lanes.len() >= MAX_LANES {
             self.lanes.retain(|lane| lane.state() != LaneState::Absent);
         }
+
         let owner = owner();
         let nodes = self
             .lanes
             .iter()
             .take_while(|lane| matches!(lane.owner, LaneOwner::Node(_)))
             .count();
+
         let at = if matches!(owner, LaneOwner::Node(_)) {
             nodes
         } else {
             self.lanes.len()
         };
+
         self.lanes.insert(
             at,
             Lane {
@@ -146,38 +157,42 @@ impl IncidentLog {
         at
     }
 
-    fn clients(&mut self) -> &mut Lane {
+    fn clients_lane(&mut self) -> &mut Lane {
         let at = self.lane_index(|owner| *owner == LaneOwner::Clients, || LaneOwner::Clients);
         &mut self.lanes[at]
     }
 
+    /// Ends all spans and incidents of a cluster that `reset` removes.
     fn end_run(&mut self) {
         if self.run_start.take().is_none() {
             return;
         }
+
         for lane in &mut self.lanes {
             lane.enter(self.now, LaneState::Absent, None);
         }
         for incident in &mut self.incidents {
             incident.run_end.get_or_insert(self.now);
         }
-        (self.acks, self.has_failed) = (AckLog::default(), false);
+
+        self.acks = AckLog::default();
+        self.has_failed = false;
     }
 
     /// Adds a change that began at `from` to the current incident, or begins a new one.
     fn record_change(&mut self, from: Stamp) {
-        let (now, gap_ms) = (
-            self.now,
-            if self.is_healthy {
-                HEALTHY_GAP_MS
-            } else {
-                UNHEALTHY_GAP_MS
-            },
-        );
-        let continues = |last: &&mut Incident| {
-            last.run_end.is_none() && now.ms_since(last.to) < gap_ms && now.ms_since(last.from) < MAX_INCIDENT_MS
+        let now = self.now;
+        let gap_ms = if self.is_healthy {
+            HEALTHY_GAP_MS
+        } else {
+            UNHEALTHY_GAP_MS
         };
-        if let Some(last) = self.incidents.last_mut().filter(continues) {
+
+        if let Some(last) = self.incidents.last_mut()
+            && last.run_end.is_none()
+            && now.ms_since(last.to) < gap_ms
+            && now.ms_since(last.from) < MAX_INCIDENT_MS
+        {
             last.to = now;
         } else {
             let run_start = self.run_start.unwrap_or(now);
@@ -195,18 +210,22 @@ impl IncidentLog {
     fn follow_nodes(&mut self, model: Model) {
         let mut changed = false;
         for (n, node) in model.nodes.iter().enumerate() {
-            let is_its = |owner: &LaneOwner| matches!(owner, LaneOwner::Node(name) if *name == node.name);
-            let is_in_order = self.lanes.get(n).is_some_and(|lane| is_its(&lane.owner));
+            let is_this_node = |owner: &LaneOwner| matches!(owner, LaneOwner::Node(name) if *name == node.name);
+            let is_in_order = self.lanes.get(n).is_some_and(|lane| is_this_node(&lane.owner));
             let at = if is_in_order {
                 n
             } else {
-                self.lane_index(is_its, || LaneOwner::Node(node.name.clone()))
+                self.lane_index(is_this_node, || LaneOwner::Node(node.name.clone()))
             };
+
             let lane = &mut self.lanes[at];
             let was_absent = lane.state() == LaneState::Absent;
-            // That a cluster is built is no incident.
-            changed |= lane.follow_node(model, node).is_some() && !(was_absent && lane.state().is_healthy());
+            let has_new_span = lane.follow_node(model, node).is_some();
+
+            // A node that appears in a healthy state, as when the cluster is built, is no incident.
+            changed |= has_new_span && !(was_absent && lane.state().is_healthy());
         }
+
         if self.lanes.len() > model.nodes.len() + 1 {
             for lane in &mut self.lanes {
                 if matches!(&lane.owner, LaneOwner::Node(name) if model.node(name).is_none()) {
@@ -214,41 +233,50 @@ impl IncidentLog {
                 }
             }
         }
+
         if changed {
             self.record_change(self.now);
         }
     }
 
-    /// Finds out why no write is acknowledged, if none is.
+    /// While no write is acknowledged, records the reason in the clients' lane.
     fn follow_clients(&mut self, model: Model) {
-        let (writer, last_ack) = (&model.writer, self.acks.last_at());
-        let exist = writer.plan.clients > 0 && writer.away.is_none();
-        let are_active = exist && !writer.plan.paused && !writer.plan.held;
+        let writer = &model.writer;
+        let last_ack = self.acks.last_at();
+        let has_clients = writer.plan.clients > 0 && writer.away.is_none();
+        let are_active = has_clients && !writer.plan.paused && !writer.plan.held;
         let is_quiet = last_ack.is_none_or(|at| self.now.ms_since(at) >= QUIET_MS);
         let is_refused = writer.pulse.connected == 0 && writer.pulse.last_error.is_some();
-        let state = if are_active && model.write_target_node().is_some_and(crate::model::Node::is_down) {
+
+        let state = if are_active && model.write_target_node().is_some_and(crate::Node::is_down) {
             LaneState::Failing
         } else if !is_quiet {
             return;
-        } else if exist && !writer.pulse.waiting.is_empty() && model.has_blocked_commits() {
+        } else if has_clients && !writer.pulse.waiting.is_empty() && model.has_blocked_commits() {
             LaneState::Blocked
         } else if !are_active {
-            if exist { LaneState::Paused } else { LaneState::Absent }
+            if has_clients {
+                LaneState::Paused
+            } else {
+                LaneState::Absent
+            }
         } else if self.has_failed || is_refused {
             LaneState::Failing
         } else {
             return;
         };
-        // The time of acknowledged writes ends with the last of them.
-        let was_acknowledged = self.clients().state() == LaneState::Acknowledged;
-        let from = last_ack
-            .filter(|_| was_acknowledged)
-            .map_or(self.now, |at| Stamp(at.0.saturating_add(1)));
+
+        // A span of acknowledged writes ends with the last of them.
+        let was_acknowledged = self.clients_lane().state() == LaneState::Acknowledged;
+        let from = match last_ack {
+            Some(at) if was_acknowledged => Stamp(at.0.saturating_add(1)),
+            _ => self.now,
+        };
         self.enter_client_state(from, state, None);
     }
 
     fn enter_client_state(&mut self, from: Stamp, state: LaneState, server: Option<&NodeName>) {
-        let lane = self.clients();
+        let lane = self.clients_lane();
         let is_notable = lane.state().is_outage() || state.is_outage();
         let has_begun = lane.state() != LaneState::Absent;
         if let Some(from) = lane.enter(from, state, server)
@@ -259,46 +287,48 @@ impl IncidentLog {
     }
 
     /// Records the writer's answers from `server`.
-    pub(in crate::model) fn record_answers(
-        &mut self,
-        now: Stamp,
-        answers: &[(IdRange, Ack)],
-        server: Option<&NodeName>,
-    ) {
+    pub(crate) fn record_answers(&mut self, now: Stamp, answers: &[(IdRange, Ack)], server: Option<&NodeName>) {
         if self.run_start.is_none() || answers.is_empty() {
             return;
         }
+
         self.now = now;
         let is_acked = |(_, ack): &&(IdRange, Ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning);
         self.has_failed = !answers.iter().any(|answer| is_acked(&answer));
         if self.has_failed {
             return;
         }
-        let (lanes, writes) = (&self.lanes, answers.iter().filter(is_acked).map(|(range, _)| *range));
+
+        let lanes = &self.lanes;
+        let writes = answers.iter().filter(is_acked).map(|(range, _)| *range);
         self.acks.record(now, writes, || {
             let starts = lanes.iter().flat_map(|lane| &lane.spans).map(|span| span.from);
             starts.filter(|from| Some(*from) >= self.run_start).collect()
         });
+
         self.end_outage(server);
         self.enter_client_state(now, LaneState::Acknowledged, server);
     }
 
-    /// An outage is a recovery if writes failed, or another server acknowledges them now. Else commits only waited for a standby.
+    /// Closes the clients' outage, if there is one, now that `server` acknowledges a write. It counts as a recovery
+    /// time only if writes failed, or another server acknowledges them now. Otherwise commits only waited for a
+    /// standby.
     fn end_outage(&mut self, server: Option<&NodeName>) {
-        let (now, spans) = (self.now, &mut self.clients().spans);
+        let now = self.now;
+        let spans = &mut self.clients_lane().spans;
         let first = spans
             .iter()
             .rposition(|span| !span.state.is_outage())
             .map_or(0, |before| before + 1);
         let (before, outage) = spans.split_at(first);
-        let Some((before, start)) = before
-            .last()
-            .filter(|s| s.state == LaneState::Acknowledged)
-            .zip(outage.first())
-        else {
+
+        let Some(start) = outage.first() else { return };
+        let Some(before) = before.last().filter(|span| span.state == LaneState::Acknowledged) else {
             return;
         };
-        let (from, has_moved) = (start.from, before.peer.as_ref() != server);
+
+        let from = start.from;
+        let has_moved = before.peer.as_ref() != server;
         if !has_moved && now.ms_since(from) < MIN_OUTAGE_MS {
             spans.truncate(first);
         } else if has_moved || outage.iter().any(|span| span.state == LaneState::Failing) {
@@ -306,17 +336,18 @@ impl IncidentLog {
         }
     }
 
-    /// A failover or switchover has its own measurement, which the journal and the lessons show: that one counts.
+    /// Records the outage that the last failover or switchover has measured. The journal and the lessons show that
+    /// measurement, so it replaces the outages that overlap with it.
     fn record_handover(&mut self, model: Model) {
-        let measured = model.handovers.last().filter(|handover| !handover.idle);
-        let Some(outage) = measured.and_then(|h| {
-            Some(Outage {
-                from: h.started_at,
-                to: h.acked?,
-            })
-        }) else {
+        let Some(handover) = model.handovers.last().filter(|handover| !handover.idle) else {
             return;
         };
+        let Some(acked) = handover.acked else { return };
+        let outage = Outage {
+            from: handover.started_at,
+            to: acked,
+        };
+
         if !self.outages.iter().rev().any(|known| *known == outage) {
             self.outages
                 .retain(|known| known.to <= outage.from || known.from >= outage.to);
@@ -324,52 +355,68 @@ impl IncidentLog {
         }
     }
 
+    /// Adds the method of the last rejoin to the node's span, once the node is a standby again.
     fn record_rejoin(&mut self, model: Model) {
         let Some((at, node, how)) = model.rejoins.last().filter(|(at, ..)| *at > self.rejoined_at) else {
             return;
         };
+
         let lane = self
             .lanes
             .iter_mut()
             .find(|lane| matches!(&lane.owner, LaneOwner::Node(name) if name == node));
-        if let Some(span) = lane
-            .and_then(|lane| lane.spans.last_mut())
-            .filter(|s| s.state == LaneState::Standby)
+        if let Some(lane) = lane
+            && let Some(span) = lane.spans.last_mut()
+            && span.state == LaneState::Standby
         {
-            (span.detail, self.rejoined_at) = (SpanDetail::Rejoined(how.method), *at);
+            span.detail = SpanDetail::Rejoined(how.method);
+            self.rejoined_at = *at;
         }
     }
 
-    /// Places the losses of a new verification in time. They replace those of the last one.
+    /// Finds out when the writes were acknowledged that a new verification misses. These losses replace those of the
+    /// previous verification.
     fn record_losses(&mut self, model: Model) {
-        let Some(read) = model.verification.as_ref().filter(|read| read.evaluated) else {
+        let Some(verification) = model
+            .verification
+            .as_ref()
+            .filter(|verification| verification.evaluated)
+        else {
             return;
         };
-        let (key, run_start) = (Some((read.at, read.sides.len())), self.run_start.unwrap_or(self.now));
-        if std::mem::replace(&mut self.verified, key) == key {
+
+        let key = Some((verification.at, verification.sides.len()));
+        if self.verified == key {
             return;
         }
+        self.verified = key;
+
         let mut found = Vec::new();
-        for (server, is_one_sided, ids) in missing_writes(model, read) {
-            let periods = self.acks.periods_of(&ids).into_iter();
-            found.extend(periods.map(|period| Loss {
-                period,
-                is_one_sided,
-                server: server.clone(),
-            }));
+        for missing in missing_writes(model, verification) {
+            for period in self.acks.periods_of(&missing.ids) {
+                found.push(Loss {
+                    period,
+                    is_one_sided: missing.is_one_sided,
+                    server: missing.server.clone(),
+                });
+            }
         }
+
         found.sort_by_key(|loss| loss.period.from);
         let is_known = |from: &Stamp| self.losses.iter().any(|old| old.period.to >= *from);
         let newly_found = found.iter().map(|loss| loss.period.from).find(|from| !is_known(from));
+
+        let run_start = self.run_start.unwrap_or(self.now);
         self.losses.retain(|loss| loss.period.from < run_start);
         for loss in found {
             push_bounded(&mut self.losses, loss);
         }
+
         if let Some(from) = newly_found {
             self.extend_incident_back_to(from);
         }
         for incident in self.incidents.iter_mut().filter(|incident| incident.run_end.is_none()) {
-            incident.verified_at = Some(read.at);
+            incident.verified_at = Some(verification.at);
         }
     }
 
@@ -378,10 +425,11 @@ impl IncidentLog {
         if self.incidents.last().is_none_or(|last| last.to < from) {
             self.record_change(from);
         }
+
         let first = self.incidents.partition_point(|incident| incident.to < from);
-        let Some((start, end)) = self.incidents.get(first).zip(self.incidents.last()) else {
-            return;
-        };
+        let Some(start) = self.incidents.get(first) else { return };
+        let Some(end) = self.incidents.last() else { return };
+
         let whole = Incident {
             from: from.min(start.from),
             ..*end
@@ -391,29 +439,49 @@ impl IncidentLog {
     }
 }
 
-/// The acknowledged writes that only one side of a split brain has, and the others that the primary lacks; each set with its server.
-fn missing_writes<'a>(model: Model, read: &'a Verification) -> Vec<(&'a NodeName, bool, WriteIds)> {
-    let (acked, mut lost) = (
-        ids_union(&model.ledger.acked, &model.ledger.warned),
-        read.lost_ids.clone(),
-    );
+/// The writes of a [`Loss`], before they are divided into periods.
+struct MissingWrites<'a> {
+    server: &'a NodeName,
+    is_one_sided: bool,
+    ids: WriteIds,
+}
+
+/// The acknowledged writes that only one side of a split brain has, and the others that the primary lacks.
+fn missing_writes<'a>(model: Model, verification: &'a Verification) -> Vec<MissingWrites<'a>> {
+    let acked = ids_union(&model.ledger.acked, &model.ledger.warned);
+    let mut lost = verification.lost_ids.clone();
     let mut sets = Vec::new();
+
     // The primary's own writes are at risk only if there is a reason to keep another side.
-    let has_choice = read
+    let has_choice = verification
         .sides
         .iter()
-        .any(|(name, side)| Some(name) != read.primary.as_ref() && side.acked_only > 0);
-    for (name, side) in read.sides.iter().filter(|_| has_choice) {
-        lost = ids_difference(&lost, &side.only);
-        sets.push((name, true, ids_intersection(&side.only, &acked)));
+        .any(|(name, side)| Some(name) != verification.primary.as_ref() && side.acked_only > 0);
+    if has_choice {
+        for (name, side) in &verification.sides {
+            lost = ids_difference(&lost, &side.only);
+            sets.push(MissingWrites {
+                server: name,
+                is_one_sided: true,
+                ids: ids_intersection(&side.only, &acked),
+            });
+        }
     }
-    sets.extend(read.primary.as_ref().map(|primary| (primary, false, lost)));
+
+    if let Some(primary) = &verification.primary {
+        sets.push(MissingWrites {
+            server: primary,
+            is_one_sided: false,
+            ids: lost,
+        });
+    }
     sets
 }
 
-fn push_bounded<T>(all: &mut Vec<T>, one: T) {
-    if all.len() == MAX_KEPT {
-        all.remove(0);
+/// Appends an item, and drops the oldest if there are `MAX_KEPT` already.
+fn push_bounded<T>(items: &mut Vec<T>, item: T) {
+    if items.len() == MAX_KEPT {
+        items.remove(0);
     }
-    all.push(one);
+    items.push(item);
 }

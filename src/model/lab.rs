@@ -7,7 +7,7 @@ pub(crate) mod initial_state;
 pub mod journal;
 pub mod messages;
 pub(crate) mod observations;
-pub(crate) mod routing;
+pub mod routing;
 pub mod shared;
 pub(crate) mod update;
 pub(crate) mod wording;

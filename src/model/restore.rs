@@ -1,23 +1,24 @@
 //! Base backups and point-in-time recovery (manual, "Continuous Archiving and Point-in-Time Recovery").
 //!
-//! A restored copy is a node of its group, but no member of the cluster: neither a standby nor a primary, whatever its samples say.
+//! A restored copy is a node of its group, but no member of the cluster: neither a standby nor a primary, whatever its
+//! samples say.
 //!
-//! `target` has the syntax of targets, `plan` chooses the backup, `copies` recognises restored copies and counts their writes, and `words`
-//! has the journal's sentences.
+//! `target` has the syntax of targets, `plan` chooses the backup, `copies` recognises restored copies and counts their
+//! writes, and `words` has the journal's sentences.
 
 use serde::{Deserialize, Serialize};
-
-use crate::model::archive::segment::Segment;
-use crate::model::commands::RestoreCommand;
-use crate::model::nodes::recovery::RecoveryTarget;
-use crate::model::work::ledger::WriteIds;
-use crate::model::{Group, Lsn, ModelMut, Node, NodeName, Stamp};
 use target::PointName;
 
-pub(in crate::model) mod copies;
+use crate::archive::segment::Segment;
+use crate::commands::RestoreCommand;
+use crate::nodes::recovery::RecoveryTarget;
+use crate::work::ledger::WriteIds;
+use crate::{Group, Lsn, ModelMut, Node, NodeName, Stamp};
+
+pub(crate) mod copies;
+pub(crate) mod messages;
 pub mod plan;
 pub mod target;
-pub(in crate::model) mod words;
 
 /// The name of a base backup, with the same rules as a node's name.
 pub type BackupName = NodeName;
@@ -29,7 +30,8 @@ pub struct RecoveryLog {
     pub points: Vec<RestorePoint>,
     /// Also those whose node was removed, but none that failed.
     pub restores: Vec<Restore>,
-    /// The servers' clock at the lab's start, in microseconds since 1970. It may be a few milliseconds late, but never early.
+    /// The servers' clock at the lab's start, in microseconds since 1970. It may be a few milliseconds late, but never
+    /// early.
     epoch_us: Option<i64>,
 }
 
@@ -37,7 +39,8 @@ pub struct RecoveryLog {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
     pub name: BackupName,
-    /// The node that it was taken from; None for a backup that was taken by hand, whose times are when the lab found it.
+    /// The node that it was taken from; None for a backup that was taken by hand, whose times are when the lab found
+    /// it.
     pub source: Option<NodeName>,
     pub started: Stamp,
     /// No earlier moment can be restored from it.
@@ -78,13 +81,15 @@ pub struct Restore {
     pub by_hand: bool,
     /// Whether `restore` was asked to let it archive its own WAL.
     pub archives: bool,
-    /// When the command started, or the lab first saw the copy. Writes acknowledged later are neither left out nor missing.
+    /// When the command started, or the lab first saw the copy. Writes acknowledged later are neither left out nor
+    /// missing.
     pub started: Stamp,
     /// When it was seen at its target, or promoted at the end of the archive.
     pub finished: Option<Stamp>,
     /// None for all WAL that the archive has.
     pub target: Option<RecoveryTarget>,
-    /// The moment that its data shows: its target's time if that is known, else that of the last commit that it replayed.
+    /// The moment that its data shows: its target's time if that is known, else that of the last commit that it
+    /// replayed.
     pub restored_to: Option<Stamp>,
     /// The timeline that it recovered along, and where replay ended.
     pub end: Option<(u32, Lsn)>,
@@ -96,7 +101,7 @@ pub struct Restore {
     pub writes: Option<RestoredWrites>,
     /// The acknowledged writes at `started`.
     acked: WriteIds,
-    /// When the server had started whose writes were last asked for, in microseconds since 1970.
+    /// The start time of the server process whose writes were last counted, in microseconds since 1970.
     counted_start_us: Option<i64>,
 }
 
@@ -116,7 +121,7 @@ pub struct RestoredWrites {
 pub struct CopyReading {
     /// The server's clock when the operation started, in microseconds since 1970.
     pub clock_us: i64,
-    /// The later of its last replayed commit and its `recovery_target_time`, likewise.
+    /// The later of its last replayed commit and its `recovery_target_time`, in microseconds since 1970.
     pub reached_us: Option<i64>,
     /// The timeline that it recovered along, and where replay ended.
     pub end: Option<(u32, Lsn)>,
@@ -126,10 +131,10 @@ pub struct CopyReading {
     pub rows: Result<WriteIds, String>,
 }
 
-/// The result of an operation of this family.
+/// The result of a backup, a restore point, a restore, or of counting a copy's writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreOutput {
-    /// `clock_us`: as in [`CopyReading`].
+    /// `clock_us` is the server's clock when the operation started, in microseconds since 1970.
     BackedUp {
         contents: BackupContents,
         clock_us: i64,
@@ -156,7 +161,7 @@ impl RecoveryLog {
         self.available_backups().find(|backup| backup.name == *name)
     }
 
-    /// Recovery stops at the first restore point of a name.
+    /// The first restore point of this name, which is where recovery stops.
     pub fn point(&self, name: &str) -> Option<&RestorePoint> {
         self.points.iter().find(|point| point.name.as_str() == name)
     }
@@ -168,15 +173,14 @@ impl RecoveryLog {
     }
 
     /// Records the servers' clock at a moment of the lab.
-    pub(in crate::model) fn set_clock(&mut self, at: Stamp, clock_us: i64) {
+    pub(crate) fn set_clock(&mut self, at: Stamp, clock_us: i64) {
         self.epoch_us = Some(clock_us.saturating_sub_unsigned(at.0));
     }
 
     /// The lab's time at a time of the servers; its start for any earlier one. None before their clock was read.
     pub fn to_lab_time(&self, clock_us: i64) -> Option<Stamp> {
-        Some(Stamp(
-            u64::try_from(clock_us.saturating_sub(self.epoch_us?)).unwrap_or(0),
-        ))
+        let elapsed_us = clock_us.saturating_sub(self.epoch_us?);
+        Some(Stamp(u64::try_from(elapsed_us).unwrap_or(0)))
     }
 
     fn to_server_time(&self, at: Stamp) -> i64 {
@@ -185,23 +189,30 @@ impl RecoveryLog {
 }
 
 /// Follows the store's listing: users add and remove backups in a shell.
-pub(in crate::model) fn follow_store(model: &mut ModelMut) {
+pub(crate) fn follow_store(model: &mut ModelMut) {
     if model.archive.store.backups.is_empty() && model.recovery.backups.is_empty() {
         return;
     }
-    let (now, is_backing_up) = (
-        model.shared.now,
-        model.view().active_commands().any(RestoreCommand::is_backup),
-    );
-    let (stored, log) = (&model.group.archive.store.backups, &mut model.group.recovery);
+
+    let now = model.shared.now;
+    let is_backing_up = model.view().active_commands().any(RestoreCommand::is_backup);
+    let stored = &model.group.archive.store.backups;
+    let log = &mut model.group.recovery;
     for backup in log.backups.iter_mut().filter(|backup| backup.is_listed != Some(false)) {
         let is_listed = stored.contains_key(backup.name.as_str());
-        backup.is_listed = (is_listed || backup.is_listed.is_some()).then_some(is_listed);
+        if is_listed || backup.is_listed.is_some() {
+            backup.is_listed = Some(is_listed);
+        }
     }
-    for (name, found) in stored.iter().filter(|_| !is_backing_up) {
-        let (Ok(name), Some(segment)) = (name.parse::<BackupName>(), found.start) else {
-            continue;
-        };
+
+    // A new directory may be that of the running `backup` command, and not one that a user made.
+    if is_backing_up {
+        return;
+    }
+
+    for (name, found) in stored {
+        let Ok(name) = name.parse::<BackupName>() else { continue };
+        let Some(segment) = found.start else { continue };
         if log.backup(&name).is_none() {
             let start = Segment::start_of(segment.number);
             let contents = BackupContents {
@@ -211,6 +222,7 @@ pub(in crate::model) fn follow_store(model: &mut ModelMut) {
                 xmin: 0,
                 bytes: found.bytes,
             };
+
             log.backups.push(Backup {
                 name,
                 source: None,
@@ -247,7 +259,7 @@ impl Group {
         self.nodes.iter().filter(|node| !node.is_restored)
     }
 
-    pub(in crate::model) fn restore_mut(&mut self, name: &NodeName) -> Option<&mut Restore> {
+    pub(crate) fn restore_mut(&mut self, name: &NodeName) -> Option<&mut Restore> {
         self.recovery.restores.iter_mut().rfind(|restore| restore.node == *name)
     }
 }

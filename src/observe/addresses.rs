@@ -1,10 +1,11 @@
-//! Which node an address leads to. `drive` enters every address that it gives a node or a relay, and samples are completed from them.
+//! Which node an address leads to. `drive` enters every address that it gives a node or a relay, and samples are
+//! completed from them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use crate::model::nodes::sample::Sample;
-use crate::model::{NodeName, lock_ignoring_poison};
+use replab_model::nodes::sample::Sample;
+use replab_model::{NodeName, lock_ignoring_poison};
 
 /// The port of a connection string that names none (manual, "Parameter Key Words").
 const DEFAULT_PORT: u16 = 5432;
@@ -36,7 +37,8 @@ impl AddressBook {
             .cloned()
     }
 
-    /// Fills in the nodes that a sample's connection strings lead to. Where a standby's doesn't tell, its WAL receiver may.
+    /// Fills in the nodes that a sample's connection strings lead to. Where a standby's doesn't tell, its WAL receiver
+    /// may.
     pub fn resolve(&self, sample: &mut Sample) {
         let Some(setup) = &mut sample.setup else { return };
         if let Some(peer) = setup.source.as_mut().map(|source| &mut source.peer) {

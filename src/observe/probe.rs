@@ -1,16 +1,16 @@
-//! The failure detector's probes: one per node, on connections apart from the lab's samplers. `address` gives the clients' route to the node.
+//! The failure detector's probes: one per node, on connections apart from the lab's samplers. `address` gives the
+//! clients' route to the node.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use replab_model::NodeName;
+use replab_model::failover::detector::Probe;
+use replab_model::lab::messages::Msg;
+use replab_pg::Secret;
+use replab_pg::probe::{ProbeConnection, ProbeError};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-
-use crate::model::NodeName;
-use crate::model::failover::detector::Probe;
-use crate::model::lab::messages::Msg;
-use crate::pg::Secret;
-use crate::pg::probe::{ProbeConnection, ProbeError};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection without an answer for this long may never answer again: it is replaced.
@@ -36,6 +36,7 @@ pub async fn probe_forever<F>(
             sleep(interval).await;
             continue;
         };
+
         let line = timeout(LOGIN_TIMEOUT, ProbeConnection::connect(address, key)).await;
         let line = line.unwrap_or_else(|_| Err(ProbeError::Unavailable("no answer to the log-in".to_owned())));
         silent_closes = if matches!(line, Err(ProbeError::Closed)) {
@@ -43,11 +44,13 @@ pub async fn probe_forever<F>(
         } else {
             0
         };
+
         let pause = if line.is_ok() || (1..MAX_SILENT_CLOSES).contains(&silent_closes) {
             RECONNECT_DELAY
         } else {
             interval
         };
+
         match line {
             Ok(line) => poll_connection(line, node, interval, out).await,
             Err(ProbeError::Closed) if silent_closes < MAX_SILENT_CLOSES => {}
@@ -58,6 +61,7 @@ pub async fn probe_forever<F>(
             Err(ProbeError::Full(why)) => send_probe_result(out, node, Probe::Full(why)).await,
             Err(ProbeError::Unavailable(why)) => tracing::debug!(%node, why, "no probe"),
         }
+
         sleep(pause).await;
     }
 }

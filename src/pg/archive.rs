@@ -1,11 +1,13 @@
-//! The lab's `archive_command` and `restore_command`, and its other shell commands for the store (manual, "Setting Up WAL Archiving").
-//! `store` is the store's path as the servers see it.
+//! The lab's `archive_command` and `restore_command`, and its other shell commands for the store (manual, "Setting Up
+//! WAL Archiving"). `store` is the store's path as the servers see it.
 
-use crate::model::archive::ArchiveMode;
-use crate::model::archive::archiver::CommandKind;
-use crate::model::archive::segment::Segment;
-use crate::pg::conf::{InvalidSetting, Setting};
-use crate::runtime::{ARCHIVE_DIR, shell_quote};
+use replab_model::archive::ArchiveMode;
+use replab_model::archive::archiver::CommandKind;
+use replab_model::archive::segment::Segment;
+use replab_model::basics::text::shell_quote;
+
+use crate::conf::{InvalidSetting, Setting};
+use crate::files::ARCHIVE_DIR;
 
 pub const ARCHIVE_MODE: &str = "archive_mode";
 pub const ARCHIVE_COMMAND: &str = "archive_command";
@@ -15,25 +17,25 @@ pub const LOST_DIR: &str = "lost";
 /// A directory in the store that doesn't exist.
 const BROKEN_DIR: &str = "unmounted";
 
-/// Follows the assignment of the directory to `d`. With `archive_mode = always` several servers archive the same segment at once: each has
-/// a temporary file of its own, and an identical file that is there already is a success. The file `.full` enforces the size limit.
+/// Follows the assignment of the directory to `d`. With `archive_mode = always` several servers archive the same
+/// segment at once: each has a temporary file of its own, and an identical file that is there already is a success. The
+/// file `.full` enforces the size limit.
 const COPY_SEGMENT: &str = r#"; if test -f "$d/%f"; then cmp %p "$d/%f"; else test ! -e "$d/.full" && t=$(mktemp "$d/.tmp.XXXXXX") && cp %p "$t" && mv "$t" "$d/%f"; fi"#;
 
-fn dir_word(store: &str, dir: &str) -> String {
+/// A directory of the store, quoted for the shell.
+fn quoted_dir(store: &str, dir: &str) -> String {
     shell_quote(&format!("{store}/{dir}"))
 }
 
-/// The same in a setting, where `%` begins a placeholder.
+/// Like [`quoted_dir`], for a setting in which `%` begins a placeholder.
 fn dir_in_setting(store: &str, dir: &str) -> String {
-    dir_word(store, dir).replace('%', "%%")
+    quoted_dir(store, dir).replace('%', "%%")
 }
 
 /// The lab's `archive_command`. A broken one writes to a directory that doesn't exist.
 pub fn archive_command(store: &str, is_broken: bool) -> String {
-    format!(
-        "d={}{COPY_SEGMENT}",
-        dir_in_setting(store, if is_broken { BROKEN_DIR } else { ARCHIVE_DIR })
-    )
+    let dir = if is_broken { BROKEN_DIR } else { ARCHIVE_DIR };
+    format!("d={}{COPY_SEGMENT}", dir_in_setting(store, dir))
 }
 
 /// Whose `archive_command` this is.
@@ -48,7 +50,8 @@ pub fn command_kind(command: &str) -> CommandKind {
     }
 }
 
-/// The lab's `restore_command`. A standby keeps asking for files that aren't there yet: `test` keeps that out of its log.
+/// The lab's `restore_command`. A standby keeps asking for files that aren't there yet: `test` keeps that out of its
+/// log.
 pub fn restore_command(store: &str) -> String {
     format!(
         r#"d={}; test -f "$d/%f" && cp "$d/%f" %p"#,
@@ -62,14 +65,14 @@ pub fn without_archiving(mut settings: Vec<Setting>) -> Vec<Setting> {
     settings
 }
 
-/// `settings` with this mode and command. The command stays when the mode is off, because a server archives until its next start.
-/// Fails if the command has a control character.
+/// `settings` with this mode and command. The command stays when the mode is off, because a server archives until its
+/// next start. Fails if the command has a control character.
 pub fn with_archiving(settings: Vec<Setting>, mode: &str, command: &str) -> Result<Vec<Setting>, InvalidSetting> {
-    let own = vec![
+    let archiving = vec![
         Setting::new(ARCHIVE_MODE, mode)?,
         Setting::new(ARCHIVE_COMMAND, command)?,
     ];
-    Ok([without_archiving(settings), own].concat())
+    Ok([without_archiving(settings), archiving].concat())
 }
 
 /// The mode in these settings.
@@ -82,24 +85,20 @@ pub fn mode_in(settings: &[Setting]) -> ArchiveMode {
 
 /// Moves a segment out of the archive.
 pub fn lose_script(store: &str, segment: Segment) -> String {
-    let (archive, lost) = (dir_word(store, ARCHIVE_DIR), dir_word(store, LOST_DIR));
+    let archive = quoted_dir(store, ARCHIVE_DIR);
+    let lost = quoted_dir(store, LOST_DIR);
     format!("mkdir -p {lost} && mv {archive}/{segment} {lost}/")
 }
 
-/// Moves it back.
+/// Moves a segment that [`lose_script`] removed back into the archive.
 pub fn put_back_script(store: &str, segment: Segment) -> String {
-    format!(
-        "mv {}/{segment} {}/",
-        dir_word(store, LOST_DIR),
-        dir_word(store, ARCHIVE_DIR)
-    )
+    let archive = quoted_dir(store, ARCHIVE_DIR);
+    let lost = quoted_dir(store, LOST_DIR);
+    format!("mv {lost}/{segment} {archive}/")
 }
 
 /// Makes the lab's `archive_command` refuse new files, or accept them again.
 pub fn mark_full_script(store: &str, is_full: bool) -> String {
-    format!(
-        "{} {}/.full",
-        if is_full { "touch" } else { "rm -f" },
-        dir_word(store, ARCHIVE_DIR)
-    )
+    let command = if is_full { "touch" } else { "rm -f" };
+    format!("{command} {}/.full", quoted_dir(store, ARCHIVE_DIR))
 }

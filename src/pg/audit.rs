@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use replab_exam::changes::{Operation, RowChanges};
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
 
 use super::connect::PgConnection;
 use super::control::{Control, ControlError};
 use super::sql::{self, audit};
-use crate::exam::changes::{Operation, RowChanges};
 
 /// The time for logging in and running one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -68,11 +68,9 @@ impl Audit<'_> {
                 columns: row.try_get(7)?,
             })
         };
-        self.query(audit::CHANGES, &[&statements])
-            .await?
-            .iter()
-            .map(read)
-            .collect()
+
+        let rows = self.query(audit::CHANGES, &[&statements]).await?;
+        rows.iter().map(read).collect()
     }
 
     async fn query(&self, query: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, ControlError> {
@@ -89,7 +87,8 @@ impl Audit<'_> {
             .unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
     }
 
-    /// Tries each password: a standby's control connection may have logged in before the standby replayed the lab's own.
+    /// Tries each password: a standby's control connection may have logged in before the standby replayed the lab's
+    /// own.
     async fn connect(&self) -> Result<PgConnection, ControlError> {
         let address = self.server.address();
         let mut refused = ControlError::Malformed("no password to log in with".to_owned());

@@ -1,15 +1,19 @@
 //! Classifies the server's response to one write: a state machine over protocol messages.
 //!
-//! One write is Bind, Execute and Sync of one INSERT, a transaction of its own. In the extended protocol the server sends `CommandComplete` before
-//! it commits: the commit, and the wait for synchronous standbys, happen at Sync (manual, "Extended Query"; `exec_execute_message` in postgres.c). So only the
-//! `ReadyForQuery` after it acknowledges the write. The test `the_classifiers_table_on_a_real_server` proves it by a terminated backend:
-//! `CommandComplete` arrives, then WARNING 57P01, then the end. What arrives after `ReadyForQuery`, such as a FATAL, is about no write at all.
+//! One write is Bind, Execute and Sync of one INSERT, a transaction of its own. In the extended protocol the server
+//! sends `CommandComplete` before it commits: the commit, and the wait for synchronous standbys, happen at Sync
+//! (manual, "Extended Query"; `exec_execute_message` in postgres.c). So only the `ReadyForQuery` after it acknowledges
+//! the write. The test `the_classifiers_table_on_a_real_server` proves it by a terminated backend: `CommandComplete`
+//! arrives, then WARNING 57P01, then the end. What arrives after `ReadyForQuery`, such as a FATAL, is about no write at
+//! all.
 
-use crate::model::escape_control_chars;
-use crate::model::work::ledger::Ack;
-use crate::pg::control::ServerError;
+use replab_model::escape_control_chars;
+use replab_model::work::ledger::Ack;
 
-/// The routine that says that a commit no longer waits for a standby (syncrep.c). The message is translated, this name isn't.
+use crate::control::ServerError;
+
+/// The routine that says that a commit no longer waits for a standby (syncrep.c). The message is translated, this name
+/// isn't.
 pub(super) const SYNC_REP_WAIT_ROUTINE: &str = "SyncRepWaitForLSN";
 /// One row, inserted (manual, "Message Formats", `CommandComplete`).
 const EXPECTED_TAG: &[u8] = b"INSERT 0 1\0";
@@ -41,7 +45,7 @@ pub struct Classifier {
 }
 
 impl Classifier {
-    /// Consumes the next message. Some: the write is decided, whatever comes later.
+    /// Consumes the next message. Returns the outcome once it is decided; later messages can't change it.
     pub fn feed(&mut self, frame: Frame<'_>) -> Option<WriteOutcome> {
         match frame.tag {
             b'C' => self.inserted = frame.body == EXPECTED_TAG,
@@ -57,7 +61,9 @@ impl Classifier {
                 self.error = error.severity == "ERROR";
                 self.diagnostic = Some(Box::new(error));
                 // FATAL and PANIC end the session: nothing more can decide this write.
-                return (!self.error).then(|| self.take_outcome(Ack::Unknown));
+                if !self.error {
+                    return Some(self.take_outcome(Ack::Unknown));
+                }
             }
             b'Z' => return Some(self.take_outcome(self.ack_at_ready_for_query(frame.body))),
             // BindComplete, ParameterStatus, NotificationResponse and the like say nothing about the write.
@@ -89,13 +95,15 @@ impl Classifier {
     }
 }
 
-/// Reads the fields of an `ErrorResponse` or `NoticeResponse` (manual, "Error and Notice Message Fields"). `V` is the severity that is never translated.
+/// Reads the fields of an `ErrorResponse` or `NoticeResponse` (manual, "Error and Notice Message Fields"). `V` is the
+/// severity that is never translated.
 pub fn parse_error_fields(body: &[u8]) -> ServerError {
     let mut error = ServerError::default();
     for field in body.split(|byte| *byte == 0) {
         let Some((kind, text)) = field.split_first() else {
             continue;
         };
+
         let text = escape_control_chars(&String::from_utf8_lossy(text));
         match kind {
             b'S' if error.severity.is_empty() => error.severity = text,

@@ -1,30 +1,29 @@
-//! The files of a lab's servers, and the PostgreSQL programs that fill a data directory. Pure: text in, text out.
+//! The configuration files of a lab's servers. Pure: text in, text out.
 
-use std::time::Duration;
+use replab_model::NodeName;
+use replab_model::basics::text::quote_conf_value;
 
-use crate::model::basics::text::quote_conf_value;
-use crate::model::{Lsn, NodeName};
-use crate::pg::quote::{conninfo_value, is_setting_name, passfile_field};
-use crate::pg::secret::{Passwords, Secret, TemplateKey};
-use crate::pg::sql;
-use crate::runtime::{NodeFile, NodeJob, NodePath, SHELL_PASSFILE, TemplateSpec};
+use crate::files::{NodeFile, NodePath, SHELL_PASSFILE, TemplateSpec};
+use crate::quote::{conninfo_value, is_setting_name, passfile_field};
+use crate::secret::{Passwords, Secret, TemplateKey};
+use crate::sql;
 
 /// The name of the [`passfile`] in a node's private directory.
 pub const PASSFILE: &str = "passfile";
-const SUPERUSER_FILE: &str = "superuser";
 /// The setting that makes a standby keep copies of its upstream's logical slots (from 17 on).
 pub const SYNC_SLOTS: &str = "sync_replication_slots";
 /// The setting for the language of a server's messages.
 pub const LANGUAGE: &str = "lc_messages";
 /// TLS and GSS are off: a server without them would only refuse each request.
-const CONNINFO_OPTIONS: &str = "connect_timeout=5 sslmode=disable gssencmode=disable";
+pub(super) const CONNINFO_OPTIONS: &str = "connect_timeout=5 sslmode=disable gssencmode=disable";
 
 /// Settings of every server. The listen address isn't here: the runtime gives it on the command line.
 ///
-/// Sources: manual, "Server Configuration", for each name; facts "Limits to set in the template" (the defaults end at 1+10 nodes and at a mesh of four), "Rejoining the
-/// old primary" (`wal_log_hints`, `wal_keep_size`) and "Cutting the network" (`wal_retrieve_retry_interval`). `lc_messages` gives log lines that the
-/// lab can read. GMT is the only time zone for which a server opens no file (`pg_tzset` in its source): in a container it would read the list of all
-/// zones, a tenth of what its start costs the engine. `jit` is off by default from 19 on, and only some installations have it.
+/// Sources: manual, "Server Configuration", for each name; docs/decisions/06-bring-up.md for the limits; docs/facts.md,
+/// "Rejoining the old primary" (`wal_log_hints`, `wal_keep_size`) and "Cutting the network"
+/// (`wal_retrieve_retry_interval`). `lc_messages` gives log lines that the lab can read. GMT is the only time zone for
+/// which a server opens no file (`pg_tzset` in its source): in a container it would read the list of all zones, a tenth
+/// of what its start costs the engine. `jit` is off by default from 19 on, and only some installations have it.
 const CONF: &str = "\
 # Laid down by replab. Settings of one lab are in replab.conf, those of one server in postgresql.auto.conf.
 lc_messages = 'C'
@@ -55,8 +54,9 @@ wal_retrieve_retry_interval = 500ms
 include_if_exists = 'replab.conf'
 ";
 
-/// Every host logs in by password. `local` is for the server's OS user on its machine or in its container, and for relays that
-/// connect to a Unix socket. The runtime has its own rules while it creates the template (manual, "The pg_hba.conf File").
+/// Every host logs in by password. `local` is for the server's OS user on its machine or in its container, and for
+/// relays that connect to a Unix socket. The runtime has its own rules while it creates the template (manual, "The
+/// pg_hba.conf File").
 const HBA: &str = "\
 # Laid down by replab.
 local all         postgres                 peer
@@ -73,7 +73,8 @@ const HBA_ISOLATED: &str = "\
 host  lab,postgres replab all scram-sha-256
 ";
 
-/// The template of all labs that share `key`. Each group has its own, so that no two groups of a lab have the same system identifier.
+/// The template of all labs that share `key`. Each group has its own, so that no two groups of a lab have the same
+/// system identifier.
 pub fn template_spec(key: &TemplateKey, group: usize) -> TemplateSpec {
     let initdb = [
         "--wal-segsize=1",
@@ -117,7 +118,8 @@ pub struct Setting {
 pub struct InvalidSetting(String);
 
 impl Setting {
-    /// Checks the shape of the name, and that the value is one line. With a setting that PostgreSQL doesn't know, the server doesn't start.
+    /// Checks the shape of the name, and that the value is one line. With a setting that PostgreSQL doesn't know, the
+    /// server doesn't start.
     pub fn new(name: &str, value: &str) -> Result<Self, InvalidSetting> {
         if is_setting_name(name) && !value.chars().any(char::is_control) {
             Ok(Self {
@@ -165,7 +167,8 @@ impl std::str::FromStr for Setting {
 /// The file that ALTER SYSTEM writes.
 pub const AUTO_CONF: &str = "postgresql.auto.conf";
 
-/// The settings of the whole lab (`--set`). They are separate from the template, so that one template serves all labs. ALTER SYSTEM overrides them.
+/// The settings of the whole lab (`--set`). They are separate from the template, so that one template serves all labs.
+/// ALTER SYSTEM overrides them.
 pub fn overrides_file(settings: &[Setting]) -> NodeFile {
     data_dir_file("replab.conf", setting_lines(settings))
 }
@@ -190,7 +193,7 @@ impl Upstream {
         }
     }
 
-    fn login_conninfo(&self) -> String {
+    pub(super) fn login_conninfo(&self) -> String {
         format!(
             "host={} port={} user={}",
             conninfo_value(&self.host),
@@ -200,22 +203,24 @@ impl Upstream {
     }
 }
 
-/// The value of `primary_conninfo` (manual, "Replication"), without a password. `application_name` is the node's name, which the synchronous rule matches.
-/// The database is for copies of the primary's logical slots (17).
+/// The value of `primary_conninfo` (manual, "Replication"), without a password. `application_name` is the node's name,
+/// which the synchronous rule matches. The database is for copies of the primary's logical slots (17).
 pub fn primary_conninfo(node: &NodeName, upstream: &Upstream, passfile: &str) -> String {
     primary_conninfo_named(node.as_str(), upstream, passfile)
 }
 
-/// The same with any `application_name`.
+/// Like [`primary_conninfo`], with any `application_name`.
 pub fn primary_conninfo_named(name: &str, upstream: &Upstream, passfile: &str) -> String {
-    let (login, name) = (conninfo_with_passfile(upstream, passfile), conninfo_value(name));
+    let login = conninfo_with_passfile(upstream, passfile);
+    let name = conninfo_value(name);
     format!(
         "{login} dbname={} application_name={name} {CONNINFO_OPTIONS}",
         sql::DATABASE
     )
 }
 
-/// The connection string of a subscription (manual, CREATE SUBSCRIPTION). Its `application_name` is the subscription's name by default.
+/// The connection string of a subscription (manual, CREATE SUBSCRIPTION). Its `application_name` is the subscription's
+/// name by default.
 pub fn subscription_conninfo(publisher: &Upstream, passfile: &str) -> String {
     format!(
         "{} dbname={} {CONNINFO_OPTIONS}",
@@ -234,8 +239,8 @@ fn conninfo_with_passfile(upstream: &Upstream, passfile: &str) -> String {
     format!("{} passfile={}", upstream.login_conninfo(), conninfo_value(passfile))
 }
 
-/// The files of a node that starts as primary: its name, the lab's settings, and the passfile that it needs as soon as it becomes a standby. `own`
-/// are settings of this server alone. The last one of a name wins.
+/// The files of a node that starts as primary: its name, the lab's settings, and the passfile that it needs as soon as
+/// it becomes a standby. `node_settings` are the settings of this server alone. The last one of a name wins.
 pub fn primary_files(
     node: &NodeName,
     passwords: &Passwords,
@@ -249,23 +254,24 @@ pub fn primary_files(
     ]
 }
 
-/// The files of a standby: those of [`primary_files`], `standby.signal`, and its upstream. `passfile_path` is where the server sees [`PASSFILE`].
+/// The files of a standby: those of [`primary_files`], `standby.signal`, and its upstream. `passfile_path` is where the
+/// server sees [`PASSFILE`].
 pub fn standby_files(
     node: &NodeName,
     upstream: &Upstream,
     passfile_path: &str,
     passwords: &Passwords,
-    lab: &[Setting],
-    own: &[Setting],
+    lab_settings: &[Setting],
+    node_settings: &[Setting],
 ) -> Vec<NodeFile> {
     let conninfo = setting_line("primary_conninfo", &primary_conninfo(node, upstream, passfile_path));
     let slot = upstream
         .slot
         .as_ref()
         .map_or(String::new(), |slot| setting_line("primary_slot_name", slot));
-    let auto_conf = auto_conf(node, &[conninfo, slot, setting_lines(own)].concat());
+    let auto_conf = auto_conf(node, &[conninfo, slot, setting_lines(node_settings)].concat());
     vec![
-        overrides_file(lab),
+        overrides_file(lab_settings),
         auto_conf,
         passfile(&passwords.replication),
         data_dir_file("standby.signal", ""),
@@ -275,9 +281,11 @@ pub fn standby_files(
 /// The settings after this line of `postgresql.auto.conf` are not the server's own.
 const TEMPORARY: &str = "# Only while the lab reads this server:";
 
-/// The files of a server that is started only to be read: a standby without an upstream, for the lab's own connections. Whatever its history, it
-/// never becomes a primary. It stays on its own timeline: after it began to follow another one, it may have that one's history file, and would
-/// refuse to start ("requested timeline ... is not a child", facts). It replays all its WAL, without a delay, a recovery target or an archive.
+/// The files of a server that is started only to be read: a standby without an upstream, for the lab's own connections.
+/// Whatever its history, it never becomes a primary. It stays on its own timeline: after it began to follow another
+/// one, it may have that one's history file, and would refuse to start ("requested timeline ... is not a child",
+/// docs/facts.md, "Rejoining the old primary"). It replays all its WAL, without a delay, a recovery target or an
+/// archive.
 pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_settings: &[Setting]) -> Vec<NodeFile> {
     let no_target =
         ["", "_lsn", "_name", "_time", "_xid"].map(|kind| setting_line(&format!("recovery_target{kind}"), ""));
@@ -289,6 +297,7 @@ pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_se
         no_target.concat(),
     ]
     .concat();
+
     let auto_conf = auto_conf(
         node,
         &format!("{}{TEMPORARY}\n{temporary}", setting_lines(node_settings)),
@@ -310,46 +319,57 @@ pub fn hba_file(has_test_database: bool) -> NodeFile {
     data_dir_file("pg_hba.conf", lines.collect::<String>())
 }
 
-/// A server's own settings, kept in its private directory while its data directory may not have them. [`parse_own_settings`] reads it.
+/// A server's own settings, kept in its private directory while its data directory may not have them.
+/// [`parse_own_settings`] reads it.
 pub fn saved_settings_file(node_settings: &[Setting]) -> NodeFile {
     private_dir_file("settings", setting_lines(node_settings))
 }
 
 /// The server's own settings in the text of a `postgresql.auto.conf`: all but its name and its upstream.
 pub fn parse_own_settings(auto_conf: &str) -> Vec<Setting> {
-    let setting = |line: &str| {
-        let (name, value) = line.split_once('=').filter(|_| !line.trim_start().starts_with('#'))?;
-        let value = value.trim();
-        let inside = value
-            .strip_prefix('\'')
-            .and_then(|v| v.strip_suffix('\''))
-            .unwrap_or(value);
-        let value = inside.replace("''", "'").replace("\\\\", "\\");
-        Setting::new(name.trim(), &value).ok()
-    };
     // The last would keep a standby from ever following a promotion.
-    let ours = [
+    let managed_by_lab = [
         "cluster_name",
         "primary_conninfo",
         "primary_slot_name",
         "wal_retrieve_retry_interval",
         "recovery_target_timeline",
     ];
+
     auto_conf
         .lines()
         .take_while(|line| *line != TEMPORARY)
-        .filter_map(setting)
-        .filter(|s| !ours.contains(&s.name()))
+        .filter_map(parse_setting_line)
+        .filter(|setting| !managed_by_lab.contains(&setting.name()))
         .collect()
 }
 
-/// A server's own settings, where numbers that a standby may not have lower than its primary are at least as high as in `needed`.
-pub fn raise_limits_to(mut own: Vec<Setting>, needed: &[Setting]) -> Vec<Setting> {
-    let number = |s: &Setting| s.value.parse::<u64>().unwrap_or(0);
-    let is_unmet = |need: &&Setting| !own.iter().any(|s| s.name == need.name && number(s) >= number(need));
-    let more: Vec<Setting> = needed.iter().filter(is_unmet).cloned().collect();
-    own.retain(|s| !more.iter().any(|m| m.name == s.name));
-    [own, more].concat()
+/// The inverse of [`setting_line`]; None for a comment, and for any other line that isn't a setting.
+fn parse_setting_line(line: &str) -> Option<Setting> {
+    if line.trim_start().starts_with('#') {
+        return None;
+    }
+
+    let (name, value) = line.split_once('=')?;
+    let value = value.trim();
+    let unquoted = value.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
+    let value = unquoted.unwrap_or(value).replace("''", "'").replace("\\\\", "\\");
+    Setting::new(name.trim(), &value).ok()
+}
+
+/// A server's own settings, where numbers that a standby may not have lower than its primary are at least as high as in
+/// `needed`.
+pub fn raise_limits_to(mut node_settings: Vec<Setting>, needed: &[Setting]) -> Vec<Setting> {
+    let number = |setting: &Setting| setting.value.parse::<u64>().unwrap_or(0);
+    let is_met = |limit: &Setting| {
+        node_settings
+            .iter()
+            .any(|setting| setting.name == limit.name && number(setting) >= number(limit))
+    };
+    let raised: Vec<Setting> = needed.iter().filter(|limit| !is_met(limit)).cloned().collect();
+
+    node_settings.retain(|setting| !raised.iter().any(|limit| limit.name == setting.name));
+    [node_settings, raised].concat()
 }
 
 /// `postgresql.auto.conf` with these settings added: the last one of a name wins.
@@ -357,23 +377,8 @@ pub fn auto_conf_with_settings(auto_conf: &str, settings: &[Setting]) -> NodeFil
     data_dir_file(AUTO_CONF, auto_conf.to_owned() + &setting_lines(settings))
 }
 
-/// Prints the control file of a server that is down.
-pub fn control_data_job() -> NodeJob {
-    let env = vec![("LC_ALL".to_owned(), "C".to_owned())];
-    NodeJob {
-        env,
-        ..node_job("pg_controldata", &["-D", "{data}"], Duration::from_secs(20))
-    }
-}
-
-/// What [`control_data_job`] printed: whether the server was shut down, and where its last checkpoint record is.
-pub fn parse_shutdown_and_checkpoint(text: &str) -> Option<(bool, Lsn)> {
-    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name).map(str::trim));
-    let down = field("Database cluster state:")?.starts_with("shut down");
-    Some((down, field("Latest checkpoint location:")?.parse().ok()?))
-}
-
-/// The whole `postgresql.auto.conf`. Base backups and rewinds bring the source's: write it again afterwards (facts "Rejoining the old primary").
+/// The whole `postgresql.auto.conf`. Base backups and rewinds bring the source's: write it again afterwards
+/// (docs/facts.md, "Rejoining the old primary").
 fn auto_conf(node: &NodeName, lines: &str) -> NodeFile {
     let name = setting_line("cluster_name", node.as_str());
     data_dir_file(
@@ -401,14 +406,12 @@ pub fn shell_passfile(passwords: &Passwords) -> NodeFile {
 
 /// The text of a passfile for external applications: they have the rights of a lesson, or own the test database.
 pub fn application_passfile(password: &Secret, has_test_database: bool) -> String {
-    passfile_line(
-        if has_test_database {
-            sql::application::SUPERUSER
-        } else {
-            sql::LESSON_ROLE
-        },
-        password,
-    )
+    let role = if has_test_database {
+        sql::application::SUPERUSER
+    } else {
+        sql::LESSON_ROLE
+    };
+    passfile_line(role, password)
 }
 
 fn passfile_line(role: &str, password: &Secret) -> String {
@@ -422,95 +425,15 @@ fn data_dir_file(name: &str, text: impl Into<String>) -> NodeFile {
     }
 }
 
-fn private_dir_file(name: &str, text: String) -> NodeFile {
+pub(super) fn private_dir_file(name: &str, text: String) -> NodeFile {
     NodeFile {
         path: NodePath::Private(name.to_owned()),
         text,
     }
 }
 
-/// Fills an empty data directory from a running server (manual, `pg_basebackup`): WAL streamed, checkpoint at once, no manifest. The slot, if any,
-/// must exist. The node's files are to be written afterwards.
-pub fn base_backup_job(upstream: &Upstream) -> NodeJob {
-    // `pg_basebackup` ignores the name of the database.
-    let server = format!(
-        "--dbname={} dbname=replication {CONNINFO_OPTIONS}",
-        upstream.login_conninfo()
-    );
-    let args = [
-        "-D",
-        "{data}",
-        "--checkpoint=fast",
-        "--wal-method=stream",
-        "--no-sync",
-        "--no-manifest",
-        "-w",
-        &server,
-    ];
-    let mut job = copy_job("pg_basebackup", &args);
-    job.args
-        .extend(upstream.slot.as_ref().map(|slot| format!("--slot={slot}")));
-    job
-}
-
-/// Takes a stopped, diverged server back to where it can follow `source` (manual, `pg_rewind`). Before that, a killed server must be started and
-/// cleanly stopped, and the source needs a CHECKPOINT: on PostgreSQL 15 `pg_rewind` says "no rewind required" until the source's first checkpoint
-/// after its promotion (facts).
-pub fn rewind_job(source: &Upstream) -> NodeJob {
-    let server = format!(
-        "--source-server={} dbname=postgres {CONNINFO_OPTIONS}",
-        source.login_conninfo()
-    );
-    copy_job(
-        "pg_rewind",
-        &["--target-pgdata={data}", &server, "--no-sync", "--progress"],
-    )
-}
-
-/// A program that copies from another server. `PGPASSFILE` has the password.
-fn copy_job(program: &str, args: &[&str]) -> NodeJob {
-    let env = vec![("PGPASSFILE".to_owned(), format!("{{private}}/{PASSFILE}"))];
-    NodeJob {
-        env,
-        silent: true,
-        ..node_job(program, args, Duration::from_mins(5))
-    }
-}
-
-fn node_job(program: &str, args: &[&str], timeout: Duration) -> NodeJob {
-    NodeJob {
-        program: program.to_owned(),
-        args: args.iter().map(ToString::to_string).collect(),
-        limit: timeout,
-        ..NodeJob::default()
-    }
-}
-
-/// Creates a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_password_file`] before and [`files_after_initdb`] after.
-pub fn initdb_job(key: &TemplateKey) -> NodeJob {
-    let (user, file) = (
-        format!("--username={}", sql::CONTROL_ROLE),
-        format!("--pwfile={{private}}/{SUPERUSER_FILE}"),
-    );
-    let mut initdb = node_job(
-        "initdb",
-        &["-D", "{data}", &user, &file, "--auth=scram-sha-256"],
-        Duration::from_mins(1),
-    );
-    initdb.args.extend(template_spec(key, 0).initdb);
-    NodeJob { silent: true, ..initdb }
-}
-
-/// The password that [`initdb_job`] gives its superuser, as a verifier. With the 4,096 rounds that `initdb` would choose, a log-in can
-/// time out on a busy machine. Fails if the system has no random bytes.
-pub fn superuser_password_file(passwords: &Passwords) -> std::io::Result<NodeFile> {
-    Ok(private_dir_file(
-        SUPERUSER_FILE,
-        format!("{}\n", passwords.control.scram_verifier()?),
-    ))
-}
-
-/// The files of a server that [`initdb_job`] created. It has no role but the control role, and no lab tables.
+/// The files of a server that [`super::programs::initdb_job`] created. It has no role but the control role, and no lab
+/// tables.
 pub fn files_after_initdb(
     node: &NodeName,
     passwords: &Passwords,
@@ -598,16 +521,19 @@ mod tests {
                 .map(|(n, v)| Setting::new(n, v).unwrap())
                 .collect::<Vec<_>>()
         };
+
         let own = set(&[
             ("work_mem", "8MB"),
             ("max_connections", "200"),
             ("max_wal_senders", "50"),
         ]);
+
         let needed = set(&[
             ("max_connections", "300"),
             ("max_wal_senders", "45"),
             ("max_worker_processes", "60"),
         ]);
+
         let raised = set(&[
             ("work_mem", "8MB"),
             ("max_wal_senders", "50"),
@@ -619,17 +545,11 @@ mod tests {
             auto_conf_with_settings("a = '1'\n", &needed[..1]).text,
             "a = '1'\nmax_connections = '300'\n"
         );
+
         // The last one is PostgreSQL's default.
-        for (name, value) in &crate::model::nodes::limits::INITIAL_LIMITS[..3] {
+        for (name, value) in &replab_model::nodes::limits::INITIAL_LIMITS[..3] {
             assert!(CONF.contains(&format!("\n{name} = {value}\n")), "{name}");
         }
-    }
-
-    #[test]
-    fn the_control_file_is_read() {
-        let text = "Database cluster state:               shut down\nLatest checkpoint location:           0/3000028\n";
-        assert_eq!(parse_shutdown_and_checkpoint(text), Some((true, Lsn(0x300_0028))));
-        assert_eq!(parse_shutdown_and_checkpoint("could not open"), None);
     }
 
     #[test]
@@ -639,16 +559,6 @@ mod tests {
         for bad in ["work_mem", "a b=1", "x=1\ny=2", "=1"] {
             assert!(bad.parse::<Setting>().is_err(), "{bad}");
         }
-    }
-
-    #[test]
-    fn jobs_use_path_placeholders() {
-        let key = TemplateKey::random().unwrap();
-        for job in [base_backup_job(&upstream()), rewind_job(&upstream()), initdb_job(&key)] {
-            assert!(job.args.iter().any(|arg| arg.contains("{data}")), "{job:?}");
-            assert!(!format!("{job:?}").contains(key.secret.reveal()));
-        }
-        assert!(base_backup_job(&upstream()).args.contains(&"--slot=s1".to_owned()));
     }
 
     #[test]

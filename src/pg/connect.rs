@@ -8,12 +8,13 @@ use tokio::net::TcpStream;
 use tokio_postgres::{Client, Config, NoTls};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::pg::secret::Secret;
+use crate::secret::Secret;
 
 /// A logged-in client. Dropping it ends the connection.
 #[derive(Debug)]
 pub(super) struct PgConnection {
-    /// Drives the connection. It ends at the first error: a call then fails instead of hanging (facts).
+    /// Drives the connection. It ends at the first error: a call then fails instead of hanging
+    /// (docs/decisions/05-durability-guarantees.md).
     pub(super) task: AbortOnDropHandle<()>,
     client: Client,
 }
@@ -40,18 +41,21 @@ impl PgConnection {
         stream
             .set_nodelay(true)
             .map_err(|_| ConnectError::Unreachable(ErrorKind::ConnectionReset.into()))?;
+
         let mut config = Config::new();
         config
             .user(user)
             .password(password.reveal())
             .dbname(database)
             .application_name(application);
+
         let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(ConnectError::Refused)?;
         let task = tokio::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "a connection ended");
             }
         });
+
         Ok(Self {
             task: AbortOnDropHandle::new(task),
             client,

@@ -1,10 +1,11 @@
-//! Reads connection strings that users wrote, in both forms (manual, "Connection Strings"). Only the address and the name are kept, never a password.
+//! Reads connection strings that users wrote, in both forms (manual, "Connection Strings"). Only the address and the
+//! name are kept, never a password.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::model::escape_control_chars;
-use crate::model::nodes::setup::Peer;
+use replab_model::escape_control_chars;
+use replab_model::nodes::setup::Peer;
 
 /// What the lab needs of a connection string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,25 +16,31 @@ pub struct Conninfo {
 }
 
 impl Conninfo {
-    /// Reads as much as is well-formed. A missing host or port is left out of the address: the server's environment decides those.
+    /// Reads as much as is well-formed. A missing host or port is left out of the address: the server's environment
+    /// decides those.
     pub fn parse(text: &str) -> Self {
         let text = text.trim();
         let uri = text
             .strip_prefix("postgresql://")
             .or_else(|| text.strip_prefix("postgres://"));
-        let values = uri.map_or_else(|| parse_keywords(text), parse_uri);
+        let values = match uri {
+            Some(uri) => parse_uri(uri),
+            None => parse_keywords(text),
+        };
         let value = |key: &str| {
             values
                 .get(key)
                 .filter(|value| !value.is_empty())
-                .map(|v| escape_control_chars(v))
+                .map(|value| escape_control_chars(value))
         };
+
         let address = match (value("hostaddr").or_else(|| value("host")), value("port")) {
             (None, None) if text.is_empty() => String::new(),
             (None, None) => "no host".to_owned(),
             (Some(host), None) => host,
             (host, Some(port)) => format!("{}:{port}", host.unwrap_or_default()),
         };
+
         Self {
             peer: Peer { address, node: None },
             application_name: value("application_name"),
@@ -47,42 +54,71 @@ pub const HIDDEN: &str = "(password)";
 /// A text that may quote SQL or connection strings, with the passwords of `password=`, `PASSWORD '…'` and URIs hidden.
 pub fn without_passwords(text: &str) -> String {
     let lower = text.to_ascii_lowercase();
-    let (mut shown, mut copied) = (String::new(), 0);
+    let mut shown = String::new();
+    let mut copied = 0;
     for (at, _) in lower.match_indices(['p', ':']) {
-        if let Some(secret) = (at >= copied).then(|| password_range(&lower[at..])).flatten() {
-            shown.extend([&text[copied..at + secret.start], HIDDEN]);
+        if at >= copied
+            && let Some(secret) = password_range(&lower[at..])
+        {
+            shown.push_str(&text[copied..at + secret.start]);
+            shown.push_str(HIDDEN);
             copied = at + secret.end;
         }
     }
+
     shown + &text[copied..]
 }
 
 /// The bytes of the password in a lower-case text that starts with its keyword, or with the `://` of its URI.
 fn password_range(text: &str) -> Option<Range<usize>> {
-    let (value, length) = if let Some(uri) = text.strip_prefix("://") {
-        let (user, password) = uri
-            .split([' ', '"', '\''])
-            .next()?
-            .rsplit_once('@')?
-            .0
-            .split_once(':')?;
-        (&uri[user.len() + 1..], Some(password.len()))
+    if let Some(uri) = text.strip_prefix("://") {
+        let uri = uri.split([' ', '"', '\'']).next()?;
+        let (credentials, _) = uri.rsplit_once('@')?;
+        let (user, password) = credentials.split_once(':')?;
+        let start = "://".len() + user.len() + 1;
+        return Some(start..start + password.len());
+    }
+
+    let after_keyword = text.strip_prefix("password")?.trim_start();
+    let after_equals = after_keyword.strip_prefix('=').map(str::trim_start);
+    let rest = after_equals.unwrap_or(after_keyword);
+    let start = text.len() - rest.len();
+
+    if rest.starts_with('\'') {
+        let inside = quoted_range(rest);
+        Some(start + inside.start..start + inside.end)
+    } else if after_equals.is_some() {
+        Some(start..start + rest.find([' ', '"']).unwrap_or(rest.len()))
     } else {
-        let rest = text.strip_prefix("password")?.trim_start();
-        let assigned = rest.strip_prefix('=').map(str::trim_start);
-        let rest = assigned.unwrap_or(rest);
-        let value = rest.trim_start_matches('\'');
-        (
-            value,
-            if value.len() < rest.len() {
-                value.find('\'')
-            } else {
-                assigned?.find([' ', '"'])
-            },
-        )
-    };
-    let start = text.len() - value.len();
-    Some(start..start + length.unwrap_or(value.len()))
+        None
+    }
+}
+
+/// The bytes inside the quoted value that `text` starts with. If its end is uncertain, they reach to the end of `text`.
+fn quoted_range(text: &str) -> Range<usize> {
+    let count_quotes = |text: &str| text.len() - text.trim_start_matches('\'').len();
+
+    // Each SQL or configuration string around the value doubles its quotes, so one quote is 1, 2 or 4 characters wide.
+    // Quotes at the start of the value come in pairs.
+    let quote_width = 1 << count_quotes(text).trailing_zeros();
+
+    let mut position = quote_width;
+    while let Some(offset) = text[position..].find('\'') {
+        let quotes_start = position + offset;
+        // Whether a backslash escapes the quote depends on the strings around the value, which aren't known here.
+        if text[..quotes_start].ends_with('\\') {
+            break;
+        }
+
+        // A pair of quotes belongs to the value. An odd one closes it.
+        let length = count_quotes(&text[quotes_start..]);
+        let quotes = length / quote_width;
+        if quotes % 2 == 1 {
+            return quote_width..quotes_start + (quotes - 1) * quote_width;
+        }
+        position = quotes_start + length;
+    }
+    quote_width..text.len()
 }
 
 fn parse_keywords(mut rest: &str) -> BTreeMap<String, String> {
@@ -90,7 +126,8 @@ fn parse_keywords(mut rest: &str) -> BTreeMap<String, String> {
     while let Some((key, after)) = rest.split_once('=') {
         let after = after.trim_start();
         let quoted = after.strip_prefix('\'');
-        let (mut chars, mut value) = (quoted.unwrap_or(after).chars(), String::new());
+        let mut chars = quoted.unwrap_or(after).chars();
+        let mut value = String::new();
         while let Some(ch) = chars.next() {
             match ch {
                 '\\' => value.extend(chars.next()),
@@ -99,6 +136,7 @@ fn parse_keywords(mut rest: &str) -> BTreeMap<String, String> {
                 _ => value.push(ch),
             }
         }
+
         values.insert(key.trim().to_owned(), value);
         rest = chars.as_str();
     }
@@ -110,12 +148,14 @@ fn parse_uri(rest: &str) -> BTreeMap<String, String> {
     let rest = rest.rsplit_once('@').map_or(rest, |(_, after)| after);
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
     let server = location.split('/').next().unwrap_or_default();
-    let (host, port) = server
-        .rsplit_once(':')
-        .filter(|_| !server.ends_with(']'))
-        .unwrap_or((server, ""));
-    let own = [("host", host.trim_matches(['[', ']'])), ("port", port)];
-    let pairs = own
+    let (host, port) = match server.rsplit_once(':') {
+        // The colons of an IPv6 address in brackets don't start a port.
+        Some(host_and_port) if !server.ends_with(']') => host_and_port,
+        _ => (server, ""),
+    };
+
+    let address = [("host", host.trim_matches(['[', ']'])), ("port", port)];
+    let pairs = address
         .into_iter()
         .chain(query.split('&').filter_map(|pair| pair.split_once('=')));
     pairs
@@ -128,8 +168,13 @@ fn percent_decoded(text: &str) -> String {
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
         let byte = part.get(..2).and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        bytes.push(byte.unwrap_or(b'%'));
-        bytes.extend(&part.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
+        if let Some(byte) = byte {
+            bytes.push(byte);
+            bytes.extend(&part.as_bytes()[2..]);
+        } else {
+            bytes.push(b'%');
+            bytes.extend(part.as_bytes());
+        }
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }

@@ -1,22 +1,24 @@
 //! Runs SQL from the user or a lesson on a dedicated connection and returns the server's messages in order.
 //!
-//! The session has the server's defaults, so its commits wait for standbys like any other. `statement_timeout` ends what runs too long. It doesn't
-//! fire while a plain commit waits (facts, first table): then the answer says that the time is over and that the statement may still commit.
+//! The session has the server's defaults, so its commits wait for standbys like any other. `statement_timeout` ends
+//! what runs too long. It doesn't fire while a plain commit waits (docs/facts.md, first table): then the answer says
+//! that the time is over and that the statement may still commit.
 
 use std::time::Duration;
 
 use bytes::BytesMut;
 use postgres_protocol::message::frontend;
+use replab_model::escape_control_chars;
+use replab_model::nodes::sql_result::SessionState;
 
 use super::classify::{Frame, parse_error_fields};
 use super::control::{Control, ControlError, ServerError};
 use super::secret::Secret;
 use super::sql::{self, rows::TextRows};
 use super::wire::{Login, Wire, WireError, row_values};
-use crate::model::escape_control_chars;
-use crate::model::nodes::sql_result::SessionState;
 
-/// The answer is awaited this much longer than `statement_timeout`, so that the server's error arrives: only that proves a rollback.
+/// The answer is awaited this much longer than `statement_timeout`, so that the server's error arrives: only that
+/// proves a rollback.
 const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
 /// How much of an answer is kept.
@@ -63,7 +65,8 @@ pub enum ServerMessage {
 pub struct QueryResponse {
     /// In order of arrival.
     pub messages: Vec<ServerMessage>,
-    /// The request timed out, or the connection was lost, before the server was ready. The statement may still be running, and may commit.
+    /// The request timed out, or the connection was lost, before the server was ready. The statement may still be
+    /// running, and may commit.
     pub unfinished: bool,
     /// Why the connection was lost, if it was.
     pub lost: Option<String>,
@@ -72,7 +75,7 @@ pub struct QueryResponse {
 }
 
 impl QueryResponse {
-    /// The rows of each result, in order. Else the server's error, or None if it didn't answer in time.
+    /// The rows of each result, in order. It fails with the server's error, or with None if the answer is unfinished.
     pub fn results(self) -> Result<Vec<TextRows>, Option<ServerError>> {
         let mut results = Vec::new();
         for message in self.messages {
@@ -120,7 +123,7 @@ impl Control {
         }
     }
 
-    /// Opens a session in database `lab`. The server ends every statement that runs longer than `statement`.
+    /// Opens a session in database `lab`. The server ends every statement that runs longer than `statement_timeout`.
     pub async fn open_console(
         &self,
         rights: Privileges<'_>,
@@ -163,6 +166,7 @@ impl Control {
             }
         };
         let mut refused = WireError::Protocol("no password to log in with".to_owned());
+
         for password in &passwords {
             for database in &databases {
                 let login = Login {
@@ -174,6 +178,7 @@ impl Control {
                     settings: &settings,
                 };
                 match Wire::connect(&login).await {
+                    // 28P01 is a wrong password, and 3D000 a missing database.
                     Err(WireError::Server(error)) if matches!(error.code.as_str(), "28P01" | "3D000") => {
                         refused = WireError::Server(error);
                     }
@@ -205,16 +210,18 @@ impl Console {
         }
     }
 
-    /// Waits, while nothing runs, for the session to end. Returns the server's last message, else how the connection was lost. Cancel-safe.
+    /// Waits, while nothing runs, for the session to end. Returns the server's last message, else how the connection
+    /// was lost. Cancel-safe.
     pub async fn wait_for_session_end(&mut self) -> ControlError {
         self.wire.wait_for_disconnect().await.into()
     }
 
     async fn query(&mut self, text: &str, limits: QueryLimits, answer: &mut QueryResponse) -> Result<(), ControlError> {
-        let shape = |error: std::io::Error| ControlError::Malformed(escape_control_chars(&error.to_string()));
+        let malformed = |error: std::io::Error| ControlError::Malformed(escape_control_chars(&error.to_string()));
         let mut out = BytesMut::new();
-        frontend::query(text, &mut out).map_err(shape)?;
+        frontend::query(text, &mut out).map_err(malformed)?;
         self.wire.send(&out).await?;
+
         loop {
             let frame = self.wire.next_frame().await?;
             match frame.tag {
@@ -229,7 +236,7 @@ impl Console {
                 // COPY FROM STDIN: there is nothing to send (manual, "COPY Operations").
                 b'G' => {
                     let mut refusal = BytesMut::new();
-                    frontend::copy_fail("the lab's prompt has no data to copy", &mut refusal).map_err(shape)?;
+                    frontend::copy_fail("the lab's prompt has no data to copy", &mut refusal).map_err(malformed)?;
                     self.wire.send(&refusal).await?;
                 }
                 _ => add_message(frame, limits, answer),

@@ -1,6 +1,7 @@
 //! The lab's own connection to one server, as role `replab`.
 //!
-//! - Every call has a deadline. A call that misses it discards the connection: its statement may still run (facts: a frozen server hangs clients).
+//! - Every call has a deadline. A call that misses it discards the connection: its statement may still run (a frozen
+//!   server hangs its clients; docs/facts.md).
 //! - The session has `synchronous_commit = local`, so none of the lab's own statements ever waits for a standby.
 //! - It connects when first needed. During the backoff after a failure, calls fail at once with the last reason.
 //! - Slow operations (CHECKPOINT, reading all writes) use a separate connection, so that sampling continues.
@@ -19,13 +20,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+pub use error::{ControlError, ServerError};
+use replab_model::lock_ignoring_poison;
+use session::ControlSession;
 use tokio::sync::Mutex as AsyncMutex;
 
-pub use error::{ControlError, ServerError};
-use session::ControlSession;
-
 use super::secret::Secret;
-use crate::model::lock_ignoring_poison;
 
 /// How long a call may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -72,8 +72,8 @@ struct ConnectionState {
 }
 
 impl Control {
-    /// Connects to `address` when first needed. `passwords` are those of role `replab`, tried in order. For a copy of the template they are the
-    /// template's key and the lab's password (see [`secret`](super::secret)).
+    /// Connects to `address` when first needed. `passwords` are those of role `replab`, tried in order. For a copy of
+    /// the template they are the template's key and the lab's password (see [`secret`](super::secret)).
     pub fn new(address: SocketAddr, passwords: Vec<Secret>) -> Self {
         let access = Mutex::new(ConnectParams { address, passwords });
         Self {
@@ -113,10 +113,11 @@ impl Control {
         *self.shared.state.lock().await = ConnectionState::default();
     }
 
-    /// Returns as soon as the server answers, or fails with the last reason after `limit`. Tries every 10 ms, as nothing can wake a client before
-    /// the server listens. A server without a free connection slot answers, too.
+    /// Returns as soon as the server answers, or fails with the last reason after `timeout`. Tries every 10 ms, as
+    /// nothing can wake a client before the server listens. A server without a free connection slot answers, too.
     pub async fn wait_until_ready(&self, timeout: Duration) -> Result<(), ControlError> {
-        let (started, end) = (Instant::now(), Instant::now() + timeout);
+        let started = Instant::now();
+        let end = Instant::now() + timeout;
         loop {
             self.reset_connection().await;
             match self.session().await {
@@ -132,14 +133,20 @@ impl Control {
 
     async fn session(&self) -> Result<Arc<ControlSession>, ControlError> {
         let mut state = self.shared.state.lock().await;
-        if let Some(session) = state.session.as_ref().filter(|session| session.is_alive()) {
+        if let Some(session) = &state.session
+            && session.is_alive()
+        {
             return Ok(Arc::clone(session));
         }
+
         state.session = None;
-        if let Some((until, why)) = state.wait.as_ref().filter(|(until, _)| *until > Instant::now()) {
+        if let Some((until, why)) = &state.wait
+            && *until > Instant::now()
+        {
             tracing::trace!(?until, "still backing off");
             return Err(why.clone());
         }
+
         match self.connect(CONNECT_TIMEOUT).await {
             Ok(session) => {
                 let session = Arc::new(session);
@@ -157,12 +164,17 @@ impl Control {
         }
     }
 
-    /// A new session, with the first password that works. The first is tried again at the end: a standby may have replayed the change of password.
+    /// A new session, with the first password that works. The first is tried again at the end: a standby may have
+    /// replayed the change of password.
     async fn connect(&self, limit: Duration) -> Result<ControlSession, ControlError> {
-        let (address, passwords) = (self.address(), self.passwords());
+        let address = self.address();
+        let mut passwords = self.passwords();
+        if passwords.len() > 1 {
+            passwords.push(passwords[0].clone());
+        }
+
         let mut refused = ControlError::Malformed("no password to log in with".to_owned());
-        let again = passwords.first().filter(|_| passwords.len() > 1).cloned();
-        for password in passwords.into_iter().chain(again) {
+        for password in passwords {
             match ControlSession::connect(address, &password, limit).await {
                 Ok(session) => {
                     self.prefer_password(&password);
@@ -182,7 +194,8 @@ impl Control {
         passwords.insert(0, password.clone());
     }
 
-    /// Runs `work` on the shared session within the deadline. After a missed deadline or a broken connection the session is discarded.
+    /// Runs `work` on the shared session within the deadline. After a missed deadline or a broken connection the
+    /// session is discarded.
     async fn with_shared_session<T>(
         &self,
         work: impl AsyncFnOnce(&ControlSession) -> Result<T, ControlError>,

@@ -1,16 +1,18 @@
-//! Follows the traffic between an application and a server (manual, "Message Flow"), and reports its transactions, reads and errors.
+//! Follows the traffic between an application and a server (manual, "Message Flow"), and reports its transactions,
+//! reads and errors.
 //!
-//! The notices of the exam's [triggers](super::sql::audit) say which statements write and when they commit. They are removed from the server's
-//! responses, and everything else passes unchanged.
+//! The notices of the exam's [triggers](super::sql::audit) say which statements write and when they commit. They are
+//! removed from the server's responses, and everything else passes unchanged.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
 
-use crate::exam::{Transaction, WireEvent, WriteEffect, WriteStatement};
-use crate::pg::classify::parse_error_fields;
-use crate::pg::framing::Framer;
-use crate::pg::sql::audit;
+use replab_exam::{Transaction, WireEvent, WriteEffect, WriteStatement};
 use statement::Statement;
+
+use crate::classify::parse_error_fields;
+use crate::framing::Framer;
+use crate::sql::audit;
 
 mod statement;
 
@@ -30,6 +32,7 @@ pub struct ProtocolTracker {
     has_started: bool,
     has_server_answered: bool,
     wants_encryption: bool,
+    /// Whether the client has tried to encrypt the connection, which the lab's servers don't offer.
     was_denied: bool,
     prepared: HashMap<Vec<u8>, Statement>,
     portals: HashMap<Vec<u8>, Statement>,
@@ -37,7 +40,8 @@ pub struct ProtocolTracker {
     pending: VecDeque<(Request, Statement)>,
     /// The writes of the open transaction.
     open: Option<Transaction>,
-    /// The writes whose deferred trigger has fired. That means a commit, unless `SET CONSTRAINTS` was the cause: the next messages show which.
+    /// The writes whose deferred trigger has fired. That means a commit, unless `SET CONSTRAINTS` was the cause: the
+    /// next messages show which.
     announced: Option<Transaction>,
     /// The writes that a `COMMIT` has committed, until the server is ready again.
     committed: Option<Transaction>,
@@ -45,8 +49,9 @@ pub struct ProtocolTracker {
     is_open_announced: bool,
     is_in_transaction_block: bool,
     ends_with_commit_notice: bool,
-    /// What has happened since the server was last ready.
+    /// Whether the server has sent an error since it was last ready.
     has_failed: bool,
+    /// Whether a transaction has made its first write since the server was last ready.
     has_first_write: bool,
 }
 
@@ -62,10 +67,10 @@ enum Request {
 
 /// A string that ends with a zero, and what follows it.
 fn split_c_string(bytes: &[u8]) -> (&[u8], &[u8]) {
-    bytes
-        .iter()
-        .position(|byte| *byte == 0)
-        .map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
+    match bytes.iter().position(|byte| *byte == 0) {
+        Some(end) => (&bytes[..end], &bytes[end + 1..]),
+        None => (bytes, &[]),
+    }
 }
 
 impl ProtocolTracker {
@@ -75,6 +80,7 @@ impl ProtocolTracker {
         if !self.has_started && self.up.framer.is_at_boundary() && bytes.first() == Some(&HANDSHAKE) {
             self.was_denied = true;
         }
+
         while let Some(Message { kind, code, body }) = self.up.next_message(&mut bytes, !self.has_started, None) {
             match code {
                 Some(code) => {
@@ -90,6 +96,7 @@ impl ProtocolTracker {
                 None => self.on_client_message(kind, &body),
             }
         }
+
         let is_sending = self.has_started && self.up.framer.is_in_body();
         if is_sending || self.wants_encryption || !self.pending.is_empty() {
             events.push(WireEvent::RequestSent);
@@ -109,15 +116,22 @@ impl ProtocolTracker {
             b'B' => {
                 let (prepared, parameters) = split_c_string(rest);
                 let mut statement = self.prepared.get(prepared).cloned().unwrap_or_default();
-                statement.content.write(bind_parameter_bytes(parameters));
+                statement
+                    .content
+                    .write(bind_parameter_bytes(parameters).unwrap_or(parameters));
                 self.pending.push_back((Request::Preparation, statement.clone()));
                 self.portals.insert(name.to_vec(), statement);
             }
             b'D' => self.pending.push_back((Request::Preparation, Statement::default())),
-            b'E' => self
-                .pending
-                .push_back((Request::Execute, self.portals.remove(name).unwrap_or_default())),
-            b'C' => drop(name.strip_prefix(b"S").map(|name| self.prepared.remove(name))),
+            b'E' => {
+                let statement = self.portals.remove(name).unwrap_or_default();
+                self.pending.push_back((Request::Execute, statement));
+            }
+            b'C' => {
+                if let Some(prepared) = name.strip_prefix(b"S") {
+                    self.prepared.remove(prepared);
+                }
+            }
             b'S' | b'F' => self.pending.push_back((Request::Sync, Statement::default())),
             b'd' => {
                 if let Some((_, copy)) = self.pending.iter_mut().rfind(|(request, _)| *request != Request::Sync) {
@@ -125,7 +139,9 @@ impl ProtocolTracker {
                 }
             }
             // The server has ignored each Sync since the COPY began.
-            b'c' | b'f' => drop(self.pending.pop_back_if(|(request, _)| *request == Request::Sync)),
+            b'c' | b'f' => {
+                self.pending.pop_back_if(|(request, _)| *request == Request::Sync);
+            }
             _ => {}
         }
     }
@@ -135,30 +151,36 @@ impl ProtocolTracker {
         let mut events = Vec::new();
         self.has_server_answered = true;
         if std::mem::take(&mut self.wants_encryption) {
+            self.was_denied = true;
             // The lab's servers answer with one letter, N.
-            let (answer, rest) = bytes.split_at(usize::from(bytes.starts_with(b"N")));
-            forward.extend(answer);
-            (self.was_denied, bytes) = (true, rest);
+            if let Some(rest) = bytes.strip_prefix(b"N") {
+                forward.push(b'N');
+                bytes = rest;
+            }
         }
+
         let was_waiting = !self.pending.is_empty();
         while let Some(Message { kind, body, .. }) = self.down.next_message(&mut bytes, false, Some(forward)) {
             self.ends_with_commit_notice = false;
             match kind {
                 b'1' | b'2' | b'T' | b'n' => {
-                    drop(
-                        self.pending
-                            .pop_front_if(|(request, _)| *request == Request::Preparation),
-                    );
+                    self.pending
+                        .pop_front_if(|(request, _)| *request == Request::Preparation);
                 }
                 b'C' | b'I' | b's' => {
                     self.on_command_tag(split_c_string(&body).0);
                     let done = self.pending.pop_front_if(|(request, _)| *request == Request::Execute);
-                    events.extend(done.into_iter().flat_map(|(_, statement)| statement.success_events()));
+                    if let Some((_, statement)) = done {
+                        events.extend(statement.success_events());
+                    }
                 }
-                b'N' if !self.on_trigger_notice(&body, &mut events) => {
-                    forward.push(kind);
-                    forward.extend((body.len() as u32 + 4).to_be_bytes());
-                    forward.extend(body);
+                b'N' => {
+                    let is_from_trigger = self.on_trigger_notice(&body, &mut events);
+                    if !is_from_trigger {
+                        forward.push(kind);
+                        forward.extend((body.len() as u32 + 4).to_be_bytes());
+                        forward.extend(body);
+                    }
                 }
                 b'E' => {
                     let shape = self.pending.front().map_or(0, |(_, statement)| statement.shape);
@@ -170,7 +192,10 @@ impl ProtocolTracker {
                 _ => {}
             }
         }
-        events.extend((was_waiting && self.pending.is_empty()).then_some(WireEvent::Answered));
+
+        if was_waiting && self.pending.is_empty() {
+            events.push(WireEvent::Answered);
+        }
         events
     }
 
@@ -200,7 +225,8 @@ impl ProtocolTracker {
         self.open = merge(self.announced.take(), self.open.take());
     }
 
-    /// Whether the last message was the notice of a commit. It has flushed responses that a server otherwise sends only after the commit.
+    /// Whether the last message was the notice of a commit. It has flushed responses that a server otherwise sends only
+    /// after the commit.
     pub fn is_committing(&self) -> bool {
         self.ends_with_commit_notice
     }
@@ -237,6 +263,7 @@ impl ProtocolTracker {
         });
         open.effect = open.effect.max(effect);
         open.has_unlogged_table |= persistence == "u";
+
         if open.statements.last().is_none_or(|last| last.id != id) {
             let mut write = WriteStatement {
                 id: id.to_owned(),
@@ -248,12 +275,14 @@ impl ProtocolTracker {
                 write.shape = statement.shape;
                 write.text = statement.text.clone();
             }
+
             open.statements.push(write);
         }
 
         let Some(write) = open.statements.last_mut() else {
             return;
         };
+
         add_table(&mut write.tables, table);
         if effect > WriteEffect::None {
             add_table(&mut write.changed_tables, table);
@@ -277,31 +306,44 @@ impl ProtocolTracker {
         } else {
             self.reopen_announced_writes();
         }
+
         let done = self.pending.pop_front();
         let committed = merge(self.committed.take(), self.announced.take());
         let has_first_write = std::mem::take(&mut self.has_first_write);
-        self.open.take_if(|_| is_idle);
-        if !std::mem::take(&mut self.has_failed) {
-            events.extend(done.into_iter().flat_map(|(_, statement)| statement.success_events()));
-            events.extend(committed.map(WireEvent::Committed));
-            events.extend((has_first_write && self.open.is_some()).then_some(WireEvent::InTransaction));
+        if is_idle {
+            self.open = None;
+        }
+        if std::mem::take(&mut self.has_failed) {
+            return;
+        }
+
+        if let Some((_, statement)) = done {
+            events.extend(statement.success_events());
+        }
+        if let Some(transaction) = committed {
+            events.push(WireEvent::Committed(transaction));
+        }
+        if has_first_write && self.open.is_some() {
+            events.push(WireEvent::InTransaction);
         }
     }
 
     /// The connection has closed: reports the writes whose outcome the client doesn't know.
     pub fn on_connection_closed(&mut self) -> Vec<WireEvent> {
-        let mut events = Vec::from_iter((self.was_denied && !self.has_started).then_some(WireEvent::NeedsEncryption));
-        events.extend(std::iter::repeat_n(
-            WireEvent::CommitUnanswered,
-            self.count_requested_commits(),
-        ));
-        let committing = merge(self.committed.take(), self.announced.take());
-        events.extend(
-            [committing, self.open.take()]
-                .into_iter()
-                .flatten()
-                .map(WireEvent::Unanswered),
-        );
+        let mut events = Vec::new();
+        if self.was_denied && !self.has_started {
+            events.push(WireEvent::NeedsEncryption);
+        }
+        for _ in 0..self.count_requested_commits() {
+            events.push(WireEvent::CommitUnanswered);
+        }
+
+        if let Some(committing) = merge(self.committed.take(), self.announced.take()) {
+            events.push(WireEvent::Unanswered(committing));
+        }
+        if let Some(open) = self.open.take() {
+            events.push(WireEvent::Unanswered(open));
+        }
         events
     }
 
@@ -339,26 +381,37 @@ fn database_of_startup_message(body: &[u8]) -> String {
     String::from_utf8_lossy(database).into_owned()
 }
 
-/// A request may commit several times, as a procedure can. The client gets one answer for all.
+/// Combines the writes of two transactions. A request may commit several times, as a procedure can, and the client gets
+/// one answer for all.
 fn merge(first: Option<Transaction>, second: Option<Transaction>) -> Option<Transaction> {
-    first.into_iter().chain(second).reduce(|mut all, next| {
-        all.effect = all.effect.max(next.effect);
-        all.has_unlogged_table |= next.has_unlogged_table;
-        all.statements.extend(next.statements);
+    let Some(mut all) = first else { return second };
+    if let Some(second) = second {
+        all.effect = all.effect.max(second.effect);
+        all.has_unlogged_table |= second.has_unlogged_table;
+        all.statements.extend(second.statements);
         all.statements.dedup_by(|next, last| next.id == last.id);
-        all
-    })
+    }
+    Some(all)
 }
 
-/// The parameters of a `Bind` without the formats around them: drivers ask for other formats of the result once a statement is prepared.
-fn bind_parameter_bytes(bind: &[u8]) -> &[u8] {
-    let count = |at: usize| Some(usize::from(u16::from_be_bytes(*bind.get(at..)?.first_chunk()?)));
-    let found = || {
-        let from = 2 + 2 * count(0)?;
-        let skip = |at: usize, _| Some(at + 4 + i32::from_be_bytes(*bind.get(at..)?.first_chunk()?).max(0) as usize);
-        bind.get(from..(0..count(from)?).try_fold(from + 2, skip)?)
+/// The parameters of a `Bind` without the formats around them: drivers ask for other formats of the result once a
+/// statement is prepared. None if the message is malformed.
+fn bind_parameter_bytes(bind: &[u8]) -> Option<&[u8]> {
+    let count_at = |offset: usize| {
+        let bytes = bind.get(offset..)?.first_chunk()?;
+        Some(usize::from(u16::from_be_bytes(*bytes)))
     };
-    found().unwrap_or(bind)
+
+    // The format codes come first: their count, and two bytes for each.
+    let start = 2 + 2 * count_at(0)?;
+
+    // The parameters follow: their count, and for each its length (-1 for NULL) and its value.
+    let mut end = start + 2;
+    for _ in 0..count_at(start)? {
+        let length = i32::from_be_bytes(*bind.get(end..)?.first_chunk()?);
+        end += 4 + length.max(0) as usize;
+    }
+    bind.get(start..end)
 }
 
 #[derive(Debug)]
@@ -377,7 +430,8 @@ struct MessageReader {
 }
 
 impl MessageReader {
-    /// The next message that ends in `bytes`. With `forward`, all messages but notices are copied there as they arrive, and rows aren't collected.
+    /// The next message that ends in `bytes`. With `forward`, all messages but notices are copied there as they arrive,
+    /// and rows aren't collected.
     fn next_message(
         &mut self,
         bytes: &mut &[u8],
@@ -391,19 +445,29 @@ impl MessageReader {
                 code: header.code,
                 body: Vec::new(),
             });
-            if let Some(forward) = forward.as_mut().filter(|_| header.kind != b'N') {
+
+            if header.kind != b'N'
+                && let Some(forward) = &mut forward
+            {
                 forward.push(header.kind);
                 forward.extend(header.length.to_be_bytes());
             }
         }
+
         let message = self.current.as_mut()?;
         let piece = self.framer.consume_body(bytes);
         if forward.is_none() || b"CNEZ".contains(&message.kind) {
             message.body.extend(piece);
         }
-        if let Some(forward) = forward.filter(|_| message.kind != b'N') {
+        if message.kind != b'N'
+            && let Some(forward) = forward
+        {
             forward.extend(piece);
         }
-        self.current.take_if(|_| !self.framer.is_in_body())
+
+        if self.framer.is_in_body() {
+            return None;
+        }
+        self.current.take()
     }
 }

@@ -7,10 +7,10 @@ use futures_util::future::try_join_all;
 use futures_util::{SinkExt as _, pin_mut};
 pub use tokio_postgres::Statement;
 
-use crate::pg::connect::PgConnection;
-use crate::pg::control::ControlError;
-use crate::pg::secret::Secret;
-use crate::pg::sql::{self, compare};
+use crate::connect::PgConnection;
+use crate::control::ControlError;
+use crate::secret::Secret;
+use crate::sql::{self, compare};
 
 /// Logging in over a long distance may take this long.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,7 +45,7 @@ pub const TECHNIQUES: [(Technique, &str, &str); 8] = [
 ];
 
 impl Driver {
-    /// Connects and logs in; `level` is the session's `synchronous_commit`.
+    /// Connects and logs in, and sets `synchronous_commit` for the session.
     pub async fn connect(
         address: SocketAddr,
         password: &Secret,
@@ -74,7 +74,8 @@ impl Driver {
         Ok(self.0.execute(statement, &[&numbers[0], &numbers[1]]).await?)
     }
 
-    /// Writes or reads 100 rows with this method. Returns the statement that it prepared, if any: dropping it sends one more message.
+    /// Writes or reads 100 rows with this method. Returns the statement that it prepared, if any: dropping it sends one
+    /// more message.
     pub async fn run_technique(&self, technique: Technique) -> Result<Option<Statement>, ControlError> {
         match technique {
             Technique::Single => self.execute_per_row(compare::insert_row).await?,

@@ -1,4 +1,5 @@
-//! Finds message boundaries in one direction of a PostgreSQL connection, without copying message bodies ("Message Formats" in the manual).
+//! Finds message boundaries in one direction of a PostgreSQL connection, without copying message bodies ("Message
+//! Formats" in the manual).
 
 /// The start of a message.
 #[derive(Clone, Copy, Debug, Default)]
@@ -11,7 +12,8 @@ pub struct MessageHeader {
     pub code: Option<u32>,
 }
 
-/// The position in a byte stream that arrives in arbitrary pieces. Call `body` and `header` alternately.
+/// The position in a byte stream that arrives in arbitrary pieces. Call [`Self::consume_body`] and
+/// [`Self::consume_header`] alternately.
 #[derive(Clone, Debug, Default)]
 pub struct Framer {
     header: [u8; 8],
@@ -48,6 +50,7 @@ impl Framer {
         if self.header_bytes < size {
             return None;
         }
+
         let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| self.header[at + n]));
         let header = if is_startup {
             MessageHeader {
@@ -62,8 +65,10 @@ impl Framer {
                 code: None,
             }
         };
+
+        let counted_header_bytes = if is_startup { 8 } else { 4 };
         self.header_bytes = 0;
-        self.remaining_bytes = (header.length as usize).saturating_sub(if is_startup { 8 } else { 4 });
+        self.remaining_bytes = (header.length as usize).saturating_sub(counted_header_bytes);
         Some(header)
     }
 }

@@ -1,25 +1,27 @@
-//! The failure detector's own connection to one server, without a deadline. It distinguishes a refused connection from a silent one.
+//! The failure detector's own connection to one server, without a deadline. It distinguishes a refused connection from
+//! a silent one.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
+use replab_model::failover::detector::Probe;
+use replab_model::nodes::sample::Role;
+use replab_model::{Lsn, escape_control_chars};
 use tokio_postgres::Statement;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::PgLsn;
 
-use crate::model::failover::detector::Probe;
-use crate::model::nodes::sample::Role;
-use crate::model::{Lsn, escape_control_chars};
-use crate::pg::connect::{ConnectError, PgConnection};
-use crate::pg::secret::Secret;
-use crate::pg::sql;
+use crate::connect::{ConnectError, PgConnection};
+use crate::secret::Secret;
+use crate::sql;
 
 /// Why there is no connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeError {
     /// Nothing is listening.
     Refused(String),
-    /// The connection was accepted and closed without a response: the server behind the port has stopped or is stopping.
+    /// The connection was accepted and closed without a response: the server behind the port has stopped or is
+    /// stopping.
     Closed,
     /// The server works, but has no free connection slot.
     Full(String),
@@ -49,15 +51,17 @@ impl ProbeConnection {
         Ok(Self { client, statement })
     }
 
-    /// Probes once. None: the server answered with an error, as it does when it is promoted during the question.
+    /// Probes once. Returns None if the server answers with an error, as it does when it is promoted during the query.
     pub async fn probe(&self) -> Result<Option<Probe>, ProbeError> {
         let row = match self.client.query_one(&self.statement, &[]).await {
             Ok(row) => row,
             Err(error) if error.as_db_error().is_some_and(|e| e.severity() == "ERROR") => return Ok(None),
             Err(error) => return Err(error.into()),
         };
+
         let role = if row.try_get(0)? { Role::Standby } else { Role::Primary };
-        let (wal, streams): (Option<PgLsn>, bool) = (row.try_get(1)?, row.try_get(2)?);
+        let wal: Option<PgLsn> = row.try_get(1)?;
+        let streams: bool = row.try_get(2)?;
         Ok(Some(Probe::Answered {
             role,
             wal: Lsn(wal.map_or(0, Into::into)),

@@ -1,17 +1,16 @@
 //! Quoting for SQL, connection strings and passfiles.
 
-use postgres_protocol::escape::escape_literal;
-
 pub use postgres_protocol::escape::escape_identifier as ident;
-
-pub use crate::model::basics::text::is_setting_name;
+use postgres_protocol::escape::escape_literal;
+pub use replab_model::basics::text::is_setting_name;
 
 /// An SQL string literal that doesn't depend on `standard_conforming_strings`.
 pub fn literal(text: &str) -> String {
     escape_literal(text).trim_start().to_owned()
 }
 
-/// A value of a `key=value` connection string (manual, "Connection Strings"): always quoted, `'` and `\` escaped by a backslash.
+/// A value of a `key=value` connection string (manual, "Connection Strings"): always quoted, `'` and `\` escaped by a
+/// backslash.
 pub fn conninfo_value(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
 }
@@ -31,7 +30,7 @@ mod tests {
         assert_eq!(literal("it's"), "'it''s'");
         assert_eq!(literal(r"a\'b"), r"E'a\\''b'");
         assert_eq!(
-            crate::model::basics::text::quote_conf_value(r"it's a\b"),
+            replab_model::basics::text::quote_conf_value(r"it's a\b"),
             r"'it''s a\\b'"
         );
         assert_eq!(conninfo_value(r"it's a\b"), r"'it\'s a\\b'");

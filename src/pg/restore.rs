@@ -2,19 +2,20 @@
 //!
 //! They run in a node's shell, so they are what a user would type there.
 
-use crate::model::Lsn;
-use crate::model::basics::text::quote_conf_value;
-use crate::model::restore::plan::RestorePlan;
-use crate::model::restore::target::{Target, TargetTimeline};
-use crate::model::restore::{BackupContents, BackupName};
-use crate::pg::archive;
-use crate::pg::sql::REPL_ROLE;
+use replab_model::Lsn;
+use replab_model::basics::text::{quote_conf_value, shell_quote};
+use replab_model::restore::plan::RestorePlan;
+use replab_model::restore::target::{Target, TargetTimeline};
+use replab_model::restore::{BackupContents, BackupName};
+
+use crate::archive;
+use crate::sql::REPL_ROLE;
 
 /// While a restored server is paused, a query that waits for a lock of replay would wait forever.
 pub const LOCK_TIMEOUT: &str = "lock_timeout";
 
-/// A server that starts from a backup first syncs each of its files. In a lab that takes longer than all other steps, so this is off until
-/// recovery has stopped.
+/// A server that starts from a backup first syncs each of its files. In a lab that takes longer than all other steps,
+/// so this is off until recovery has stopped.
 pub const FSYNC: &str = "fsync";
 
 /// The command that takes a base backup into a directory.
@@ -51,8 +52,8 @@ pub fn parse_backup_output(text: &str) -> Option<BackupContents> {
 /// How a user finds the commits that removed a table's files.
 pub const FIND_DROP_COMMAND: &str = "pg_waldump -p $ARCHIVE -r Transaction FIRST LAST | grep 'COMMIT.*rels:'";
 
-/// Prints the beginning of the last such commit record in the archive. `pg_waldump` reads one timeline and stops at a hole, so it gets each run of
-/// consecutive segments.
+/// Prints the beginning of the last such commit record in the archive. `pg_waldump` reads one timeline and stops at a
+/// hole, so it gets each run of consecutive segments.
 pub const FIND_DROP_SCRIPT: &str = r#"cd "$ARCHIVE" || exit
 first= last= next=
 dump() { [ -z "$first" ] || pg_waldump -r Transaction "$first" "$last" 2>/dev/null; }
@@ -76,38 +77,46 @@ pub fn copy_command(backup: &BackupName) -> String {
     format!("cp -R \"$BACKUPS/{backup}/.\" \"$PGDATA\"")
 }
 
-/// Copies the backup, and prepares archive recovery with the settings in `$1`. A backup of a standby has its signal file.
-pub fn restore_script(backup: &BackupName) -> String {
+/// Copies the backup, and prepares archive recovery with these lines of settings. A backup of a standby has its signal
+/// file.
+pub fn restore_script(backup: &BackupName, settings: &str) -> String {
+    let copy = copy_command(backup);
+    let settings = shell_quote(settings);
     format!(
-        "{} && cd \"$PGDATA\" && rm -f standby.signal && : >recovery.signal && printf '%s\\n' \"$1\" >>postgresql.auto.conf",
-        copy_command(backup)
+        "{copy} && cd \"$PGDATA\" && rm -f standby.signal && : >recovery.signal && \
+         printf '%s\\n' {settings} >>postgresql.auto.conf"
     )
 }
 
 /// The lines that follow the backup's own settings. `store`: the store's path, as the server sees it.
 pub fn recovery_settings(plan: &RestorePlan, target: &Target, store: &str) -> Vec<String> {
     let request = &plan.request;
-    let own = |name: &'static str, value: &str| (name, value.to_owned());
+    let setting = |name: &'static str, value: &str| (name, value.to_owned());
     let mut settings = vec![(archive::RESTORE_COMMAND, archive::restore_command(store))];
-    if let Some(setting) = target.setting() {
-        settings.push(setting);
-        settings.extend(matches!(target, Target::BeforeXid(_)).then(|| own("recovery_target_inclusive", "off")));
-        settings.extend([own("recovery_target_action", "pause"), own(LOCK_TIMEOUT, "1s")]);
+    if let Some(target_setting) = target.setting() {
+        settings.push(target_setting);
+        if matches!(target, Target::BeforeXid(_)) {
+            settings.push(setting("recovery_target_inclusive", "off"));
+        }
+        settings.push(setting("recovery_target_action", "pause"));
+        settings.push(setting(LOCK_TIMEOUT, "1s"));
     }
+
     if request.timeline != TargetTimeline::Latest {
         settings.push(("recovery_target_timeline", request.timeline.to_string()));
     }
-    settings.push(own(archive::ARCHIVE_MODE, if request.archives { "on" } else { "off" }));
-    settings.extend(
-        request
-            .archives
-            .then(|| (archive::ARCHIVE_COMMAND, archive::archive_command(store, false))),
-    );
-    settings.extend([
-        own("synchronous_standby_names", ""),
-        own("cluster_name", request.node.as_str()),
-    ]);
+
+    if request.archives {
+        settings.push(setting(archive::ARCHIVE_MODE, "on"));
+        settings.push((archive::ARCHIVE_COMMAND, archive::archive_command(store, false)));
+    } else {
+        settings.push(setting(archive::ARCHIVE_MODE, "off"));
+    }
+
+    settings.push(setting("synchronous_standby_names", ""));
+    settings.push(setting("cluster_name", request.node.as_str()));
     settings.extend(plan.limits.iter().map(|(name, value)| (*name, value.to_string())));
+
     settings
         .iter()
         .map(|(name, value)| format!("{name} = {}", quote_conf_value(value)))

@@ -1,5 +1,6 @@
-//! Scans a psql script for what must be arranged before psql can run it on a new server: included files, roles, and lines that only newer
-//! versions know. It works on bytes, because a dump may have any client encoding. psql remains the parser: a miss here ends in its error.
+//! Scans a psql script for what must be arranged before psql can run it on a new server: included files, roles, and
+//! lines that only newer versions know. It works on bytes, because a dump may have any client encoding. psql remains
+//! the parser: a miss here ends in its error.
 
 use std::collections::BTreeSet;
 use std::io::BufRead as _;
@@ -46,19 +47,22 @@ impl Roles {
         if starts_with(&["insert"]) {
             return;
         }
+
         let has_grantees = starts_with(&["grant"])
             || starts_with(&["revoke"])
             || starts_with(&["alter", "default"])
             || starts_with(&["create", "policy"]);
         for at in 0..tokens.len() {
             let is = |words: &[&str]| has_words_at(tokens, at, words);
+            let is_authorization =
+                || is(&["authorization"]) && (starts_with(&["create", "schema"]) || starts_with(&["set"]));
+            let precedes_grantees = || has_grantees && (is(&["to"]) || (is(&["from"]) && !starts_with(&["create"])));
+
             if is(&["create", "role"]) || is(&["create", "user"]) || is(&["create", "group"]) {
                 self.created.extend(role_list(&tokens[at + 2..]));
             } else if is(&["owner", "to"]) || is(&["for", "role"]) || (at == 0 && is(&["set", "role"])) {
                 self.used.extend(role_list(&tokens[at + 2..]));
-            } else if is(&["authorization"]) && (starts_with(&["create", "schema"]) || starts_with(&["set"]))
-                || has_grantees && (is(&["to"]) || is(&["from"]) && !starts_with(&["create"]))
-            {
+            } else if is_authorization() || precedes_grantees() {
                 self.used.extend(role_list(&tokens[at + 1..]));
             }
         }
@@ -109,7 +113,8 @@ pub enum EarlyEnd {
 impl Scanner {
     /// Scans the next lines of a script, and adds their roles to `roles`.
     ///
-    /// Unless `is_last`, it stops before a statement that doesn't end in `text`. The next call must begin with that statement.
+    /// Unless `is_last`, it stops before a statement that doesn't end in `text`. The next call must begin with that
+    /// statement.
     pub fn scan(&mut self, text: &[u8], is_last: bool, roles: &mut Roles) -> Scanned {
         let mut state = self.state;
         let mut directives = Vec::new();
@@ -117,6 +122,7 @@ impl Scanner {
         let mut statement_start = 0;
         let mut complete_length = 0;
         let mut at = 0;
+
         while at < text.len() {
             let start = at;
             let was_in_copy_data = state.is_in_copy_data;
@@ -127,10 +133,13 @@ impl Scanner {
                 token_length(&text[at..], has_backslash_escapes)
             };
             let token = &text[start..at];
+
             match token {
                 _ if was_in_copy_data => state.is_in_copy_data = token != b"\\.\n",
                 [b'\\', command @ ..] => {
-                    directives.extend(state.note_meta_command(command).map(|directive| (start..at, directive)));
+                    if let Some(directive) = state.note_meta_command(command) {
+                        directives.push((start..at, directive));
+                    }
                     // `\g`, `\gset` and `\gexec` end a statement.
                     if command.starts_with(b"g") {
                         tokens.clear();
@@ -160,6 +169,7 @@ impl Scanner {
                     tokens.push(token);
                 }
             }
+
             if tokens.is_empty() && (was_in_copy_data || token == b"\n") {
                 complete_length = at;
                 self.state = state;
@@ -171,6 +181,7 @@ impl Scanner {
             complete_length = text.len();
             self.state = state;
         }
+
         directives.retain(|(range, _)| range.end <= complete_length);
         Scanned {
             length: complete_length,
@@ -235,7 +246,8 @@ fn line_length(mut text: &[u8]) -> usize {
     text.skip_until(b'\n').unwrap_or(whole)
 }
 
-/// The length of the token at the start of a non-empty text (manual, "Lexical Structure"). One that isn't closed takes the rest.
+/// The length of the token at the start of a non-empty text (manual, "Lexical Structure"). One that isn't closed takes
+/// the rest.
 fn token_length(text: &[u8], has_backslash_escapes: bool) -> usize {
     let word_end =
         |from: usize, is_part: fn(u8) -> bool| from + text[from..].iter().take_while(|b| is_part(**b)).count();
@@ -243,11 +255,18 @@ fn token_length(text: &[u8], has_backslash_escapes: bool) -> usize {
         [b'\\', b';' | b':', ..] => 2,
         [b'\\', ..] | [b'-', b'-', ..] => word_end(1, |byte| byte != b'\n'),
         [b'/', b'*', ..] => {
-            let (mut at, mut depth) = (2, 1);
+            let mut at = 2;
+            let mut depth = 1;
             while depth > 0 && at < text.len() {
                 match &text[at..] {
-                    [b'/', b'*', ..] => (at, depth) = (at + 2, depth + 1),
-                    [b'*', b'/', ..] => (at, depth) = (at + 2, depth - 1),
+                    [b'/', b'*', ..] => {
+                        depth += 1;
+                        at += 2;
+                    }
+                    [b'*', b'/', ..] => {
+                        depth -= 1;
+                        at += 2;
+                    }
                     _ => at += 1,
                 }
             }
@@ -285,13 +304,13 @@ fn find(text: &[u8], part: &[u8]) -> Option<usize> {
 }
 
 fn has_words_at(tokens: &[&[u8]], at: usize, words: &[&str]) -> bool {
-    let there = tokens.get(at..at + words.len());
-    there.is_some_and(|there| {
-        there
-            .iter()
-            .zip(words)
-            .all(|(token, word)| token.eq_ignore_ascii_case(word.as_bytes()))
-    })
+    let Some(candidates) = tokens.get(at..at + words.len()) else {
+        return false;
+    };
+    candidates
+        .iter()
+        .zip(words)
+        .all(|(token, word)| token.eq_ignore_ascii_case(word.as_bytes()))
 }
 
 /// The roles at the start of these tokens, separated by commas.
@@ -308,6 +327,7 @@ fn role_list(tokens: &[&[u8]]) -> Vec<String> {
             break;
         }
     }
+
     names.retain(|name| !NOT_ROLES.contains(&name.as_str()));
     names
 }

@@ -2,18 +2,22 @@
 //!
 //! # How a copy of the shared template gets its own passwords
 //!
-//! Every lab has its own passwords, but its servers begin as copies of one template, and the lab must be able to log in to set them. Alternatives:
+//! Every lab has its own passwords, but its servers begin as copies of one template, and the lab must be able to log in
+//! to set them. Alternatives:
 //!
-//! - A password in the template that everybody knows: for some 20 ms any user of the machine could log in as superuser, and stay. Rejected.
-//! - `postgres --single` on each lab's primary before its first start: 40 ms (measured, PostgreSQL 15), and with Docker a whole container run more.
+//! - A password in the template that everybody knows: for some 20 ms any user of the machine could log in as superuser,
+//!   and stay. Rejected.
+//! - `postgres --single` on each lab's primary before its first start: 40 ms (measured, PostgreSQL 15), and with Docker
+//!   a whole container run more.
 //! - `trust` or `peer` on the Unix socket: the lab connects by TCP, and can't reach a container's socket.
 //! - `cert`: needs TLS on every control connection and a certificate authority for each lab.
 //!
-//! Chosen: a [`TemplateKey`], random for each cache directory (that is, each user of the machine), in one file of mode 0600 beside the templates. The
-//! template has only its SCRAM verifier, which can't be used to log in. The first control connection uses the key and at once sets this lab's
-//! passwords, again as verifiers ([`Passwords::set_passwords_sql`]): one round trip, and the WAL takes them to the standbys. Until then no other role has a
-//! password, so only the control connection works. A standby keeps the template's verifier until it has replayed the change: its control connection
-//! tries both passwords. Without the file there is a new key and so a new template.
+//! Chosen: a [`TemplateKey`], random for each cache directory (that is, each user of the machine), in one file of mode
+//! 0600 beside the templates. The template has only its SCRAM verifier, which can't be used to log in. The first
+//! control connection uses the key and at once sets this lab's passwords, again as verifiers
+//! ([`Passwords::set_passwords_sql`]): one round trip, and the WAL takes them to the standbys. Until then no other role
+//! has a password, so only the control connection works. A standby keeps the template's verifier until it has replayed
+//! the change: its control connection tries both passwords. Without the file there is a new key and so a new template.
 
 use std::fmt;
 use std::fs;
@@ -60,13 +64,17 @@ impl Secret {
 
     /// What the server stores instead of the password (manual, `pg_authid.rolpassword`, RFC 5803): `SCRAM-SHA-256$1:…`.
     ///
-    /// It has one round of hashing. Thousands protect passwords that people chose, but 142 random bits can't be guessed, and 4,096 rounds cost each
-    /// log-in of a server or of psql some 10 ms of CPU (measured, PostgreSQL 15).
+    /// It has one round of hashing. Thousands protect passwords that people chose, but 142 random bits can't be
+    /// guessed, and 4,096 rounds cost each log-in of a server or of psql some 10 ms of CPU (measured, PostgreSQL 15).
     pub fn scram_verifier(&self) -> io::Result<String> {
         let salt: [u8; 16] = random_bytes()?;
         let salted = hmac(self.0.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()].concat());
-        let stored = Sha256::digest(hmac(&salted, b"Client Key"));
-        let [salt, stored, server] = [&salt[..], &stored, &hmac(&salted, b"Server Key")].map(|b| STANDARD.encode(b));
+        let stored_key = Sha256::digest(hmac(&salted, b"Client Key"));
+        let server_key = hmac(&salted, b"Server Key");
+
+        let salt = STANDARD.encode(salt);
+        let stored = STANDARD.encode(stored_key);
+        let server = STANDARD.encode(server_key);
         Ok(format!("SCRAM-SHA-256$1:{salt}${stored}:{server}"))
     }
 }
@@ -76,7 +84,7 @@ fn hmac(key: &[u8], text: &[u8]) -> [u8; 32] {
     mac.chain_update(text).finalize().into_bytes().into()
 }
 
-pub(crate) fn random_bytes<const N: usize>() -> io::Result<[u8; N]> {
+pub fn random_bytes<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(bytes)
@@ -104,21 +112,22 @@ pub struct Passwords {
 impl Passwords {
     /// New passwords.
     pub fn random() -> io::Result<Self> {
-        let new = Secret::random;
         Ok(Self {
-            control: new()?,
-            writer: new()?,
-            lesson: new()?,
-            replication: new()?,
+            control: Secret::random()?,
+            writer: Secret::random()?,
+            lesson: Secret::random()?,
+            replication: Secret::random()?,
         })
     }
 
-    /// The statements that set these passwords, as verifiers computed here: no password reaches a server's log or statistics.
+    /// The statements that set these passwords, as verifiers computed here: no password reaches a server's log or
+    /// statistics.
     pub fn set_passwords_sql(&self) -> io::Result<String> {
         let roles = [
             (sql::CONTROL_ROLE, self.control.scram_verifier()?),
             (sql::WRITER_ROLE, self.writer.scram_verifier()?),
-            // PostgreSQL's usual 4,096 rounds, for other programs: some drivers refuse fewer (pgjdbc before 42.7.4, Bun).
+            // PostgreSQL's usual 4,096 rounds, for other programs: some drivers refuse fewer (pgjdbc before 42.7.4,
+            // Bun).
             (sql::LESSON_ROLE, scram_sha_256(self.lesson.0.as_bytes())),
             (sql::REPL_ROLE, self.replication.scram_verifier()?),
         ];
@@ -151,6 +160,7 @@ impl TemplateKey {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             done => return done,
         }
+
         fs::create_dir_all(cache)?;
         let fresh = Self::random()?;
         let draft = cache.join(format!("template-key.{}", Secret::random()?.reveal()));
@@ -161,6 +171,7 @@ impl TemplateKey {
             .open(&draft)?;
         out.write_all(format!("{}\n{}\n", fresh.secret.reveal(), fresh.verifier.reveal()).as_bytes())?;
         out.sync_all()?;
+
         // A hard link never replaces a file: the second caller reads the first one's key.
         let linked = fs::hard_link(&draft, &file);
         fs::remove_file(&draft)?;
@@ -181,6 +192,7 @@ impl TemplateKey {
                 verifier: Secret::new(verifier),
             });
         }
+
         let why = format!("{} is damaged: remove it, and the template is rebuilt", file.display());
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
@@ -188,8 +200,9 @@ impl TemplateKey {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
 
     #[test]
     fn a_secret_is_never_printed() {
@@ -212,6 +225,7 @@ mod tests {
             ),
             (3, 1)
         );
+
         for secret in [
             &passwords.control,
             &passwords.writer,

@@ -1,8 +1,10 @@
-//! All SQL text of the lab, for PostgreSQL 15 to 19 unless a comment names a version. It runs on a primary and, where it only reads, on a standby.
-//! The statements behind the user's commands are public and contain their values: the lab shows the very text that it sent.
+//! All SQL text of the lab, for PostgreSQL 15 to 19 unless a comment names a version. It runs on a primary and, where
+//! it only reads, on a standby. The statements behind the user's commands are public and contain their values: the lab
+//! shows the very text that it sent.
+
+use replab_model::Lsn;
 
 use super::quote::{ident, literal};
-use crate::model::Lsn;
 
 pub mod application;
 pub mod archive;
@@ -37,8 +39,9 @@ pub const CONTROL_NAME: &str = "replab control";
 
 /// The template's roles, database and tables, for psql in database `postgres`.
 ///
-/// Lessons may use the tables that a learner creates as superuser: goals query them. Their role can read the whole database, for pg_dump.
-/// `pg_rewind` needs the granted functions where it doesn't log in as superuser (manual, `pg_rewind`, Notes).
+/// Lessons may use the tables that a learner creates as superuser: goals query them. Their role can read the whole
+/// database, for pg_dump. `pg_rewind` needs the granted functions where it doesn't log in as superuser (manual,
+/// `pg_rewind`, Notes).
 pub(super) fn template_setup_script(verifier: &str) -> String {
     let verifier = literal(verifier);
     format!(
@@ -67,9 +70,10 @@ ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER IN SCHEMA public 
     )
 }
 
-/// The heartbeat has a table of its own, outside the ledger and row metrics (facts "Limits to set in the template"). It is published with the
-/// writes: its age at a subscriber shows how late everything is there. A beat updates its group's row. The rows exist from the beginning, because
-/// PostgreSQL drops the update of a missing row and counts it as a conflict.
+/// The heartbeat has a table of its own, outside the ledger and row metrics. It
+/// is published with the writes: its age at a subscriber shows how late everything is there. A beat updates its group's
+/// row. The rows exist from the beginning, because PostgreSQL drops the update of a missing row and counts it as a
+/// conflict.
 const TABLES: &str = "\
 SET ROLE replab;
 CREATE SCHEMA replab;
@@ -113,19 +117,21 @@ pub fn set_message_language(language: &str) -> String {
     format!("ALTER DATABASE {DATABASE} SET lc_messages = {};", literal(language))
 }
 
-/// How every control session starts. `synchronous_commit = local`: the lab's own statements never wait for a standby. `search_path` has nothing that
-/// a lesson's SQL can make: this role must call PostgreSQL's own functions. No `jit`, no parallel workers: the statements are small, and compiling
-/// them would cost more than running them. These aren't startup options, which would appear where [`DEFAULT_SYNCHRONOUS_COMMIT`] looks for the server's own.
+/// How every control session starts. `synchronous_commit = local`: the lab's own statements never wait for a standby.
+/// `search_path` has nothing that a lesson's SQL can make: this role must call PostgreSQL's own functions. No `jit`, no
+/// parallel workers: the statements are small, and compiling them would cost more than running them. These aren't
+/// startup options, which would appear where [`DEFAULT_SYNCHRONOUS_COMMIT`] looks for the server's own.
 pub(super) const SESSION: &str = "\
 SET synchronous_commit = local; SET statement_timeout = '60s'; SET lock_timeout = '5s'; \
 SET idle_in_transaction_session_timeout = '60s'; SET search_path = pg_catalog, pg_temp; SET jit = off; SET max_parallel_workers_per_gather = 0; \
 SET client_min_messages = warning; SET datestyle = iso";
 
-/// Everything for a [`Sample`](crate::model::nodes::sample::Sample) in one row, whatever the role. Functions that fail in the wrong role are in a
-/// CASE arm (manual, "System Administration Functions": `pg_current_wal_lsn` fails during recovery, `pg_get_wal_replay_pause_state` outside of it). The functions behind the views
-/// `pg_stat_replication`, `pg_stat_wal_receiver` and `pg_replication_slots` are called directly, because the views join `pg_authid` and
-/// `pg_database` too. A lost slot goes through JSON, where a column that only 17 and later have is NULL before that. The list of backends is
-/// expensive: it is read only where there is a rule that a commit can wait for.
+/// Everything for a [`Sample`](replab_model::nodes::sample::Sample) in one row, whatever the role. Functions that fail
+/// in the wrong role are in a CASE arm (manual, "System Administration Functions": `pg_current_wal_lsn` fails during
+/// recovery, `pg_get_wal_replay_pause_state` outside of it). The functions behind the views `pg_stat_replication`,
+/// `pg_stat_wal_receiver` and `pg_replication_slots` are called directly, because the views join `pg_authid` and
+/// `pg_database` too. A lost slot goes through JSON, where a column that only 17 and later have is NULL before that.
+/// The list of backends is expensive: it is read only where there is a rule that a commit can wait for.
 pub(super) const SAMPLE: &str = "\
 WITH here AS MATERIALIZED (
     SELECT r.standby, clock_timestamp() AS clock,
@@ -167,14 +173,19 @@ SELECT here.standby,
     current_setting('wal_receiver_timeout'),
     current_setting('wal_receiver_status_interval'),
     (date_part('epoch', pg_conf_load_time()) * 1000000)::bigint,
-    current_setting('max_slot_wal_keep_size'),
-    ARRAY(SELECT ROW(s.subname, (SELECT datname FROM pg_database d WHERE d.oid = s.subdbid), s.subconninfo, s.subenabled,
-            EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NULL AND w.received_lsn IS NOT NULL),
-            EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NOT NULL),
-            (SELECT sum(value::bigint) FROM jsonb_each_text(to_jsonb(pg_stat_get_subscription_stats(s.oid))) WHERE key LIKE '%error_count'))::text
-        FROM pg_subscription s WHERE NOT here.standby)
+    current_setting('max_slot_wal_keep_size')
 FROM here";
 
+/// The subscriptions of all databases, as one array. It would make [`SAMPLE`] a third more expensive, even without any.
+pub(super) const ALL_SUBSCRIPTIONS: &str = "\
+SELECT ARRAY(SELECT ROW(s.subname, (SELECT datname FROM pg_database d WHERE d.oid = s.subdbid), s.subconninfo, s.subenabled,
+        EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NULL AND w.received_lsn IS NOT NULL),
+        EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NOT NULL),
+        (SELECT sum(value::bigint) FROM jsonb_each_text(to_jsonb(pg_stat_get_subscription_stats(s.oid))) WHERE key LIKE '%error_count'))::text
+    FROM pg_subscription s)";
+
+/// A row if sessions on a primary have waited more than two seconds for a lock: how many they are, what they wait for,
+/// and the process that blocks them, with its name, its last statement and the age of its transaction in seconds.
 pub(super) const LOCKED: &str = "\
 WITH waits AS MATERIALIZED (
     SELECT pid, relation FROM pg_locks WHERE NOT granted AND waitstart < clock_timestamp() - interval '2 seconds' AND NOT pg_is_in_recovery()
@@ -194,7 +205,8 @@ FROM pg_stat_get_activity(NULL) WHERE backend_xid IS NOT NULL AND pid <> pg_back
 pub(super) const SENDER_NAMES: &str =
     "SELECT pid, application_name FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walsender'";
 
-/// The standbys that stream from here. Bring-up needs no more, and a server that has just started has much less to read for it than for `SAMPLE`.
+/// The standbys that stream from here. Bring-up needs no more, and a server that has just started has much less to read
+/// for it than for `SAMPLE`.
 pub const STREAMING: &str = "\
 SELECT a.application_name FROM pg_stat_get_wal_senders() s JOIN pg_stat_get_activity(NULL) a USING (pid)
 WHERE s.state = 'streaming'";
@@ -208,7 +220,8 @@ pub fn streams_through_slot(slot: &str) -> String {
     )
 }
 
-/// A row if this standby has been connecting to that port for more than a second. The wait event is spelled differently before 17.
+/// A row if this standby has been connecting to that port for more than a second. The wait event is spelled differently
+/// before 17.
 pub fn is_stuck_connecting_to(port: u16) -> String {
     format!(
         "SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walreceiver' \
@@ -225,8 +238,9 @@ SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup' AND wa
 /// The system identifier of the server's cluster.
 pub const SYSTEM_IDENTIFIER: &str = "SELECT system_identifier FROM pg_control_system()";
 
-/// What rarely changes: the control file's functions read a file. Its timeline is that of the last restart point, and these are rare: a standby that
-/// has followed a new primary for a minute may still have the old timeline there. The names of its WAL files show what it has received.
+/// What rarely changes: the control file's functions read a file. Its timeline is that of the last restart point, and
+/// these are rare: a standby that has followed a new primary for a minute may still have the old timeline there. The
+/// names of its WAL files show what it has received.
 pub(super) const IDENTITY: &str = "\
 SELECT (SELECT system_identifier FROM pg_control_system()),
     (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint,
@@ -237,9 +251,10 @@ SELECT (SELECT system_identifier FROM pg_control_system()),
     pg_read_file('backup_label.old', 0, 4096, true),
     current_setting('restore_command') <> '' AND (pg_stat_file('standby.signal', true)).size IS NULL";
 
-/// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through all settings: it is read at
-/// connect and after a reload. Not from the view `pg_settings`, whose definition a server that has just started would have to read first.
-/// With it come where a standby streams from, its delay, its recovery target, and whether it uses an archive.
+/// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through
+/// all settings: it is read at connect and after a reload. Not from the view `pg_settings`, whose definition a server
+/// that has just started would have to read first. With it come where a standby streams from, its delay, its recovery
+/// target, and whether it uses an archive.
 pub(super) const DEFAULT_SYNCHRONOUS_COMMIT: &str = "\
 SELECT reset_val, current_setting('primary_conninfo'), current_setting('primary_slot_name'), current_setting('cluster_name'),
     current_setting('recovery_min_apply_delay'),
@@ -257,15 +272,17 @@ INSERT INTO replab.heartbeat AS h (id, beat, at) VALUES ($2, $1, clock_timestamp
 ON CONFLICT (id) DO UPDATE SET beat = excluded.beat, at = excluded.at";
 /// The age in microseconds of each group's newest heartbeat that is visible here.
 pub(super) const BEATS: &str = "SELECT id, greatest(0, (date_part('epoch', clock_timestamp() - at) * 1000000)::bigint) FROM replab.heartbeat WHERE beat > 0";
-/// The subscriptions of this database: name, whether it is enabled, whether its apply worker runs, counters, origin. The counters go through JSON,
-/// because each version has others (facts "Differences between versions").
+/// The subscriptions of this database: name, whether it is enabled, whether its apply worker runs, counters, origin.
+/// The counters go through JSON, because each version has others (docs/facts.md, "Differences between versions").
 pub(super) const SUBSCRIPTIONS: &str = "\
 SELECT s.subname::text, s.subenabled,
     EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.pid IS NOT NULL AND w.relid IS NULL),
     to_jsonb(pg_stat_get_subscription_stats(s.oid))::text, 'pg_' || s.oid
 FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())
 ORDER BY 1";
-/// Creates a subscription's slot. A row if it was created. If `synced` (from 17 on), standbys may keep a copy for their promotion (manual, "Replication Slot Synchronization").
+
+/// Creates a subscription's slot. A row if it was created. With `sync_to_standbys` (from 17 on), standbys may keep a
+/// copy for their promotion (manual, "Replication Slot Synchronization").
 pub fn create_logical_slot(name: &str, sync_to_standbys: bool) -> String {
     let synced = if sync_to_standbys { ", failover => true" } else { "" };
     let name = literal(name);
@@ -274,7 +291,9 @@ pub fn create_logical_slot(name: &str, sync_to_standbys: bool) -> String {
          WHERE NOT EXISTS (SELECT FROM pg_get_replication_slots() WHERE slot_name = {name})"
     )
 }
-/// Subscribes to another group's writes, from now on. The slot must exist: two groups that create slots by this statement would wait for each other.
+
+/// Subscribes to another group's writes, from now on. The slot must exist: two groups that create slots by this
+/// statement would wait for each other.
 pub fn create_subscription(name: &str, conninfo: &str, origin: &str, sync_to_standbys: bool) -> String {
     format!(
         "CREATE SUBSCRIPTION {} CONNECTION {} PUBLICATION replab WITH (create_slot = false, copy_data = false{}{})",
@@ -284,6 +303,7 @@ pub fn create_subscription(name: &str, conninfo: &str, origin: &str, sync_to_sta
         if sync_to_standbys { ", failover = true" } else { "" }
     )
 }
+
 /// Enables or disables a subscription.
 pub fn enable_subscription(name: &str, enabled: bool) -> String {
     format!(
@@ -292,15 +312,20 @@ pub fn enable_subscription(name: &str, enabled: bool) -> String {
         if enabled { "ENABLE" } else { "DISABLE" }
     )
 }
-/// Sets whether a change that can't be applied disables the subscription. Otherwise it is retried indefinitely (manual, CREATE SUBSCRIPTION).
+
+/// Sets whether a change that can't be applied disables the subscription. Otherwise it is retried indefinitely (manual,
+/// CREATE SUBSCRIPTION).
 pub fn disable_on_error(name: &str, enabled: bool) -> String {
     format!("ALTER SUBSCRIPTION {} SET (disable_on_error = {enabled})", ident(name))
 }
-/// Makes the primary log its running transactions (from 16 on), as it does every 15 seconds: from such a record on a standby keeps a copy of a slot.
+
+/// Makes the primary log its running transactions (from 16 on), as it does every 15 seconds: from such a record on a
+/// standby keeps a copy of a slot.
 pub const LOG_STANDBY_SNAPSHOT: &str = "SELECT pg_log_standby_snapshot()";
 /// The logical slots that would survive a promotion.
 pub const PERSISTENT_LOGICAL_SLOTS: &str =
     "SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary";
+
 /// A row if this slot is the copy that the server kept, as a standby, of its upstream's.
 pub fn is_synced_slot(slot: &str) -> String {
     let slot = literal(slot);
@@ -308,6 +333,7 @@ pub fn is_synced_slot(slot: &str) -> String {
         "SELECT slot_name::text FROM pg_replication_slots s WHERE slot_name = {slot} AND to_jsonb(s) ->> 'synced' = 'true'"
     )
 }
+
 /// Drops a subscription without asking its publisher, which may be gone: the slot stays there.
 pub fn drop_subscription(name: &str) -> String {
     let name = ident(name);
@@ -315,21 +341,27 @@ pub fn drop_subscription(name: &str) -> String {
         "ALTER SUBSCRIPTION {name} DISABLE; ALTER SUBSCRIPTION {name} SET (slot_name = NONE); DROP SUBSCRIPTION {name}"
     )
 }
+
 /// Makes a subscription skip the transaction that ends at `end` (manual, logical replication, "Conflicts").
 pub fn skip_transaction(subscription: &str, end: Lsn) -> String {
     format!("ALTER SUBSCRIPTION {} SKIP (lsn = '{end}')", ident(subscription))
 }
-/// A row while the checkpointer would take up a new rule: it waits for work, or between two writes. Commits wait by the rule that it has read, and it
-/// reads none while it makes files durable (facts "Lag and detection"). A stopped checkpointer isn't noticed.
+
+/// A row while the checkpointer would take up a new rule: it waits for work, or between two writes. Commits wait by the
+/// rule that it has read, and it reads none while it makes files durable (docs/facts.md, "Lag and detection"). A
+/// stopped checkpointer isn't noticed.
 pub const CHECKPOINTER_RESPONSIVE: &str = "SELECT backend_type::text FROM pg_stat_activity \
 WHERE backend_type = 'checkpointer' AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')";
-/// A row if nothing is left to skip: PostgreSQL clears the request once it is done (manual, pg_subscription, `subskiplsn`).
+
+/// A row if nothing is left to skip: PostgreSQL clears the request once it is done (manual, pg_subscription,
+/// `subskiplsn`).
 pub fn is_skip_done(subscription: &str) -> String {
     format!(
         "SELECT subname::text FROM pg_subscription WHERE subname = {} AND subskiplsn = '0/0'",
         literal(subscription)
     )
 }
+
 /// A row if a subscription has got further than `lsn` in its publisher's WAL.
 pub fn subscription_passed_lsn(name: &str, lsn: Lsn) -> String {
     format!(
@@ -337,6 +369,7 @@ pub fn subscription_passed_lsn(name: &str, lsn: Lsn) -> String {
         literal(name)
     )
 }
+
 /// Terminates a subscription's worker. A row if there was one.
 pub fn terminate_worker(subscription: &str) -> String {
     format!(
@@ -344,6 +377,7 @@ pub fn terminate_worker(subscription: &str) -> String {
         literal(subscription)
     )
 }
+
 /// A row if the subscription exists.
 pub fn has_subscription(name: &str) -> String {
     format!(
@@ -351,35 +385,44 @@ pub fn has_subscription(name: &str) -> String {
         literal(name)
     )
 }
-/// Makes a subscription receive its publisher's changes again from `to` on (manual, "Replication Progress Tracking"). It must be disabled.
+
+/// Makes a subscription receive its publisher's changes again from `to` on (manual, "Replication Progress Tracking").
+/// It must be disabled.
 pub fn rewind_origin(subscription: &str, to: Lsn) -> String {
     format!(
         "SELECT pg_replication_origin_advance(o.external_id, '{to}') FROM {PROGRESS} WHERE s.subname = {}",
         literal(subscription)
     )
 }
+
 /// Subscriptions with their origins, which show their progress (manual, `pg_replication_origin_status`).
 const PROGRESS: &str = "pg_subscription s JOIN pg_replication_origin_status o ON o.external_id = 'pg_' || s.oid";
+
 /// Changes the connection string of a subscription.
 pub fn set_subscription_conninfo(name: &str, conninfo: &str) -> String {
     format!("ALTER SUBSCRIPTION {} CONNECTION {}", ident(name), literal(conninfo))
 }
+
 pub(super) fn store_lab_identity(lab: &str) -> String {
     format!(
         "WITH old AS (DELETE FROM replab.marker) INSERT INTO replab.marker (lab) VALUES ({})",
         literal(lab)
     )
 }
-/// A transaction of a few bytes that changes no table (manual, "Replication Management Functions"). Its WAL makes every standby reply, and a reply releases waiting commits after
-/// a change of the rule (facts "Lag and detection"). Does nothing on a standby.
+
+/// A transaction of a few bytes that changes no table (manual, "Replication Management Functions"). Its WAL makes every
+/// standby reply, and a reply releases waiting commits after a change of the rule (docs/facts.md, "Lag and detection").
+/// Does nothing on a standby.
 pub const NUDGE: &str =
     "SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_logical_emit_message(true, 'replab', 'nudge') END";
 /// Makes the server read its configuration files again.
 pub const RELOAD: &str = "SELECT pg_reload_conf()";
-/// Starts a promotion without waiting for it: the waiting form polls every 100 ms (facts "Speed").
+/// Starts a promotion without waiting for it: the waiting form polls every 100 ms (docs/facts.md, "Startup and
+/// promotion").
 pub const PROMOTE: &str = "SELECT pg_promote(wait => false)";
 pub const REPLAY_PAUSE: &str = "SELECT pg_wal_replay_pause()";
 pub const REPLAY_RESUME: &str = "SELECT pg_wal_replay_resume()";
+
 /// A row if a setting takes effect only when the server starts.
 pub fn needs_restart(setting: &str) -> String {
     format!(
@@ -397,7 +440,8 @@ pub(super) fn select_altered_settings(names: &[&str]) -> String {
     )
 }
 
-/// Creates physical slots that keep WAL from now on, unless there are usable ones. A lost slot is dropped first: it accepts no standby (18).
+/// Creates physical slots that keep WAL from now on, unless there are usable ones. A lost slot is dropped first: it
+/// accepts no standby (18).
 pub fn create_slots(names: &[&str]) -> String {
     let names = names.iter().map(|name| literal(name)).collect::<Vec<_>>().join(", ");
     format!(
@@ -407,6 +451,7 @@ pub fn create_slots(names: &[&str]) -> String {
          WHERE NOT EXISTS (SELECT FROM pg_get_replication_slots() WHERE slot_name = name)"
     )
 }
+
 /// Drops a slot if it exists, unless it is a copy of the upstream's: PostgreSQL manages those itself (17).
 pub fn drop_slot(name: &str) -> String {
     let name = literal(name);
@@ -415,14 +460,18 @@ pub fn drop_slot(name: &str) -> String {
          AND NOT (pg_is_in_recovery() AND to_jsonb(s) ->> 'synced' IS NOT DISTINCT FROM 'true')"
     )
 }
-/// Terminates the connection that uses a slot, and waits up to a second for its end (manual, "Server Signaling Functions").
+
+/// Terminates the connection that uses a slot, and waits up to a second for its end (manual, "Server Signaling
+/// Functions").
 pub fn terminate_slot_holder(name: &str) -> String {
     format!(
         "SELECT pg_terminate_backend(active_pid, 1000) FROM pg_replication_slots WHERE slot_name = {} AND active",
         literal(name)
     )
 }
-/// Cancels the wait of all commits for a standby, or ends their sessions, and counts them. The commits stay, locally (facts, first table).
+
+/// Cancels the wait of all commits for a standby, or ends their sessions, and counts them. The commits stay, locally
+/// (docs/facts.md, first table).
 pub fn cancel_sync_waits(terminate: bool) -> String {
     let function = if terminate {
         "pg_terminate_backend"
@@ -435,14 +484,18 @@ pub fn cancel_sync_waits(terminate: bool) -> String {
     )
 }
 
-/// Where the next WAL record goes. Written WAL ends before that: with `synchronous_commit = off` it may still lack a commit.
+/// Where the next WAL record goes. Written WAL ends before that: with `synchronous_commit = off` it may still lack a
+/// commit.
 pub(super) const INSERT_POSITION: &str = "SELECT pg_current_wal_insert_lsn()";
+
 /// More rights for programs that have a cluster of their own: their tests create schemas, databases and extensions.
 pub const OWN_CLUSTER: [&str; 2] = [
     "GRANT CREATE ON DATABASE lab TO replab_lesson",
     "ALTER ROLE replab_lesson CREATEDB CREATEROLE",
 ];
-/// For each role that a program may log in as, the statement that gives it this connection limit; with None, the limit that it has now.
+
+/// For each role that a program may log in as, the statement that gives it this connection limit; with None, the limit
+/// that it has now.
 ///
 /// With a limit of 0 new connections get SQLSTATE 53300, as from a server that is full. Superusers have no limit.
 pub fn select_connection_limit_statements(limit: Option<u32>) -> String {
@@ -452,6 +505,7 @@ pub fn select_connection_limit_statements(limit: Option<u32>) -> String {
          WHERE rolcanlogin AND NOT rolsuper AND rolname NOT IN ('{WRITER_ROLE}', '{REPL_ROLE}')"
     )
 }
+
 /// Terminates the sessions of all roles but the lab's own.
 pub fn terminate_program_sessions() -> String {
     format!(
@@ -459,6 +513,7 @@ pub fn terminate_program_sessions() -> String {
          WHERE backend_type = 'client backend' AND usename NOT IN ('{CONTROL_ROLE}', '{WRITER_ROLE}', '{REPL_ROLE}')"
     )
 }
+
 pub const CHECKPOINT: &str = "CHECKPOINT";
 /// The rows of each client as ranges of consecutive numbers (gaps and islands), in order.
 pub(super) const LEDGER: &str = "\
@@ -466,7 +521,9 @@ SELECT client, min(seq), max(seq)
 FROM (SELECT client, seq, seq - row_number() OVER (PARTITION BY client ORDER BY seq) AS island
       FROM replab.writes) numbered
 GROUP BY client, island ORDER BY 1, 2";
-/// The history file of a timeline: a line for each ancestor, with its number and where it was left (manual, "Timelines"). No row without it.
+
+/// The history file of a timeline: a line for each ancestor, with its number and where it was left (manual,
+/// "Timelines"). No row without it.
 pub(super) fn read_timeline_history(timeline: u32) -> String {
     format!(
         "SELECT line FROM regexp_split_to_table(pg_read_file('pg_wal/{timeline:08X}.history', 0, 1000000, true), E'\\n') line \
@@ -489,18 +546,23 @@ SELECT r.standby,
     CASE WHEN r.standby THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) ELSE pg_current_wal_lsn() END,
     EXISTS (SELECT FROM pg_stat_get_wal_receiver() w WHERE w.status = 'streaming')
 FROM (SELECT pg_is_in_recovery() AS standby) r";
+/// How far a standby has received WAL. No row if it doesn't stream.
 pub(super) const STREAM: &str =
     "SELECT pg_last_wal_receive_lsn() FROM pg_stat_get_wal_receiver() w WHERE w.status = 'streaming'";
 /// The writers' statement.
 pub const INSERT: &str = "INSERT INTO replab.writes(client, seq, payload) VALUES ($1, $2, $3)";
+/// The number of the newest row of client `$1`.
 pub(super) const NEWEST: &str = "SELECT seq FROM replab.writes WHERE client = $1 ORDER BY seq DESC LIMIT 1";
+
+/// The number of a client's newest row before `seq`, or 0. NULL on a standby.
 pub(super) fn newest_seq_before(client: u32, seq: u64) -> String {
     format!(
         "SELECT CASE WHEN NOT pg_is_in_recovery() THEN \
          (SELECT coalesce(max(seq), 0) FROM replab.writes WHERE client = {client} AND seq < {seq}) END"
     )
 }
-/// Whether a server has replayed up to `lsn`. From 19 on it answers when it has, or after a second. A primary has all that it wrote.
+/// Whether a server has replayed up to `lsn`. From 19 on it answers when it has, or after a second. A primary has all
+/// that it wrote.
 pub(super) fn has_replayed(lsn: &str, major: u32) -> String {
     let lsn = literal(lsn);
     if major >= 19 {

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
-use crate::model::basics::terms::CommitLevel;
-use crate::model::work::trace::TraceOutcome;
-use crate::pg::classify::{SYNC_REP_WAIT_ROUTINE, parse_error_fields};
-use crate::pg::secret::Secret;
-use crate::pg::sql;
-use crate::pg::wire::{Login, Wire, WireError};
+use replab_model::basics::terms::CommitLevel;
+use replab_model::work::trace::TraceOutcome;
+
+use crate::classify::{SYNC_REP_WAIT_ROUTINE, parse_error_fields};
+use crate::secret::Secret;
+use crate::sql;
+use crate::wire::{Login, Wire, WireError};
 
 /// Writes a WAL record and changes no table: it takes no lock while it waits, and the ledger's rows stay as they are.
 pub const BEGIN_AND_WRITE: &str =
@@ -26,32 +27,30 @@ pub struct OpenTransaction {
 impl OpenTransaction {
     /// Logs in as a writer, and writes. Fails if the server can't be reached, or is a standby.
     pub async fn begin(address: SocketAddr, password: &Secret, level: CommitLevel) -> Result<Self, WireError> {
-        let (user, database, settings) = (sql::WRITER_ROLE, sql::DATABASE, &[("synchronous_commit", level.word())]);
         let login = Login {
             address,
-            user,
+            user: sql::WRITER_ROLE,
             password,
-            database,
+            database: sql::DATABASE,
             application: "replab trace",
-            settings,
+            settings: &[("synchronous_commit", level.word())],
         };
         let mut wire = Wire::connect(&login).await?;
-        let xid = wire
-            .query_first_value(BEGIN_AND_WRITE)
-            .await?
-            .and_then(|text| text.parse().ok());
-        Ok(Self {
-            wire,
-            xid: xid.ok_or_else(|| WireError::Protocol("no transaction id".to_owned()))?,
-        })
+
+        let answer = wire.query_first_value(BEGIN_AND_WRITE).await?;
+        let Some(xid) = answer.and_then(|text| text.parse().ok()) else {
+            return Err(WireError::Protocol("no transaction id".to_owned()));
+        };
+        Ok(Self { wire, xid })
     }
 
     /// Commits, and waits for the answer without a time limit.
     pub async fn commit(mut self) -> TraceOutcome {
-        self.commit_until_ready().await.unwrap_or_else(|error| match error {
-            WireError::Lost(_) => TraceOutcome::Unknown("the connection ended".to_owned()),
-            error => TraceOutcome::Unknown(error.to_string()),
-        })
+        match self.commit_until_ready().await {
+            Ok(outcome) => outcome,
+            Err(WireError::Lost(_)) => TraceOutcome::Unknown("the connection ended".to_owned()),
+            Err(error) => TraceOutcome::Unknown(error.to_string()),
+        }
     }
 
     async fn commit_until_ready(&mut self) -> Result<TraceOutcome, WireError> {

@@ -1,4 +1,5 @@
-//! A session that runs a watched query: one statement in a read-only transaction that is rolled back, with a timeout and a row limit.
+//! A session that runs a watched query: one statement in a read-only transaction that is rolled back, with a timeout
+//! and a row limit.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -8,6 +9,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use postgres_protocol::IsNull;
 use postgres_protocol::message::frontend;
+use replab_model::escape_control_chars;
+use replab_model::nodes::watch::{Row, RowSet};
 
 use super::classify::parse_error_fields;
 use super::console::parse_column_names;
@@ -15,8 +18,6 @@ use super::control::ServerError;
 use super::secret::Secret;
 use super::sql;
 use super::wire::{Login, Wire, WireError, row_values};
-use crate::model::escape_control_chars;
-use crate::model::nodes::watch::{Row, RowSet};
 
 /// `statement_timeout` of the session.
 pub const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,22 +41,25 @@ impl WatchSession {
             ("datestyle", "iso"),
             ("search_path", "public, replab"),
         ];
-        let (user, database) = (sql::LESSON_ROLE, sql::DATABASE);
         let login = Login {
             address,
-            user,
+            user: sql::LESSON_ROLE,
             password,
-            database,
+            database: sql::DATABASE,
             application: "replab watch",
             settings,
         };
         Wire::connect(&login).await.map(Self)
     }
 
-    /// Runs the query once. After the inner error, the server's refusal, the session can be used again; after the outer one it can't.
+    /// Runs the query once. After the inner error, the server's refusal, the session can be used again; after the outer
+    /// one it can't.
     pub async fn read(&mut self, query: &str) -> Result<Result<RowSet, ServerError>, WireError> {
         self.0.send(&request(query)?).await?;
-        let (mut result, mut error, mut bytes) = (RowSet::default(), None, 0);
+        let mut result = RowSet::default();
+        let mut error = None;
+        let mut bytes = 0;
+
         // BEGIN, the query and ROLLBACK each end with ReadyForQuery.
         let mut unanswered = 3;
         while unanswered > 0 {
@@ -66,19 +70,25 @@ impl WatchSession {
                     let row: Row = row_values(frame.body).map(|value| value.map(value_text)).collect();
                     bytes += row.iter().flatten().map(String::len).sum::<usize>();
                     result.is_truncated = result.rows.len() >= WATCH_ROW_LIMIT || bytes > MAX_RESULT_BYTES;
-                    result.rows.extend((!result.is_truncated).then_some(row));
+                    if !result.is_truncated {
+                        result.rows.push(row);
+                    }
                 }
-                b'E' => drop(error.get_or_insert_with(|| parse_error_fields(frame.body))),
+                b'E' if error.is_none() => error = Some(parse_error_fields(frame.body)),
                 b'Z' => unanswered -= 1,
                 _ => {}
             }
         }
-        Ok(error.map_or(Ok(result), Err))
+
+        Ok(match error {
+            Some(error) => Err(error),
+            None => Ok(result),
+        })
     }
 }
 
-/// The extended protocol takes only one statement, so the text can't end the transaction and continue. It also lets the server stop at
-/// the row limit (manual, "Extended Query").
+/// The messages that run a query once. The extended protocol takes only one statement, so the text can't end the
+/// transaction and continue. It also lets the server stop at the row limit (manual, "Extended Query").
 fn request(query: &str) -> io::Result<BytesMut> {
     let mut out = BytesMut::new();
     frontend::query(sql::BEGIN_READ_ONLY, &mut out)?;
@@ -86,6 +96,7 @@ fn request(query: &str) -> io::Result<BytesMut> {
     frontend::bind("", "", [], [(); 0], |(), _| Ok(IsNull::Yes), [], &mut out)
         .map_err(|_| io::Error::other("the query can't be sent"))?;
     frontend::describe(b'P', "", &mut out)?;
+
     // One more row shows that the result is truncated.
     frontend::execute("", i32::try_from(WATCH_ROW_LIMIT + 1).unwrap_or(i32::MAX), &mut out)?;
     frontend::sync(&mut out);
@@ -93,7 +104,8 @@ fn request(query: &str) -> io::Result<BytesMut> {
     Ok(out)
 }
 
-/// A value with its control characters spelled out. A long one ends with a hash, so that a difference in the omitted part is found.
+/// A value with its control characters spelled out. A long one ends with a hash, so that a difference in the omitted
+/// part is found.
 fn value_text(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let escape = |text: &str| escape_control_chars(&text.replace('\t', "\\t"));

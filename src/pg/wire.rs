@@ -1,6 +1,8 @@
-//! A minimal wire protocol client (manual, "Frontend/Backend Protocol"): one send and one receive for each write, no allocation.
+//! A minimal wire protocol client (manual, "Frontend/Backend Protocol"): one send and one receive for each write, no
+//! allocation.
 //!
-//! Every read is cancel-safe: what has arrived stays in the inbox. After an error or an abandoned write the connection must be dropped.
+//! Every read is cancel-safe: what has arrived stays in the inbox. After an error or an abandoned write the connection
+//! must be dropped.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,15 +11,15 @@ use bytes::BytesMut;
 use postgres_protocol::IsNull;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
+use replab_model::escape_control_chars;
+use replab_model::primaries::row_changes::WriteMix;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::model::escape_control_chars;
-use crate::model::primaries::row_changes::WriteMix;
-use crate::pg::classify::{Classifier, Frame, WriteOutcome, parse_error_fields};
-use crate::pg::control::ServerError;
-use crate::pg::secret::Secret;
-use crate::pg::sql;
+use crate::classify::{Classifier, Frame, WriteOutcome, parse_error_fields};
+use crate::control::ServerError;
+use crate::secret::Secret;
+use crate::sql;
 
 const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 /// SQLSTATE of the warning with which a server ends its sessions when one of its processes has died (`crash_shutdown`).
@@ -66,6 +68,7 @@ impl From<io::Error> for WireError {
     }
 }
 
+/// The receive buffer. `bytes[from..to]` has arrived, and has not been consumed yet.
 #[derive(Debug)]
 struct Inbox {
     bytes: Vec<u8>,
@@ -108,14 +111,18 @@ impl Inbox {
     /// Space to receive into: the whole buffer when nothing is held, so that a short read shows the socket to be empty.
     fn spare_capacity(&mut self) -> &mut [u8] {
         if self.from == self.to {
-            (self.from, self.to) = (0, 0);
+            self.from = 0;
+            self.to = 0;
         } else if self.from > 0 {
             self.bytes.copy_within(self.from..self.to, 0);
-            (self.from, self.to) = (0, self.to - self.from);
+            self.to -= self.from;
+            self.from = 0;
         }
+
         if self.to == self.bytes.len() {
             self.bytes.resize(self.bytes.len() * 2, 0);
         }
+
         &mut self.bytes[self.to..]
     }
 }
@@ -141,11 +148,13 @@ impl Wire {
             outbox: BytesMut::with_capacity(256),
             major: 0,
         };
+
         let fixed = [
             ("user", login.user),
             ("database", login.database),
             ("application_name", login.application),
         ];
+
         frontend::startup_message(
             fixed.into_iter().chain(login.settings.iter().copied()),
             &mut wire.outbox,
@@ -208,7 +217,8 @@ impl Wire {
         Ok(())
     }
 
-    /// Waits for the answer to one write; after an error [`Classifier::outcome_after_disconnect`] gives the outcome. If this is dropped early, drop the connection.
+    /// Waits for the answer to one write; after an error [`Classifier::outcome_after_disconnect`] gives the outcome. If
+    /// this is dropped early, drop the connection.
     pub async fn read_outcome(&mut self, classifier: &mut Classifier) -> Result<WriteOutcome, WireError> {
         loop {
             while let Some(frame) = self.inbox.take_frame()? {
@@ -220,16 +230,16 @@ impl Wire {
         }
     }
 
-    /// Waits, while idle, for the server to end the connection, and returns why. Ignores all messages but the error or the warning that
-    /// comes last: a server that ends all its sessions, because one of its processes died, warns them.
+    /// Waits, while idle, for the server to end the connection, and returns why. Ignores all messages but the error or
+    /// the warning that comes last: a server that ends all its sessions, because one of its processes died, warns them.
     pub async fn wait_for_disconnect(&mut self) -> WireError {
         let mut last_warning = None;
         loop {
             match self.next_frame().await {
                 Ok(frame) if frame.tag == b'E' => return WireError::from_error_response(frame),
                 Ok(frame) if frame.tag == b'N' => {
-                    last_warning = (parse_error_fields(frame.body).code == CRASH_SHUTDOWN)
-                        .then(|| WireError::from_error_response(frame));
+                    let is_crash = parse_error_fields(frame.body).code == CRASH_SHUTDOWN;
+                    last_warning = is_crash.then(|| WireError::from_error_response(frame));
                 }
                 Ok(_) => {}
                 Err(error) => return last_warning.unwrap_or(error),
@@ -263,12 +273,11 @@ impl Wire {
         Ok(value.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes))
     }
 
-    /// A client's newest row before number `seq`, 0 where there is none. None on a standby, which may still receive more.
+    /// A client's newest row before number `seq`, 0 where there is none. None on a standby, which may still receive
+    /// more.
     pub async fn newest_seq_before(&mut self, client: u32, seq: u64) -> Result<Option<u64>, WireError> {
-        Ok(self
-            .query_first_value(&sql::newest_seq_before(client, seq))
-            .await?
-            .and_then(|text| text.parse().ok()))
+        let value = self.query_first_value(&sql::newest_seq_before(client, seq)).await?;
+        Ok(value.and_then(|text| text.parse().ok()))
     }
 
     /// The end of a primary's WAL, after all acknowledged commits.
@@ -288,16 +297,16 @@ impl Wire {
     /// The first column of the first row, as text.
     pub(super) async fn query_first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
         frontend::query(statement, &mut self.outbox)?;
-        Ok(self
-            .round_trip()
-            .await?
-            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        let value = self.round_trip().await?;
+        Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
-    /// Sends the outbox, and waits until the server is ready again. Returns the first column of the first row as it came, if there is one.
+    /// Sends the outbox, and waits until the server is ready again. Returns the first column of the first row as it
+    /// came, if there is one.
     async fn round_trip(&mut self) -> Result<Option<Vec<u8>>, WireError> {
         self.flush().await?;
-        let (mut value, mut error) = (None, None);
+        let mut value = None;
+        let mut error = None;
         loop {
             let frame = self.next_frame().await?;
             match frame.tag {
@@ -317,7 +326,8 @@ impl Wire {
     }
 }
 
-/// The values in a `DataRow` (manual, "Message Formats"): a count, then for each a length (-1: NULL) and that many bytes.
+/// The values in a `DataRow` (manual, "Message Formats"): a count, then for each a length (-1: NULL) and that many
+/// bytes.
 pub(super) fn row_values(body: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let mut rest = body.get(2..).unwrap_or_default();
     std::iter::from_fn(move || {
@@ -329,13 +339,17 @@ pub(super) fn row_values(body: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     })
 }
 
-/// The reply to one step of the log-in, perhaps empty. Accepts only SCRAM or no authentication at all: the password is never sent.
+/// The reply to one step of the log-in, perhaps empty. Accepts only SCRAM or no authentication at all: the password is
+/// never sent.
 fn authenticate(body: &[u8], password: &Secret, scram: &mut Option<ScramSha256>) -> Result<BytesMut, WireError> {
     let Some((kind, rest)) = body.split_first_chunk::<4>() else {
         return Err(WireError::Protocol("a short authentication request".to_owned()));
     };
+
     let mut reply = BytesMut::new();
     match (i32::from_be_bytes(*kind), scram) {
+        // AuthenticationOk is 0. 10, 11 and 12 are AuthenticationSASL, AuthenticationSASLContinue and
+        // AuthenticationSASLFinal.
         (0, _) => {}
         (10, scram) if rest.split(|b| *b == 0).any(|name| name == SCRAM_SHA_256.as_bytes()) => {
             let exchange = scram.insert(ScramSha256::new(
@@ -384,6 +398,7 @@ impl Insert {
         let values: [&[u8]; 3] = [&client, &MARK, payload.as_bytes()];
         let mut bytes = BytesMut::new();
         bind_and_execute(WRITE_STATEMENT, values, &mut bytes)?;
+
         let found = bytes.windows(MARK.len()).position(|window| window == MARK);
         let seq_at = found.ok_or_else(|| io::Error::other("the number isn't in its own message"))?;
         Ok(Self { bytes, seq_at })
@@ -409,16 +424,15 @@ fn parse_server_major_version(body: &[u8]) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     #[test]
     fn insert_messages_differ_only_in_seq() {
         let mut insert = Insert::new(7, "abc").unwrap();
-        let (one, two) = (
-            insert.message_for_seq(1).to_vec(),
-            insert.message_for_seq(0x0102_0304_0506_0708).to_vec(),
-        );
+        let one = insert.message_for_seq(1).to_vec();
+        let two = insert.message_for_seq(0x0102_0304_0506_0708).to_vec();
         assert_eq!(one.len(), two.len());
         let at = insert.seq_at;
         assert_eq!(two[at..at + 8], [1, 2, 3, 4, 5, 6, 7, 8]);
@@ -433,7 +447,8 @@ mod tests {
             inbox.spare_capacity()[..5].copy_from_slice(&[b'C', word[0], word[1], word[2], word[3]]);
             inbox.to = 5;
             assert!(inbox.take_frame().is_err(), "{word:?}");
-            (inbox.from, inbox.to) = (0, 0);
+            inbox.from = 0;
+            inbox.to = 0;
         }
     }
 
@@ -447,7 +462,8 @@ mod tests {
                 stream.extend(u32::try_from(size + 4).unwrap().to_be_bytes());
                 stream.extend(std::iter::repeat_n(b'x', *size));
             }
-            let (mut inbox, mut seen) = (Inbox::new(), Vec::new());
+            let mut inbox = Inbox::new();
+            let mut seen = Vec::new();
             let mut rest = &stream[..];
             while !rest.is_empty() {
                 let spare = inbox.spare_capacity();

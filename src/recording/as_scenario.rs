@@ -1,12 +1,14 @@
-//! Converts the user's actions in a recorded lab to a scenario: the cluster, the commands with the pauses between them, and the verdict.
+//! Converts the user's actions in a recorded lab to a scenario: the cluster, the commands with the pauses between them,
+//! and the verdict.
 
-use crate::model::commands::admit::check_admission;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::messages::{LabConfig, Msg, Playback};
-use crate::model::work::verdict::Verdict;
-use crate::model::{Lab, LabStage, OpId, Stamp, update};
-use crate::recording::Header;
-use crate::scenario::draft::{Draft, DraftStep};
+use replab_model::commands::admit::check_admission;
+use replab_model::commands::{Command, CommandOrigin};
+use replab_model::lab::messages::{LabConfig, Msg, Playback};
+use replab_model::work::verdict::Verdict;
+use replab_model::{Lab, LabStage, OpId, Stamp, update};
+use replab_scenario::draft::{Draft, DraftStep};
+
+use crate::Header;
 
 /// The step limit, below that of scenarios in general.
 const MAX_STEPS: usize = 950;
@@ -32,13 +34,11 @@ pub fn extract_scenario(
     for (at, msg) in messages {
         transcript.apply(at, msg);
     }
+
     transcript.close_batch();
     let opening = transcript.opening.ok_or("this recording is empty")?;
-    if transcript
-        .entries
-        .iter()
-        .all(|entry| !matches!(entry, DraftStep::Do { .. }))
-    {
+    let mut entries = transcript.entries;
+    if !entries.iter().any(|entry| matches!(entry, DraftStep::Do { .. })) {
         return Err(match opening.script {
             Some(script) => format!(
                 "nothing was done by hand in this recording; it shows the lesson {}",
@@ -47,27 +47,29 @@ pub fn extract_scenario(
             None => "nothing was done by hand in this recording".to_owned(),
         });
     }
-    let truncated = transcript.entries.len() > MAX_STEPS;
-    transcript.entries.truncate(MAX_STEPS);
+
+    let truncated = entries.len() > MAX_STEPS;
+    entries.truncate(MAX_STEPS);
+
     // If the recording has no verdict at its end, the new one must at least not be broken.
-    if !matches!(transcript.entries.last(), Some(DraftStep::Expect(_))) {
-        transcript.entries.push(DraftStep::Do {
+    if !matches!(entries.last(), Some(DraftStep::Expect(_))) {
+        entries.push(DraftStep::Do {
             commands: vec![Command::VERIFY],
             together: false,
             may_fail: false,
         });
-        transcript
-            .entries
-            .push(DraftStep::Expect("verdict != broken".to_owned()));
+        entries.push(DraftStep::Expect("verdict != broken".to_owned()));
     }
+
     let draft = Draft {
         title: format!("By hand, {}", header.started.get(..10).unwrap_or_default()),
         summary: format!("What was done by hand in lab {}", header.lab),
         topology: opening.topology,
         writer: opening.writer,
-        entries: transcript.entries,
+        entries,
         command_within_ms: None,
     };
+
     Ok(ExtractedScenario {
         draft,
         lesson: opening.script.map(|script| script.name),
@@ -93,7 +95,7 @@ struct Transcript {
     entries: Vec<DraftStep>,
     batch: Option<CommandBatch>,
     /// Since when no command has run; None before the lab is up.
-    idle: Option<Stamp>,
+    idle_since: Option<Stamp>,
 }
 
 impl Transcript {
@@ -101,6 +103,7 @@ impl Transcript {
         if let Msg::Open(opening) = &msg {
             self.opening = Some((**opening).clone());
         }
+
         let command = match &msg {
             Msg::Command(command, CommandOrigin::User | CommandOrigin::External(_))
                 if check_admission(self.lab.first_group(), command).is_ok() =>
@@ -116,24 +119,32 @@ impl Transcript {
         if command.is_some() && self.batch.as_ref().is_some_and(|batch| batch.ended.is_some()) {
             self.close_batch();
         }
-        let first = self.lab.shared.next_op;
+
+        let first_op_id = self.lab.shared.next_op;
         let is_jump = matches!(msg, Msg::Play(_));
         update(&mut self.lab, at, msg);
+
         // A student's copy may refuse a jump.
-        if let Some(command) = command.filter(|_| !is_jump || self.lab.shared.next_op > first) {
-            self.add_command(at, command, first);
+        let is_refused_jump = is_jump && self.lab.shared.next_op <= first_op_id;
+        if let Some(command) = command
+            && !is_refused_jump
+        {
+            self.add_command(at, command, first_op_id);
         }
+
         self.record_finished(at);
-        if self.idle.is_none() && self.lab.shared.stage == LabStage::Live {
-            self.idle = Some(at);
+        if self.idle_since.is_none() && self.lab.shared.stage == LabStage::Live {
+            self.idle_since = Some(at);
         }
     }
 
+    /// Adds a command to the batch, with the operations that it has started from `first_op_id` on.
     fn add_command(&mut self, at: Stamp, command: Command, first_op_id: u64) {
-        let pause = self.idle.map_or(0, |since| at.ms_since(since));
+        let pause = self.idle_since.map_or(0, |since| at.ms_since(since));
         if self.batch.is_none() && pause >= PAUSE_MIN_MS {
             self.entries.push(DraftStep::Pause(pause));
         }
+
         let batch = self.batch.get_or_insert_default();
         batch.commands.push(command);
         batch.ops.extend((first_op_id..self.lab.shared.next_op).map(OpId));
@@ -144,20 +155,22 @@ impl Transcript {
         let Some(batch) = self.batch.as_mut().filter(|batch| batch.ended.is_none()) else {
             return;
         };
-        batch.failed |= batch
-            .ops
-            .iter()
-            .any(|id| self.lab.shared.finished_ops.get(id).is_some_and(Option::is_some));
-        if !batch.ops.iter().any(|id| self.lab.shared.ops.contains_key(id)) {
+
+        let shared = &self.lab.shared;
+        let has_failed = |id: &OpId| matches!(shared.finished_ops.get(id), Some(Some(_)));
+        batch.failed |= batch.ops.iter().any(has_failed);
+        if !batch.ops.iter().any(|id| shared.ops.contains_key(id)) {
             batch.ended = Some(at);
         }
     }
 
+    /// Makes a step of the batch. After a `verify`, another step expects the same verdict.
     fn close_batch(&mut self) {
         let Some(batch) = self.batch.take() else { return };
+
         // A command that was still in progress at the end may wait for something that never came.
         let may_fail = batch.failed || batch.ended.is_none();
-        self.idle = batch.ended.or(self.idle);
+        self.idle_since = batch.ended.or(self.idle_since);
         let verified = batch.commands.contains(&Command::VERIFY) && batch.ended.is_some();
         let together = batch.commands.len() > 1;
         self.entries.push(DraftStep::Do {
@@ -165,6 +178,7 @@ impl Transcript {
             together,
             may_fail,
         });
+
         if verified && let Some(found) = &self.lab.first_group().verification {
             self.entries
                 .push(DraftStep::Expect(verdict_expectation(&found.verdict)));
@@ -173,19 +187,20 @@ impl Transcript {
 }
 
 fn verdict_expectation(verdict: &Verdict) -> String {
-    match verdict.word() {
+    match verdict {
         // What could not be known then may be known in another run.
-        "unknown" => "verdict != broken".to_owned(),
-        word => format!("verdict = {word}"),
+        Verdict::Unknown(_) => "verdict != broken".to_owned(),
+        Verdict::Sound | Verdict::Broken(_) => format!("verdict = {}", verdict.word()),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use replab_model::lab::messages::{OpOutcome, OpOutput};
+    use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+
     use super::*;
-    use crate::model::lab::messages::{OpOutcome, OpOutput};
-    use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
-    use crate::recording::tests::{brought_up_message, lab_config};
+    use crate::tests::{brought_up_message, lab_config};
 
     fn open() -> Msg {
         Msg::Open(Box::new(lab_config(1)))
@@ -212,16 +227,15 @@ mod tests {
         )
     }
 
-    fn of(messages: Vec<(u64, Msg)>) -> Result<ExtractedScenario, String> {
-        let all = messages.into_iter().map(|(ms, msg)| (Stamp(ms * 1_000), msg));
-        extract_scenario(
-            &Header {
-                lab: "lab".into(),
-                started: "2026-01-02T03:04".into(),
-                ..Header::default()
-            },
-            all,
-        )
+    /// The scenario of these messages, each with its time in milliseconds.
+    fn scenario_of(messages: Vec<(u64, Msg)>) -> Result<ExtractedScenario, String> {
+        let header = Header {
+            lab: "lab".into(),
+            started: "2026-01-02T03:04".into(),
+            ..Header::default()
+        };
+        let messages = messages.into_iter().map(|(ms, msg)| (Stamp(ms * 1_000), msg));
+        extract_scenario(&header, messages)
     }
 
     fn command_step(commands: &[&str], together: bool, may_fail: bool) -> DraftStep {
@@ -234,7 +248,7 @@ mod tests {
 
     #[test]
     fn commands_become_steps_with_the_pauses_between_them() {
-        let found = of(vec![
+        let found = scenario_of(vec![
             (0, open()),
             (100, user_command("pause")),
             (400, runs("p")),
@@ -244,7 +258,7 @@ mod tests {
             (
                 2_600,
                 Msg::Command(
-                    crate::model::commands::WorkloadCommand::Pause.into(),
+                    replab_model::commands::WorkloadCommand::Pause.into(),
                     CommandOrigin::Lab,
                 ),
             ),
@@ -278,7 +292,7 @@ mod tests {
 
     #[test]
     fn recording_without_commands_gives_no_scenario() {
-        let why = of(vec![
+        let why = scenario_of(vec![
             (0, open()),
             (500, brought_up_message(0)),
             (600, user_command("thaw s1")),

@@ -2,11 +2,11 @@
 //! have no chain links, commands are JSON values, and the steps of an action are lines of text.
 
 use flate2::Compression;
+use replab_model::ExactStep;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{ChainLink, FORMAT, Header, compress, decompress, encode_header, json_line, lines};
-use crate::model::ExactStep;
 
 mod command;
 
@@ -21,11 +21,13 @@ struct Format1Header {
     end_marked: bool,
 }
 
-/// Converts a format 1 recording to the current format, and returns any other file unchanged. Stops at a corrupt member, which the reader reports.
+/// Converts a format 1 recording to the current format, and returns any other file unchanged. Stops at a corrupt
+/// member, which the reader reports.
 pub fn migrate(bytes: Vec<u8>) -> Vec<u8> {
     let Some((old, mut from)) = read_old_header(&bytes) else {
         return bytes;
     };
+
     let mut converted = encode_header(&Header {
         replab_recording: FORMAT,
         ..old.header
@@ -39,14 +41,17 @@ pub fn migrate(bytes: Vec<u8>) -> Vec<u8> {
             text.extend(convert_line(line));
             text.push(b'\n');
         }
+
         let member = compress(&text, Compression::fast());
         chain.advance_past(&member);
         converted.extend(member);
         from += len;
     }
+
     if from == bytes.len() && !old.end_marked {
         converted.extend(chain.encode_end_of_recording());
     }
+
     converted.extend(&bytes[from..]);
     converted
 }
@@ -57,7 +62,8 @@ fn read_old_header(bytes: &[u8]) -> Option<(Format1Header, usize)> {
     (head.header.replab_recording == 1).then_some((head, len))
 }
 
-/// Converts a line `[microseconds, message]`. A line that can't be read stays as it is: the reader of the recording says why.
+/// Converts a line `[microseconds, message]`. A line that can't be read stays as it is: the reader of the recording
+/// says why.
 fn convert_line(line: &[u8]) -> Vec<u8> {
     let Ok(mut value) = serde_json::from_slice::<Value>(line) else {
         return line.to_vec();
@@ -65,27 +71,32 @@ fn convert_line(line: &[u8]) -> Vec<u8> {
     if let Some(command) = value.pointer_mut("/1/Command/0") {
         convert_command(command);
     }
+
     for step in json_array_at(&mut value, "/1/Done/1/steps") {
         if let Value::String(text) = step {
             *step = serde_json::json!(parse_exact_step(text));
         }
     }
+
     for step in json_array_at(&mut value, "/1/Open/script/steps") {
         for kind in ["/kind/Do", "/kind/Together"] {
-            json_array_at(step, kind).iter_mut().for_each(convert_command);
+            for command in json_array_at(step, kind) {
+                convert_command(command);
+            }
         }
+
         if let Some(query) = step.pointer_mut("/kind/Sql").and_then(Value::as_object_mut)
-            && let Some(sql) = query
-                .get_mut("command")
-                .and_then(|command| command.get_mut("Sql"))
-                .map(Value::take)
+            && let Some(command) = query.get_mut("command")
+            && let Some(sql) = command.get_mut("Sql").map(Value::take)
         {
             query.insert("sql".to_owned(), sql);
         }
     }
+
     value.to_string().into_bytes()
 }
 
+/// The elements of the array at a JSON pointer; none if there is no array.
 fn json_array_at<'a>(value: &'a mut Value, pointer: &str) -> &'a mut [Value] {
     value
         .pointer_mut(pointer)
@@ -93,6 +104,7 @@ fn json_array_at<'a>(value: &'a mut Value, pointer: &str) -> &'a mut [Value] {
         .map_or(&mut [], Vec::as_mut_slice)
 }
 
+/// Replaces a command of format 1 by its text. Anything else stays as it is.
 fn convert_command(command: &mut Value) {
     if let Ok(known) = Command::deserialize(&*command) {
         *command = Value::String(known.to_string());
@@ -112,6 +124,7 @@ fn parse_exact_step(text: &str) -> ExactStep {
             text: sql.to_owned(),
         };
     }
+
     if text.starts_with("docker ") {
         ExactStep::Engine(text.to_owned())
     } else {

@@ -1,4 +1,5 @@
-//! Keeps the user's home directory out of a recording: its path has their login name, and recordings are handed to other people.
+//! Keeps the user's home directory out of a recording: its path has their login name, and recordings are handed to
+//! other people.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -24,7 +25,7 @@ impl Home {
         Self { paths }
     }
 
-    /// The text with `~` in place of the home directory. It may be JSON, which has no escapes in an ordinary path.
+    /// The text with `~` instead of the home directory. It may be JSON, which has no escapes in an ordinary path.
     pub fn hide<'a>(&self, text: &'a str) -> Cow<'a, str> {
         let mut text = Cow::Borrowed(text);
         for path in &self.paths {
@@ -36,7 +37,7 @@ impl Home {
     }
 }
 
-/// `/home/ann` is not the directory of `/home/anna`.
+/// Replaces `path` by `~` wherever it is a whole directory name: `/home/ann` is not a part of `/home/anna`.
 fn replace_directory(text: &str, path: &str) -> String {
     let mut parts = text.split(path);
     let mut replaced = parts.next().unwrap_or_default().to_owned();

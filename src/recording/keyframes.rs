@@ -1,14 +1,16 @@
 //! Seeking in a recording: stores periodic keyframes (the compressed model) and replays the messages from the nearest
 //! one. When there are too many keyframes, every other one is dropped, so memory stays bounded however long a lab runs.
 
-use flate2::Compression;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
 
-use crate::model::lab::journal::Actor;
-use crate::model::lab::messages::Msg;
-use crate::model::{Lab, LabStage, Shared, Stamp, update};
-use crate::recording::{
-    ChainLink, ChunkLocation, DecodedChunk, Header, RecordingError, compress, decompress, read_chunk, read_header,
-};
+use flate2::Compression;
+use replab_model::lab::journal::Actor;
+use replab_model::lab::messages::Msg;
+use replab_model::{Lab, LabStage, Shared, Stamp, update};
+
+use crate::{ChainLink, ChunkLocation, Header, RecordingError, compress, decompress, read_chunk, read_header};
 
 /// Each keyframe takes tens of kilobytes; more of them make seeks faster.
 const MAX_KEYFRAMES: usize = 256;
@@ -23,6 +25,14 @@ const NO_END: &str = "it has no end: the lab still runs, or replab was killed, o
 pub trait RecordingSource {
     /// The bytes of one chunk.
     fn read_chunk_bytes(&self, location: &ChunkLocation) -> std::io::Result<Vec<u8>>;
+}
+
+impl RecordingSource for File {
+    fn read_chunk_bytes(&self, location: &ChunkLocation) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; location.len];
+        self.read_exact_at(&mut bytes, location.offset)?;
+        Ok(bytes)
+    }
 }
 
 impl RecordingSource for Vec<u8> {
@@ -81,25 +91,12 @@ impl RecordingIndex {
     /// Reads a whole recording in the current format, up to the first damage; also returns the final state.
     pub fn load(bytes: &[u8]) -> Result<(Self, Lab), RecordingError> {
         let (header, mut offset) = read_header(bytes)?;
-        let (mut index, mut lab) = (Self::new(header), Lab::default());
+        let mut index = Self::new(header);
+        let mut lab = Lab::default();
         let mut chain = ChainLink::after_header(&bytes[..offset]);
         let mut ended = false;
         while offset < bytes.len() {
-            let chunk = read_chunk(&bytes[offset..]).and_then(
-                |DecodedChunk {
-                     link: tie,
-                     messages,
-                     len,
-                 }| {
-                    chain.verify_matches(&tie)?;
-                    let span = messages
-                        .first()
-                        .zip(messages.last())
-                        .map(|((from, _), (to, _))| (*from, *to));
-                    Ok((span, apply_chunk(&lab, messages)?, len))
-                },
-            );
-            let (span, after, len) = match chunk {
+            let ReplayedChunk { span, lab_after, len } = match replay_chunk(&bytes[offset..], &chain, &lab) {
                 Ok(chunk) => chunk,
                 Err(why) => {
                     index.damage = Some(format!("part {} is damaged: {why}", chain.member));
@@ -107,6 +104,7 @@ impl RecordingIndex {
                 }
             };
             ended = span.is_none();
+
             if let Some((from, to)) = span {
                 index.start_chunk(&lab);
                 index.push_chunk(ChunkLocation {
@@ -116,26 +114,30 @@ impl RecordingIndex {
                     len,
                 });
             }
-            lab = after;
+
+            lab = lab_after;
             index.update_marks(&lab.shared);
             chain.advance_past(&bytes[offset..offset + len]);
             offset += len;
         }
+
         index.valid_len = offset;
         if !ended {
             index.damage.get_or_insert_with(|| NO_END.to_owned());
         }
+
         Ok((index, lab))
     }
 
     /// Starts the next chunk. `before` is the state before the chunk's first message.
     pub fn start_chunk(&mut self, before: &Lab) {
         let chunk = self.chunks.len();
-        if !chunk.is_multiple_of(INITIAL_SPACING << self.thinned)
-            || self.keyframes.last().is_some_and(|frame| frame.chunk == chunk)
-        {
+        let is_due = chunk.is_multiple_of(INITIAL_SPACING << self.thinned);
+        let has_keyframe = self.keyframes.last().is_some_and(|frame| frame.chunk == chunk);
+        if !is_due || has_keyframe {
             return;
         }
+
         if self.keyframes.len() == MAX_KEYFRAMES {
             self.thinned += 1;
             let spacing = INITIAL_SPACING << self.thinned;
@@ -144,6 +146,7 @@ impl RecordingIndex {
                 return;
             }
         }
+
         match serde_json::to_vec(before) {
             Ok(text) => {
                 self.keyframes.push(Keyframe {
@@ -174,17 +177,20 @@ impl RecordingIndex {
             is_chapter: false,
         }));
         self.entries_seen = lab.journal.total_entries_written();
+
         if let Some(script) = &lab.script {
-            let new = script.chapter_starts.iter().skip(self.chapters_seen);
-            let named = new.filter_map(|(step, at)| Some((script.chapter_of(*step)?, *at)));
-            let mark = |((n, name), at)| Mark {
-                at,
-                text: format!("chapter {n}: {name}"),
-                is_chapter: true,
-            };
-            self.marks.extend(named.map(mark));
+            for (step, at) in script.chapter_starts.iter().skip(self.chapters_seen) {
+                if let Some((number, name)) = script.chapter_of(*step) {
+                    self.marks.push(Mark {
+                        at: *at,
+                        text: format!("chapter {number}: {name}"),
+                        is_chapter: true,
+                    });
+                }
+            }
             self.chapters_seen = script.chapter_starts.len();
         }
+
         self.marks[known..].sort_by_key(|mark| mark.at);
     }
 
@@ -198,7 +204,7 @@ impl RecordingIndex {
         self.keyframes.iter().map(|frame| frame.compressed.len()).sum()
     }
 
-    /// The next mark after a position, or the last one before it.
+    /// The first mark after `from` if `forward` is set, and otherwise the last one before it.
     pub fn adjacent_mark(&self, from: Stamp, forward: bool) -> Option<&Mark> {
         if forward {
             self.marks.iter().find(|mark| mark.at > from)
@@ -222,7 +228,31 @@ impl RecordingIndex {
     }
 }
 
-/// Applies a chunk's messages, or says why they are invalid: time never goes back, and ledger totals decrease only at startup or on a reset.
+/// A chunk whose messages were applied to a lab.
+struct ReplayedChunk {
+    /// The times of its first and last message; None for the empty chunk that marks the end.
+    span: Option<(Stamp, Stamp)>,
+    lab_after: Lab,
+    /// How many bytes it has in the file.
+    len: usize,
+}
+
+/// Reads the chunk at the start of `bytes`, which must be the next one of `chain`, and applies it to a copy of the lab.
+fn replay_chunk(bytes: &[u8], chain: &ChainLink, before: &Lab) -> Result<ReplayedChunk, String> {
+    let chunk = read_chunk(bytes)?;
+    chain.verify_matches(&chunk.link)?;
+
+    let from = chunk.messages.first().map(|(at, _)| *at);
+    let to = chunk.messages.last().map(|(at, _)| *at);
+    Ok(ReplayedChunk {
+        span: from.zip(to),
+        lab_after: apply_chunk(before, chunk.messages)?,
+        len: chunk.len,
+    })
+}
+
+/// Applies a chunk's messages, or says why they are invalid: time never goes back, and ledger totals decrease only at
+/// startup or on a reset.
 fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String> {
     let mut lab = before.clone();
     for (at, msg) in messages {
@@ -233,12 +263,16 @@ fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String>
                 at.0 / 1_000
             ));
         }
-        let (sums, is_restarting) = (
-            ledger_sums(&lab),
-            lab.shared.stage == LabStage::Starting || lab.shared.is_resetting(),
-        );
+
+        let sums = ledger_sums(&lab);
+        let is_restarting = lab.shared.stage == LabStage::Starting || lab.shared.is_resetting();
         update(&mut lab, at, msg);
-        if !is_restarting && sums.iter().zip(ledger_sums(&lab)).any(|(before, now)| now < *before) {
+        if !is_restarting
+            && sums
+                .iter()
+                .zip(ledger_sums(&lab))
+                .any(|(before, after)| after < *before)
+        {
             return Err("a ledger total decreases without a reset".to_owned());
         }
     }
@@ -246,8 +280,14 @@ fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String>
 }
 
 fn ledger_sums(lab: &Lab) -> [u64; 5] {
-    let c = lab.first_group().ledger.counts();
-    [c.tried, c.acked, c.acked_with_warning, c.failed, c.unknown]
+    let counts = lab.first_group().ledger.counts();
+    [
+        counts.tried,
+        counts.acked,
+        counts.acked_with_warning,
+        counts.failed,
+        counts.unknown,
+    ]
 }
 
 /// A position in a recording, and the lab's state at that time. Defaults to the start.
@@ -255,8 +295,9 @@ fn ledger_sums(lab: &Lab) -> [u64; 5] {
 pub struct RecordingPlayer {
     pub lab: Lab,
     at: Stamp,
-    /// The next chunk to read, and (`rest`) what is left of the current one, last message first.
-    next: usize,
+    /// The number of the next chunk to read.
+    next_chunk: usize,
+    /// What is left of the current chunk, last message first.
     rest: Vec<(Stamp, Msg)>,
 }
 
@@ -269,9 +310,10 @@ impl RecordingPlayer {
     pub fn seek(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
         let to = to.min(index.last_message_at());
         if to < self.at || to.ms_since(self.at) > NEAR_MS {
-            (self.next, self.lab) = index.keyframe_at_or_before(to);
+            (self.next_chunk, self.lab) = index.keyframe_at_or_before(to);
             self.rest = Vec::new();
         }
+
         while let Some((at, msg)) = self.next_message(index, source)? {
             if at > to {
                 self.rest.push((at, msg));
@@ -279,12 +321,13 @@ impl RecordingPlayer {
             }
             update(&mut self.lab, at, msg);
         }
+
         self.lab.advance_clock(to);
         self.at = to;
         Ok(())
     }
 
-    /// Advances to the next message that changes more than the clock and the charts; false where there is none.
+    /// Advances to the next message that changes more than the clock and the charts; false if there is none.
     pub fn step_to_next_change(
         &mut self,
         index: &RecordingIndex,
@@ -307,13 +350,13 @@ impl RecordingPlayer {
         source: &impl RecordingSource,
     ) -> Result<Option<(Stamp, Msg)>, String> {
         while self.rest.is_empty() {
-            let Some(location) = index.chunks.get(self.next) else {
+            let Some(location) = index.chunks.get(self.next_chunk) else {
                 return Ok(None);
             };
             let bytes = source.read_chunk_bytes(location).map_err(|error| error.to_string())?;
             self.rest = read_chunk(&bytes)?.messages;
             self.rest.reverse();
-            self.next += 1;
+            self.next_chunk += 1;
         }
         Ok(self.rest.pop())
     }

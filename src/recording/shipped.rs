@@ -1,12 +1,13 @@
-//! Recordings that ship with the program, for machines where nothing is installed. `assets/recordings/record.sh` creates them.
+//! Recordings that ship with the program, for machines where nothing is installed. `assets/recordings/record.sh`
+//! creates them.
 
-use crate::scenario::matches_name;
+use replab_scenario::matches_name;
 
 macro_rules! shipped {
     ($($name:literal),* $(,)?) => {
         /// The shipped recordings: the lesson's name, and the file.
         pub const SHIPPED: &[(&str, &[u8])] =
-            &[$(($name, include_bytes!(concat!("../../assets/recordings/", $name, ".replab")))),*];
+            &[$(($name, include_bytes!(concat!("assets/recordings/", $name, ".replab")))),*];
     };
 }
 

@@ -2,14 +2,14 @@
 
 use keyframes::RecordingSource as _;
 use proptest::prelude::*;
+use replab_model::commands::{Command, CommandOrigin, LabCommand};
+use replab_model::lab::messages::{LabConfig, OpOutcome, OpOutput, Platform, WriterPlan};
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::nodes::topology::Topology;
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::{Lab, NodeName, OpId, update};
 
-use crate::model::commands::{Command, CommandOrigin, LabCommand};
-use crate::model::lab::messages::{LabConfig, OpOutcome, OpOutput, Platform, WriterPlan};
-use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
-use crate::model::nodes::topology::Topology;
-use crate::model::work::ledger::{Ack, IdRange};
-use crate::model::{Lab, NodeName, OpId, update};
-use crate::recording::*;
+use crate::*;
 
 pub(super) fn lab_config(standbys: u32) -> LabConfig {
     LabConfig {
@@ -58,6 +58,7 @@ fn busy_lab_messages(seconds: u64) -> Vec<(Stamp, Msg)> {
         all.push((at, Msg::Tick));
         all.push((at, Msg::Tried(vec![range])));
         all.push((at, Msg::Wrote(vec![(range, Ack::Acked)])));
+
         if tenth % 100 == 0 {
             let s1: NodeName = "s1".parse().unwrap();
             let state = if tenth % 200 == 0 {
@@ -65,6 +66,7 @@ fn busy_lab_messages(seconds: u64) -> Vec<(Stamp, Msg)> {
             } else {
                 NodeState::Running
             };
+
             all.push((
                 at,
                 Msg::Command(LabCommand::Heartbeat(tenth % 200 == 0).into(), CommandOrigin::User),
@@ -81,14 +83,18 @@ fn encode_recording(messages: &[(Stamp, Msg)]) -> Vec<u8> {
         lab: "lab".into(),
         ..Header::default()
     });
-    let (mut chunk, mut chain) = (RecordingChunk::default(), ChainLink::after_header(&bytes));
+    let mut chunk = RecordingChunk::default();
+    let mut chain = ChainLink::after_header(&bytes);
+
     for (n, (at, msg)) in messages.iter().enumerate() {
-        if chunk.push_and_check_full(*at, msg).unwrap() || n + 1 == messages.len() {
-            let member = chunk.take_compressed(0, &chain).unwrap().1;
+        let is_full = chunk.push_and_check_full(*at, msg).unwrap();
+        if is_full || n + 1 == messages.len() {
+            let (_, member) = chunk.take_compressed(0, &chain).unwrap();
             chain.advance_past(&member);
             bytes.extend(member);
         }
     }
+
     bytes.extend(chain.encode_end_of_recording());
     bytes
 }
@@ -105,11 +111,17 @@ fn replay_until(messages: &[(Stamp, Msg)], until: Stamp) -> Lab {
 /// Whether some prefix of these messages produces this model.
 fn is_model_of_prefix(model: &Lab, messages: &[(Stamp, Msg)]) -> bool {
     let mut so_far = Lab::default();
-    let mut grown = messages.iter().map(|(at, msg)| {
+    if so_far == *model {
+        return true;
+    }
+
+    for (at, msg) in messages {
         update(&mut so_far, *at, msg.clone());
-        so_far == *model
-    });
-    *model == Lab::default() || grown.any(|same| same)
+        if so_far == *model {
+            return true;
+        }
+    }
+    false
 }
 
 #[test]
@@ -161,7 +173,7 @@ fn chapters_of_a_lesson_are_marks_too() {
     let text = "title = \"T\"\nsummary = \"S\"\n[[step]]\nchapter = \"One\"\npause = \"1s\"\n[[step]]\npause = \"5s\"\n\
                 [[step]]\nchapter = \"Two\"\nsay = \"Hello\"\n";
     let mut messages = busy_lab_messages(45);
-    let script = crate::scenario::parse("t", text).unwrap().script;
+    let script = replab_scenario::parse("t", text).unwrap().script;
     messages[0].1 = Msg::Open(Box::new(LabConfig {
         script: Some(script),
         ..lab_config(2)
@@ -181,13 +193,13 @@ fn chapters_of_a_lesson_are_marks_too() {
 fn a_day_keeps_few_keyframes() {
     let mut index = RecordingIndex::new(Header::default());
     let model = replay_until(&busy_lab_messages(20), Stamp(20_000_000));
-    let one = {
-        index.start_chunk(&model);
-        index.keyframe_bytes()
-    };
+    index.start_chunk(&model);
+    let one = index.keyframe_bytes();
+
     for chunk in 0..43_200_u64 {
         index.start_chunk(&model);
-        let (from, to) = (Stamp(chunk * 2_000_000), Stamp(chunk * 2_000_000 + 1_999_999));
+        let from = Stamp(chunk * 2_000_000);
+        let to = Stamp(chunk * 2_000_000 + 1_999_999);
         index.push_chunk(ChunkLocation {
             from,
             to,
@@ -195,6 +207,7 @@ fn a_day_keeps_few_keyframes() {
             len: 100,
         });
     }
+
     assert!(index.keyframe_bytes() <= 256 * one, "{} bytes", index.keyframe_bytes());
     assert!(index.keyframe_bytes() >= 128 * one, "{} bytes", index.keyframe_bytes());
 }
@@ -209,6 +222,7 @@ fn foreign_and_newer_files_are_refused() {
     ] {
         assert_eq!(read_header(bytes).unwrap_err(), RecordingError::Foreign);
     }
+
     let newer = encode_header(&Header {
         replab_recording: FORMAT + 1,
         ..Header::default()
@@ -237,7 +251,8 @@ proptest! {
         let mut bytes = intact.clone();
         let location = (at * bytes.len() as f64) as usize;
         if cut { bytes.truncate(location) } else { bytes[location] ^= flip }
-        // A corrupt header makes the file unreadable; the checksum doesn't cover all of a gzip header (its timestamp, for example).
+        // A corrupt header makes the file unreadable; the checksum doesn't cover all of a gzip header (its timestamp,
+        // for example).
         if let Ok((index, model)) = RecordingIndex::load(&bytes) {
             prop_assert!(is_model_of_prefix(&model, &messages), "the replay is a prefix of the original");
             let all = index.last_message_at() == messages.last().unwrap().0;
@@ -256,21 +271,26 @@ fn split_gzip_members(bytes: &[u8]) -> Vec<Vec<u8>> {
     all.windows(2).map(|ends| bytes[ends[0]..ends[1]].to_vec()).collect()
 }
 
-/// Each chunk links to the previous one: the first missing, duplicated or misplaced chunk is damage, as is everything after it.
+/// Each chunk links to the previous one: the first missing, duplicated or misplaced chunk is damage, as is everything
+/// after it.
 #[test]
 fn missing_duplicated_or_swapped_chunk_is_damage() {
     let messages = busy_lab_messages(30);
     let intact = split_gzip_members(&encode_recording(&messages));
     assert!(intact.len() > 10, "{} parts", intact.len());
     for at in 1..intact.len() {
-        let (mut missing, mut doubled, mut swapped) = (intact.clone(), intact.clone(), intact.clone());
+        let mut missing = intact.clone();
+        let mut doubled = intact.clone();
+        let mut swapped = intact.clone();
         missing.remove(at);
         doubled.insert(at + 1, intact[at].clone());
         swapped.swap(at, (at + 1).min(intact.len() - 1));
+
         for (what, chunks) in [("missing", missing), ("doubled", doubled), ("swapped", swapped)] {
             if chunks == intact {
                 continue;
             }
+
             let (index, model) = RecordingIndex::load(&chunks.concat()).unwrap();
             let damage = index.damage.unwrap_or_default();
             let reported = damage.contains("belongs") || (what == "missing" && damage.contains("no end"));
@@ -281,6 +301,7 @@ fn missing_duplicated_or_swapped_chunk_is_damage() {
             );
         }
     }
+
     // A chunk with the same number from another recording.
     let mut foreign = intact.clone();
     foreign[3] = split_gzip_members(&encode_recording(&self::busy_lab_messages(31)[4..]))[3].clone();
@@ -292,20 +313,15 @@ fn missing_duplicated_or_swapped_chunk_is_damage() {
 fn a_recording_whose_time_goes_backward_is_damaged() {
     let mut back = busy_lab_messages(30);
     back[100].0 = Stamp(1);
-    assert!(
-        RecordingIndex::load(&encode_recording(&back))
-            .unwrap()
-            .0
-            .damage
-            .unwrap()
-            .contains("its time goes backward")
-    );
+    let (index, _) = RecordingIndex::load(&encode_recording(&back)).unwrap();
+    assert!(index.damage.unwrap().contains("its time goes backward"));
 }
 
 /// The ledger restarts only at startup or on a reset.
 #[test]
 fn a_recording_whose_ledger_shrinks_is_damaged() {
-    let (reset, end) = (Msg::Command(Command::RESET, CommandOrigin::User), Stamp(30_000_000));
+    let reset = Msg::Command(Command::RESET, CommandOrigin::User);
+    let end = Stamp(30_000_000);
     let mut valid = busy_lab_messages(30);
     valid.extend([(end, reset), (end, brought_up_message(1))]);
     let (index, model) = RecordingIndex::load(&encode_recording(&valid)).unwrap();
@@ -314,13 +330,11 @@ fn a_recording_whose_ledger_shrinks_is_damaged() {
         (None, 0),
         "a reset empties the ledger"
     );
+
     let mut false_start = busy_lab_messages(30);
     false_start.extend([(end, Msg::Open(Box::new(lab_config(2)))), (end, brought_up_message(1))]);
-    let damage = RecordingIndex::load(&encode_recording(&false_start))
-        .unwrap()
-        .0
-        .damage
-        .unwrap();
+    let (index, _) = RecordingIndex::load(&encode_recording(&false_start)).unwrap();
+    let damage = index.damage.unwrap();
     assert!(damage.contains("a ledger total decreases"), "{damage}");
 }
 

@@ -2,11 +2,11 @@
 
 use std::sync::Mutex;
 
+use replab_model::network::links::DirectionTraffic;
 use serde::{Deserialize, Serialize};
 
-use crate::model::network::links::DirectionTraffic;
-use crate::relay::lock_ignoring_poison;
-use crate::relay::protocol::{Direction, WireActivity};
+use crate::lock_ignoring_poison;
+use crate::protocol::{Direction, WireActivity};
 
 /// A snapshot of a relay's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,8 @@ pub struct RelayStats {
 }
 
 impl RelayStats {
-    /// Adds the counts from `before`, when another helper ran the relay. The connections of that time have ended.
+    /// Adds the totals from `before`, when an earlier helper process ran the relay. The connections of that time have
+    /// ended.
     pub(super) fn plus_earlier_totals(self, before: &Self) -> Self {
         Self {
             up: sum(self.up, before.up),
@@ -62,8 +63,8 @@ impl TrafficCounters {
     }
 
     /// Takes over the counts of a relay in the helper.
-    pub(super) fn set(&self, reading: RelayStats) {
-        *lock_ignoring_poison(&self.0) = reading;
+    pub(super) fn set(&self, stats: RelayStats) {
+        *lock_ignoring_poison(&self.0) = stats;
     }
 
     /// Counts a connection as open until the result is dropped.
@@ -74,6 +75,7 @@ impl TrafficCounters {
         OpenGuard(self)
     }
 
+    /// Counts bytes that were forwarded, with what they mean in the protocol.
     pub(super) fn record(&self, direction: Direction, bytes: usize, activity: WireActivity) {
         let mut counts = lock_ignoring_poison(&self.0);
         let passed = if direction == Direction::Up {
@@ -81,15 +83,20 @@ impl TrafficCounters {
         } else {
             &mut counts.down
         };
-        *passed = sum(
-            *passed,
-            DirectionTraffic {
-                bytes: bytes as u64,
-                messages: activity.messages,
-            },
-        );
-        counts.round_trips += u64::from(activity.completes_round_trip);
-        counts.waiting = counts.waiting + u64::from(activity.starts_request) - u64::from(activity.completes_round_trip);
+
+        let added = DirectionTraffic {
+            bytes: bytes as u64,
+            messages: activity.messages,
+        };
+        *passed = sum(*passed, added);
+
+        if activity.starts_request {
+            counts.waiting += 1;
+        }
+        if activity.completes_round_trip {
+            counts.round_trips += 1;
+            counts.waiting -= 1;
+        }
     }
 
     /// Records that a connection closed with a request unanswered.

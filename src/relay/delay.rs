@@ -1,15 +1,15 @@
 //! The delay line: what was read waits here until it is due, in order.
 //!
-//! Each segment has its own due time, so a delay adds latency and leaves throughput alone. Memory is bounded by [`MAX_BUFFERED_BYTES`] for each direction of a
-//! connection: a program that sends more has to wait, as with a full TCP window. Timers count milliseconds, so a segment may be 1 ms late.
+//! Each segment has its own due time, so a delay adds latency and leaves throughput alone. Memory is bounded by
+//! [`MAX_BUFFERED_BYTES`] for each direction of a connection: a program that sends more has to wait, as with a full TCP
+//! window. Timers count milliseconds, so a segment may be 1 ms late.
 
 use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
+use replab_model::network::links::LinkDelay;
 use tokio::time::Instant;
-
-use crate::model::network::links::LinkDelay;
 
 /// Maximum bytes in flight: 80 ms at 50 MB/s.
 const MAX_BUFFERED_BYTES: usize = 4 * 1024 * 1024;
@@ -18,16 +18,19 @@ const OVERHEAD: usize = 64;
 
 #[derive(Debug)]
 pub(super) enum Segment {
-    /// With the time at which they were read.
+    /// Bytes, with the time at which they were read.
     Bytes(Vec<u8>, Instant),
+    /// The end of the stream, or the error that ended it.
     End(io::Result<()>),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct DelayLine {
+    /// Each segment with its due time.
     segments: VecDeque<(Instant, Segment)>,
     /// Bytes of the first segment already forwarded.
-    done: usize,
+    forwarded: usize,
+    /// The bytes that the segments take, with their overhead.
     size: usize,
     ended: bool,
     random: fastrand::Rng,
@@ -40,12 +43,15 @@ impl DelayLine {
 
     /// Whether more may be read. Without a delay: only when everything was forwarded.
     pub(super) fn has_capacity(&self, link_delay: Option<LinkDelay>) -> bool {
-        !self.ended
-            && if link_delay.is_some() {
-                self.size < MAX_BUFFERED_BYTES
-            } else {
-                self.segments.is_empty()
-            }
+        if self.ended {
+            return false;
+        }
+
+        if link_delay.is_some() {
+            self.size < MAX_BUFFERED_BYTES
+        } else {
+            self.segments.is_empty()
+        }
     }
 
     pub(super) fn push(&mut self, segment: Segment, link_delay: Option<LinkDelay>) {
@@ -60,26 +66,25 @@ impl DelayLine {
     }
 
     fn random_delay(&mut self, link_delay: LinkDelay) -> Duration {
-        let (low, high) = (
-            link_delay.delay_us - link_delay.jitter_us,
-            link_delay.delay_us + link_delay.jitter_us,
-        );
+        let low = link_delay.delay_us - link_delay.jitter_us;
+        let high = link_delay.delay_us + link_delay.jitter_us;
         Duration::from_micros(self.random.u64(low..=high))
     }
 
     /// Applies a changed delay: nothing in flight waits longer than the new delay allows.
     pub(super) fn apply_changed_delay(&mut self, link_delay: Option<LinkDelay>) {
-        let latest =
-            Instant::now() + link_delay.map_or(Duration::ZERO, |s| Duration::from_micros(s.delay_us + s.jitter_us));
+        let longest_us = link_delay.map_or(0, |delay| delay.delay_us + delay.jitter_us);
+        let latest = Instant::now() + Duration::from_micros(longest_us);
         for (due, _) in &mut self.segments {
             *due = latest.min(*due);
         }
     }
 
-    /// The next segment and its due time. No bytes means end of stream.
+    /// The due time of the next segment, and its bytes that aren't forwarded yet. The bytes are None at the end of the
+    /// stream.
     pub(super) fn peek_next_segment(&self) -> Option<(Instant, Option<&[u8]>)> {
         self.segments.front().map(|(due, segment)| match segment {
-            Segment::Bytes(bytes, _) => (*due, Some(&bytes[self.done..])),
+            Segment::Bytes(bytes, _) => (*due, Some(&bytes[self.forwarded..])),
             Segment::End(_) => (*due, None),
         })
     }
@@ -95,10 +100,15 @@ impl DelayLine {
 
     /// Marks bytes of the next segment as forwarded. Returns the segment once it is complete.
     pub(super) fn advance(&mut self, forwarded_bytes: usize) -> Option<Segment> {
-        self.done += forwarded_bytes;
-        let is_complete = |(_, segment): &mut (Instant, Segment)| !matches!(segment, Segment::Bytes(bytes, _) if self.done < bytes.len());
-        let (_, segment) = self.segments.pop_front_if(is_complete)?;
-        self.done = 0;
+        self.forwarded += forwarded_bytes;
+        if let Some((_, Segment::Bytes(bytes, _))) = self.segments.front()
+            && self.forwarded < bytes.len()
+        {
+            return None;
+        }
+
+        let (_, segment) = self.segments.pop_front()?;
+        self.forwarded = 0;
         if let Segment::Bytes(bytes, _) = &segment {
             self.size -= bytes.len() + OVERHEAD;
         }
@@ -108,8 +118,9 @@ impl DelayLine {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     proptest! {
         /// Whatever the delays, segments come out in the order they went in, none before its time, and none is lost.

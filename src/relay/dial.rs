@@ -1,5 +1,6 @@
-//! How a relay reaches its upstream: by a Unix socket where there is one on this machine, because that costs less than TCP over the loopback
-//! (docs/decisions/04-links.md). The server shows such a connection as local, with `client_addr` NULL.
+//! How a relay reaches its upstream: by a Unix socket where there is one on this machine, because that costs less than
+//! TCP over the loopback (docs/decisions/04-links.md). The server shows such a connection as local, with `client_addr`
+//! NULL.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,8 +15,8 @@ use tokio_util::either::Either;
 use super::limit_buffers;
 use super::streams::{Tunnel, Tunnels};
 
-/// How long connecting may take. An address that is just going away (a container's, during a restart) may never answer, and a standby waits for its
-/// relay indefinitely. After this time its connection is closed, and it tries again.
+/// How long connecting may take. An address that is just going away (a container's, during a restart) may never answer,
+/// and a standby waits for its relay indefinitely. After this time its connection is closed, and it tries again.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where an upstream listens.
@@ -43,8 +44,10 @@ impl DialTarget {
     #[must_use]
     pub fn into_tcp(self) -> Self {
         let Self::Unix(path) = &self else { return self };
-        let port = path.extension().and_then(|port| port.to_str()?.parse::<u16>().ok());
-        port.map_or(self, |port| Self::Tcp((Ipv4Addr::LOCALHOST, port).into()))
+        match path.extension().and_then(|port| port.to_str()?.parse::<u16>().ok()) {
+            Some(port) => Self::Tcp((Ipv4Addr::LOCALHOST, port).into()),
+            None => self,
+        }
     }
 
     async fn connect(&self) -> io::Result<UpstreamStream> {
@@ -57,8 +60,9 @@ impl DialTarget {
     }
 }
 
-/// Connects to the upstream as soon as its address is known; None: the relay is gone. A change of address ends the attempt: what an engine's bridge
-/// couldn't deliver yet would go to the next server with the old address.
+/// Connects to the upstream as soon as its address is known. Returns None if the relay is gone. If the address changes,
+/// it starts again: packets that an engine's bridge couldn't deliver yet would go to the next server with the old
+/// address.
 pub(super) async fn connect_upstream(
     mut upstream: watch::Receiver<Option<DialTarget>>,
 ) -> io::Result<Option<UpstreamStream>> {
@@ -69,10 +73,11 @@ pub(super) async fn connect_upstream(
             .ok()
             .and_then(|dial_target| dial_target.clone());
         let Some(target) = dial_target else { return Ok(None) };
+
         tokio::select! {
             biased;
             Ok(()) = upstream.changed() => {}
-            far = timeout(DIAL_TIMEOUT, target.connect()) => return far?.map(Some),
+            connected = timeout(DIAL_TIMEOUT, target.connect()) => return connected?.map(Some),
         }
     }
 }

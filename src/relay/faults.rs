@@ -1,14 +1,14 @@
-//! The faults of a link, and those that act on a whole connection: cut, refusal and expiry. `delay` and `throttle` act on its bytes.
+//! The faults of a link, and those that act on a whole connection: cut, refusal and expiry. `delay` and `throttle` act
+//! on its bytes.
 
 use std::future::pending;
 use std::time::Duration;
 
+use replab_model::network::links::DirectionFaults;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-
-use crate::model::network::links::DirectionFaults;
 
 /// The faults of one link. The default is a healthy link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,11 +22,11 @@ pub struct RelayFaults {
 impl RelayFaults {
     /// Cuts both directions.
     pub fn cut() -> Self {
-        let lane = DirectionFaults {
+        let cut = DirectionFaults {
             cut: true,
             ..DirectionFaults::default()
         };
-        Self { up: lane, down: lane }
+        Self { up: cut, down: cut }
     }
 
     /// Whether either direction is cut: a connection needs one for the request and one for the answer.
@@ -41,31 +41,33 @@ impl RelayFaults {
 
     /// The delays of both directions together, without jitter.
     pub fn round_trip_delay(&self) -> Duration {
-        let delay = |lane: &DirectionFaults| lane.slow.map_or(0, |slow| slow.delay_us);
+        let delay = |direction: &DirectionFaults| direction.slow.map_or(0, |slow| slow.delay_us);
         Duration::from_micros(delay(&self.up) + delay(&self.down))
     }
 }
 
-/// Returns when `holds` is true of the faults.
+/// Returns when `condition` is true of the faults.
 pub(super) async fn wait_for_faults(faults: &watch::Sender<RelayFaults>, condition: impl Fn(&RelayFaults) -> bool) {
-    drop(faults.subscribe().wait_for(condition).await);
+    let _ = faults.subscribe().wait_for(condition).await;
 }
 
-/// Returns `wait` after `since`, by the newest faults. Keeps waiting while `wait` gives None.
+/// Returns when the delay that `delay_for` gives for the newest faults has passed, counted from `since`. Keeps waiting
+/// while it gives None.
 async fn wait_fault_dependent_delay(
     faults: &watch::Sender<RelayFaults>,
     since: Instant,
-    wait: impl Fn(&RelayFaults) -> Option<Duration>,
+    delay_for: impl Fn(&RelayFaults) -> Option<Duration>,
 ) {
     let mut changes = faults.subscribe();
     loop {
-        let wait = wait(&changes.borrow_and_update());
+        let delay = delay_for(&changes.borrow_and_update());
         let due = async {
-            match wait {
-                Some(wait) => sleep_until(since + wait).await,
+            match delay {
+                Some(delay) => sleep_until(since + delay).await,
                 None => pending().await,
             }
         };
+
         tokio::select! {
             () = due => return,
             _ = changes.changed() => {}
@@ -75,16 +77,20 @@ async fn wait_fault_dependent_delay(
 
 /// Waits as long as TCP's handshake would take: until nothing is cut, and for the round trip's delay.
 pub(super) async fn simulate_handshake_delay(faults: &watch::Sender<RelayFaults>) {
-    wait_fault_dependent_delay(faults, Instant::now(), |now| {
-        (!now.is_cut()).then(|| now.round_trip_delay())
+    wait_fault_dependent_delay(faults, Instant::now(), |current| {
+        (!current.is_cut()).then(|| current.round_trip_delay())
     })
     .await;
 }
 
-/// Returns when a connection that opens now is too old, as for some firewalls. Not during a cut: the reset couldn't reach the peers.
+/// Returns when a connection that opens now is too old, as for some firewalls. Not during a cut: the reset couldn't
+/// reach the peers.
 pub(super) async fn wait_for_connection_expiry(faults: &watch::Sender<RelayFaults>) {
-    wait_fault_dependent_delay(faults, Instant::now(), |now| {
-        now.up.expires_us.filter(|_| !now.is_cut()).map(Duration::from_micros)
+    wait_fault_dependent_delay(faults, Instant::now(), |current| {
+        if current.is_cut() {
+            return None;
+        }
+        current.up.expires_us.map(Duration::from_micros)
     })
     .await;
 }

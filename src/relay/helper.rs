@@ -1,8 +1,8 @@
 //! Relays in a sidecar container on the nodes' network (the helper), for nodes that can't reach this host.
 //!
-//! One stream connects to the helper. It carries each relay's desired state, its counters, and connections to addresses that only the
-//! helper can reach (`streams`). Only the latest complete state of a relay is sent, so a restarted helper catches up and nothing waits
-//! for a stale update. The helper exits when the stream closes.
+//! One stream connects to the helper. It carries each relay's desired state, its counters, and connections to addresses
+//! that only the helper can reach (`streams`). Only the latest complete state of a relay is sent, so a restarted helper
+//! catches up and nothing waits for a stale update. The helper exits when the stream closes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,16 +12,16 @@ use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use messages::{DesiredRelayState, HelperReport, HelperRequest, RelayUpstream};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader, split};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use yamux::Mode;
 
-use crate::relay::dial::DialTarget;
-use crate::relay::streams::{Tunnels, multiplex};
-use crate::relay::{LinkState, RelayStats, lock_ignoring_poison, relay_runtime};
-use messages::{DesiredRelayState, HelperReport, HelperRequest, RelayUpstream};
+use crate::dial::DialTarget;
+use crate::streams::{Tunnels, multiplex};
+use crate::{LinkState, RelayStats, lock_ignoring_poison, relay_runtime};
 
 mod messages;
 mod server;
@@ -43,15 +43,16 @@ struct HelperState {
     added: AtomicU16,
     /// Incremented on each relay change and each sync request.
     changes: watch::Sender<u64>,
-    /// Sequence numbers of the last sync request and the last acknowledged one.
-    asked: AtomicU64,
-    answered: watch::Sender<u64>,
+    /// The sequence number of the last sync request.
+    sync_requested: AtomicU64,
+    /// The sequence number of the last sync request that the helper has acknowledged.
+    sync_acknowledged: watch::Sender<u64>,
     tunnels: Tunnels,
 }
 
 impl RelayHelper {
-    /// Controls the helper at the other end of this stream until it ends, on the relays' thread. The stream is opened on that thread too: otherwise
-    /// another thread would have to wake it for everything that arrives.
+    /// Controls the helper at the other end of this stream until it ends, on the relays' thread. The stream is opened
+    /// on that thread too: otherwise another thread would have to wake it for everything that arrives.
     pub fn spawn_control_task<S>(
         &self,
         stream: impl Future<Output = io::Result<S>> + Send + 'static,
@@ -61,7 +62,7 @@ impl RelayHelper {
     {
         let helper = self.clone();
         Ok(relay_runtime()?.spawn(async move {
-            let (opener, _, shared) = multiplex(stream.await?, Mode::Client);
+            let (opener, _, multiplexer) = multiplex(stream.await?, Mode::Client);
             let work = async {
                 let (read, mut write) = split(opener.open().await?);
                 write.write_u8(messages::CONTROL_STREAM).await?;
@@ -71,11 +72,13 @@ impl RelayHelper {
                     done = helper.receive_counts(read) => done,
                 }
             };
+
             let done = tokio::select! {
-                done = work => done,
-                done = shared => done,
-            };
+                            done = work => done,
+            done = multiplexer => done,
+                        };
             helper.0.tunnels.set_opener(None);
+
             // The helper's connections have ended with it.
             for link in helper.relays().values() {
                 link.counts.set(RelayStats {
@@ -101,11 +104,12 @@ impl RelayHelper {
         self.0.changes.send_modify(|count| *count += 1);
     }
 
-    /// Adds a relay. Returns its port in the helper, and the task that reports its changes; the relay ends with that task.
+    /// Adds a relay. Returns its port in the helper, and the task that reports its changes. The relay ends with that
+    /// task.
     pub(super) fn add_relay(&self, link: &Arc<LinkState>) -> io::Result<(u16, JoinHandle<()>)> {
         let port = {
             let mut relays = self.relays();
-            // Not the port of a relay that has just ended: something may still connect to it.
+            // Ports are used in turn, because something may still connect to that of a relay that has just ended.
             let next = || FIRST_PORT + self.0.added.fetch_add(1, Ordering::Relaxed) % (u16::MAX - FIRST_PORT);
             let free = repeat_with(next)
                 .take(usize::from(u16::MAX))
@@ -114,57 +118,67 @@ impl RelayHelper {
             relays.insert(port, Arc::clone(link));
             port
         };
+
         let registration = Registration {
             helper: self.clone(),
             port,
         };
-        Ok((
-            port,
-            relay_runtime()?.spawn(registration.report_changes(Arc::clone(link))),
-        ))
+        let task = relay_runtime()?.spawn(registration.report_changes(Arc::clone(link)));
+        Ok((port, task))
     }
 
     /// Returns true once the helper has applied all changes so far, false if it is down.
     pub async fn wait_until_changes_applied(&self) -> bool {
-        let number = self.0.asked.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut answered = self.0.answered.subscribe();
+        let number = self.0.sync_requested.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut acknowledged = self.0.sync_acknowledged.subscribe();
         self.notify_changed();
-        timeout(SYNC_TIMEOUT, answered.wait_for(|last| *last >= number))
+        timeout(SYNC_TIMEOUT, acknowledged.wait_for(|last| *last >= number))
             .await
             .is_ok()
     }
 
+    /// After each change, sends the relays whose state differs from what was sent before, and any new sync request.
     async fn send_requests(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
-        let (mut sent, mut asked) = (BTreeMap::new(), 0);
+        let mut sent = BTreeMap::new();
+        let mut sent_sync_number = 0;
         let mut changes = self.0.changes.subscribe();
         loop {
             changes.borrow_and_update();
             // Read before the relay states, so that they include every change made before the sync request.
-            let sync_number = self.0.asked.load(Ordering::Relaxed);
+            let sync_number = self.0.sync_requested.load(Ordering::Relaxed);
             let desired: BTreeMap<u16, DesiredRelayState> = self
                 .relays()
                 .iter()
                 .map(|(port, link)| (*port, DesiredRelayState::from_link(link)))
                 .collect();
-            let gone = sent
-                .keys()
-                .filter(|port| !desired.contains_key(port))
-                .map(|port| HelperRequest::Relay(*port, None));
-            let new = desired.iter().filter(|(port, now)| sent.get(*port) != Some(*now));
-            let mut orders: Vec<HelperRequest> = gone.collect();
-            orders.extend(new.map(|(port, now)| HelperRequest::Relay(*port, Some(now.clone()))));
-            if sync_number > asked {
-                orders.push(HelperRequest::Count(sync_number));
+
+            let mut requests = Vec::new();
+            for port in sent.keys() {
+                if !desired.contains_key(port) {
+                    requests.push(HelperRequest::Relay(*port, None));
+                }
             }
-            messages::send_json_lines(&mut to, &orders).await?;
-            (sent, asked) = (desired, sync_number);
+            for (port, state) in &desired {
+                if sent.get(port) != Some(state) {
+                    requests.push(HelperRequest::Relay(*port, Some(state.clone())));
+                }
+            }
+            if sync_number > sent_sync_number {
+                requests.push(HelperRequest::Count(sync_number));
+            }
+
+            messages::send_json_lines(&mut to, &requests).await?;
+            sent = desired;
+            sent_sync_number = sync_number;
+
             if changes.changed().await.is_err() {
                 return Ok(());
             }
         }
     }
 
-    /// Receives the counters. A restarted helper counts from zero, so earlier totals are added.
+    /// Receives counters, traces and acknowledgements. A restarted helper counts from zero, so earlier totals are
+    /// added.
     async fn receive_counts(&self, from: impl AsyncRead + Unpin) -> io::Result<()> {
         let before: BTreeMap<u16, RelayStats> = self
             .relays()
@@ -172,15 +186,16 @@ impl RelayHelper {
             .map(|(port, link)| (*port, link.counts.snapshot()))
             .collect();
         let mut lines = BufReader::new(from).lines();
+
         while let Some(line) = lines.next_line().await? {
             match serde_json::from_str(&line)? {
-                HelperReport::Passed(port, reading) => {
+                HelperReport::Passed(port, stats) => {
                     if let Some(link) = self.relays().get(&port) {
-                        link.counts.set(
-                            before
-                                .get(&port)
-                                .map_or(reading, |before| reading.plus_earlier_totals(before)),
-                        );
+                        let totals = match before.get(&port) {
+                            Some(earlier) => stats.plus_earlier_totals(earlier),
+                            None => stats,
+                        };
+                        link.counts.set(totals);
                     }
                 }
                 HelperReport::Traced(port, seen) => {
@@ -188,7 +203,9 @@ impl RelayHelper {
                         link.trace.update_from_helper(seen);
                     }
                 }
-                HelperReport::Counted(number) => drop(self.0.answered.send_replace(number)),
+                HelperReport::Counted(number) => {
+                    self.0.sync_acknowledged.send_replace(number);
+                }
             }
         }
         Ok(())
@@ -203,16 +220,18 @@ struct Registration {
 
 impl Registration {
     async fn report_changes(self, link: Arc<LinkState>) {
-        let (mut upstream, mut faults) = (link.upstream.clone(), link.faults.subscribe());
-        let (mut answers, mut hung_up) = (link.answers.subscribe(), link.hung_up.subscribe());
+        let mut upstream = link.upstream.clone();
+        let mut faults = link.faults.subscribe();
+        let mut ready_signals = link.ready_signals.subscribe();
+        let mut close_requests = link.close_requests.subscribe();
         loop {
             self.helper.notify_changed();
             tokio::select! {
-                Ok(()) = upstream.changed() => {}
-                _ = faults.changed() => {}
-                _ = answers.changed() => {}
-                _ = hung_up.changed() => {}
-            }
+                            Ok(()) = upstream.changed() => {}
+                            _ = faults.changed() => {}
+            _ = ready_signals.changed() => {}
+            _ = close_requests.changed() => {}
+                        }
         }
     }
 }
@@ -231,12 +250,15 @@ impl DesiredRelayState {
             // The helper has no Unix sockets of this machine.
             DialTarget::Unix(_) | DialTarget::Down => RelayUpstream::Down,
         });
-        let (faults, answers, hung_up) = (*link.faults.borrow(), *link.answers.borrow(), *link.hung_up.borrow());
+        let faults = *link.faults.borrow();
+        let ready_signals = *link.ready_signals.borrow();
+        let close_requests = *link.close_requests.borrow();
+
         Self {
             faults,
             upstream,
-            answers,
-            hung_up,
+            ready_signals,
+            close_requests,
             trace: link.trace.snapshot().request,
         }
     }

@@ -56,20 +56,22 @@ impl FromStr for Subnet {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parts = || {
-            let (first, bits) = text.split_once('/')?;
-            Some((first.parse::<IpAddr>().ok()?, bits.parse().ok()?))
-        };
-        match parts() {
-            Some((first, bits)) if bits <= if first.is_ipv4() { 32 } else { 128 } => Ok(Self { first, bits }),
-            _ => Err(format!("{text:?} is not a subnet")),
+        let invalid = || format!("{text:?} is not a subnet");
+        let (first, bits) = text.split_once('/').ok_or_else(invalid)?;
+        let first: IpAddr = first.parse().map_err(|_| invalid())?;
+        let bits: u32 = bits.parse().map_err(|_| invalid())?;
+
+        let max_bits = if first.is_ipv4() { 32 } else { 128 };
+        if bits > max_bits {
+            return Err(invalid());
         }
+        Ok(Self { first, bits })
     }
 }
 
 impl ListenAddress {
-    /// At an address of the loopback, which nothing beyond this machine reaches. The unspecified address means all of this machine's own:
-    /// connections by another interface than the loopback aren't accepted.
+    /// At an address of the loopback, which nothing beyond this machine reaches. The unspecified address means all of
+    /// this machine's own: connections by another interface than the loopback aren't accepted.
     pub fn on_loopback(at: SocketAddr) -> Self {
         Self {
             at,
@@ -78,9 +80,10 @@ impl ListenAddress {
         }
     }
 
-    /// At this machine's address in a network of its own, for connections from that network. An address of one interface is reached by all of them,
-    /// so others may arrive too: they are reset. A forged sender address gets no connection, because the answer goes to the real one. The address
-    /// may become this machine's later: some engines create a network's bridge with its first container.
+    /// At this machine's address in a network of its own, for connections from that network. An interface's address can
+    /// be reached through every other interface, so other connections may arrive too: they are reset. A forged sender
+    /// address gets no connection, because the answer goes to the real one. The address may become this machine's
+    /// later: some engines create a network's bridge with its first container.
     pub fn for_subnet(at: SocketAddr, network: Subnet) -> Self {
         Self {
             at,
@@ -89,9 +92,10 @@ impl ListenAddress {
         }
     }
 
-    /// At an address of this machine that other machines may reach too, or at all of them (the unspecified address). Only connections that come from
-    /// the very address they go to are accepted, the others are reset. Between two programs of one machine both ends have the same address, unless a
-    /// program chooses another; and the kernel takes nothing from outside that claims to come from here.
+    /// At an address of this machine that other machines may reach too, or at all of them (the unspecified address).
+    /// Only connections that come from the very address they go to are accepted, the others are reset. Between two
+    /// programs of one machine both ends have the same address, unless a program chooses another; and the kernel takes
+    /// nothing from outside that claims to come from here.
     pub fn local_only(at: SocketAddr) -> Self {
         Self {
             at,
@@ -109,8 +113,8 @@ impl ListenAddress {
         }
     }
 
-    /// Closes the listener while the upstream is known to be down, so that connections are refused as by a stopped server. Only after a
-    /// refusal do multi-host drivers try the next host.
+    /// Closes the listener while the upstream is known to be down, so that connections are refused as by a stopped
+    /// server. Only after a refusal do multi-host drivers try the next host.
     #[must_use]
     pub fn close_when_down(self) -> Self {
         Self {
@@ -119,17 +123,18 @@ impl ListenAddress {
         }
     }
 
-    /// The same policy at the local address of this connection, with port 0.
+    /// The same policy with port 0. A local-only address is replaced by the one at which this connection arrived, or
+    /// gets the policy of the loopback if it arrived there.
     #[must_use]
     pub fn with_local_addr_of(self, peer: &TcpStream) -> Self {
-        let here = SocketAddr::new(self.at.ip(), 0);
+        let any_port = SocketAddr::new(self.at.ip(), 0);
         match peer.local_addr() {
             Ok(at) if self.is_local_only() && !at.ip().is_loopback() => Self {
                 at: SocketAddr::new(at.ip(), 0),
                 ..self
             },
-            _ if self.is_local_only() => Self::on_loopback(here),
-            _ => Self { at: here, ..self },
+            _ if self.is_local_only() => Self::on_loopback(any_port),
+            _ => Self { at: any_port, ..self },
         }
     }
 
@@ -137,18 +142,18 @@ impl ListenAddress {
         self.at
     }
 
-    /// Whether other machines may reach the address.
+    /// Whether it was made by [`Self::local_only`]: other machines may reach the address, but are refused.
     pub fn is_local_only(&self) -> bool {
         self.peers == PeerFilter::SameAddress
     }
 
     /// Whether this connection is accepted.
     pub fn accepts(&self, peer: &TcpStream) -> bool {
-        let both = || Ok::<_, io::Error>((peer.local_addr()?.ip(), peer.peer_addr()?.ip()));
+        let addresses = || Ok::<_, io::Error>((peer.local_addr()?.ip(), peer.peer_addr()?.ip()));
         match self.peers {
             PeerFilter::All | PeerFilter::LabNetwork => true,
-            PeerFilter::SameAddress => both().is_ok_and(|(here, there)| here == there),
-            PeerFilter::Subnet(network) => both().is_ok_and(|(_, there)| network.contains(there)),
+            PeerFilter::SameAddress => addresses().is_ok_and(|(local, remote)| local == remote),
+            PeerFilter::Subnet(network) => addresses().is_ok_and(|(_, remote)| network.contains(remote)),
         }
     }
 
@@ -160,6 +165,7 @@ impl ListenAddress {
             TcpSocket::new_v6()?
         };
         socket.set_reuseaddr(true)?;
+
         // Two sockets share the port: one listens while the upstream is up, the other reserves the port.
         #[cfg(unix)]
         socket.set_reuseport(self.reserves_port())?;
@@ -167,7 +173,8 @@ impl ListenAddress {
         Ok(socket)
     }
 
-    /// Only Linux skips a socket that is bound but doesn't listen. macOS would give it the connections, and they would time out.
+    /// Whether a second socket keeps the port while the listener is closed. That works only on Linux, which skips a
+    /// socket that is bound but doesn't listen. macOS would give it the connections, and they would time out.
     fn reserves_port(&self) -> bool {
         cfg!(target_os = "linux") && self.closes_when_down
     }
@@ -190,6 +197,7 @@ impl ListenAddress {
         } else {
             Ipv6Addr::LOCALHOST.into()
         };
+
         let ip = if self.at.ip().is_unspecified() {
             loopback
         } else {
@@ -213,10 +221,12 @@ impl Listener {
     pub(super) fn bind(mut listen_address: ListenAddress) -> io::Result<Self> {
         let open = listen(listen_address)?;
         listen_address.at = open.local_addr()?;
-        let reservation = listen_address
-            .reserves_port()
-            .then(|| listen_address.bound_socket())
-            .transpose()?;
+        let reservation = if listen_address.reserves_port() {
+            Some(listen_address.bound_socket()?)
+        } else {
+            None
+        };
+
         Ok(Self {
             listen_address,
             open: Some(open),
@@ -241,7 +251,11 @@ impl Listener {
     /// Listens again if it was closed.
     pub(super) async fn reopen(&mut self) -> &TcpListener {
         loop {
-            match self.open.take().map_or_else(|| listen(self.listen_address), Ok) {
+            let listener = match self.open.take() {
+                Some(open) => Ok(open),
+                None => listen(self.listen_address),
+            };
+            match listener {
                 Ok(open) => return self.open.insert(open),
                 Err(error) => tracing::warn!(%error, "relay can't listen again"),
             }
@@ -249,7 +263,7 @@ impl Listener {
         }
     }
 
-    /// Runs `carry` for each new connection, forever. Cancel-safe: open connections continue.
+    /// Runs `handle` for each new connection, forever. Cancel-safe: open connections continue.
     pub(super) async fn accept_forever<F: Future<Output = ()> + Send + 'static>(
         &mut self,
         handle: impl Fn(TcpStream) -> F,
@@ -260,9 +274,12 @@ impl Listener {
                 accepted = open.accept() => match accepted {
                     // From another machine: rejected and not counted.
                     Ok((stream, _)) if !self.listen_address.accepts(&stream) => close_with_reset(stream),
-                    Ok((stream, _)) => drop(self.connections.spawn(handle(stream))),
+                    Ok((stream, _)) => {
+                        self.connections.spawn(handle(stream));
+                    }
                     Err(error) => {
-                        // Out of file descriptors, most likely. One becomes free when a connection ends; nothing else can be awaited.
+                        // Out of file descriptors, most likely. One becomes free when a connection ends; nothing else
+                        // can be awaited.
                         tracing::warn!(%error, "relay can't accept");
                         sleep(RETRY_DELAY).await;
                     }
@@ -295,6 +312,7 @@ mod tests {
         let listener = all.listen(1).expect("it listens");
         let (came, went) = tokio::join!(listener.accept(), TcpStream::connect((Ipv4Addr::LOCALHOST, port)));
         assert!(came.is_ok() && went.is_ok());
+
         // A bridge that isn't there yet (RFC 5737: reserved for documentation).
         let late = "203.0.113.0/24".parse().unwrap();
         assert!(
@@ -321,6 +339,7 @@ mod tests {
         ] {
             assert!(contains(text, inside) && !contains(text, outside), "{text}");
         }
+
         for no in [
             "",
             "172.18.0.0",
@@ -360,7 +379,9 @@ mod tests {
     /// A remote peer has a different source address.
     #[tokio::test]
     async fn local_only_listener_rejects_other_sources() {
-        let [here, other, third] = [7, 8, 1].map(|last| Ipv4Addr::new(127, 0, 0, last));
+        let here = Ipv4Addr::new(127, 0, 0, 7);
+        let other = Ipv4Addr::new(127, 0, 0, 8);
+        let third = Ipv4Addr::LOCALHOST;
         let listen_address = ListenAddress::local_only((Ipv4Addr::UNSPECIFIED, 0).into());
         assert_eq!(
             accepted_from(listen_address, here, [here, other, third]).await,
@@ -371,7 +392,9 @@ mod tests {
     /// An interface's address is reachable through every other interface, from outside its network.
     #[tokio::test]
     async fn subnet_listener_rejects_outside_sources() {
-        let [here, inside, beyond] = [7, 2, 8].map(|last| Ipv4Addr::new(127, 0, 0, last));
+        let here = Ipv4Addr::new(127, 0, 0, 7);
+        let inside = Ipv4Addr::new(127, 0, 0, 2);
+        let beyond = Ipv4Addr::new(127, 0, 0, 8);
         let listen_address = ListenAddress::for_subnet((here, 0).into(), "127.0.0.0/29".parse().unwrap());
         assert_eq!(
             accepted_from(listen_address, here, [here, inside, beyond]).await,

@@ -1,8 +1,10 @@
-//! Counts the protocol messages and the round trips of one connection. Reads only each message's type and length (manual, "Message Formats").
+//! Counts the protocol messages and the round trips of one connection. Reads only each message's type and length
+//! (manual, "Message Formats").
 //!
-//! A round trip is a response after a request: bytes up, then bytes down. In a stream of WAL these are turns of the conversation, not waits.
+//! A round trip is a response after a request: bytes up, then bytes down. In a stream of WAL these are turns of the
+//! conversation, not waits.
 
-use crate::pg::framing::{Framer, MessageHeader};
+use replab_pg::framing::{Framer, MessageHeader};
 
 /// Request codes that stand in place of a protocol version.
 const CANCEL: u32 = 80_877_102;
@@ -45,7 +47,6 @@ struct HalfStream {
 pub(super) struct MessageCounter {
     up: HalfStream,
     down: HalfStream,
-    /// Whether a request is pending.
     pub request_pending: bool,
     /// Whether the upstream has ever answered.
     pub answered: bool,
@@ -63,44 +64,54 @@ impl MessageCounter {
     }
 
     pub(super) fn observe(&mut self, direction: Direction, bytes: &[u8]) -> WireActivity {
-        let (turn, asks) = (
-            direction == Direction::Down && self.request_pending,
-            direction == Direction::Up && !self.request_pending,
-        );
+        let completes_round_trip = direction == Direction::Down && self.request_pending;
+        let starts_request = direction == Direction::Up && !self.request_pending;
         self.request_pending = direction == Direction::Up;
         self.answered |= direction == Direction::Down;
+
         WireActivity {
             messages: self.count_messages(direction, bytes),
-            completes_round_trip: turn,
-            starts_request: asks,
+            completes_round_trip,
+            starts_request,
         }
     }
 
     /// The position in one direction's stream, while that consists of ordinary, unencrypted messages.
     pub(super) fn framer(&self, direction: Direction) -> Option<Framer> {
-        let half = if direction == Direction::Up {
-            &self.up
-        } else {
-            &self.down
-        };
-        (half.phase == FramerPhase::Messages && self.down.phase == FramerPhase::Messages).then(|| half.framer.clone())
+        let half = self.half(direction);
+        let has_messages = half.phase == FramerPhase::Messages && self.down.phase == FramerPhase::Messages;
+        has_messages.then(|| half.framer.clone())
+    }
+
+    fn half(&self, direction: Direction) -> &HalfStream {
+        match direction {
+            Direction::Up => &self.up,
+            Direction::Down => &self.down,
+        }
+    }
+
+    fn half_mut(&mut self, direction: Direction) -> &mut HalfStream {
+        match direction {
+            Direction::Up => &mut self.up,
+            Direction::Down => &mut self.down,
+        }
     }
 
     fn count_messages(&mut self, direction: Direction, mut bytes: &[u8]) -> Option<u64> {
         let mut messages = 0;
         while !bytes.is_empty() {
-            let half = if direction == Direction::Up {
-                &mut self.up
-            } else {
-                &mut self.down
-            };
+            let half = self.half_mut(direction);
             half.framer.consume_body(&mut bytes);
             let Some(&first) = bytes.first() else { break };
+
             match half.phase {
                 FramerPhase::Opaque => return None,
                 FramerPhase::EncryptionReply => {
-                    bytes = &bytes[usize::from(first != b'E')..];
-                    messages += u64::from(first != b'E');
+                    // An `E` is no reply of one letter, but the start of an ordinary error message.
+                    if first != b'E' {
+                        bytes = &bytes[1..];
+                        messages += 1;
+                    }
                     self.take_encryption_reply(first);
                 }
                 FramerPhase::Start | FramerPhase::Messages => {
@@ -111,29 +122,24 @@ impl MessageCounter {
                 }
             }
         }
-        let phase = if direction == Direction::Up {
-            self.up.phase
-        } else {
-            self.down.phase
-        };
-        (phase != FramerPhase::Opaque).then_some(messages)
+
+        (self.half(direction).phase != FramerPhase::Opaque).then_some(messages)
     }
 
-    /// The server's letter: N means that the connection continues unencrypted.
+    /// Handles the server's answer to a request for encryption. After `N` or an error the connection continues
+    /// unencrypted.
     fn take_encryption_reply(&mut self, reply_byte: u8) {
         if matches!(reply_byte, b'N' | b'E') {
             self.down.phase = FramerPhase::Messages;
         } else {
-            (self.up.phase, self.down.phase) = (FramerPhase::Opaque, FramerPhase::Opaque);
+            self.up.phase = FramerPhase::Opaque;
+            self.down.phase = FramerPhase::Opaque;
         }
     }
 
     fn take_header(&mut self, direction: Direction, MessageHeader { kind, length, code }: MessageHeader) {
-        let half = if direction == Direction::Up {
-            &mut self.up
-        } else {
-            &mut self.down
-        };
+        let half = self.half_mut(direction);
+
         let Some(code) = code else {
             let sane = kind.is_ascii_alphanumeric() && (4..=MAX_MESSAGE_LEN).contains(&length);
             half.phase = if sane {
@@ -143,6 +149,7 @@ impl MessageCounter {
             };
             return;
         };
+
         half.phase = match code {
             SSL | GSS if length == 8 => FramerPhase::Start,
             CANCEL => FramerPhase::Start,
@@ -164,8 +171,9 @@ pub(super) enum Direction {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn message(kind: u8, body: usize) -> Vec<u8> {
         let mut bytes = vec![kind];

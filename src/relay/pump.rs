@@ -1,9 +1,11 @@
 //! Moves the bytes of one connection in both directions, as the link's faults allow.
 //!
-//! Each direction asks the throttle before it reads, puts what it read on the delay line, and forwards what is due. A cut stops all of that. On a
-//! healthy link bytes are written at once. Reads and writes are single cancel-safe calls: a fault between them loses and reorders nothing.
+//! Each direction asks the throttle before it reads, puts what it read on the delay line, and forwards what is due. A
+//! cut stops all of that. On a healthy link bytes are written at once. Reads and writes are single cancel-safe calls: a
+//! fault between them loses and reorders nothing.
 //!
-//! The end or the failure of one side travels with the bytes, after those sent before it. If the relay hangs up, the bytes are lost.
+//! The end or the failure of one side travels with the bytes, after those sent before it. If the relay is asked to
+//! close its connections, the bytes are lost.
 
 use std::io;
 use std::sync::Mutex;
@@ -31,26 +33,27 @@ pub(super) async fn copy_bidirectional(
     downstream: &mut TcpStream,
     upstream: &mut UpstreamStream,
     link: &LinkState,
-    hung_up: watch::Receiver<u64>,
+    close_requests: watch::Receiver<u64>,
 ) -> io::Result<()> {
     let connection = RelayedConnection {
         tracker: Mutex::new(MessageCounter::new()),
         trace: Mutex::default(),
         link,
-        hung_up,
+        close_requests,
     };
-    let ((near_in, near_out), (far_in, far_out)) = (downstream.split(), split(upstream));
-    let (up, down) = (
-        connection.copy_one_direction(Direction::Up, near_in, far_out),
-        connection.copy_one_direction(Direction::Down, far_in, near_out),
-    );
+
+    let (from_downstream, to_downstream) = downstream.split();
+    let (from_upstream, to_upstream) = split(upstream);
+    let up = connection.copy_one_direction(Direction::Up, from_downstream, to_upstream);
+    let down = connection.copy_one_direction(Direction::Down, from_upstream, to_downstream);
     tokio::select! {
         done = async { tokio::try_join!(up, down).map(drop) } => done,
         () = connection.wait_until_found_unanswered() => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 
-/// macOS refuses this once the other end has closed. That is no failure: the other direction may still have bytes to deliver.
+/// Shuts down the writing half. macOS refuses that once the other end has closed, which is no failure: the other
+/// direction may still have bytes to deliver.
 async fn close_for_writing(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
     match stream.shutdown().await {
         Err(error) if !cfg!(target_os = "linux") && error.kind() == io::ErrorKind::NotConnected => Ok(()),
@@ -58,12 +61,12 @@ async fn close_for_writing(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result
     }
 }
 
-/// Dropping it removes its unanswered request from the waiting count.
+/// What both directions of a connection share. Dropping it removes its unanswered request from the waiting count.
 struct RelayedConnection<'a> {
     tracker: Mutex<MessageCounter>,
     trace: Mutex<ConnectionTrace>,
     link: &'a LinkState,
-    hung_up: watch::Receiver<u64>,
+    close_requests: watch::Receiver<u64>,
 }
 
 impl Drop for RelayedConnection<'_> {
@@ -75,13 +78,14 @@ impl Drop for RelayedConnection<'_> {
 }
 
 impl RelayedConnection<'_> {
-    /// Returns when the upstream answers others but has never answered this connection, though no fault holds the answer back.
+    /// Returns when the upstream answers others but has never answered this connection, though no fault holds the
+    /// answer back.
     async fn wait_until_found_unanswered(&self) {
-        let mut answers = self.link.answers.subscribe();
-        while answers.changed().await.is_ok() {
+        let mut ready_signals = self.link.ready_signals.subscribe();
+        while ready_signals.changed().await.is_ok() {
             let wait = RESPONSE_TIMEOUT + self.link.faults.borrow().round_trip_delay();
             sleep(wait).await;
-            faults::wait_for_faults(&self.link.faults, |now| !now.is_cut()).await;
+            faults::wait_for_faults(&self.link.faults, |faults| !faults.is_cut()).await;
             // An answer that the cut held back arrives now.
             sleep(wait).await;
             if !lock_ignoring_poison(&self.tracker).answered {
@@ -96,78 +100,99 @@ impl RelayedConnection<'_> {
         mut from: impl AsyncRead + Unpin,
         mut to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
-        let (mut chunk, mut line) = (vec![0_u8; CHUNK], DelayLine::default());
-        let (mut faults, mut hung_up) = (self.link.faults.subscribe(), self.hung_up.clone());
+        let mut chunk = vec![0_u8; CHUNK];
+        let mut line = DelayLine::default();
+        let mut faults = self.link.faults.subscribe();
+        let mut close_requests = self.close_requests.clone();
         let bucket = &self.link.buckets[direction as usize];
-        let own_lane = |faults: &RelayFaults| {
+        let faults_of_direction = |faults: &RelayFaults| {
             if direction == Direction::Up {
                 faults.up
             } else {
                 faults.down
             }
         };
+
         loop {
-            let now = own_lane(&faults.borrow_and_update());
-            if now.cut {
+            let current = faults_of_direction(&faults.borrow_and_update());
+            if current.cut {
                 _ = faults.changed().await;
                 continue;
             }
-            let (reads, allowed) = (line.has_capacity(now.slow), bucket.available_bytes(now.rate, CHUNK));
+
+            let may_read = line.has_capacity(current.slow);
+            let allowed = bucket.available_bytes(current.rate, CHUNK);
+            let wait_for_tokens = async {
+                if let Err(when) = allowed {
+                    sleep_until(when).await;
+                }
+            };
+
             tokio::select! {
                 biased;
                 // A cut takes priority: it hides that the other end is gone.
-                _ = faults.changed() => line.apply_changed_delay(own_lane(&faults.borrow()).slow),
-                _ = hung_up.changed() => return close_for_writing(&mut to).await,
+                _ = faults.changed() => line.apply_changed_delay(faults_of_direction(&faults.borrow()).slow),
+                _ = close_requests.changed() => return close_for_writing(&mut to).await,
                 written = write_when_due(&mut to, &line), if !line.is_empty() => {
                     // The other direction detects the error itself, after delivering what is still in flight.
                     let Ok(count) = written else { return Ok(()) };
                     if let Some((_, Some(bytes))) = line.peek_next_segment() {
-                        self.record_traffic(direction, &bytes[..count], line.next_read_at().map(|at| [at, Instant::now()]));
+                        let times = line.next_read_at().map(|read_at| [read_at, Instant::now()]);
+                        self.record_traffic(direction, &bytes[..count], times);
                     }
                     if let Some(Segment::End(end)) = line.advance(count) {
                         end?;
                         return close_for_writing(&mut to).await;
                     }
                 }
-                read = from.read(&mut chunk[..allowed.unwrap_or(0)]), if reads && allowed.is_ok() => match read {
+                read = from.read(&mut chunk[..allowed.unwrap_or(0)]), if may_read && allowed.is_ok() => match read {
                     Ok(count @ 1..) => {
                         let read_at = self.link.trace.is_on().then(Instant::now);
-                        bucket.consume(now.rate, count);
+                        bucket.consume(current.rate, count);
+
                         // Write immediately if there is no delay and nothing is queued.
-                        let free = now.slow.is_none() && line.is_empty() && !faults.has_changed().unwrap_or(true);
-                        let written = if free { to.write(&chunk[..count]).now_or_never() } else { None };
+                        let is_direct = current.slow.is_none() && line.is_empty();
+                        let written = if is_direct && !faults.has_changed().unwrap_or(true) {
+                            to.write(&chunk[..count]).now_or_never()
+                        } else {
+                            None
+                        };
+
                         // What wasn't written, for whatever reason, is tried again from the line.
                         let sent = written.and_then(io::Result::ok).unwrap_or(0);
-                        // A time taken after the write would be late: the receiver that it wakes may get this thread's CPU.
+                        // A time taken after the write would be late: the receiver that it wakes may get this thread's
+                        // CPU.
                         self.record_traffic(direction, &chunk[..sent], read_at.map(|at| [at, at]));
                         if sent < count {
                             let read_at = read_at.unwrap_or_else(Instant::now);
-                            line.push(Segment::Bytes(chunk[sent..count].to_vec(), read_at), now.slow);
+                            line.push(Segment::Bytes(chunk[sent..count].to_vec(), read_at), current.slow);
                         }
                     }
-                    end => line.push(Segment::End(end.map(drop)), now.slow),
+                    end => line.push(Segment::End(end.map(drop)), current.slow),
                 },
-                () = async { if let Err(when) = allowed { sleep_until(when).await } }, if reads && allowed.is_err() => {}
+                () = wait_for_tokens, if may_read && allowed.is_err() => {}
             }
         }
     }
 
-    /// `times`: when the bytes were read, and when they were forwarded.
+    /// Counts and traces bytes that were forwarded. `times` says when they were read, and when they were forwarded.
     fn record_traffic(&self, direction: Direction, bytes: &[u8], times: Option<[Instant; 2]>) {
         if bytes.is_empty() {
             return;
         }
+
         let mut tracker = lock_ignoring_poison(&self.tracker);
         if self.link.trace.is_on() {
             let times = times.unwrap_or_else(|| [Instant::now(); 2]);
-            lock_ignoring_poison(&self.trace).observe((&self.link.trace, &tracker), direction, bytes, times);
+            lock_ignoring_poison(&self.trace).observe(&self.link.trace, &tracker, direction, bytes, times);
         }
-        self.link
-            .counts
-            .record(direction, bytes.len(), tracker.observe(direction, bytes));
+
+        let activity = tracker.observe(direction, bytes);
+        self.link.counts.record(direction, bytes.len(), activity);
     }
 }
 
+/// Writes from the next segment once it is due, and returns the number of bytes. That is 0 at the end of the stream.
 async fn write_when_due(to: &mut (impl AsyncWrite + Unpin), line: &DelayLine) -> io::Result<usize> {
     let Some((due, bytes)) = line.peek_next_segment() else {
         return std::future::pending().await;

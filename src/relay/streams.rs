@@ -46,47 +46,50 @@ impl PartialEq for Tunnels {
 impl Eq for Tunnels {}
 
 impl Tunnels {
-    /// The helper is there; None: it has gone.
+    /// Sets what opens connections while the helper runs. None means that the helper has gone.
     pub(super) fn set_opener(&self, opener: Option<Opener>) {
         self.0.send_replace(opener);
     }
 
     /// A connection from the helper to this address. Waits while the helper is down.
     pub(super) async fn connect(&self, to: SocketAddr) -> io::Result<Tunnel> {
-        let mut there = self.0.subscribe();
-        let opener = there
+        let mut openers = self.0.subscribe();
+        let opener = openers
             .wait_for(Option::is_some)
             .await
             .ok()
             .and_then(|opener| opener.clone());
         let mut tunnel = opener.ok_or(io::ErrorKind::NotConnected)?.open().await?;
+
         let to = to.to_string();
         tunnel.write_u8(to.len() as u8).await?;
         tunnel.write_all(to.as_bytes()).await?;
+
         // The helper sends one byte when it has connected.
         tunnel.read_u8().await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         Ok(tunnel)
     }
 }
 
-/// Shares a stream. Returns what opens connections, the connections that the other side opens, and the work, which ends with the stream.
+/// Shares a stream. Returns what opens connections, the connections that the other side opens, and the work, which ends
+/// with the stream.
 pub(super) fn multiplex<T: AsyncRead + AsyncWrite + Unpin>(
     stream: T,
     mode: Mode,
 ) -> (Opener, mpsc::Receiver<Tunnel>, impl Future<Output = io::Result<()>>) {
-    let (ask, open_requests) = mpsc::channel(BACKLOG);
+    let (request_tx, open_requests) = mpsc::channel(BACKLOG);
     let (tunnel_tx, tunnel_rx) = mpsc::channel(BACKLOG);
     let stream = BufStream::with_capacity(BUFFER_SIZE, BUFFER_SIZE, stream);
-    let mut config = Config::default();
+
     // One connection above the limit would end them all. The windows grow by what is really read.
+    let mut config = Config::default();
     config
         .set_max_connection_receive_window(None)
         .set_max_num_streams(MAX_STREAMS);
-    (
-        Opener(ask),
-        tunnel_rx,
-        drive_multiplexer(Connection::new(stream.compat(), config, mode), open_requests, tunnel_tx),
-    )
+
+    let connection = Connection::new(stream.compat(), config, mode);
+    let work = drive_multiplexer(connection, open_requests, tunnel_tx);
+    (Opener(request_tx), tunnel_rx, work)
 }
 
 async fn drive_multiplexer<T: AsyncRead + AsyncWrite + Unpin>(
@@ -94,26 +97,33 @@ async fn drive_multiplexer<T: AsyncRead + AsyncWrite + Unpin>(
     mut open_requests: mpsc::Receiver<oneshot::Sender<Tunnel>>,
     tunnel_tx: mpsc::Sender<Tunnel>,
 ) -> io::Result<()> {
-    let mut next = None;
+    let mut pending_reply = None;
     poll_fn(|context| {
         loop {
-            if next.is_none()
+            if pending_reply.is_none()
                 && let Poll::Ready(Some(reply)) = open_requests.poll_recv(context)
             {
-                next = Some(reply);
+                pending_reply = Some(reply);
             }
-            if next.is_some()
+
+            if pending_reply.is_some()
                 && let Poll::Ready(opened) = connection.poll_new_outbound(context)
             {
                 let opened = opened.map_err(io::Error::other)?;
-                // The caller may have gone: then the connection goes too.
-                drop(next.take().map(|reply| reply.send(opened.compat())));
+                if let Some(reply) = pending_reply.take() {
+                    // If the caller has gone, this closes the connection.
+                    let _ = reply.send(opened.compat());
+                }
                 continue;
             }
+
             match connection.poll_next_inbound(context) {
                 Poll::Ready(None) => return Poll::Ready(Ok(())),
-                // Closed at once where too many wait already.
-                Poll::Ready(Some(inbound)) => drop(tunnel_tx.try_send(inbound.map_err(io::Error::other)?.compat())),
+                Poll::Ready(Some(inbound)) => {
+                    let tunnel = inbound.map_err(io::Error::other)?.compat();
+                    // If too many connections wait already, this closes the new one.
+                    let _ = tunnel_tx.try_send(tunnel);
+                }
                 Poll::Pending => return Poll::Pending,
             }
         }

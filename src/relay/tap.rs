@@ -1,7 +1,8 @@
-//! The addresses that an application uses in an exam. Each tap forwards to a node, inspects the traffic, and can hold back a chosen message.
+//! The addresses that an application uses in an exam. Each tap forwards to a node, inspects the traffic, and can hold
+//! back a chosen message.
 //!
-//! Unlike other relays, a tap that gets another node keeps its open connections, as a name in DNS does. And its cut drops packets in the kernel,
-//! so that the application's `tcp_user_timeout` and keepalives work as on a real network.
+//! Unlike other relays, a tap that gets another node keeps its open connections, as a name in DNS does. And its cut
+//! drops packets in the kernel, so that the application's `tcp_user_timeout` and keepalives work as on a real network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -11,6 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use replab_exam::evidence::Evidence;
+use replab_exam::{WireEvent, WriteEffect};
+use replab_model::NodeName;
+use replab_pg::conversation::ProtocolTracker;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -20,12 +25,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::listener::{ListenAddress, Listener};
 use super::sockets::{self, SocketEntry};
 use super::{faults, lock_ignoring_poison};
-use crate::exam::evidence::Evidence;
-use crate::exam::{WireEvent, WriteEffect};
-use crate::model::NodeName;
-use crate::pg::conversation::ProtocolTracker;
 
-/// The tap that leads to a standby. A tap has the name of its variable.
+/// The tap that leads to a standby. A tap has the name of its environment variable.
 pub const STANDBY: &str = "REPLAB_STANDBY";
 /// The tap that leads to the primary.
 pub const PRIMARY: &str = "REPLAB_PRIMARY";
@@ -77,13 +78,12 @@ pub struct Taps {
 
 impl Default for Taps {
     fn default() -> Self {
-        let (network, evidence, connections, sockets) = Default::default();
         Self {
-            network,
-            evidence,
+            network: watch::Sender::default(),
+            evidence: Mutex::default(),
             started: Instant::now(),
-            connections,
-            sockets,
+            connections: AtomicU64::default(),
+            sockets: Mutex::default(),
         }
     }
 }
@@ -102,20 +102,25 @@ impl Taps {
     /// The application's end of a connection, while it keeps that open.
     fn application_socket(&self, client_stream: &TcpStream) -> Option<SocketEntry> {
         let ends = (client_stream.peer_addr().ok()?, client_stream.local_addr().ok()?);
-        let mut last = lock_ignoring_poison(&self.sockets);
-        last.take_if(|(at, _)| at.elapsed() >= SOCKET_POLL_INTERVAL);
-        let (_, all) = last.get_or_insert_with(|| (Instant::now(), sockets::list_established_connections()));
+        let mut snapshot = lock_ignoring_poison(&self.sockets);
+        if snapshot
+            .as_ref()
+            .is_some_and(|(taken_at, _)| taken_at.elapsed() >= SOCKET_POLL_INTERVAL)
+        {
+            *snapshot = None;
+        }
+
+        let (_, all) = snapshot.get_or_insert_with(|| (Instant::now(), sockets::list_established_connections()));
         all.iter().find(|socket| (socket.local, socket.peer) == ends).copied()
     }
 
-    /// Opens the tap of this name, where port 0 lets the system choose one. Dropping the handle closes it with all its connections.
+    /// Opens the tap of this name, where port 0 lets the system choose one. Dropping the handle closes it with all its
+    /// connections.
     pub fn open_tap(self: &Arc<Self>, name: &str, at: SocketAddr) -> io::Result<(SocketAddr, AbortOnDropHandle<()>)> {
         let listener = Listener::bind(ListenAddress::on_loopback(at).close_when_down())?;
-        let at = listener.address();
-        Ok((
-            at,
-            AbortOnDropHandle::new(tokio::spawn(Arc::clone(self).serve(name.to_owned(), listener))),
-        ))
+        let address = listener.address();
+        let task = tokio::spawn(Arc::clone(self).serve(name.to_owned(), listener));
+        Ok((address, AbortOnDropHandle::new(task)))
     }
 
     async fn serve(self: Arc<Self>, name: String, mut listener: Listener) {
@@ -124,9 +129,9 @@ impl Taps {
             let network = changes.borrow_and_update().clone();
             let Some(node) = network.routes.get(&name) else { return };
             let is_cut = network.cut.as_ref() == Some(node);
-            let forward = |near| {
+            let forward = |client_stream| {
                 self.evidence().uses_standby |= name == STANDBY;
-                TapConnection::new(&self, node).forward(near)
+                TapConnection::new(&self, node).forward(client_stream)
             };
             let accept = async {
                 if network.down.contains(node) && !is_cut {
@@ -137,6 +142,7 @@ impl Taps {
                 set_packet_dropping(&listener.reopen().await.into(), is_cut);
                 listener.accept_forever(forward).await;
             };
+
             tokio::select! {
                 biased;
                 _ = changes.changed() => {}
@@ -146,16 +152,17 @@ impl Taps {
     }
 }
 
-/// A socket filter that keeps no byte of any packet needs no privileges, and touches no firewall.
+/// Starts or stops dropping all packets that reach a socket. It uses a socket filter, which needs no privileges and
+/// touches no firewall.
 #[cfg(target_os = "linux")]
 fn set_packet_dropping(socket: &SockRef<'_>, drops: bool) {
     const RETURN: u16 = 0x06;
     let keep_nothing = [socket2::SockFilter::new(RETURN, 0, 0, 0)];
-    drop(if drops {
+    let _ = if drops {
         socket.attach_filter(&keep_nothing)
     } else {
         socket.detach_filter()
-    });
+    };
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -179,15 +186,15 @@ impl TapConnection {
         }
     }
 
-    fn record(&self, seen: Vec<WireEvent>) {
+    fn record(&self, events: Vec<WireEvent>) {
         let mut evidence = self.taps.evidence();
-        for seen in seen {
-            evidence.record_wire_event(self.taps.now_ms(), self.number, &self.node, seen);
+        for event in events {
+            evidence.record_wire_event(self.taps.now_ms(), self.number, &self.node, event);
         }
     }
 
     async fn wait_for_network(&self, condition: impl Fn(&TapNetwork) -> bool) {
-        drop(self.taps.network.subscribe().wait_for(condition).await);
+        let _ = self.taps.network.subscribe().wait_for(condition).await;
     }
 
     async fn forward(self, mut client_stream: TcpStream) {
@@ -197,8 +204,10 @@ impl TapConnection {
             _ = self.copy_bidirectional(&mut client_stream) => {}
             () = self.wait_for_network(is_cut) => {}
         }
+
         let ended = lock_ignoring_poison(&self.conversation).on_connection_closed();
         self.record(ended);
+
         if is_cut(&self.taps.network.borrow()) {
             set_packet_dropping(&(&client_stream).into(), true);
             tokio::select! {
@@ -208,10 +217,12 @@ impl TapConnection {
             set_packet_dropping(&(&client_stream).into(), false);
             faults::close_with_reset(client_stream);
         }
+
         self.record(vec![WireEvent::Closed]);
     }
 
-    /// No packets arrive during a cut, but the application's socket is on this machine. Returns when the application closes it.
+    /// Returns when the application closes its end. No packets arrive during a cut, so this polls the machine's list of
+    /// sockets, which may miss one now and then.
     async fn wait_for_application_close(&self, client_stream: &TcpStream) {
         let mut missed = 0;
         while missed < 3 {
@@ -233,41 +244,47 @@ impl TapConnection {
             .get(&self.node)
             .copied()
             .ok_or(io::ErrorKind::NotFound)?;
-        let mut far = TcpStream::connect(address).await?;
-        client_stream.set_nodelay(true).and(far.set_nodelay(true))?;
-        let ((mut requests, mut to_program), (mut responses, mut to_server)) = (client_stream.split(), far.split());
+        let mut server_stream = TcpStream::connect(address).await?;
+        client_stream.set_nodelay(true).and(server_stream.set_nodelay(true))?;
+
+        let (mut requests, mut to_program) = client_stream.split();
+        let (mut responses, mut to_server) = server_stream.split();
+
         let up = async {
             let mut chunk = vec![0; CHUNK];
             while let count @ 1.. = requests.read(&mut chunk).await? {
-                let (seen, is_accepted) = {
+                let (events, is_accepted) = {
                     let mut conversation = lock_ignoring_poison(&self.conversation);
-                    (
-                        conversation.on_client_bytes(&chunk[..count]),
-                        conversation.has_server_answered(),
-                    )
+                    let events = conversation.on_client_bytes(&chunk[..count]);
+                    (events, conversation.has_server_answered())
                 };
-                // A server that accepts a connection during its shutdown waits a minute for the first packet, so that one is never held.
+
+                // A server that accepts a connection during its shutdown waits a minute for the first packet, so that
+                // one is never held.
                 if !is_accepted {
-                    self.record(seen);
-                } else if self.trigger_trap(seen).is_some() {
+                    self.record(events);
+                } else if self.trigger_trap(events).is_some() {
                     self.wait_for_network(|network| !network.holds).await;
                 }
-                // The server's final messages may still be in flight.
-                drop(to_server.write_all(&chunk[..count]).await);
+
+                // A failed write doesn't end the connection, because the server's final messages may still be in
+                // flight.
+                let _ = to_server.write_all(&chunk[..count]).await;
             }
             Ok(())
         };
+
         let down = async {
-            let (mut chunk, mut forward) = (vec![0; CHUNK], Vec::new());
+            let mut chunk = vec![0; CHUNK];
+            let mut forward = Vec::new();
             while let count @ 1.. = responses.read(&mut chunk).await? {
-                let (seen, is_committing) = {
+                let (events, is_committing) = {
                     let mut conversation = lock_ignoring_poison(&self.conversation);
-                    (
-                        conversation.on_server_bytes(&chunk[..count], &mut forward),
-                        conversation.is_committing(),
-                    )
+                    let events = conversation.on_server_bytes(&chunk[..count], &mut forward);
+                    (events, conversation.is_committing())
                 };
-                match self.trigger_trap(seen) {
+
+                match self.trigger_trap(events) {
                     None if is_committing => continue,
                     None => {}
                     Some(Trap::CutAfterCommit) => set_packet_dropping(&to_program.as_ref().into(), true),
@@ -279,11 +296,13 @@ impl TapConnection {
                         break;
                     }
                 }
+
                 to_program.write_all(&forward).await?;
                 forward.clear();
             }
             Ok(())
         };
+
         tokio::select! {
             done = up => done,
             done = down => done,
@@ -291,22 +310,24 @@ impl TapConnection {
     }
 
     /// Records events and returns the trap that they triggered.
-    fn trigger_trap(&self, mut seen: Vec<WireEvent>) -> Option<Trap> {
-        let effect = |seen: &WireEvent| {
-            if let WireEvent::Committed(commit) = seen {
+    fn trigger_trap(&self, mut events: Vec<WireEvent>) -> Option<Trap> {
+        let commit_effect = |event: &WireEvent| {
+            if let WireEvent::Committed(commit) = event {
                 Some(commit.effect)
             } else {
                 None
             }
         };
-        let committed = seen.iter().filter_map(effect).max();
+        let committed = events.iter().filter_map(commit_effect).max();
+
         let fits = |(node, trap): &mut (NodeName, Trap)| match trap {
             _ if *node != self.node => false,
-            Trap::HoldRequest => seen.contains(&WireEvent::RequestSent),
-            Trap::HoldTransaction => seen.contains(&WireEvent::InTransaction),
+            Trap::HoldRequest => events.contains(&WireEvent::RequestSent),
+            Trap::HoldTransaction => events.contains(&WireEvent::InTransaction),
             Trap::LoseCommit(least) => committed >= Some(*least),
             Trap::CutAfterCommit => committed.is_some(),
         };
+
         let mut triggered = None;
         self.taps.network.send_if_modified(|network| {
             triggered = network.trap.take_if(fits).map(|(_, trap)| trap);
@@ -317,17 +338,19 @@ impl TapConnection {
             }
             triggered.is_some()
         });
+
         if matches!(triggered, Some(Trap::LoseCommit(_))) {
-            let withhold = |seen| {
-                if let WireEvent::Committed(commit) = seen {
+            let withhold = |event| {
+                if let WireEvent::Committed(commit) = event {
                     WireEvent::Withheld(commit)
                 } else {
-                    seen
+                    event
                 }
             };
-            seen = seen.into_iter().map(withhold).collect();
+            events = events.into_iter().map(withhold).collect();
         }
-        self.record(seen);
+
+        self.record(events);
         triggered
     }
 }

@@ -24,22 +24,27 @@ impl Default for TokenBucket {
 }
 
 impl TokenBucket {
-    /// How many bytes may be read now, at most `most`. The error is the time to ask again.
+    /// How many bytes may be read now, at most `max`. The error is the time to ask again.
     pub(super) fn available_bytes(&self, bytes_per_second: Option<u64>, max: usize) -> Result<usize, Instant> {
         let Some(rate) = bytes_per_second else { return Ok(max) };
         let rate = rate as f64;
+
         let (tokens, counted) = &mut *lock_ignoring_poison(&self.0);
-        let (now, capacity) = (Instant::now(), (rate * BURST).max(MIN_BURST));
+        let now = Instant::now();
+        let capacity = (rate * BURST).max(MIN_BURST);
         *tokens = (*tokens + now.duration_since(*counted).as_secs_f64() * rate).min(capacity);
         *counted = now;
+
         let wanted = (rate * MIN_REFILL).clamp(1.0, capacity);
         if *tokens < wanted {
             return Err(now + Duration::from_secs_f64((wanted - *tokens) / rate));
         }
+
         Ok((*tokens as usize).clamp(1, max))
     }
 
-    /// Pays for bytes that were read. Several connections may have been allowed the same tokens: then the next read waits longer.
+    /// Pays for bytes that were read. Several connections may have been allowed the same tokens: then the next read
+    /// waits longer.
     pub(super) fn consume(&self, bytes_per_second: Option<u64>, bytes: usize) {
         if bytes_per_second.is_some() {
             lock_ignoring_poison(&self.0).0 -= bytes as f64;
@@ -54,7 +59,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn throughput_is_limited_to_rate() {
         for rate in [50_u64, 1_000, 64_000, 10_000_000] {
-            let (bucket, started, mut passed) = (TokenBucket::default(), Instant::now(), 0);
+            let bucket = TokenBucket::default();
+            let started = Instant::now();
+            let mut passed = 0;
             while started.elapsed() < Duration::from_secs(20) {
                 match bucket.available_bytes(Some(rate), 32 * 1024) {
                     Ok(bytes) => {
@@ -64,6 +71,7 @@ mod tests {
                     Err(when) => tokio::time::sleep_until(when).await,
                 }
             }
+
             let share = passed as f64 / (rate as f64 * 20.0);
             assert!((0.9..=1.3).contains(&share), "{rate} B/s: {share} of it");
         }

@@ -1,20 +1,22 @@
-//! Timestamps the messages of one transaction's commit as they pass a relay. While no transaction is traced, it reads one atomic number per chunk.
+//! Timestamps the messages of one transaction's commit as they pass a relay. While no transaction is traced, it reads
+//! one atomic number per chunk.
 //!
-//! All relays of a process run on one thread with one clock, so a message that causes another one never has the later time.
+//! All relays of a process run on one thread with one clock, so a message that causes another one never has the later
+//! time.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{LazyLock, Mutex};
 use std::time::SystemTime;
 
+use replab_model::Lsn;
+use replab_model::work::trace::TraceMessage;
+use replab_pg::framing::Framer;
+use replab_pg::wal_stream::{CommitFinder, MESSAGE_HEAD_BYTES, reported_positions, wal_start};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::protocol::{Direction, MessageCounter};
 use super::{Relay, lock_ignoring_poison};
-use crate::model::Lsn;
-use crate::model::work::trace::TraceMessage;
-use crate::pg::framing::Framer;
-use crate::pg::wal_stream::{CommitFinder, MESSAGE_HEAD_BYTES, reported_positions, wal_start};
 
 /// What a relay watches for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,19 +48,20 @@ pub struct RelayTrace {
 }
 
 impl RelayTrace {
-    fn record(&mut self, message: TraceMessage, times: [Instant; 2]) {
+    /// Adds a message, unless it or a later one is there already. `times` says when it was read, and when forwarded.
+    fn record(&mut self, message: TraceMessage, [read_at, forwarded_at]: [Instant; 2]) {
         if self.passages.last().is_none_or(|last| last.message < message) {
-            let [read_us, forwarded_us] = times.map(micros);
             self.passages.push(Passage {
                 message,
-                read_us,
-                forwarded_us,
+                read_us: micros(read_at),
+                forwarded_us: micros(forwarded_at),
             });
         }
     }
 }
 
-/// A monotonic clock that starts at the time of day, so that a restarted sidecar continues it.
+/// An instant in microseconds, on a monotonic clock that starts at the time of day, so that a restarted sidecar
+/// continues it.
 fn micros(at: Instant) -> u64 {
     static START: LazyLock<(Instant, u64)> = LazyLock::new(|| {
         (
@@ -67,7 +70,11 @@ fn micros(at: Instant) -> u64 {
         )
     });
     let (start, start_us) = *START;
-    (start_us + at.duration_since(start).as_micros() as u64).saturating_sub(start.duration_since(at).as_micros() as u64)
+
+    // `at` may be before or after the start, so one of these is zero.
+    let after_us = at.duration_since(start).as_micros() as u64;
+    let before_us = start.duration_since(at).as_micros() as u64;
+    (start_us + after_us).saturating_sub(before_us)
 }
 
 /// The trace that a relay shares with its connections.
@@ -97,8 +104,8 @@ impl LinkTrace {
 }
 
 impl Relay {
-    /// Watches for another transaction, or for none. Setting the same request again changes nothing. It is in force after
-    /// [`Relay::wait_for_faults_applied`].
+    /// Watches for another transaction, or for none. Setting the same request again changes nothing. It is in force
+    /// after [`Relay::wait_for_faults_applied`].
     pub fn set_trace(&self, request: TraceRequest) {
         let mut seen = lock_ignoring_poison(&self.link.trace.seen);
         if seen.request != request {
@@ -108,11 +115,15 @@ impl Relay {
             };
             self.link.trace.xid.store(request.xid, Ordering::Relaxed);
             drop(seen);
-            self.helper.iter().for_each(super::RelayHelper::notify_changed);
+
+            if let Some(helper) = &self.helper {
+                helper.notify_changed();
+            }
         }
     }
 
-    /// What it has seen so far. A relay in the helper reports ten times a second, and at [`Relay::wait_for_faults_applied`].
+    /// What it has seen so far. A relay in the helper reports ten times a second, and at
+    /// [`Relay::wait_for_faults_applied`].
     pub fn trace(&self) -> RelayTrace {
         self.link.trace.snapshot()
     }
@@ -137,10 +148,12 @@ struct MessageReader {
 }
 
 impl ConnectionTrace {
-    /// Reads bytes that were just forwarded, before `counter` gets them. `times`: when they were read, and when forwarded.
+    /// Reads bytes that were just forwarded, before `counter` gets them. `times`: when they were read, and when
+    /// forwarded.
     pub(super) fn observe(
         &mut self,
-        (link, counter): (&LinkTrace, &MessageCounter),
+        link: &LinkTrace,
+        counter: &MessageCounter,
         direction: Direction,
         mut bytes: &[u8],
         times: [Instant; 2],
@@ -154,6 +167,7 @@ impl ConnectionTrace {
                 ..Self::default()
             };
         }
+
         let reader = &mut self.readers[direction as usize];
         if reader.is_none() {
             *reader = counter.framer(direction).map(|framer| MessageReader {
@@ -161,6 +175,7 @@ impl ConnectionTrace {
                 ..MessageReader::default()
             });
         }
+
         let Some(reader) = reader else { return };
         loop {
             let body = reader.framer.consume_body(&mut bytes);
@@ -169,14 +184,17 @@ impl ConnectionTrace {
             {
                 seen.record(message, times);
             }
+
             let Some(header) = reader.framer.consume_header(&mut bytes, false) else {
                 return;
             };
+
             reader.kind = header.kind;
             reader.head.clear();
             match (direction, header.kind) {
                 (Direction::Up, b'Q') if self.request.is_client => seen.record(TraceMessage::Commit, times),
-                // Bytes are read after they were forwarded, so the answer to the statement before the COMMIT may still come by.
+                // Bytes are read after they were forwarded, so the answer to the statement before the COMMIT may still
+                // come by.
                 (Direction::Down, b'Z') if self.request.is_client && !seen.passages.is_empty() => {
                     seen.record(TraceMessage::Answer, times);
                 }
@@ -187,35 +205,40 @@ impl ConnectionTrace {
 }
 
 impl MessageReader {
-    /// Reads a piece of a `CopyData` body. Returns what the message means for the commit, once that is known.
+    /// Reads a piece of a `CopyData` body. Returns what the message means for the commit, once that is known. Sets
+    /// `commit_lsn` when it finds the end of the commit record.
     fn read_copy_data(
         &mut self,
         piece: &[u8],
         finder: &mut CommitFinder,
-        end: &mut Option<Lsn>,
+        commit_lsn: &mut Option<Lsn>,
     ) -> Option<TraceMessage> {
         let (head, rest) = piece.split_at(piece.len().min(MESSAGE_HEAD_BYTES - self.head.len()));
         self.head.extend_from_slice(head);
         if self.head.len() < MESSAGE_HEAD_BYTES {
             return None;
         }
-        if let Some(end) = *end {
+
+        if let Some(end) = *commit_lsn {
             let [write, flush, replay] = reported_positions(&self.head)?;
             let stages = [
                 (replay, TraceMessage::Replayed),
                 (flush, TraceMessage::Flushed),
                 (write, TraceMessage::Written),
             ];
+
             return stages
                 .into_iter()
                 .find(|(position, _)| *position >= end)
                 .map(|(_, stage)| stage);
         }
+
         let start = wal_start(&self.head)?;
         if !head.is_empty() {
             finder.seek(start);
         }
-        *end = finder.feed(rest);
-        end.map(|_| TraceMessage::Wal)
+
+        *commit_lsn = finder.feed(rest);
+        commit_lsn.is_some().then_some(TraceMessage::Wal)
     }
 }

@@ -1,15 +1,15 @@
 //! The WAL archive, base backups and restores in a report: their JSON fields and their sections.
 
+use replab_model::archive::restorable::Restorable;
+use replab_model::archive::segment::Segment;
+use replab_model::basics::text::{count_with_noun, format_bytes};
+use replab_model::lab::journal::Tone;
+use replab_model::restore::{Backup, Restore, RestoredWrites};
+use replab_model::{Model, Stamp};
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::restorable::Restorable;
-use crate::model::archive::segment::Segment;
-use crate::model::basics::text::{count_with_noun, format_bytes};
-use crate::model::lab::journal::Tone;
-use crate::model::restore::{Backup, Restore, RestoredWrites};
-use crate::model::{Model, Stamp};
-use crate::report::Report;
-use crate::report::sections::{ReportRow, ReportSection, format_seconds, section};
+use crate::Report;
+use crate::sections::{ReportRow, ReportSection, format_seconds, section};
 
 /// The archive at the end of the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +86,7 @@ pub struct RestoreReport {
     pub writes: Option<RestoredWrites>,
 }
 
+/// The milliseconds since the lab was opened.
 fn ms(at: Stamp) -> u64 {
     at.0 / 1_000
 }
@@ -96,6 +97,7 @@ impl ArchiveReport {
         if !model.has_archive() {
             return None;
         }
+
         let store = &model.group.archive.store;
         let ranges = store
             .ranges()
@@ -133,7 +135,8 @@ fn reach_report(found: &Restorable) -> ReachReport {
 }
 
 pub(super) fn backup_report(backup: &Backup) -> BackupReport {
-    let (contents, is_known) = (&backup.contents, backup.source.is_some());
+    let contents = &backup.contents;
+    let is_known = backup.source.is_some();
     BackupReport {
         name: backup.name.to_string(),
         node: backup.source.as_ref().map(ToString::to_string),
@@ -163,14 +166,15 @@ pub(super) fn restore_report(restore: &Restore) -> RestoreReport {
     }
 }
 
-/// A sentence for each restored copy that lacks writes which it should have. The verdict is about the cluster, and doesn't count them.
+/// A sentence for each restored copy that lacks writes which it should have. The verdict is about the cluster, and
+/// doesn't count them.
 pub(super) fn findings(report: &Report) -> impl Iterator<Item = String> {
     report.restores.iter().filter_map(|restore| {
-        let missing = restore
-            .writes
-            .as_ref()
-            .map(|writes| writes.missing)
-            .filter(|missing| *missing > 0)?;
+        let missing = restore.writes.as_ref()?.missing;
+        if missing == 0 {
+            return None;
+        }
+
         Some(format!(
             "the restored copy {} lacked {}",
             restore.node,
@@ -192,6 +196,7 @@ pub(super) fn sections(report: &Report) -> [ReportSection; 3] {
         "Left out",
         "Missing",
     ];
+
     [
         section(
             "The WAL archive",
@@ -209,28 +214,28 @@ pub(super) fn sections(report: &Report) -> [ReportSection; 3] {
 
 fn archive_rows(archive: &ArchiveReport) -> Vec<ReportRow> {
     let row = |tone: Tone, name: &str, value: &str| ReportRow::new(tone, [name, value]);
-    let run = |run: &SegmentRun| format!("{} from {}", count_with_noun(run.segments, "segment"), run.first);
+    let describe_run = |run: &SegmentRun| format!("{} from {}", count_with_noun(run.segments, "segment"), run.first);
+
     let mut rows = Vec::new();
     if let Some(reach) = &archive.reach {
+        let tone = if reach.ends_at_hole { Tone::Bad } else { Tone::Plain };
+        rows.push(row(tone, "Reach", &reach.description));
+    }
+    for warning in &archive.warnings {
+        rows.push(row(Tone::Warn, "Warning", warning));
+    }
+
+    for range in &archive.ranges {
         rows.push(row(
-            if reach.ends_at_hole { Tone::Bad } else { Tone::Plain },
-            "Reach",
-            &reach.description,
+            Tone::Plain,
+            &format!("Timeline {}", range.timeline),
+            &describe_run(range),
         ));
     }
-    rows.extend(
-        archive
-            .warnings
-            .iter()
-            .map(|warning| row(Tone::Warn, "Warning", warning)),
-    );
-    rows.extend(
-        archive
-            .ranges
-            .iter()
-            .map(|one| row(Tone::Plain, &format!("Timeline {}", one.timeline), &run(one))),
-    );
-    rows.extend(archive.holes.iter().map(|one| row(Tone::Bad, "Hole", &run(one))));
+    for hole in &archive.holes {
+        rows.push(row(Tone::Bad, "Hole", &describe_run(hole)));
+    }
+
     rows.push(row(Tone::Plain, "Size", &format_bytes(archive.bytes)));
     rows
 }
@@ -257,10 +262,12 @@ fn backup_row(backup: &BackupReport) -> ReportRow {
 
 fn restore_row(restore: &RestoreReport) -> ReportRow {
     let writes = restore.writes.as_ref();
-    let tone = writes.map_or(
-        Tone::Warn,
-        |writes| if writes.missing > 0 { Tone::Bad } else { Tone::Plain },
-    );
+    let tone = match writes {
+        None => Tone::Warn,
+        Some(writes) if writes.missing > 0 => Tone::Bad,
+        Some(_) => Tone::Plain,
+    };
+
     let cells = [
         restore.node.clone(),
         format_seconds(restore.started_ms),

@@ -1,8 +1,7 @@
 //! The part of the report that `replab chaos` adds: its rounds, the commands in each, and why it failed.
 
+use replab_model::basics::text::count_with_noun;
 use serde::{Deserialize, Serialize};
-
-use crate::model::basics::text::count_with_noun;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ChaosReport {
@@ -83,14 +82,15 @@ impl RoundReport {
             outcome => format!("{} ({outcome})", a.command),
         };
         let actions = self.actions.iter().map(describe).collect::<Vec<_>>().join("; ");
-        let recovery = self.recovered_after_ms.map_or("not recovered".to_owned(), |ms| {
-            format!(
-                "recovered after {:.2} s{}",
-                ms as f64 / 1e3,
-                if self.rebuilt { " with a rebuild" } else { "" }
-            )
-        });
+        let recovery = match self.recovered_after_ms {
+            Some(ms) => {
+                let rebuild = if self.rebuilt { " with a rebuild" } else { "" };
+                format!("recovered after {:.2} s{rebuild}", ms as f64 / 1e3)
+            }
+            None => "not recovered".to_owned(),
+        };
         let verdict = self.verdict.as_deref().unwrap_or("no verdict");
+
         format!(
             "round {:>3} {:>7.1} s  {}, {}: {actions}\n                    {recovery}; {} acknowledged, {} of them not on the primary, {verdict}",
             self.number,
@@ -104,11 +104,13 @@ impl RoundReport {
 }
 
 impl ChaosReport {
-    /// The rounds, each with its failure: that of a run belongs to its last round.
+    /// The rounds, each with its failure. Only the last round has one: that of the run.
     pub(super) fn rounds_with_failure(&self) -> impl Iterator<Item = (&RoundReport, Option<&str>)> {
-        (1..)
-            .zip(&self.rounds)
-            .map(|(n, round)| (round, self.failure.as_deref().filter(|_| n == self.rounds.len())))
+        self.rounds.iter().enumerate().map(|(index, round)| {
+            let is_last = index + 1 == self.rounds.len();
+            let failure = if is_last { self.failure.as_deref() } else { None };
+            (round, failure)
+        })
     }
 
     /// The run in a line.
@@ -122,6 +124,7 @@ impl ChaosReport {
             .filter_map(|r| r.recovered_after_ms)
             .max()
             .unwrap_or_default();
+
         format!(
             "seed {}: {}, {}, {} with a rebuild, recovered within {:.2} s: {}",
             self.seed,

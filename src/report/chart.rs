@@ -1,9 +1,10 @@
 //! A chart over the lab's life as SVG: lines with a legend and axes, and behind them the faults as bands.
 
-use crate::model::Stamp;
-use crate::model::basics::time_axis::TimeAxis;
-use crate::model::lab::fault_log::FaultSpan;
-use crate::report::markup::Markup;
+use replab_model::Stamp;
+use replab_model::basics::time_axis::TimeAxis;
+use replab_model::lab::fault_log::FaultSpan;
+
+use crate::markup::Markup;
 
 pub(super) const WIDTH: f64 = 960.0;
 const HEIGHT: f64 = 240.0;
@@ -43,28 +44,30 @@ pub(super) struct Chart {
     /// One column for each pixel.
     axis: TimeAxis,
     end: Stamp,
-    /// The end of the other axis: the greatest value, rounded up to a round number.
+    /// The upper end of the y axis: the greatest value, rounded up to a round number.
     top: f64,
 }
 
 impl Chart {
     pub(super) fn new(title: &'static str, series: Vec<Series>, scale: Scale, end: Stamp) -> Self {
-        let most = series
+        let greatest = series
             .iter()
             .flat_map(|s| &s.points)
             .filter_map(|(_, value)| *value)
             .fold(0.0, f64::max);
+
         let top = match scale {
             Scale::Linear => {
-                let decade = 10f64.powf(most.max(1.0).log10().floor());
+                let decade = 10f64.powf(greatest.max(1.0).log10().floor());
                 [1.0, 2.0, 4.0, 5.0, 10.0]
                     .iter()
                     .map(|n| n * decade)
-                    .find(|top| *top >= most)
-                    .unwrap_or(most)
+                    .find(|top| *top >= greatest)
+                    .unwrap_or(greatest)
             }
-            Scale::Log(least) => least * 10f64.powf((most / least).max(10.0).log10().ceil()),
+            Scale::Log(least) => least * 10f64.powf((greatest / least).max(10.0).log10().ceil()),
         };
+
         let axis = TimeAxis::covering(Stamp(0), end, (RIGHT - LEFT) as usize, TICK_PIXELS);
         Self {
             title,
@@ -98,9 +101,10 @@ impl Chart {
         }
     }
 
-    /// `unit` writes a value with its unit.
+    /// Adds the chart to the page. `format_value` writes a value of the y axis with its unit.
     pub(super) fn draw(&self, page: &mut Markup, format_value: fn(f64) -> String, faults: &[FaultSpan]) {
-        let (namespace, area) = ("http://www.w3.org/2000/svg", format!("0 0 {WIDTH} {HEIGHT}"));
+        let namespace = "http://www.w3.org/2000/svg";
+        let area = format!("0 0 {WIDTH} {HEIGHT}");
         page.open("figure", &[]);
         page.open(
             "svg",
@@ -111,9 +115,11 @@ impl Chart {
                 ("aria-label", &self.title),
             ],
         );
+
         for fault in faults {
             self.draw_fault_band(page, fault);
         }
+
         self.draw_grid(page, format_value);
         draw_time_axis(page, self.axis, BOTTOM);
         self.draw_series_lines(page);
@@ -122,15 +128,11 @@ impl Chart {
     }
 
     fn draw_fault_band(&self, page: &mut Markup, fault: &FaultSpan) {
-        let (from, to) = (
-            self.x_coordinate(fault.from),
-            self.x_coordinate(fault.to.unwrap_or(self.end)),
-        );
-        let (x, width, height) = (
-            format!("{from:.1}"),
-            format!("{:.1}", (to - from).max(1.5)),
-            BOTTOM - TOP,
-        );
+        let from = self.x_coordinate(fault.from);
+        let to = self.x_coordinate(fault.to.unwrap_or(self.end));
+        let x = format!("{from:.1}");
+        let width = format!("{:.1}", (to - from).max(1.5));
+        let height = BOTTOM - TOP;
         page.open(
             "rect",
             &[
@@ -172,11 +174,8 @@ impl Chart {
             Some(format!("{:.1},{:.1}", self.x_coordinate(at), self.y_coordinate(value?)))
         };
         for (n, series) in self.series.iter().enumerate() {
-            for piece in series
-                .points
-                .split(|(_, value)| value.is_none())
-                .filter(|piece| !piece.is_empty())
-            {
+            let pieces = series.points.split(|(_, value)| value.is_none());
+            for piece in pieces.filter(|piece| !piece.is_empty()) {
                 let points: Vec<String> = piece.iter().filter_map(coordinates).collect();
                 page.empty_element(
                     "polyline",
@@ -189,7 +188,8 @@ impl Chart {
     fn draw_legend(&self, page: &mut Markup) {
         let mut x = LEFT;
         for (n, series) in self.series.iter().enumerate() {
-            let (to, class) = (x + 22.0, format!("line s{}", n % 6));
+            let to = x + 22.0;
+            let class = format!("line s{}", n % 6);
             page.empty_element(
                 "line",
                 &[("class", &class), ("x1", &x), ("x2", &to), ("y1", &14), ("y2", &14)],
@@ -224,6 +224,7 @@ pub(super) fn draw_time_axis(page: &mut Markup, axis: TimeAxis, y: f64) {
                 ("y2", &(y + 5.0)),
             ],
         );
+
         // Centred, the last one may not fit into the picture.
         let anchor = if x > RIGHT - 20.0 { "end" } else { "middle" };
         page.text_element(

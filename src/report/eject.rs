@@ -1,20 +1,22 @@
 //! A cluster as plain files that run without replab: for Docker Compose, with short scripts that say what they do.
 
-use crate::model::NodeName;
-use crate::model::basics::text::quote_conf_value;
-use crate::model::nodes::limits::ORIGINS;
-use crate::model::nodes::snapshot::ClusterSnapshot;
-use crate::model::nodes::topology::{NodePlan, Topology};
+use replab_model::NodeName;
+use replab_model::basics::text::quote_conf_value;
+use replab_model::nodes::limits::ORIGINS;
+use replab_model::nodes::snapshot::ClusterSnapshot;
+use replab_model::nodes::topology::{NodePlan, Topology};
 
 /// The first node's port on this machine; each other node has the next one.
 const PORT: usize = 15_432;
-/// Where the volume is mounted, whatever the image's version. The data is in a directory below it, which a finished base backup can replace.
+/// Where the volume is mounted, whatever the image's version. The data is in a directory below it, which a finished
+/// base backup can replace.
 const VOLUME: &str = "/data";
 /// PostgreSQL's defaults for the limits of [`Topology::required_limits`], in its order.
 const DEFAULT_LIMITS: [u64; 5] = [10, 10, 10, 4, 8];
 /// Added to each limit: base backups and first copies of tables need senders, slots and workers, too.
 const SPARE: u64 = 2;
-/// Accepts an identical file, which another server or an interrupted attempt has left. A segment gets its name only when it is on disk.
+/// Accepts an identical file, which another server or an interrupted attempt has left. A segment gets its name only
+/// when it is on disk.
 const ARCHIVE_COMMAND: &str =
     "f=/store/wal/%f; if test -f $f; then cmp %p $f; else cp %p $f.$NAME && sync $f.$NAME && mv $f.$NAME $f; fi";
 
@@ -69,42 +71,40 @@ impl EjectPlan<'_> {
             text,
             mode,
         };
+
         let [superuser, replication] = self.passwords;
         let secrets = format!(
             "COMPOSE_PROJECT_NAME={}\nPOSTGRES_PASSWORD={superuser}\nREPLICATION_PASSWORD={replication}\n",
             self.project
         );
+
         let mut files = vec![
             file("compose.yaml", 0o644, self.render_compose_file()),
             file(".env", 0o600, secrets),
-            file(
-                "primary.sh",
-                0o755,
-                include_str!("../../assets/eject/primary.sh").to_owned(),
-            ),
-            file(
-                "start.sh",
-                0o755,
-                include_str!("../../assets/eject/start.sh").to_owned(),
-            ),
+            file("primary.sh", 0o755, include_str!("assets/eject/primary.sh").to_owned()),
+            file("start.sh", 0o755, include_str!("assets/eject/start.sh").to_owned()),
             file("README.md", 0o644, self.render_readme()),
         ];
-        let with_settings = self
-            .topology()
-            .nodes
-            .iter()
-            .filter(|node| self.needs_settings_file(node));
-        files.extend(
-            with_settings.map(|node| file(&format!("{}.conf", node.name), 0o644, self.render_node_settings(node))),
-        );
+
+        for node in &self.topology().nodes {
+            if self.needs_settings_file(node) {
+                files.push(file(
+                    &format!("{}.conf", node.name),
+                    0o644,
+                    self.render_node_settings(node),
+                ));
+            }
+        }
+
         if self.has_subscriptions() {
             files.push(file("subscribe.sh", 0o755, self.subscribe_script_lines()));
         }
+
         if self.has_archive() {
             files.push(file(
                 "restore.sh",
                 0o755,
-                include_str!("../../assets/eject/restore.sh").to_owned(),
+                include_str!("assets/eject/restore.sh").to_owned(),
             ));
         }
         files
@@ -116,30 +116,31 @@ impl EjectPlan<'_> {
         if node.upstream.is_none() {
             if self.has_subscriptions() {
                 line("wal_level", "logical");
-                let known = |name: &str| name != ORIGINS || self.major >= 18;
+                let has_setting = |name: &str| name != ORIGINS || self.major >= 18;
                 for ((name, need), default) in self.topology().required_limits().into_iter().zip(DEFAULT_LIMITS) {
-                    if need + SPARE > default && known(name) {
+                    if need + SPARE > default && has_setting(name) {
                         line(name, &(need + SPARE).to_string());
                     }
                 }
             }
+
             // Several standbys copy at once: the WAL that one of them still needs must outlast the others' checkpoints.
             line("wal_keep_size", "64MB");
             if self.has_archive() {
                 line("archive_mode", self.topology().archive.word());
                 line("archive_command", ARCHIVE_COMMAND);
             }
-            self.topology()
-                .settings
-                .iter()
-                .for_each(|(name, value)| line(name, value));
+
+            for (name, value) in &self.topology().settings {
+                line(name, value);
+            }
         }
-        self.cluster
-            .node_settings
-            .get(&node.name)
-            .into_iter()
-            .flatten()
-            .for_each(|(name, value)| line(name, value));
+
+        if let Some(settings) = self.cluster.node_settings.get(&node.name) {
+            for (name, value) in settings {
+                line(name, value);
+            }
+        }
         if let Some(names) = self.cluster.rules.get(&node.name) {
             line("synchronous_standby_names", names);
         }
@@ -153,7 +154,9 @@ impl EjectPlan<'_> {
         );
         for (number, node) in self.topology().nodes.iter().enumerate() {
             let NodePlan { name, upstream, .. } = node;
-            let (image, port, group) = (self.image, PORT + number, self.primary_of(node));
+            let image = self.image;
+            let port = PORT + number;
+            let group = self.primary_of(node);
             text += &format!(
                 "  {name}:\n    image: {image}\n    hostname: {name}\n    restart: unless-stopped\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
                  POSTGRES_PASSWORD: ${{POSTGRES_PASSWORD}}\n      REPLICATION_PASSWORD: ${{REPLICATION_PASSWORD}}\n"
@@ -162,11 +165,13 @@ impl EjectPlan<'_> {
             if let Some(upstream) = upstream {
                 text += &format!("      UPSTREAM: {upstream}\n");
             }
+
             text += "    entrypoint: [\"/start.sh\"]\n";
             text += &format!("    volumes:\n      - {name}-data:{VOLUME}\n      - cluster:/cluster\n");
             if self.has_archive() {
                 text += "      - store:/store\n";
             }
+
             // `z` is for SELinux, which lets no container read them otherwise.
             text += "      - ./start.sh:/start.sh:ro,z\n";
             if upstream.is_none() {
@@ -175,30 +180,34 @@ impl EjectPlan<'_> {
             if self.needs_settings_file(node) {
                 text += &format!("      - ./{name}.conf:/setup/settings.conf:ro,z\n");
             }
-            // By TCP: while a new server is set up, it answers only on its Unix socket.
+
+            // The check uses TCP, because a new server already answers on its Unix socket while it is still set up.
             text += "    healthcheck:\n      test: [\"CMD\", \"pg_isready\", \"--host=127.0.0.1\", \"--username=postgres\"]\n      interval: 1s\n      retries: 60\n\n";
         }
+
         if self.has_archive() {
             text += &self.render_restored_copy_service();
         }
-        // `-data`, because Docker takes a name of one letter for a drive of Windows.
+
         text += if self.has_archive() {
             "volumes:\n  cluster:\n  store:\n"
         } else {
             "volumes:\n  cluster:\n"
         };
-        text.extend(
-            self.topology()
-                .nodes
-                .iter()
-                .map(|node| format!("  {}-data:\n", node.name)),
-        );
+
+        // The names end in `-data`, because Docker takes a name of one letter for a Windows drive.
+        for node in &self.topology().nodes {
+            text += &format!("  {}-data:\n", node.name);
+        }
         text
     }
 
-    /// Its profile keeps it from starting with the others. Its data is in the container, so that another target starts from the backup again.
+    /// The Compose service for a restored copy. Its profile keeps it from starting with the others. Its data is in the
+    /// container, so that another target starts
+    /// from the backup again.
     fn render_restored_copy_service(&self) -> String {
-        let (image, port) = (self.image, self.restored_copy_port());
+        let image = self.image;
+        let port = self.restored_copy_port();
         format!(
             "  restored-copy:\n    image: {image}\n    profiles: [\"restore\"]\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
              PGDATA: /restored\n      BACKUP: ${{BACKUP:-}}\n      TARGET: ${{TARGET:-}}\n    entrypoint: [\"/restore.sh\"]\n    volumes:\n      \
@@ -209,19 +218,18 @@ impl EjectPlan<'_> {
     /// The primary whose data this node has.
     fn primary_of<'a>(&'a self, node: &'a NodePlan) -> &'a NodeName {
         let nodes = &self.topology().nodes;
-        let upstream = |of: &&NodePlan| nodes.iter().find(|up| Some(&up.name) == of.upstream.as_ref());
-        &std::iter::successors(Some(node), upstream)
-            .take(nodes.len() + 1)
-            .last()
-            .unwrap_or(node)
-            .name
+        let upstream = |standby: &&NodePlan| nodes.iter().find(|up| Some(&up.name) == standby.upstream.as_ref());
+        // The limit ends the chain even if the nodes follow each other in a circle.
+        let chain = std::iter::successors(Some(node), upstream).take(nodes.len() + 1);
+        &chain.last().unwrap_or(node).name
     }
 
     /// Publisher, subscriber and origin of each subscription.
     fn subscription_pairs(&self) -> impl Iterator<Item = (&NodeName, &NodeName, &'static str)> {
         self.topology().subscriptions.iter().filter_map(|subscription| {
-            let [from, to] = [&subscription.from, &subscription.to].map(|group| self.topology().primary_of(group));
-            Some((from?, to?, subscription.origin_option()))
+            let from = self.topology().primary_of(&subscription.from)?;
+            let to = self.topology().primary_of(&subscription.to)?;
+            Some((from, to, subscription.origin_option()))
         })
     }
 
@@ -230,7 +238,7 @@ impl EjectPlan<'_> {
         let subscribe = self
             .subscription_pairs()
             .map(|(from, to, origin)| format!("subscribe {from} {to} {origin}\n"));
-        include_str!("../../assets/eject/subscribe.sh").to_owned() + &publish.chain(subscribe).collect::<String>()
+        include_str!("assets/eject/subscribe.sh").to_owned() + &publish.chain(subscribe).collect::<String>()
     }
 
     /// How to add a table later: a subscription ignores it until it is refreshed.
@@ -238,21 +246,21 @@ impl EjectPlan<'_> {
         let psql = |node: &NodeName, sql: &str| format!("    docker compose exec {node} psql -U postgres{sql}\n");
         let mut text = "\n## A new table\n\nCreate it on every primary, and refresh the subscriptions, before the first row is written:\n\n".to_owned();
         let primaries: Vec<&NodeName> = self.topology().primaries().collect();
-        text.extend(
-            primaries
-                .iter()
-                .map(|node| psql(node, " -c 'CREATE TABLE t (id int PRIMARY KEY)'")),
-        );
+        for node in &primaries {
+            text += &psql(node, " -c 'CREATE TABLE t (id int PRIMARY KEY)'");
+        }
+
         for node in primaries {
-            let own = self.subscription_pairs().filter(|(_, to, _)| *to == node);
+            let incoming = self.subscription_pairs().filter(|(_, to, _)| *to == node);
             let refresh = |(from, to, _)| {
                 format!(" -c 'ALTER SUBSCRIPTION {from}_to_{to} REFRESH PUBLICATION WITH (copy_data = false)'")
             };
-            let all: String = own.map(refresh).collect();
-            if !all.is_empty() {
-                text += &psql(node, &all);
+            let refreshes: String = incoming.map(refresh).collect();
+            if !refreshes.is_empty() {
+                text += &psql(node, &refreshes);
             }
         }
+
         text += "\nIf a row arrives for a missing table, the subscription stops, and its publisher keeps all WAL from then on. \
                  The same commands resume it. Rows written before that may be missing there.\n";
         text
@@ -267,6 +275,7 @@ impl EjectPlan<'_> {
         if self.has_subscriptions() {
             text += "    sh subscribe.sh             # once: the primaries get each other's writes\n";
         }
+
         text += &format!(
             "    docker compose exec {first} psql -U postgres -c 'TABLE pg_stat_replication'\n    docker compose down -v      # removes all of it, data too\n\n\
              | node | port on 127.0.0.1 | follows |\n|---|---|---|\n"
@@ -275,26 +284,32 @@ impl EjectPlan<'_> {
             let follows = node.upstream.as_ref().map_or("none (primary)", |name| name.as_str());
             text += &format!("| {} | {} | {follows} |\n", node.name, PORT + number);
         }
+
         for distance in &self.topology().distances {
-            let ([a, b], ms) = (&distance.between, distance.round_trip_us as f64 / 1e3);
+            let [a, b] = &distance.between;
+            let ms = distance.round_trip_us as f64 / 1e3;
             text += &format!(
                 "\nIn the lab a round trip between {a} and {b} took {ms} ms. Here there is no added latency.\n"
             );
         }
-        text += &include_str!("../../assets/eject/later.md").replace("PROJECT", self.project);
+
+        text += &include_str!("assets/eject/later.md").replace("PROJECT", self.project);
         if self.image.starts_with("replab/") {
-            let (image, major) = (self.image, self.major);
+            let image = self.image;
+            let major = self.major;
             text += &format!(
                 "\nreplab built the image `{image}`, and no registry has it. On another machine write `image: postgres:{major}` in `compose.yaml`.\n"
             );
         }
+
         if self.has_subscriptions() {
             text += "\nSubscriptions don't follow a promotion: recreate them.\n";
             text += &self.add_table_instructions();
         }
+
         if self.has_archive() {
             let port = self.restored_copy_port().to_string();
-            text += &include_str!("../../assets/eject/archive.md")
+            text += &include_str!("assets/eject/archive.md")
                 .replace("PRIMARY", first)
                 .replace("COPY_PORT", &port);
         }
@@ -318,6 +333,7 @@ mod tests {
             passwords: ["a", "b"],
             image: "postgres",
         };
+
         plan.files()
             .into_iter()
             .find(|file| file.path == path)
@@ -334,6 +350,7 @@ mod tests {
                 "{readme}"
             );
         }
+
         assert!(
             readme.contains("exec b psql -U postgres -c 'ALTER SUBSCRIPTION a_to_b REFRESH PUBLICATION WITH "),
             "{readme}"
@@ -343,8 +360,11 @@ mod tests {
 
     #[test]
     fn large_mesh_has_enough_workers_and_origins() {
-        let [new, old, small] =
-            [(12, 18), (12, 17), (3, 18)].map(|(n, major)| text_of(Topology::with_primaries(n, 0), major, "a.conf"));
+        let conf_of = |primaries, major| text_of(Topology::with_primaries(primaries, 0), major, "a.conf");
+        let new = conf_of(12, 18);
+        let old = conf_of(12, 17);
+        let small = conf_of(3, 18);
+
         assert!(
             new.contains("max_logical_replication_workers = '13'\n") && new.contains(&format!("{ORIGINS} = '13'\n")),
             "{new}"

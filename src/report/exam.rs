@@ -1,11 +1,12 @@
 //! Renders an exam result in each report format.
 
+use replab_exam::{ExamReport, TrialReport};
+use replab_model::lab::journal::Tone;
+use replab_model::work::exam::Grade;
+
 use super::junit::{self, JunitCase, TestStatus};
 use super::sections::{ReportDocument, ReportRow, section};
 use super::{ReportFormat, html, markdown};
-use crate::exam::{ExamReport, TrialReport};
-use crate::model::lab::journal::Tone;
-use crate::model::work::exam::Grade;
 
 /// The heads of the columns of [`trial_row_cells`].
 pub const HEAD: [&str; 5] = ["trial", "result", "outage", "recovery time", "errors"];
@@ -19,12 +20,15 @@ pub fn trial_row_cells(report: &TrialReport) -> [String; 5] {
         .iter()
         .map(|(state, count)| format!("{state} ({count})"))
         .collect();
-    let times = [
-        seconds(metrics.outage_ms),
-        metrics.recovered_ms.map_or("never".to_owned(), seconds),
-    ];
-    let had_no_fault = report.grade != Grade::Failed && metrics.recovered_ms.is_none();
-    let [outage, recovered] = if had_no_fault { Default::default() } else { times };
+
+    let mut outage = String::new();
+    let mut recovered = String::new();
+    let had_fault = report.grade == Grade::Failed || metrics.recovered_ms.is_some();
+    if had_fault {
+        outage = seconds(metrics.outage_ms);
+        recovered = metrics.recovered_ms.map_or("never".to_owned(), seconds);
+    }
+
     [
         report.trial.to_string(),
         report.grade.word().to_owned(),
@@ -51,15 +55,15 @@ pub fn summary(report: &ExamReport) -> String {
 }
 
 /// The report in this format.
-pub fn render_exam_report(report: &ExamReport, form: ReportFormat) -> String {
-    match form {
+pub fn render_exam_report(report: &ExamReport, format: ReportFormat) -> String {
+    match format {
         ReportFormat::Json => format!("{:#}\n", serde_json::json!(report)),
         ReportFormat::Junit => junit_page(report),
         ReportFormat::Markdown => markdown::render_page(&build_document(report)),
         ReportFormat::Html => {
-            let sheet = build_document(report);
-            let mut page = html::start_page(&sheet, "");
-            html::write_section_table(&mut page, &sheet.sections[0]);
+            let document = build_document(report);
+            let mut page = html::start_page(&document, "");
+            html::write_section_table(&mut page, &document.sections[0]);
             page.finish()
         }
     }
@@ -74,11 +78,14 @@ fn build_document(report: &ExamReport) -> ReportDocument {
         ReportRow::new(trial.grade.tone(), trial_row_cells(trial).into_iter().chain(words))
     };
     let head = [&HEAD[..], &["what happens", "why"]].concat();
-    let tone = match report.count_trials_with_grade(Grade::Inconclusive) {
-        _ if report.error.is_some() || report.has_failure() => Tone::Bad,
-        0 => Tone::Good,
-        _ => Tone::Warn,
+    let tone = if report.error.is_some() || report.has_failure() {
+        Tone::Bad
+    } else if report.count_trials_with_grade(Grade::Inconclusive) > 0 {
+        Tone::Warn
+    } else {
+        Tone::Good
     };
+
     ReportDocument {
         title: format!("Exam of {}", report.program),
         learner: None,
@@ -88,39 +95,38 @@ fn build_document(report: &ExamReport) -> ReportDocument {
     }
 }
 
-fn junit_page(report: &ExamReport) -> String {
-    let case = |trial: &TrialReport| {
-        let (why, metrics) = (trial.why.clone(), &trial.metrics);
-        let (status, waited) = match trial.grade {
-            Grade::Passed => (TestStatus::Passed, 0),
-            Grade::Failed => (
-                TestStatus::Failed {
-                    message: why,
-                    details: trial.advice.clone(),
-                },
-                report.recover_ms,
-            ),
-            Grade::Inconclusive if report.strict => (
-                TestStatus::Failed {
-                    message: format!("inconclusive: {why}"),
-                    details: trial.advice.clone(),
-                },
-                0,
-            ),
-            Grade::Inconclusive => (TestStatus::Skipped(format!("inconclusive: {why}")), 0),
-            Grade::Running | Grade::Skipped => (TestStatus::Skipped(why), 0),
-        };
-        JunitCase::new(
-            trial.trial.to_string(),
-            metrics.outage_ms + metrics.recovered_ms.unwrap_or(waited),
-            status,
-        )
+fn junit_case(report: &ExamReport, trial: &TrialReport) -> JunitCase {
+    let why = trial.why.clone();
+    let status = match trial.grade {
+        Grade::Passed => TestStatus::Passed,
+        Grade::Failed => TestStatus::Failed {
+            message: why,
+            details: trial.advice.clone(),
+        },
+        Grade::Inconclusive if report.strict => TestStatus::Failed {
+            message: format!("inconclusive: {why}"),
+            details: trial.advice.clone(),
+        },
+        Grade::Inconclusive => TestStatus::Skipped(format!("inconclusive: {why}")),
+        Grade::Running | Grade::Skipped => TestStatus::Skipped(why),
     };
-    let error = report
-        .error
-        .clone()
-        .map(|why| JunitCase::new("exam", 0, TestStatus::Error(why)));
-    let cases: Vec<JunitCase> = report.trials.iter().map(case).chain(error).collect();
+
+    // A failed trial without a recovery has waited for the whole time limit.
+    let waited_ms = if trial.grade == Grade::Failed {
+        report.recover_ms
+    } else {
+        0
+    };
+    let ms = trial.metrics.outage_ms + trial.metrics.recovered_ms.unwrap_or(waited_ms);
+    JunitCase::new(trial.trial.to_string(), ms, status)
+}
+
+fn junit_page(report: &ExamReport) -> String {
+    let mut cases: Vec<JunitCase> = report.trials.iter().map(|trial| junit_case(report, trial)).collect();
+    if let Some(why) = &report.error {
+        cases.push(JunitCase::new("exam", 0, TestStatus::Error(why.clone())));
+    }
+
     let properties = [
         ("program", report.program.clone()),
         ("postgres", report.postgres.clone()),

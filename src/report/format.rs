@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use replab_model::Lab;
+
 use super::{Report, html, junit, markdown, sections};
-use crate::model::Lab;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportFormat {
@@ -31,7 +32,7 @@ impl ReportFormat {
         EXTENSIONS
             .iter()
             .find(|(known, _)| known.eq_ignore_ascii_case(extension))
-            .map(|(_, form)| *form)
+            .map(|(_, format)| *format)
     }
 
     /// The report in this format. Charts, journal and logs come from `lab`.
@@ -47,8 +48,8 @@ impl ReportFormat {
 
 /// The path of a report; the error lists the extensions.
 pub fn parse_path(text: &str) -> Result<PathBuf, String> {
-    let message = "a report's format is chosen by its extension: .json, .xml (JUnit), .md or .html";
-    ReportFormat::from_path(Path::new(text))
-        .map(|_| PathBuf::from(text))
-        .ok_or_else(|| message.to_owned())
+    if ReportFormat::from_path(Path::new(text)).is_none() {
+        return Err("a report's format is chosen by its extension: .json, .xml (JUnit), .md or .html".to_owned());
+    }
+    Ok(PathBuf::from(text))
 }

@@ -1,15 +1,16 @@
 //! Builds the report from the model: one for each group, and their sums if the lab has several.
 
-use crate::model::failover::handover::{Handover, HandoverKind, Timeline};
-use crate::model::failover::lineage::Rejoined;
-use crate::model::lab::fault_log::FaultSpan;
-use crate::model::lessons::script::Script;
-use crate::model::work::ledger::{self, LedgerCounts, WriteIds};
-use crate::model::work::verdict::{NodeTally, SplitBrainSide};
-use crate::model::{Lab, Model, NodeName, Stamp};
-use crate::report::archive::{ArchiveReport, backup_report, restore_report};
-use crate::report::learner::LearnerReport;
-use crate::report::{
+use replab_model::failover::handover::{Handover, HandoverKind, Timeline};
+use replab_model::failover::lineage::Rejoined;
+use replab_model::lab::fault_log::FaultSpan;
+use replab_model::lessons::script::Script;
+use replab_model::work::ledger::{self, LedgerCounts, WriteIds};
+use replab_model::work::verdict::{NodeTally, SplitBrainSide};
+use replab_model::{Lab, Model, NodeName, Stamp};
+
+use crate::archive::{ArchiveReport, backup_report, restore_report};
+use crate::learner::LearnerReport;
+use crate::{
     ExpectationTotals, FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport,
     TimelineReport, VERSION, WriteTotals,
 };
@@ -28,6 +29,7 @@ impl Report {
             unknown,
             ..
         } = model.ledger.counts();
+
         let mut report = Self {
             report_version: VERSION,
             replab: env!("CARGO_PKG_VERSION").to_owned(),
@@ -63,6 +65,7 @@ impl Report {
             error: model.abort_reason().map(str::to_owned),
             ..Self::default()
         };
+
         if let Some(script) = model.shared.lesson() {
             let (passed, failed) = script.passed_and_failed_counts();
             report.scenario = Some(script.name.clone());
@@ -72,15 +75,19 @@ impl Report {
                 .interactive
                 .then(|| LearnerReport::from_script(script, model.shared.now));
         }
-        if let Some(read) = &model.verification {
-            report.verdict = read.verdict.word().into();
-            (report.findings, report.losses) = (read.findings(), read.describe_losses());
-            (report.writes.lost, report.lost_ids) = (read.lost, read.lost_ids.clone());
-            (report.writes.stranded, report.stranded_ids) = (read.stranded, read.stranded_ids.clone());
-            report.read_at_ms = Some(read.at.0 / 1_000);
+
+        if let Some(verification) = &model.verification {
+            report.verdict = verification.verdict.word().into();
+            report.findings = verification.findings();
+            report.losses = verification.describe_losses();
+            report.writes.lost = verification.lost;
+            report.lost_ids = verification.lost_ids.clone();
+            report.writes.stranded = verification.stranded;
+            report.stranded_ids = verification.stranded_ids.clone();
+            report.read_at_ms = Some(verification.at.0 / 1_000);
             report.outdated = model.describe_outdated_reading();
-            report.nodes = read.nodes.iter().map(node_report).collect();
-            report.sides = read.sides.iter().map(split_brain_side_report).collect();
+            report.nodes = verification.nodes.iter().map(node_report).collect();
+            report.sides = verification.sides.iter().map(split_brain_side_report).collect();
         }
         report
     }
@@ -91,6 +98,7 @@ impl Report {
         if lab.group_count() == 1 {
             return first;
         }
+
         // The learner and the tables of `compare` belong to the whole lab.
         let groups: Vec<Self> = lab
             .iter()
@@ -100,6 +108,7 @@ impl Report {
                 ..Self::from_group(model)
             })
             .collect();
+
         let worst = groups
             .iter()
             .map(|r| r.verdict.as_str())
@@ -108,11 +117,14 @@ impl Report {
             .iter()
             .filter(|r| !r.losses.is_empty())
             .map(|r| prefix_with_group(r, &r.losses));
+
         let mut faults = concat_groups(&groups, |r| &r.faults);
         faults.sort_by(|a, b| (a.from_ms, &a.what).cmp(&(b.from_ms, &b.what)));
         faults.dedup();
+
         let mut handovers = concat_groups(&groups, |r| &r.handovers);
         handovers.sort_by(|a, b| (&a.old, &a.new).cmp(&(&b.old, &b.new)));
+
         Self {
             verdict: worst.unwrap_or_default().to_owned(),
             findings: groups
@@ -163,22 +175,20 @@ fn sum(a: WriteTotals, b: WriteTotals) -> WriteTotals {
 }
 
 fn step_reports(script: &Script) -> Vec<StepReport> {
-    let done = script.steps.iter().zip(&script.results).enumerate();
-    let reports = done.map(|(at, (step, result))| {
-        let (name, kind) = (script.reported_step_name(at).to_owned(), step.kind_name().to_owned());
-        StepReport {
-            name,
-            kind,
-            ok: result.ok,
-            ms: result.ms,
-            detail: result.detail.clone(),
-        }
+    let finished_steps = script.steps.iter().zip(&script.results).enumerate();
+    let reports = finished_steps.map(|(index, (step, result))| StepReport {
+        name: script.reported_step_name(index).to_owned(),
+        kind: step.kind_name().to_owned(),
+        ok: result.ok,
+        ms: result.ms,
+        detail: result.detail.clone(),
     });
     reports.collect()
 }
 
 fn fault_report(span: &FaultSpan) -> FaultReport {
-    let (from_ms, to_ms) = (span.from.0 / 1_000, span.to.map(|at| at.0 / 1_000));
+    let from_ms = span.from.0 / 1_000;
+    let to_ms = span.to.map(|at| at.0 / 1_000);
     FaultReport {
         kind: span.kind.clone(),
         what: span.what.clone(),
@@ -187,38 +197,42 @@ fn fault_report(span: &FaultSpan) -> FaultReport {
     }
 }
 
-fn timeline_report(t: &Timeline, all: &[Timeline]) -> TimelineReport {
+fn timeline_report(timeline: &Timeline, all: &[Timeline]) -> TimelineReport {
+    let parent = timeline.parent_index.and_then(|index| all.get(index));
     TimelineReport {
-        id: t.id,
-        parent: t.parent,
-        parent_node: t
-            .parent_index
-            .and_then(|at| all.get(at))
-            .map(|parent| parent.node.to_string()),
-        fork: t.fork.map(|lsn| lsn.to_string()),
-        node: t.node.to_string(),
-        at_ms: t.at.0 / 1_000,
+        id: timeline.id,
+        parent: timeline.parent,
+        parent_node: parent.map(|parent| parent.node.to_string()),
+        fork: timeline.fork.map(|lsn| lsn.to_string()),
+        node: timeline.node.to_string(),
+        at_ms: timeline.at.0 / 1_000,
     }
 }
 
-fn handover_report(h: &Handover) -> HandoverReport {
-    let (kind, cause, from) = match h.kind {
+fn handover_report(handover: &Handover) -> HandoverReport {
+    let (kind, cause, from) = match handover.kind {
         HandoverKind::Switchover => ("switchover", "asked for", "order"),
         HandoverKind::Failover(cause) => (
             "failover",
             cause.description(),
-            if h.exact { "fault" } else { "last good probe" },
+            if handover.exact { "fault" } else { "last good probe" },
         ),
     };
+    let promoted_node = if handover.promoted.is_some() {
+        handover.new.as_ref()
+    } else {
+        None
+    };
+
     HandoverReport {
         kind: kind.to_owned(),
         cause: cause.to_owned(),
-        old: h.old.as_ref().map(ToString::to_string),
-        new: h.new.as_ref().filter(|_| h.promoted.is_some()).map(ToString::to_string),
+        old: handover.old.as_ref().map(ToString::to_string),
+        new: promoted_node.map(ToString::to_string),
         from: from.to_owned(),
-        split: h.phase_times(),
-        failed: h.failed.clone(),
-        unlogged_tables: h.unlogged_tables.clone(),
+        split: handover.phase_times(),
+        failed: handover.failed.clone(),
+        unlogged_tables: handover.unlogged_tables.clone(),
     }
 }
 
@@ -230,7 +244,7 @@ fn rejoin_report((at, node, how): &(Stamp, NodeName, Rejoined)) -> RejoinReport 
         fallback_reason: how.fallback_reason.clone(),
         fork: how.fork.map(|lsn| lsn.to_string()),
         end: how.end.map(|lsn| lsn.to_string()),
-        discarded: how.only.clone().ok(),
+        discarded: how.discarded_rows.clone().ok(),
     }
 }
 

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::basics::text::format_bytes;
-use crate::model::lab::journal::Tone;
-use crate::model::work::history::ChartPoint;
-use crate::model::{Lab, Model, NodeName};
-use crate::report::Report;
-use crate::report::chart::{Chart, Scale, Series};
-use crate::report::markup::Markup;
-use crate::report::sections::{self, ReportDocument, ReportRow, ReportSection};
-use crate::report::timeline;
+use replab_model::basics::text::format_bytes;
+use replab_model::lab::journal::Tone;
+use replab_model::work::history::ChartPoint;
+use replab_model::{Lab, Model, NodeName};
+
+use crate::Report;
+use crate::chart::{Chart, Scale, Series};
+use crate::markup::Markup;
+use crate::sections::{self, ReportDocument, ReportRow, ReportSection};
+use crate::timeline;
 
 const STYLE: &str = "
 :root { color-scheme: light dark; --ground: #fbfaf6; --text: #1d2530; --dim: #66707d; --line: #d5dae1; --good: #00755a; --warn: #965600;
@@ -43,18 +44,20 @@ const SHORT: usize = 16;
 /// These tables are long, and few readers need them.
 const FOLDED: [&str; 2] = ["Steps and expectations", "What happened"];
 
-/// The last argument is the player of the lab's recording, with its style sheet.
-pub(crate) fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, &'static str)>) -> String {
-    let sheet = sections::build_document(report, lab);
+/// The report as a page. `playback` is the player of the lab's recording, with its style sheet.
+pub fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, &'static str)>) -> String {
+    let document = sections::build_document(report, lab);
     let (player, style) = playback.unwrap_or_default();
-    let mut page = start_page(&sheet, style);
-    let learner_sections = report.learner.as_ref().map_or(0, |learner| learner.sections().len());
-    let (of_learner, of_lab) = sheet.sections.split_at(learner_sections);
-    for section in of_learner {
+    let mut page = start_page(&document, style);
+
+    let learner_section_count = report.learner.as_ref().map_or(0, |learner| learner.sections().len());
+    let (learner_sections, lab_sections) = document.sections.split_at(learner_section_count);
+    for section in learner_sections {
         write_section_table(&mut page, section);
     }
+
     page.append(player);
-    for section in of_lab {
+    for section in lab_sections {
         write_section_table(&mut page, section);
         if section.title == "The lab" {
             for model in lab.iter() {
@@ -67,7 +70,7 @@ pub(crate) fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, 
 }
 
 /// A page with title, verdict and findings.
-pub(super) fn start_page(sheet: &ReportDocument, style: &'static str) -> Markup {
+pub fn start_page(document: &ReportDocument, style: &'static str) -> Markup {
     let mut page = Markup::with_prologue("<!DOCTYPE html>\n");
     page.open("html", &[("lang", &"en"), ("xmlns", &"http://www.w3.org/1999/xhtml")]);
     page.open("head", &[]).empty_element("meta", &[("charset", &"utf-8")]);
@@ -78,25 +81,22 @@ pub(super) fn start_page(sheet: &ReportDocument, style: &'static str) -> Markup 
             ("content", &"width=device-width, initial-scale=1"),
         ],
     );
-    page.text_element(
-        "title",
-        &[],
-        &format!(
-            "{}: {}",
-            sheet.title,
-            sheet.learner.as_ref().unwrap_or(&sheet.verdict).1
-        ),
-    );
+
+    let (_, headline) = document.learner.as_ref().unwrap_or(&document.verdict);
+    page.text_element("title", &[], &format!("{}: {headline}", document.title));
     page.open("style", &[]).raw(style).raw(STYLE).close().close();
     page.open("body", &[]);
-    page.text_element("h1", &[], &sheet.title);
-    for (tone, verdict) in sheet.learner.iter().chain([&sheet.verdict]) {
+    page.text_element("h1", &[], &document.title);
+
+    for (tone, verdict) in document.learner.iter().chain([&document.verdict]) {
         page.text_element("p", &[("class", &format!("verdict {}", css_class(*tone)))], verdict);
     }
+
     page.open("ul", &[]);
-    for finding in &sheet.findings {
+    for finding in &document.findings {
         page.text_element("li", &[], finding);
     }
+
     page.close();
     page
 }
@@ -110,7 +110,7 @@ fn css_class(tone: Tone) -> &'static str {
     }
 }
 
-pub(super) fn write_section_table(page: &mut Markup, section: &ReportSection) {
+pub fn write_section_table(page: &mut Markup, section: &ReportSection) {
     let is_log = section.title.ends_with("logged last");
     if is_log || FOLDED.contains(&section.title.as_str()) {
         page.open("details", &[("class", &"folded")])
@@ -120,6 +120,7 @@ pub(super) fn write_section_table(page: &mut Markup, section: &ReportSection) {
     } else {
         page.open("section", &[]).text_element("h2", &[], &section.title);
     }
+
     page.open("div", &[("class", &"scroll")]);
     page.open("table", &[("class", &if is_log { "log" } else { "plain" })]);
     if section.head.iter().any(|name| !name.is_empty()) {
@@ -129,10 +130,12 @@ pub(super) fn write_section_table(page: &mut Markup, section: &ReportSection) {
         }
         page.close().close();
     }
+
     page.open("tbody", &[]);
     for row in &section.rows {
         write_table_row(page, row);
     }
+
     page.close().close().close().close();
 }
 
@@ -141,19 +144,18 @@ fn write_table_row(page: &mut Markup, row: &ReportRow) {
     let last = row.cells.len().saturating_sub(1);
     for (n, cell) in row.cells.iter().enumerate() {
         // A number and its unit stay together, and so does a name.
-        page.open(
-            "td",
-            if cell.chars().count() <= SHORT {
-                &[("class", &"short")]
-            } else {
-                &[]
-            },
-        );
+        if cell.chars().count() <= SHORT {
+            page.open("td", &[("class", &"short")]);
+        } else {
+            page.open("td", &[]);
+        }
+
         if row.prose {
             page.inline_markdown(cell);
         } else {
             page.text(cell);
         }
+
         if n == last && !row.details.is_empty() {
             page.open("details", &[])
                 .text_element("summary", &[], "the exact steps");
@@ -169,6 +171,7 @@ fn write_charts(page: &mut Markup, model: Model) {
     if points.is_empty() {
         return;
     }
+
     let group_suffix = model
         .group_name
         .as_ref()
@@ -177,9 +180,11 @@ fn write_charts(page: &mut Markup, model: Model) {
     if !model.fault_log.is_empty() {
         page.text_element("p", &[], "A shaded band is a fault while it lasted.");
     }
-    let mut draw = |title, series, scale, unit: fn(f64) -> String| {
-        Chart::new(title, series, scale, model.shared.now).draw(page, unit, &model.fault_log);
+
+    let mut draw = |title, series, scale, format_value: fn(f64) -> String| {
+        Chart::new(title, series, scale, model.shared.now).draw(page, format_value, &model.fault_log);
     };
+
     // Without standbys there is no lag to draw.
     let lags = standby_lag_series(model, &points);
     if !lags.is_empty() {
@@ -190,6 +195,7 @@ fn write_charts(page: &mut Markup, model: Model) {
             |bytes| format_bytes(bytes as u64),
         );
     }
+
     let latencies = vec![
         build_series("median", &points, |p| p.p50_us.map(|us| us as f64 / 1e3)),
         build_series("99th percentile", &points, |p| p.p99_us.map(|us| us as f64 / 1e3)),
@@ -198,10 +204,12 @@ fn write_charts(page: &mut Markup, model: Model) {
         }),
     ];
     draw("Commit latency", latencies, Scale::Log(0.1), format_milliseconds);
+
     let commits = build_series("commits", &points, |p| Some(p.commits_per_s));
     draw("Throughput, commits per second", vec![commits], Scale::Linear, |n| {
         format!("{n:.0}/s")
     });
+
     let stale = build_series("stale reads", &points, |p| p.stale);
     if stale.has_values() {
         draw("Stale reads, percent", vec![stale], Scale::Linear, |n| {
@@ -223,18 +231,16 @@ fn standby_lag_series(model: Model, points: &[&ChartPoint]) -> Vec<Series> {
     let names = model
         .node_names()
         .chain(points.iter().flat_map(|point| &point.lags).map(|lag| &lag.standby));
-    let of = |name: &NodeName| {
-        build_series(name.as_str(), points, |p| {
-            p.lags
-                .iter()
-                .find(|lag| lag.standby == *name)?
-                .bytes
-                .map(|bytes| bytes as f64)
+    let lag_series = |name: &NodeName| {
+        build_series(name.as_str(), points, |point| {
+            let lag = point.lags.iter().find(|lag| lag.standby == *name)?;
+            lag.bytes.map(|bytes| bytes as f64)
         })
     };
+
     names
         .filter(|name| seen.insert(*name))
-        .map(of)
+        .map(lag_series)
         .filter(Series::has_values)
         .collect()
 }

@@ -1,10 +1,12 @@
-//! The report as JUnit's XML for CI systems: a test case for each step, for the bring-up, the verdict, and an aborted run.
+//! The report as JUnit's XML for CI systems: a test case for each step, for the bring-up, the verdict, and an aborted
+//! run.
+
+use replab_model::{Lab, Shared};
 
 use super::Report;
 use super::chaos::ChaosReport;
 use super::markup::{Attribute, Markup};
 use super::sections::format_stamp;
-use crate::model::{Lab, Shared};
 
 pub(super) enum TestStatus {
     Passed,
@@ -30,16 +32,18 @@ impl JunitCase {
 }
 
 pub(super) fn render_xml(report: &Report, lab: &Lab) -> String {
-    let suite = report
-        .scenario
-        .as_deref()
-        .unwrap_or(if report.chaos.is_some() { "chaos" } else { "lab" });
+    let suite = match &report.scenario {
+        Some(name) => name.as_str(),
+        None if report.chaos.is_some() => "chaos",
+        None => "lab",
+    };
     let mut page = start_suite(
         suite,
         &test_cases(report, &lab.shared),
         lab.shared.now.0 as f64 / 1e6,
         &suite_properties(report),
     );
+
     let journal = lab
         .shared
         .journal
@@ -49,30 +53,34 @@ pub(super) fn render_xml(report: &Report, lab: &Lab) -> String {
     page.finish()
 }
 
-/// A suite with its cases, still open.
+/// Starts a page with a suite and its cases. The suite's element stays open, so that the caller can add its output.
 pub(super) fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, properties: &[(&str, String)]) -> Markup {
-    let count = |is: fn(&TestStatus) -> bool| cases.iter().filter(|case| is(&case.status)).count();
+    let count = |is_counted: fn(&TestStatus) -> bool| cases.iter().filter(|case| is_counted(&case.status)).count();
     let mut page = Markup::with_prologue("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
+
     // The schema of Jenkins' xUnit plugin (junit-10.xsd) allows `skipped` only on a `testsuite`.
     for (element, name, has_skipped) in [("testsuites", "replab", false), ("testsuite", suite, true)] {
         let totals: [Attribute<'_>; 6] = [
             ("name", &name),
             ("tests", &cases.len()),
-            ("failures", &count(|fate| matches!(fate, TestStatus::Failed { .. }))),
-            ("errors", &count(|fate| matches!(fate, TestStatus::Error(_)))),
-            ("skipped", &count(|fate| matches!(fate, TestStatus::Skipped(_)))),
+            ("failures", &count(|status| matches!(status, TestStatus::Failed { .. }))),
+            ("errors", &count(|status| matches!(status, TestStatus::Error(_)))),
+            ("skipped", &count(|status| matches!(status, TestStatus::Skipped(_)))),
             ("time", &format!("{seconds:.3}")),
         ];
+
         let totals: Vec<_> = totals
             .into_iter()
             .filter(|(name, _)| has_skipped || *name != "skipped")
             .collect();
         page.open(element, &totals);
     }
+
     page.open("properties", &[]);
     for (name, value) in properties {
         page.empty_element("property", &[("name", name), ("value", value)]);
     }
+
     page.close();
     for case in cases {
         write_test_case(&mut page, suite, case);
@@ -97,17 +105,16 @@ fn suite_properties(report: &Report) -> [(&'static str, String); 10] {
 }
 
 fn test_cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
-    let error = report.error.clone().map(TestStatus::Error);
-    let (at_start, later) = if report.bring_up_ms.is_none() {
-        (error, None)
-    } else {
-        (None, error)
+    let bring_up_status = match &report.error {
+        Some(why) if report.bring_up_ms.is_none() => TestStatus::Error(why.clone()),
+        _ => TestStatus::Passed,
     };
     let mut cases = vec![JunitCase::new(
         "bring-up",
         report.bring_up_ms.unwrap_or(0),
-        at_start.unwrap_or(TestStatus::Passed),
+        bring_up_status,
     )];
+
     for (n, step) in (1..).zip(&report.steps) {
         // `detail` has what was logged at that moment.
         let status = if step.ok {
@@ -124,6 +131,7 @@ fn test_cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
             status,
         ));
     }
+
     if let Some(script) = lab.lesson() {
         for (at, step) in script.steps.iter().enumerate().skip(report.steps.len()) {
             let status = TestStatus::Skipped("the lesson ended before this step".to_owned());
@@ -131,8 +139,16 @@ fn test_cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
             cases.push(JunitCase::new(name, 0, status));
         }
     }
-    cases.extend(report.chaos.iter().flat_map(chaos_round_cases));
-    cases.extend(later.map(|fate| JunitCase::new("run", 0, fate)));
+
+    if let Some(chaos) = &report.chaos {
+        cases.extend(chaos_round_cases(chaos));
+    }
+    if report.bring_up_ms.is_some()
+        && let Some(why) = &report.error
+    {
+        cases.push(JunitCase::new("run", 0, TestStatus::Error(why.clone())));
+    }
+
     cases.push(verdict_case(report));
     cases
 }
@@ -145,10 +161,14 @@ fn chaos_round_cases(chaos: &ChaosReport) -> impl Iterator<Item = JunitCase> {
             chaos.seed,
             round.kinds.join(", ")
         );
-        let status = failure.map_or(TestStatus::Passed, |why| TestStatus::Failed {
-            message: why.to_owned(),
-            details: round.summary_line(),
-        });
+
+        let status = match failure {
+            Some(why) => TestStatus::Failed {
+                message: why.to_owned(),
+                details: round.summary_line(),
+            },
+            None => TestStatus::Passed,
+        };
         JunitCase::new(name, round.recovered_after_ms.unwrap_or(0), status)
     })
 }
@@ -176,11 +196,16 @@ fn write_test_case(page: &mut Markup, suite: &str, case: &JunitCase) {
             ("time", &seconds),
         ],
     );
+
     match &case.status {
         TestStatus::Passed => {}
-        TestStatus::Skipped(why) => drop(page.empty_element("skipped", &[("message", why)])),
-        TestStatus::Error(why) => drop(page.text_element("error", &[("message", why), ("type", &case.name)], why)),
-        TestStatus::Failed { message, details: more } => {
+        TestStatus::Skipped(why) => {
+            page.empty_element("skipped", &[("message", why)]);
+        }
+        TestStatus::Error(why) => {
+            page.text_element("error", &[("message", why), ("type", &case.name)], why);
+        }
+        TestStatus::Failed { message, details } => {
             let kind = if case.name == "verdict" {
                 "promise"
             } else {
@@ -189,7 +214,7 @@ fn write_test_case(page: &mut Markup, suite: &str, case: &JunitCase) {
             page.text_element(
                 "failure",
                 &[("message", message), ("type", &kind)],
-                &format!("{message}\n{more}"),
+                &format!("{message}\n{details}"),
             );
         }
     }

@@ -1,12 +1,12 @@
 //! The `learner` part of a report: first answers, hints, who solved each task, and the commands given.
 
+use replab_model::Stamp;
+use replab_model::basics::text::count_with_noun;
+use replab_model::lab::journal::Tone;
+use replab_model::lessons::script::{LearnerCommand, Script, Solver, StepKind, StepRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::model::Stamp;
-use crate::model::basics::text::count_with_noun;
-use crate::model::lab::journal::Tone;
-use crate::model::lessons::script::{LearnerCommand, Script, Solver, StepKind, StepRecord};
-use crate::report::sections::{ReportRow, ReportSection, section};
+use crate::sections::{ReportRow, ReportSection, section};
 
 /// What the learner did in a lesson. Jumps and restarts erase nothing of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,8 +75,12 @@ pub struct Effort {
 impl Effort {
     fn new(record: StepRecord, points: Option<u32>, is_earned: bool) -> Self {
         let max_points = points.unwrap_or(1);
-        // A goal that holds at once was never waited for.
-        let attempts = record.attempts.max(usize::from(is_earned));
+        // A goal that holds at once has no recorded attempt, but counts as one.
+        let attempts = if is_earned {
+            record.attempts.max(1)
+        } else {
+            record.attempts
+        };
         Self {
             hints: record.hints,
             attempts,
@@ -98,7 +102,7 @@ impl Effort {
 }
 
 /// Milliseconds as `03:12`.
-pub(super) fn format_time(ms: u64) -> String {
+pub fn format_time(ms: u64) -> String {
     Stamp(0).plus_ms(ms).format_elapsed()
 }
 
@@ -106,7 +110,8 @@ impl LearnerReport {
     /// Evaluates a lesson's record by its right answers and points.
     pub fn from_script(script: &Script, now: Stamp) -> Self {
         let learner = &script.learner;
-        let (mut questions, mut tasks) = (Vec::new(), Vec::new());
+        let mut questions = Vec::new();
+        let mut tasks = Vec::new();
         for (at, step) in script.steps.iter().enumerate() {
             if let StepKind::Ask(question) = &step.kind {
                 let record = learner.of_step(at, now);
@@ -132,6 +137,7 @@ impl LearnerReport {
                 });
             }
         }
+
         let efforts = || {
             questions
                 .iter()
@@ -140,6 +146,7 @@ impl LearnerReport {
         };
         let points = efforts().map(|effort| effort.points).fold(0, u32::saturating_add);
         let max_points = efforts().map(|effort| effort.max_points).fold(0, u32::saturating_add);
+
         Self {
             name: script.hand_in.as_ref().map(|hand_in| hand_in.name.clone()),
             finished: learner.finished_at.is_some(),
@@ -159,40 +166,59 @@ impl LearnerReport {
         self.tasks.iter().filter(|task| task.solved_by == Some(solver)).count()
     }
 
-    /// The parts of "2 of 3 tasks solved by you, 1 hint, 1 of 2 questions right", as far as they apply. `who` stands for "you".
+    /// The parts of "2 of 3 tasks solved by you, 1 hint, 1 of 2 questions right", as far as they apply. `who` stands
+    /// for "you".
     pub fn summary_parts(&self, who: &str) -> Vec<String> {
-        let (tasks, questions) = (self.tasks.len(), self.questions.len());
+        let tasks = self.tasks.len();
+        let questions = self.questions.len();
         let solved = self.count_tasks_solved_by(Solver::Learner);
         let right = self.questions.iter().filter(|question| question.right).count();
-        let parts = [
-            (tasks > 0).then(|| format!("{solved} of {tasks} tasks solved by {who}")),
-            (self.hints > 0).then(|| count_with_noun(self.hints as u64, "hint")),
-            (questions > 0).then(|| format!("{right} of {questions} questions right")),
-        ];
-        parts.into_iter().flatten().collect()
+
+        let mut parts = Vec::new();
+        if tasks > 0 {
+            parts.push(format!("{solved} of {tasks} tasks solved by {who}"));
+        }
+        if self.hints > 0 {
+            parts.push(count_with_noun(self.hints as u64, "hint"));
+        }
+        if questions > 0 {
+            parts.push(format!("{right} of {questions} questions right"));
+        }
+        parts
     }
 
     /// The result in a sentence; None if the lesson has no question and no task.
     pub(super) fn verdict(&self) -> Option<(Tone, String)> {
+        if self.tasks.is_empty() && self.questions.is_empty() {
+            return None;
+        }
+
         let mut parts = self.summary_parts(self.name.as_deref().unwrap_or("the learner"));
-        if let Some(first) = parts.first_mut().filter(|_| self.tasks.is_empty()) {
+        // Only the part about tasks names the learner, so without tasks the name is put in front.
+        if self.tasks.is_empty()
+            && let Some(first) = parts.first_mut()
+        {
             *first = format!("{}: {first}", self.name.as_deref().unwrap_or("The learner"));
         }
-        parts.extend((!self.finished).then(|| "lesson not finished".to_owned()));
+        if !self.finished {
+            parts.push("lesson not finished".to_owned());
+        }
+
         let tone = if self.finished && self.points == self.max_points {
             Tone::Good
         } else {
             Tone::Warn
         };
-        (!(self.tasks.is_empty() && self.questions.is_empty())).then(|| (tone, parts.join(", ")))
+        Some((tone, parts.join(", ")))
     }
 
     /// The tables of tasks, questions and commands, as far as they have rows.
-    pub(super) fn sections(&self) -> Vec<ReportSection> {
+    pub fn sections(&self) -> Vec<ReportSection> {
         let row = |is_good: bool, first: [&str; 3], effort: Effort| {
             let cells = first.into_iter().map(str::to_owned).chain(effort.cells());
             ReportRow::new(if is_good { Tone::Good } else { Tone::Warn }, cells)
         };
+
         let tasks = self.tasks.iter().map(|task| {
             let solver = match task.solved_by {
                 Some(Solver::Learner) => "the learner",
@@ -207,6 +233,7 @@ impl LearnerReport {
                 task.effort,
             )
         });
+
         let questions = self.questions.iter().map(|question| {
             let result = match question.first_answer {
                 _ if question.skipped => "passed by a jump",
@@ -220,6 +247,7 @@ impl LearnerReport {
                 ..row(question.right, [&question.question, answer, result], question.effort)
             }
         });
+
         let head = |first: [&'static str; 3]| [&first[..], &["Hints", "Attempts", "Time", "Points"][..]].concat();
         let all = [
             section("Tasks", &head(["Task", "Solved by", "The lab's solution"]), tasks),
@@ -234,14 +262,18 @@ impl LearnerReport {
     }
 
     fn commands_section(&self) -> ReportSection {
-        let commands = self.commands.iter().map(|one| {
-            let (tone, result) = if one.refused {
+        let commands = self.commands.iter().map(|given| {
+            let (tone, result) = if given.refused {
                 (Tone::Warn, "refused")
             } else {
                 (Tone::Plain, "")
             };
-            ReportRow::new(tone, [format_time(one.at_ms), one.command.clone(), result.to_owned()])
+            ReportRow::new(
+                tone,
+                [format_time(given.at_ms), given.command.clone(), result.to_owned()],
+            )
         });
+
         let notes = [
             (self.commands_omitted, "command", "more, not listed"),
             (self.shells, "shell", "opened; what was typed there isn't recorded"),

@@ -1,34 +1,32 @@
 //! The report as Markdown, with tables as GitHub and GitLab show them.
 
 use pulldown_cmark::Event;
+use replab_scenario::markdown::events;
 
-use crate::report::markup::printable_chars;
-use crate::report::sections::ReportDocument;
-use crate::scenario::markdown::events;
+use crate::markup::printable_chars;
+use crate::sections::ReportDocument;
 
-pub(super) fn render_page(sheet: &ReportDocument) -> String {
-    let mut text = format!("# {}\n\n", escape_to_one_line(&sheet.title));
-    let verdicts = sheet.learner.iter().chain([&sheet.verdict]);
-    text.extend(verdicts.map(|(_, verdict)| format!("**{}**\n\n", escape_to_one_line(verdict))));
-    text.extend(
-        sheet
-            .findings
-            .iter()
-            .map(|finding| format!("- {}\n", escape_to_one_line(finding))),
-    );
-    for section in &sheet.sections {
+pub(super) fn render_page(document: &ReportDocument) -> String {
+    let mut text = format!("# {}\n\n", escape_to_one_line(&document.title));
+    for (_, verdict) in document.learner.iter().chain([&document.verdict]) {
+        text.push_str(&format!("**{}**\n\n", escape_to_one_line(verdict)));
+    }
+    for finding in &document.findings {
+        text.push_str(&format!("- {}\n", escape_to_one_line(finding)));
+    }
+
+    for section in &document.sections {
         text.push_str(&format!("\n## {}\n\n", section.title));
         text.push_str(&format_table_row(section.head.iter().map(|h| escape_to_one_line(h))));
         text.push_str(&format_table_row(section.head.iter().map(|_| "---".to_owned())));
-        text.extend(section.rows.iter().map(|r| {
-            format_table_row(r.cells.iter().map(|c| {
-                if r.prose {
-                    escape_keeping_emphasis(c)
-                } else {
-                    escape_to_one_line(c)
-                }
-            }))
-        }));
+        for row in &section.rows {
+            let escape_cell = if row.prose {
+                escape_keeping_emphasis
+            } else {
+                escape_to_one_line
+            };
+            text.push_str(&format_table_row(row.cells.iter().map(|cell| escape_cell(cell))));
+        }
     }
     text
 }
@@ -37,11 +35,12 @@ fn format_table_row(cells: impl Iterator<Item = String>) -> String {
     format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
 }
 
-/// A lesson's Markdown: its emphasis and code stay, everything else is escaped.
+/// Escapes a lesson's Markdown, except for its emphasis and code.
 fn escape_keeping_emphasis(text: &str) -> String {
     let text = text.trim();
     let prose = |part: &str| escape(part).replace("\\*", "*").replace("\\`", "`");
-    let (mut safe, mut from) = (String::new(), 0);
+    let mut safe = String::new();
+    let mut from = 0;
     for (event, range) in events(text).into_offset_iter() {
         // In code a backslash is no escape. Code that could end the cell or become markup is escaped all the same.
         if let Event::Code(code) = event
@@ -55,6 +54,7 @@ fn escape_keeping_emphasis(text: &str) -> String {
             from = range.end;
         }
     }
+
     safe + &prose(&text[from..])
 }
 

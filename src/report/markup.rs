@@ -3,23 +3,22 @@
 use std::fmt::Display;
 
 use pulldown_cmark::{Alignment, Event, Tag, TagEnd};
-
-use crate::model::basics::text::is_terminal_control_char;
-use crate::scenario::markdown::{events, link_address};
+use replab_model::basics::text::is_terminal_control_char;
+use replab_scenario::markdown::{events, link_address};
 
 /// An attribute: its name, and a value that will be escaped.
-pub(crate) type Attribute<'a> = (&'static str, &'a dyn Display);
+pub type Attribute<'a> = (&'static str, &'a dyn Display);
 
 /// A page under construction. Every text and every value of an attribute is escaped.
 #[derive(Debug, Default)]
-pub(crate) struct Markup {
+pub struct Markup {
     text: String,
     open: Vec<&'static str>,
 }
 
 impl Markup {
     /// Starts with this line, unescaped.
-    pub(crate) fn with_prologue(line: &'static str) -> Self {
+    pub fn with_prologue(line: &'static str) -> Self {
         Self {
             text: line.to_owned(),
             open: Vec::new(),
@@ -35,14 +34,14 @@ impl Markup {
         self.text.push_str(tag_ending);
     }
 
-    pub(crate) fn open(&mut self, name: &'static str, attributes: &[Attribute<'_>]) -> &mut Self {
+    pub fn open(&mut self, name: &'static str, attributes: &[Attribute<'_>]) -> &mut Self {
         self.write_tag(name, attributes, ">");
         self.open.push(name);
         self
     }
 
     /// Closes the element opened last.
-    pub(crate) fn close(&mut self) -> &mut Self {
+    pub fn close(&mut self) -> &mut Self {
         if let Some(name) = self.open.pop() {
             self.text += &format!("</{name}>\n");
         }
@@ -50,17 +49,18 @@ impl Markup {
     }
 
     /// Adds a lesson's Markdown in one line: emphasis, code and links become elements, the rest is text.
-    pub(crate) fn inline_markdown(&mut self, markdown: &str) -> &mut Self {
+    pub fn inline_markdown(&mut self, markdown: &str) -> &mut Self {
         self.write_markdown(markdown, ' ', |end| {
             html_element_name(end).filter(|name| ["em", "strong"].contains(name))
         })
     }
 
     /// Adds a lesson's Markdown with its paragraphs, lists, headings, tables and blocks of code.
-    pub(crate) fn block_markdown(&mut self, markdown: &str) -> &mut Self {
+    pub fn block_markdown(&mut self, markdown: &str) -> &mut Self {
         self.write_markdown(markdown, '\n', html_element_name)
     }
 
+    /// Adds Markdown. `element` gives the HTML element for each kind of tag; of a tag without one only the text stays.
     fn write_markdown(
         &mut self,
         markdown: &str,
@@ -70,7 +70,8 @@ impl Markup {
         let kept: String = printable_chars(markdown).collect();
         // The element of each open tag, if it has one.
         let mut open: Vec<Option<&'static str>> = Vec::new();
-        let (mut alignments, mut cells) = (Vec::<Alignment>::new(), 0_usize);
+        let mut alignments = Vec::<Alignment>::new();
+        let mut cells = 0_usize;
         for event in events(&kept) {
             match event {
                 Event::Start(tag) if let Some(address) = link_address(&tag) => {
@@ -98,8 +99,9 @@ impl Markup {
                         self.write_tag(name, &[], ">");
                     }
                     open.push(name);
-                    if let Tag::Table(of_table) = tag {
-                        (alignments, cells) = (of_table, 0);
+                    if let Tag::Table(column_alignments) = tag {
+                        alignments = column_alignments;
+                        cells = 0;
                     }
                 }
                 Event::End(end) => match open.pop().flatten() {
@@ -118,35 +120,35 @@ impl Markup {
     }
 
     /// An element without content.
-    pub(crate) fn empty_element(&mut self, name: &'static str, attributes: &[Attribute<'_>]) -> &mut Self {
+    pub fn empty_element(&mut self, name: &'static str, attributes: &[Attribute<'_>]) -> &mut Self {
         self.write_tag(name, attributes, "/>\n");
         self
     }
 
     /// An element with a text.
-    pub(crate) fn text_element(&mut self, name: &'static str, attributes: &[Attribute<'_>], text: &str) -> &mut Self {
+    pub fn text_element(&mut self, name: &'static str, attributes: &[Attribute<'_>], text: &str) -> &mut Self {
         self.open(name, attributes).text(text).close()
     }
 
-    pub(crate) fn text(&mut self, text: &str) -> &mut Self {
+    pub fn text(&mut self, text: &str) -> &mut Self {
         self.text.push_str(&escape(text));
         self
     }
 
     /// Adds markup, unescaped.
-    pub(crate) fn raw(&mut self, text: &'static str) -> &mut Self {
+    pub fn raw(&mut self, text: &'static str) -> &mut Self {
         self.text.push_str(text);
         self
     }
 
     /// Adds a part that was built separately.
-    pub(crate) fn append(&mut self, part: Self) -> &mut Self {
+    pub fn append(&mut self, part: Self) -> &mut Self {
         self.text.push_str(&part.finish());
         self
     }
 
     /// Closes all open elements and returns the page.
-    pub(crate) fn finish(mut self) -> String {
+    pub fn finish(mut self) -> String {
         while !self.open.is_empty() {
             self.close();
         }
@@ -155,8 +157,8 @@ impl Markup {
 }
 
 /// The HTML element of a piece of Markdown. Pictures and unsafe links have none: their text stays.
-fn html_element_name(of: TagEnd) -> Option<&'static str> {
-    Some(match of {
+fn html_element_name(tag: TagEnd) -> Option<&'static str> {
+    Some(match tag {
         TagEnd::Paragraph => "p",
         TagEnd::Heading(_) => "h2",
         TagEnd::BlockQuote(_) => "blockquote",
@@ -173,17 +175,26 @@ fn html_element_name(of: TagEnd) -> Option<&'static str> {
     })
 }
 
-/// The value of `dir` for a text in Markdown. Browsers go by the first letter, but an Arabic sentence may well begin with "s2" or "PostgreSQL".
-pub(crate) fn text_direction(markdown: &str) -> &'static str {
+/// The value of `dir` for a text in Markdown. Browsers go by the first letter, but an Arabic sentence may well begin
+/// with "s2" or "PostgreSQL".
+pub fn text_direction(markdown: &str) -> &'static str {
     let is_right_to_left =
-        |c: &char| matches!(c, '\u{590}'..='\u{8ff}' | '\u{fb1d}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}');
-    let (mut words, mut right_to_left) = (0, 0);
+        |c: char| matches!(c, '\u{590}'..='\u{8ff}' | '\u{fb1d}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}');
+    let mut words = 0;
+    let mut right_to_left = 0;
+
     // Every other piece is code.
     for word in markdown.split('`').step_by(2).flat_map(str::split_whitespace) {
-        let first_letter = word.chars().find(|c| c.is_alphabetic());
-        words += usize::from(first_letter.is_some());
-        right_to_left += usize::from(first_letter.as_ref().is_some_and(is_right_to_left));
+        let Some(first_letter) = word.chars().find(|c| c.is_alphabetic()) else {
+            continue;
+        };
+
+        words += 1;
+        if is_right_to_left(first_letter) {
+            right_to_left += 1;
+        }
     }
+
     if right_to_left > 0 && right_to_left * 3 >= words {
         "rtl"
     } else {
@@ -191,7 +202,7 @@ pub(crate) fn text_direction(markdown: &str) -> &'static str {
     }
 }
 
-/// Escapes a text. Characters that can't be shown, or turn the reading direction, are dropped: XML can't express them.
+/// Escapes a text. Characters that can't be shown, or that change the reading direction, are dropped.
 fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in printable_chars(text) {

@@ -2,23 +2,22 @@
 
 use std::iter::{once, repeat_n};
 
-use crate::model::lab::journal::{JournalEntry, Tone};
-use crate::model::lessons::script::{Script, Step, StepKind};
-use crate::model::work::comparison::{ComparisonCase, ComparisonTable};
-use crate::model::work::ledger;
-use crate::model::work::readers::ReadStats;
-use crate::model::work::verdict::{Verdict, Verification};
-use crate::model::{Lab, LogEntry, Model, Node, NodeName, Stamp};
-use crate::report::archive;
-use crate::report::chaos::{ChaosReport, RoundReport};
-use crate::report::learner::LearnerReport;
-use crate::report::{
-    FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport,
-};
+use replab_model::lab::journal::{JournalEntry, Tone};
+use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_model::work::comparison::{ComparisonCase, ComparisonTable};
+use replab_model::work::ledger;
+use replab_model::work::readers::ReadStats;
+use replab_model::work::verdict::{Verdict, Verification};
+use replab_model::{Lab, LogEntry, Model, NodeName, Stamp};
+
+use crate::archive;
+use crate::chaos::{ChaosReport, RoundReport};
+use crate::learner::LearnerReport;
+use crate::{FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport};
 
 const LOG_LINES: usize = 20;
 
-pub(super) struct ReportDocument {
+pub struct ReportDocument {
     pub title: String,
     /// The learner's result and its colour. It stands above the verdict.
     pub learner: Option<(Tone, String)>,
@@ -30,13 +29,13 @@ pub(super) struct ReportDocument {
 }
 
 /// A table with a title.
-pub(super) struct ReportSection {
+pub struct ReportSection {
     pub title: String,
     pub head: Vec<String>,
     pub rows: Vec<ReportRow>,
 }
 
-pub(super) struct ReportRow {
+pub struct ReportRow {
     pub tone: Tone,
     pub cells: Vec<String>,
     /// Whether the cells are a lesson's Markdown.
@@ -46,7 +45,7 @@ pub(super) struct ReportRow {
 }
 
 impl ReportRow {
-    pub(super) fn new(tone: Tone, cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
+    pub fn new(tone: Tone, cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             tone,
             cells: cells.into_iter().map(Into::into).collect(),
@@ -60,7 +59,7 @@ impl ReportRow {
     }
 }
 
-pub(super) fn section(title: &str, head: &[&str], rows: impl Iterator<Item = ReportRow>) -> ReportSection {
+pub fn section(title: &str, head: &[&str], rows: impl Iterator<Item = ReportRow>) -> ReportSection {
     ReportSection {
         title: title.to_owned(),
         head: head.iter().map(|name| (*name).to_owned()).collect(),
@@ -75,36 +74,61 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
         (None, Some(chaos)) => format!("Chaos, seed {}", chaos.seed),
         (None, None) => "A lab".to_owned(),
     };
-    let failed = report
-        .steps
-        .iter()
-        .filter(|s| !s.ok)
-        .map(|s| format!("failed: {} ({})", s.name, s.detail));
-    let losses = Some(report.losses.clone()).filter(|losses| !losses.is_empty());
-    let findings = failed
-        .chain(report.error_message())
-        .chain(losses)
-        .chain(archive::findings(report))
-        .collect();
-    let learner = report.learner.as_ref().and_then(LearnerReport::verdict);
+
+    ReportDocument {
+        title,
+        learner: report.learner.as_ref().and_then(LearnerReport::verdict),
+        verdict: lab_durability_verdict(lab),
+        findings: findings(report),
+        sections: all_sections(report, lab),
+    }
+}
+
+/// The sentences below the verdict: failed steps, the error, and lost writes.
+fn findings(report: &Report) -> Vec<String> {
+    let mut findings = Vec::new();
+    for step in report.steps.iter().filter(|step| !step.ok) {
+        findings.push(format!("failed: {} ({})", step.name, step.detail));
+    }
+    if let Some(error) = report.error_message() {
+        findings.push(error);
+    }
+    if !report.losses.is_empty() {
+        findings.push(report.losses.clone());
+    }
+
+    findings.extend(archive::findings(report));
+    findings
+}
+
+/// The sections that have rows, in the order of the page. The learner's come first.
+fn all_sections(report: &Report, lab: &Lab) -> Vec<ReportSection> {
+    let script = lab.shared.lesson();
     let mut sections = report.learner.as_ref().map(LearnerReport::sections).unwrap_or_default();
-    sections.extend(script.map(takeaways_section));
-    sections.extend(script.map(questions_section));
+    if let Some(script) = script {
+        sections.push(takeaways_section(script));
+        sections.push(questions_section(script));
+    }
+
     sections.push(about_section(report, lab));
-    sections.extend(script.map(chapters_section));
+    if let Some(script) = script {
+        sections.push(chapters_section(script));
+    }
     sections.push(steps_section(report));
-    sections.extend(report.chaos.as_ref().map(chaos_rounds_section));
-    sections.extend(
-        report
-            .group_reports()
-            .iter()
-            .zip(lab.iter())
-            .map(|(of_group, model)| writes_section(of_group, model)),
-    );
+    if let Some(chaos) = &report.chaos {
+        sections.push(chaos_rounds_section(chaos));
+    }
+
+    for (group_report, model) in report.group_reports().iter().zip(lab.iter()) {
+        sections.push(writes_section(group_report, model));
+    }
     sections.extend(lab.iter().map(reads_section));
     sections.extend(lab.shared.comparisons.iter().map(comparison_section));
+
     sections.extend([nodes_section(report), handovers_section(report), faults_section(report)]);
-    sections.extend((report.timelines.len() > 1).then(|| timelines_section(report)));
+    if report.timelines.len() > 1 {
+        sections.push(timelines_section(report));
+    }
     sections.extend(archive::sections(report));
     sections.extend([
         rejoins_section(report),
@@ -112,37 +136,34 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
         journal_section(lab),
         server_logs_section(lab),
     ]);
+
     sections.retain(|section| !section.rows.is_empty());
-    ReportDocument {
-        title,
-        learner,
-        verdict: lab_durability_verdict(lab),
-        findings,
-        sections,
-    }
+    sections
 }
 
+/// The verdicts of all groups in one line, with the colour of the worst.
 fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {
-    let of = |model: Model| {
-        let (mut tone, mut text) = durability_verdict(model.verification.as_ref());
-        if let Some(age) = model.describe_outdated_reading() {
-            tone = if tone == Tone::Good { Tone::Warn } else { tone };
-            text = format!("{text}, as far as known: {age}");
-        }
-        (
-            tone,
-            model
-                .group_name
-                .as_ref()
-                .map_or(text.clone(), |group| format!("{group}: {text}")),
-        )
-    };
-    let (tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(of).unzip();
+    let (tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(group_durability_verdict).unzip();
     let worst = [Tone::Bad, Tone::Warn]
         .into_iter()
         .find(|tone| tones.contains(tone))
         .unwrap_or(Tone::Good);
     (worst, texts.join("; "))
+}
+
+fn group_durability_verdict(model: Model) -> (Tone, String) {
+    let (mut tone, mut text) = durability_verdict(model.verification.as_ref());
+    if let Some(age) = model.describe_outdated_reading() {
+        if tone == Tone::Good {
+            tone = Tone::Warn;
+        }
+        text = format!("{text}, as far as known: {age}");
+    }
+
+    if let Some(group) = &model.group_name {
+        text = format!("{group}: {text}");
+    }
+    (tone, text)
 }
 
 /// The durability guarantees, in the words and colours of the screen: lost writes are never shown in green.
@@ -153,6 +174,7 @@ fn durability_verdict(verification: Option<&Verification>) -> (Tone, String) {
             "Unknown whether writes are lost: the nodes were not read".to_owned(),
         );
     };
+
     let tone = match v.verdict {
         Verdict::Sound if v.is_healthy() => Tone::Good,
         Verdict::Sound | Verdict::Unknown(_) => Tone::Warn,
@@ -180,6 +202,7 @@ fn about_section(report: &Report, lab: &Lab) -> ReportSection {
         .map(|n| n.name.as_str())
         .collect::<Vec<_>>()
         .join(", ");
+
     let expectations = match (report.expectations.passed, report.expectations.failed) {
         (0, 0) => String::new(),
         (passed, failed) => format!("{passed} held, {failed} did not"),
@@ -205,6 +228,7 @@ fn about_section(report: &Report, lab: &Lab) -> ReportSection {
         ("Expectations", expectations),
         ("replab", report.replab.clone()),
     ];
+
     let row = |(name, value): (&str, String)| ReportRow {
         prose: name == "Summary",
         ..ReportRow::plain([name, &value])
@@ -216,7 +240,7 @@ fn about_section(report: &Report, lab: &Lab) -> ReportSection {
     )
 }
 
-/// The rules at the lesson's end, if it got so far.
+/// The items of the lesson's "What to remember" text, if the lesson got that far.
 fn takeaways_section(script: &Script) -> ReportSection {
     const TITLE: &str = "What to remember";
     let reached = script.steps.iter().take(script.current_index() + 1);
@@ -226,6 +250,7 @@ fn takeaways_section(script: &Script) -> ReportSection {
             StepKind::Say(text) => Some(text.split_once('\n')?.1),
             _ => None,
         });
+
     let rules = texts
         .flat_map(|text| text.split("\n- "))
         .map(str::trim)
@@ -258,25 +283,31 @@ fn questions_section(script: &Script) -> ReportSection {
         if script.hides_answer(step) {
             return None;
         }
+
         let question = script.question_at_step(step)?;
-        let tone = script
-            .is_answered_correctly(step)
-            .map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
-        let answer = script
-            .answers
-            .get(&step)
-            .map_or("–", |n| question.choices.get(*n).map_or("", String::as_str));
+        let tone = match script.is_answered_correctly(step) {
+            Some(true) => Tone::Good,
+            Some(false) => Tone::Warn,
+            None => Tone::Plain,
+        };
+        let answer = match script.answers.get(&step) {
+            Some(choice) => question.choices.get(*choice).map_or("", String::as_str),
+            None => "–",
+        };
         let asked = question.text.trim_start_matches(['#', ' ']);
+
         Some(ReportRow {
             prose: true,
             ..ReportRow::new(tone, [asked, answer, question.correct_choice(), &question.why])
         })
     };
+
     let revealed = script
         .steps
         .iter()
         .take(script.results.len())
         .filter_map(Step::revealed_question_index);
+
     section(
         "Questions and answers",
         &["Question", "Answered", "Correct", "Why"],
@@ -291,6 +322,7 @@ fn steps_section(report: &Report) -> ReportSection {
         } else {
             (Tone::Bad, "FAILED")
         };
+
         let row = ReportRow::new(
             tone,
             [
@@ -302,11 +334,13 @@ fn steps_section(report: &Report) -> ReportSection {
                 &step.detail,
             ],
         );
+
         ReportRow {
             prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()),
             ..row
         }
     };
+
     let shown = (1..)
         .zip(&report.steps)
         .filter(|(_, step)| step.kind != "say" || !step.ok);
@@ -324,7 +358,8 @@ fn title_with_group_name(title: &str, model: Model) -> String {
         .map_or(title.to_owned(), |group| format!("{title} of group {group}"))
 }
 
-/// Lost writes are on no node. Those that only the primary lacks may still be on a node that wasn't read.
+/// The counts of one group's writes. Only those on no node are called lost: those that the primary lacks may still be
+/// on a node that wasn't read.
 fn writes_section(report: &Report, model: Model) -> ReportSection {
     let w = &report.writes;
     let mut all = vec![
@@ -336,11 +371,13 @@ fn writes_section(report: &Report, model: Model) -> ReportSection {
         ("acknowledged, not on the primary", w.lost, Tone::Warn),
         ("of those, still on another node", w.stranded, Tone::Warn),
     ];
-    let gone = model
-        .verification
-        .as_ref()
-        .and_then(Verification::count_writes_on_no_node);
-    all.extend(gone.map(|gone| ("of those, lost, on no node", gone, Tone::Bad)));
+
+    if let Some(verification) = &model.verification
+        && let Some(lost) = verification.count_writes_on_no_node()
+    {
+        all.push(("of those, lost, on no node", lost, Tone::Bad));
+    }
+
     let row = |(name, count, tone): (&str, u64, Tone)| {
         ReportRow::new(if count > 0 { tone } else { Tone::Plain }, [name, &count.to_string()])
     };
@@ -353,15 +390,25 @@ fn writes_section(report: &Report, model: Model) -> ReportSection {
 
 fn reads_section(model: Model) -> ReportSection {
     let ms = |us: u64| format!("{:.1} ms", us as f64 / 1e3);
-    let row = |(node, t): (&NodeName, &ReadStats)| {
-        let shown = t.visibility_delay_us(99).map_or("–".to_owned(), ms);
-        let counts = [t.reads, t.stale, t.own, t.back, t.most].map(|n| n.to_string());
-        let tone = if t.stale > 0 { Tone::Warn } else { Tone::Plain };
+    let row = |(node, stats): (&NodeName, &ReadStats)| {
+        let visible_after = stats.visibility_delay_us(99).map_or("–".to_owned(), ms);
+        let counts = [
+            stats.reads,
+            stats.stale,
+            stats.missing_own_write,
+            stats.went_back_in_time,
+            stats.max_missing_writes,
+        ]
+        .map(|n| n.to_string());
+        let tone = if stats.stale > 0 { Tone::Warn } else { Tone::Plain };
         ReportRow::new(
             tone,
-            once(node.to_string()).chain(counts).chain([ms(t.oldest_us), shown]),
+            once(node.to_string())
+                .chain(counts)
+                .chain([ms(stats.oldest_us), visible_after]),
         )
     };
+
     let head = [
         "Server",
         "Reads",
@@ -372,6 +419,7 @@ fn reads_section(model: Model) -> ReportSection {
         "Oldest of them",
         "All writes visible after (p99)",
     ];
+
     section(
         &title_with_group_name("Reads", model),
         &head,
@@ -402,6 +450,7 @@ fn nodes_section(report: &Report) -> ReportSection {
                 count.to_string()
             }
         };
+
         let tone = if n.missing > 0 || n.unreadable.is_some() {
             Tone::Warn
         } else {
@@ -419,6 +468,7 @@ fn nodes_section(report: &Report) -> ReportSection {
             ],
         )
     };
+
     let head = [
         "Node",
         "Rows of the writer",
@@ -430,30 +480,33 @@ fn nodes_section(report: &Report) -> ReportSection {
 }
 
 fn handovers_section(report: &Report) -> ReportSection {
-    let part = |ms: Option<f64>| ms.map_or("–".to_owned(), |ms| format!("{ms:.0} ms"));
-    let row = |h: &HandoverReport| {
-        let [old, new] = [&h.old, &h.new].map(|name| name.as_deref().unwrap_or("none"));
-        let s = &h.split;
-        let mut cells = vec![
-            h.kind.clone(),
-            h.cause.clone(),
+    let format_phase = |ms: Option<f64>| ms.map_or("–".to_owned(), |ms| format!("{ms:.0} ms"));
+    let row = |handover: &HandoverReport| {
+        let old = handover.old.as_deref().unwrap_or("none");
+        let new = handover.new.as_deref().unwrap_or("none");
+        let phases = &handover.split;
+        let cells = [
+            handover.kind.clone(),
+            handover.cause.clone(),
             format!("{old} → {new}"),
-            h.from.clone(),
+            handover.from.clone(),
+            format_phase(phases.detection_ms),
+            format_phase(phases.election_ms),
+            format_phase(phases.promotion_ms),
+            format_phase(phases.first_ack_ms),
+            format_phase(phases.rto_ms),
+            format_phase(phases.repoint_ms),
+            to_string_or_empty(handover.failed.as_ref()),
         ];
-        cells.extend(
-            [
-                s.detection_ms,
-                s.election_ms,
-                s.promotion_ms,
-                s.first_ack_ms,
-                s.rto_ms,
-                s.repoint_ms,
-            ]
-            .map(part),
-        );
-        cells.push(to_string_or_empty(h.failed.as_ref()));
-        ReportRow::new(if h.failed.is_some() { Tone::Bad } else { Tone::Plain }, cells)
+
+        let tone = if handover.failed.is_some() {
+            Tone::Bad
+        } else {
+            Tone::Plain
+        };
+        ReportRow::new(tone, cells)
     };
+
     let times = [
         "Detection",
         "Election",
@@ -480,10 +533,8 @@ fn faults_section(report: &Report) -> ReportSection {
 
 fn timelines_section(report: &Report) -> ReportSection {
     let row = |t: &TimelineReport| {
-        let (parent, fork) = (
-            to_string_or_empty(t.parent.as_ref()),
-            to_string_or_empty(t.fork.as_ref()),
-        );
+        let parent = to_string_or_empty(t.parent.as_ref());
+        let fork = to_string_or_empty(t.fork.as_ref());
         ReportRow::plain([t.id.to_string(), parent, fork, t.node.clone(), format_seconds(t.at_ms)])
     };
     section(
@@ -522,6 +573,7 @@ fn split_brain_section(report: &Report) -> ReportSection {
             ],
         )
     };
+
     let head = [
         "Primary",
         "Rows of the writer only it has",
@@ -552,6 +604,7 @@ fn chaos_rounds_section(chaos: &ChaosReport) -> ReportSection {
             .map(|a| format!("{} {}: {}", format_seconds(a.at_ms), a.command, a.outcome))
             .collect(),
     };
+
     let failure = chaos
         .failure
         .as_deref()
@@ -577,14 +630,22 @@ fn journal_section(lab: &Lab) -> ReportSection {
 }
 
 fn server_logs_section(lab: &Lab) -> ReportSection {
-    let row = |node: &Node, l: &LogEntry| {
-        ReportRow::plain([node.name.as_str(), &format_stamp(l.at), &l.line.severity, &l.line.text])
-    };
-    let rows = lab.iter().flat_map(|model| &model.group.nodes).flat_map(|node| {
-        node.logs
-            .iter()
-            .skip(node.logs.len().saturating_sub(LOG_LINES))
-            .map(move |logged| row(node, logged))
-    });
-    section("What the nodes logged last", &["Node", "At", "Severity", "Line"], rows)
+    let mut rows = Vec::new();
+    for node in lab.iter().flat_map(|model| &model.group.nodes) {
+        let older = node.logs.len().saturating_sub(LOG_LINES);
+        for LogEntry { at, line, .. } in node.logs.iter().skip(older) {
+            rows.push(ReportRow::plain([
+                node.name.as_str(),
+                &format_stamp(*at),
+                &line.severity,
+                &line.text,
+            ]));
+        }
+    }
+
+    section(
+        "What the nodes logged last",
+        &["Node", "At", "Severity", "Line"],
+        rows.into_iter(),
+    )
 }

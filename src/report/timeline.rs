@@ -1,45 +1,54 @@
 //! The timeline of each incident as SVG: the diagram of the screen, with a column for each pixel.
 
-use crate::model::Model;
-use crate::model::incident::archive::{self, ArchiveLanes};
-use crate::model::incident::diagram::{BracketKind, Diagram, LaneRow, PlacedBracket};
-use crate::model::incident::lanes::{LaneState, SpanDetail};
-use crate::report::chart::{LEFT, RIGHT, TICK_PIXELS, WIDTH, draw_time_axis};
-use crate::report::markup::Markup;
+use replab_model::Model;
+use replab_model::incident::archive::{self, ArchiveLanes};
+use replab_model::incident::diagram::{BracketKind, Diagram, LaneRow, PositionedBracket};
+use replab_model::incident::lanes::{LaneState, SpanDetail};
 
-/// A report has the latest incidents, at most so many.
+use crate::chart::{LEFT, RIGHT, TICK_PIXELS, WIDTH, draw_time_axis};
+use crate::markup::Markup;
+
+/// A report shows at most this many incidents, the latest ones.
 const MAX_INCIDENTS: usize = 8;
 
-/// In pixels: from one lane to the next, a bar, a row of brackets, and a character of a label at most.
+/// The pixels from one lane to the next.
 const LANE: f64 = 32.0;
+/// The height of a bar, in pixels.
 const BAR: f64 = 20.0;
+/// The height of a row of brackets, in pixels.
 const BRACKET: f64 = 22.0;
+/// The greatest width of a label's character, in pixels.
 const CHARACTER: usize = 8;
 
 const MAX_BRACKET_ROWS: usize = 6;
 
 /// Writes nothing if nothing has happened to the group.
 pub(super) fn write_incidents(page: &mut Markup, model: Model) {
-    let (log, count) = (&model.group.incidents, model.incidents.incidents.len());
+    let log = &model.group.incidents;
+    let count = model.incidents.incidents.len();
     let mut lanes = ArchiveLanes::new(model, log);
     if count == 0 && lanes.period.is_none() {
         return;
     }
+
     let group_suffix = model
         .group_name
         .as_ref()
         .map_or(String::new(), |group| format!(": group {group}"));
     page.text_element("h2", &[], &format!("Timeline{group_suffix}"));
     let columns = (RIGHT - LEFT) as usize;
+
     if lanes.period.is_some() {
         let diagram = log.diagram_with_archive(&lanes, log.incident_at(model.shared.now), None, columns, TICK_PIXELS);
         let reach = archive::describe_reach(model, usize::MAX).map_or(String::new(), |text| format!(": {text}"));
         draw(page, &diagram, &format!("Backups and the archive{reach}"));
         lanes.period = None;
     }
+
     if count > MAX_INCIDENTS {
         page.text_element("p", &[], &format!("These are the last {MAX_INCIDENTS} incidents."));
     }
+
     for incident in &log.incidents[count.saturating_sub(MAX_INCIDENTS)..] {
         let diagram = log.diagram_with_archive(&lanes, Some(incident), None, columns, TICK_PIXELS);
         draw(
@@ -51,12 +60,13 @@ pub(super) fn write_incidents(page: &mut Markup, model: Model) {
 }
 
 fn draw(page: &mut Markup, diagram: &Diagram, title: &str) {
-    let (brackets, lanes_end) = (
-        diagram.place_brackets(MAX_BRACKET_ROWS, CHARACTER),
-        diagram.rows.len() as f64 * LANE,
-    );
-    let bottom = lanes_end + brackets.iter().map(|placed| placed.row + 1).max().unwrap_or(0) as f64 * BRACKET + 4.0;
-    let (namespace, area) = ("http://www.w3.org/2000/svg", format!("0 0 {WIDTH} {}", bottom + 24.0));
+    let brackets = diagram.lay_out_brackets(MAX_BRACKET_ROWS, CHARACTER);
+    let lanes_end = diagram.rows.len() as f64 * LANE;
+    let bracket_rows = brackets.iter().map(|positioned| positioned.row + 1).max().unwrap_or(0);
+    let bottom = lanes_end + bracket_rows as f64 * BRACKET + 4.0;
+
+    let namespace = "http://www.w3.org/2000/svg";
+    let area = format!("0 0 {WIDTH} {}", bottom + 24.0);
     page.open("figure", &[("class", &"timeline")]);
     page.open(
         "svg",
@@ -67,13 +77,15 @@ fn draw(page: &mut Markup, diagram: &Diagram, title: &str) {
             ("aria-label", &title),
         ],
     );
+
     draw_forks(page, &diagram.rows);
     for (n, row) in diagram.rows.iter().enumerate() {
         draw_lane(page, row, n as f64 * LANE);
     }
-    for placed in &brackets {
-        draw_bracket(page, placed, lanes_end + placed.row as f64 * BRACKET);
+    for positioned in &brackets {
+        draw_bracket(page, positioned, lanes_end + positioned.row as f64 * BRACKET);
     }
+
     draw_time_axis(page, diagram.axis, bottom);
     page.close().text_element("figcaption", &[], title).close();
 }
@@ -109,30 +121,38 @@ fn draw_lane(page: &mut Markup, row: &LaneRow, y: f64) {
         &[("x", &(LEFT - 8.0)), ("y", &baseline), ("text-anchor", &"end")],
         row.owner.name(),
     );
+
     for (n, bar) in row.bars.iter().enumerate() {
         // A pixel stays free between two bars.
-        let (x, width) = (LEFT + bar.columns.start as f64, (bar.columns.len() - 1).max(1));
+        let x = LEFT + bar.columns.start as f64;
+        let width = (bar.columns.len() - 1).max(1);
         page.open("g", &[("class", &css_class(bar.span.state))]);
-        let (from, label) = (
-            bar.span.from.format_elapsed(),
-            bar.label(usize::MAX).unwrap_or_default(),
-        );
+        let from = bar.span.from.format_elapsed();
+        let label = bar.label(usize::MAX).unwrap_or_default();
         page.text_element("title", &[], &format!("{}, from {from}: {label}", row.owner.name()));
         if bar.span.state != LaneState::Backup {
             page.empty_element("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &BAR)]);
         }
+
         // A backup and a recovery target are moments.
         if matches!(bar.span.state, LaneState::Backup | LaneState::LeftOut) && !bar.is_clipped {
             page.empty_element("path", &[("d", &format!("M{x} {y}v{BAR}"))]);
         }
+
         let inside = bar.label(width.saturating_sub(6) / CHARACTER);
         if let Some(label) = &inside {
             page.text_element("text", &[("x", &(x + 4.0)), ("y", &baseline)], label);
         }
+
         page.close();
+
         let end = LEFT + bar.columns.end as f64 + 4.0;
-        let is_last = inside.is_none() && n + 1 == row.bars.len();
-        if let Some(label) = bar.label((RIGHT - end) as usize / CHARACTER).filter(|_| is_last) {
+        // The last bar's label stands to its right if it doesn't fit inside.
+        let is_last = n + 1 == row.bars.len();
+        if is_last
+            && inside.is_none()
+            && let Some(label) = bar.label((RIGHT - end) as usize / CHARACTER)
+        {
             page.text_element("text", &[("x", &end), ("y", &baseline)], &label);
         }
     }
@@ -141,15 +161,16 @@ fn draw_lane(page: &mut Markup, row: &LaneRow, y: f64) {
 /// A line from the lane of the old primary to that of the promoted node.
 fn draw_forks(page: &mut Markup, rows: &[LaneRow]) {
     for (n, row) in rows.iter().enumerate() {
-        for bar in row
-            .bars
-            .iter()
-            .filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. }))
-        {
+        for bar in &row.bars {
+            if bar.is_clipped || !matches!(bar.span.detail, SpanDetail::Fork { .. }) {
+                continue;
+            }
             let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else {
                 continue;
             };
-            let (from, to) = (parent.min(n) as f64 * LANE + BAR, parent.max(n) as f64 * LANE);
+
+            let from = parent.min(n) as f64 * LANE + BAR;
+            let to = parent.max(n) as f64 * LANE;
             let path = format!("M{} {from}V{to}", LEFT + bar.columns.start as f64 + 1.0);
             page.open("g", &[("class", &"lane primary")])
                 .empty_element("path", &[("d", &path)])
@@ -158,33 +179,44 @@ fn draw_forks(page: &mut Markup, rows: &[LaneRow]) {
     }
 }
 
-fn draw_bracket(page: &mut Markup, placed: &PlacedBracket, y: f64) {
-    let class = match placed.bracket.kind {
+fn draw_bracket(page: &mut Markup, positioned: &PositionedBracket, y: f64) {
+    let class = match positioned.bracket.kind {
         BracketKind::Loss | BracketKind::SplitBrain | BracketKind::Hole => "lane bracket bad",
         BracketKind::Outage => "lane bracket warn",
         BracketKind::NoLoss => "lane bracket good",
         BracketKind::Fork => "lane",
     };
-    let (columns, label) = (&placed.bracket.columns, &placed.label_columns);
-    let [start, end, label_start, label_end] =
-        [columns.start, columns.end - 1, label.start, label.end].map(|column| LEFT + column as f64);
-    let (top, middle) = (y - 6.0, y + 5.0);
+
+    let columns = &positioned.bracket.columns;
+    let label = &positioned.label_columns;
+    let x_of = |column: usize| LEFT + column as f64;
+    let start = x_of(columns.start);
+    let end = x_of(columns.end - 1);
+    let label_start = x_of(label.start);
+    let label_end = x_of(label.end);
+
+    let top = y - 6.0;
+    let middle = y + 5.0;
     let path = if columns.contains(&label.start) {
         format!("M{start} {top}V{middle}H{label_start}M{label_end} {middle}H{end}V{top}")
     } else {
         format!("M{start} {top}V{middle}H{end}V{top}")
     };
-    let (x, anchor) = match label.start {
-        at if at < columns.start => (label_end - 5.0, "end"),
-        at if at < columns.end => (label_start.midpoint(label_end), "middle"),
-        _ => (label_start + 5.0, "start"),
+
+    let (x, anchor) = if label.start < columns.start {
+        (label_end - 5.0, "end")
+    } else if label.start < columns.end {
+        (label_start.midpoint(label_end), "middle")
+    } else {
+        (label_start + 5.0, "start")
     };
+
     page.open("g", &[("class", &class)])
         .empty_element("path", &[("d", &path)]);
     page.text_element(
         "text",
         &[("x", &x), ("y", &(middle + 4.0)), ("text-anchor", &anchor)],
-        placed.label,
+        positioned.label,
     )
     .close();
 }

@@ -1,31 +1,47 @@
-//! The runtime of either engine. The program uses only this type, so code that is generic over [`super::Runtime`] is compiled once.
+//! The one runtime type that other crates use.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use replab_model::NodeName;
+use replab_relay::{DialTarget, RelaySite};
 use tokio::sync::mpsc;
 
 use super::docker::DockerRuntime;
 use super::process::ProcessRuntime;
 use super::{
-    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Nodes, Power, ProgressSender, Provision, Result, RuntimeEvent,
-    Shell, ShellSpec, TemplateSpec,
+    DataOrigin, Hold, JobOutput, NodeFile, NodeJob, NodePath, Nodes, Power, ProgressSender, Provision, Result,
+    RuntimeEvent, Shell, ShellSpec, TemplateSpec,
 };
-use crate::model::NodeName;
-use crate::relay::{DialTarget, RelaySite};
 
-/// The runtime of either engine. Every method is forwarded, including those that have a default.
+/// Creates and runs the nodes of a lab, as containers or as processes.
+///
+/// Methods are idempotent where that makes sense: destroying what is gone succeeds. They touch only what has this lab's
+/// id.
 #[derive(Debug)]
 pub enum AnyRuntime {
     Docker(Box<DockerRuntime>),
     Process(Box<ProcessRuntime>),
 }
 
-/// Implements the listed methods by calling those of the variant. Futures are boxed, so that callers don't contain those of both engines.
+impl From<DockerRuntime> for AnyRuntime {
+    fn from(runtime: DockerRuntime) -> Self {
+        Self::Docker(Box::new(runtime))
+    }
+}
+
+impl From<ProcessRuntime> for AnyRuntime {
+    fn from(runtime: ProcessRuntime) -> Self {
+        Self::Process(Box::new(runtime))
+    }
+}
+
+/// Implements the listed methods by calling those of the variant. Futures are boxed, so that callers don't contain
+/// those of both engines.
 macro_rules! forward {
     ($(fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {$(
-        fn $name(&self, $($arg: $type),*) -> $result {
+        pub fn $name(&self, $($arg: $type),*) -> $result {
             match self {
                 Self::Docker(runtime) => runtime.$name($($arg),*),
                 Self::Process(runtime) => runtime.$name($($arg),*),
@@ -33,7 +49,7 @@ macro_rules! forward {
         }
     )*};
     ($(async fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {$(
-        async fn $name(&self, $($arg: $type),*) -> $result {
+        pub async fn $name(&self, $($arg: $type),*) -> $result {
             let future: BoxFuture<'_, $result> = match self {
                 Self::Docker(runtime) => Box::pin(runtime.$name($($arg),*)),
                 Self::Process(runtime) => Box::pin(runtime.$name($($arg),*)),
@@ -43,8 +59,8 @@ macro_rules! forward {
     )*};
 }
 
-#[deny(clippy::missing_trait_methods)]
-impl Nodes for AnyRuntime {
+/// The methods of [`Nodes`].
+impl AnyRuntime {
     forward! {
         fn postgres_version() -> String;
         fn engine_cli_and_name_prefix() -> Option<(&'static str, String)>;
@@ -66,11 +82,8 @@ impl Nodes for AnyRuntime {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
-impl Power for AnyRuntime {
-    forward! {
-        fn freeze_unsupported_reason() -> Option<String>;
-    }
+/// The methods of [`Power`].
+impl AnyRuntime {
     forward! {
         async fn start(node: &NodeName) -> Result<()>;
         async fn stop(node: &NodeName, limit: Duration) -> Result<()>;
@@ -81,8 +94,8 @@ impl Power for AnyRuntime {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
-impl Provision for AnyRuntime {
+/// The methods of [`Provision`].
+impl AnyRuntime {
     forward! {
         fn keep_nodes_running_on_drop() -> ();
     }
@@ -92,7 +105,8 @@ impl Provision for AnyRuntime {
         async fn write_files(node: &NodeName, files: &[NodeFile]) -> Result<()>;
         async fn read(node: &NodeName, node_path: &NodePath) -> Result<Option<String>>;
         async fn run(node: &NodeName, job: &NodeJob) -> Result<JobOutput>;
-        async fn start_temporarily(node: &NodeName, files: &[NodeFile]) -> Result<()>;
+        async fn run_script(node: &NodeName, script: &str, limit: Duration) -> Result<JobOutput>;
+        async fn hold(node: &NodeName) -> Result<Hold>;
         async fn has_server_exited_with_error(node: &NodeName) -> Result<bool>;
         async fn open_shell(node: &NodeName, spec: &ShellSpec) -> Result<Shell>;
         async fn destroy(node: &NodeName) -> Result<()>;

@@ -4,24 +4,23 @@
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use tokio::sync::{OnceCell, mpsc};
-use tokio::task::JoinHandle;
-use tokio_util::task::{AbortOnDropHandle, TaskTracker};
-
-use crate::model::NodeName;
-use crate::runtime::events::EventSender;
-use crate::runtime::{Owner, Result, RuntimeEvent, lock_ignoring_poison};
 use archive::TarArchive;
 use container::Container;
 use failure::runtime_error;
 use network::PendingNetwork;
 use reachability::Reachability;
 use relay_container::RelayContainer;
+use replab_model::NodeName;
 use table::{ContainerNode, NodeTable};
 use template::TemplateImage;
+use tokio::sync::{OnceCell, mpsc};
+use tokio::task::JoinHandle;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+
+use crate::events::EventSender;
+use crate::{Owner, Result, RuntimeEvent, lock_ignoring_poison};
 
 mod archive;
-mod attendant;
 mod builds;
 mod confine;
 mod connection;
@@ -29,11 +28,8 @@ mod container;
 mod exec;
 mod failure;
 mod free_space;
-mod freezer;
 mod host;
 mod image;
-mod job;
-mod kept_container;
 mod labels;
 mod leftovers;
 mod listing;
@@ -54,6 +50,7 @@ mod scripted;
 mod shell;
 mod ssh;
 mod store;
+mod supervisor;
 mod table;
 mod template;
 mod text;
@@ -62,7 +59,6 @@ mod watch;
 
 pub use builds::{BUILD, abandoned_builds, remove_build};
 pub use connection::Engine;
-pub use freezer::{CHECK as FREEZER_CHECK, cannot_freeze_message, probe_freeze_refusal};
 pub use image::{Image, ImageChoice, find_image};
 pub use leftovers::{has_running_containers, list_cached_images, list_leftovers, remove};
 pub use pull::pull;
@@ -81,10 +77,8 @@ pub struct DockerRuntime {
     root: OnceCell<Option<PathBuf>>,
     /// Tasks that create or remove resources. They must finish before the lab is torn down.
     tasks: TaskTracker,
-    /// Whether a node was started since `prepare`. Locked by a node's first start, see `start_with_script`.
+    /// Whether a node was started since `prepare_templates`. Locked by a node's first start, see `start_with_script`.
     any_started: tokio::sync::Mutex<bool>,
-    /// Locked while a container is made ready for its first shell.
-    attending: tokio::sync::Mutex<()>,
     prepared: Mutex<Option<Prepared>>,
     reachability: tokio::sync::Mutex<Option<Reachability>>,
     relays: RelayMode,
@@ -93,9 +87,9 @@ pub struct DockerRuntime {
     relay_container: Mutex<Option<RelayContainer>>,
     /// The lab's network, if it was requested for the relay container: the next call of `network` takes it.
     early_network: Mutex<Option<PendingNetwork>>,
-    /// The removal of the container that tried the connections (`reachability`).
+    /// The task that removes the probe container of `reachability`.
     probe_removal: tokio::sync::Mutex<Option<JoinHandle<()>>>,
-    /// For events that the watch can't see: those of kept containers and of the relay container.
+    /// For the events of supervisors and of the relay container.
     events: EventSender,
     receiver: Mutex<Option<mpsc::Receiver<RuntimeEvent>>>,
     _watch: AbortOnDropHandle<()>,
@@ -103,7 +97,7 @@ pub struct DockerRuntime {
 
 #[derive(Clone, Debug)]
 struct Prepared {
-    /// The first template; its account, version and freezer hold for all.
+    /// The first template; its account and version hold for all.
     template: TemplateImage,
     /// The image ids of all templates.
     images: Vec<String>,
@@ -113,7 +107,8 @@ struct Prepared {
 impl DockerRuntime {
     /// A lab on this engine with nodes created from this image. Starts to watch the engine, so call it inside tokio.
     pub fn new(owner: Owner, engine: Engine, image: Image) -> Self {
-        let (nodes, (events, receiver)) = (NodeTable::default(), EventSender::new());
+        let nodes = NodeTable::default();
+        let (events, receiver) = EventSender::new();
         let watch = watch::EngineWatch::new(engine.docker.clone(), &owner.lab, nodes.clone(), events.clone());
         Self {
             engine,
@@ -123,7 +118,6 @@ impl DockerRuntime {
             root: OnceCell::new(),
             tasks: TaskTracker::new(),
             any_started: tokio::sync::Mutex::default(),
-            attending: tokio::sync::Mutex::default(),
             prepared: Mutex::default(),
             reachability: tokio::sync::Mutex::default(),
             relays: RelayMode::default(),
@@ -137,7 +131,7 @@ impl DockerRuntime {
         }
     }
 
-    /// The id of the template image; None before `prepare`.
+    /// The id of the template image; None before `prepare_templates`.
     pub fn template_image_id(&self) -> Option<String> {
         lock_ignoring_poison(&self.prepared)
             .as_ref()

@@ -1,16 +1,16 @@
 //! A runtime's stream of events: bounded and in order. States are never dropped.
 
+use replab_model::NodeName;
+use replab_model::nodes::sample::{LogLine, NodeState};
 use tokio::sync::mpsc;
 
-use crate::model::NodeName;
-use crate::model::nodes::sample::{LogLine, NodeState};
-use crate::runtime::RuntimeEvent;
+use crate::RuntimeEvent;
 
 /// How many events may wait. When the queue is full, the logs of containers wait in the engine.
 const CAPACITY: usize = 1024;
-/// `log` keeps this much of the queue free.
+/// `try_send_log` keeps this much of the queue free.
 const RESERVED_FOR_STATES: usize = 512;
-/// Larger batches of log lines are thinned.
+/// Of a larger batch of log lines, only the last ones are reported.
 const BATCH: usize = 200;
 
 /// The sending side of the stream.
@@ -33,15 +33,18 @@ impl EventSender {
         self.send(RuntimeEvent::State(node.clone(), state)).await;
     }
 
-    /// Reports log lines, and never waits: lines that don't fit are counted in `thinned`, and the next batch starts with a line that says how many.
+    /// Reports log lines, and never waits: lines that don't fit are counted in `dropped_line_count`, and the next batch
+    /// starts with a line that says how many.
     pub fn try_send_log(&self, node: &NodeName, mut lines: Vec<LogLine>, dropped_line_count: &mut usize) {
         if lines.is_empty() {
             return;
         }
+
         if self.0.capacity() <= RESERVED_FOR_STATES {
             *dropped_line_count += lines.len();
             return;
         }
+
         let surplus = lines.len().saturating_sub(BATCH);
         lines.drain(..surplus);
         let left_out = std::mem::take(dropped_line_count) + surplus;
@@ -54,7 +57,8 @@ impl EventSender {
                 },
             );
         }
-        drop(self.0.try_send(RuntimeEvent::Log(node.clone(), lines)));
+
+        let _ = self.0.try_send(RuntimeEvent::Log(node.clone(), lines));
     }
 }
 
@@ -80,11 +84,13 @@ mod tests {
         for _ in 0..2 * CAPACITY {
             events.try_send_log(&node, lines(1), &mut thinned);
         }
+
         events.send_state(&node, NodeState::Frozen).await;
         assert_eq!(thinned, 2 * CAPACITY - RESERVED_FOR_STATES);
         while receiver.len() > 1 {
             receiver.recv().await;
         }
+
         assert_eq!(
             receiver.recv().await,
             Some(RuntimeEvent::State(node.clone(), NodeState::Frozen))
@@ -93,6 +99,7 @@ mod tests {
         let Some(RuntimeEvent::Log(_, batch)) = receiver.recv().await else {
             panic!("a batch")
         };
+
         assert_eq!(batch.len(), BATCH + 1);
         assert!(
             batch[0]

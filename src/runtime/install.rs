@@ -4,7 +4,8 @@ use std::env;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// A package manager: its program, its command that installs, its package of PostgreSQL, and that of Docker if it has one.
+/// A package manager: its program, its command that installs, its package of PostgreSQL, and that of Docker if it has
+/// one.
 type PackageManager = (&'static str, &'static str, &'static str, Option<&'static str>);
 
 const MANAGERS: [PackageManager; 6] = [
@@ -30,7 +31,8 @@ fn detect_package_manager() -> Option<PackageManager> {
         .find(|(program, ..)| find_in_path(program).is_some())
 }
 
-/// The command that installs PostgreSQL; None if the machine's packages lack that major version, or if that can't be found out.
+/// The command that installs PostgreSQL; None if the machine's packages lack that major version, or if that can't be
+/// found out.
 pub fn postgres_install_command(major: Option<u32>) -> Option<String> {
     let (program, install, postgres, _) = detect_package_manager()?;
     let package = match (major, program) {
@@ -43,13 +45,14 @@ pub fn postgres_install_command(major: Option<u32>) -> Option<String> {
 }
 
 fn has_package(package_manager: &str, package: &str) -> bool {
-    let (client, words) = if package_manager == "brew" {
+    let (client, subcommand) = if package_manager == "brew" {
         ("brew", "info")
     } else {
         ("apt-cache", "show")
     };
+
     let answer = Command::new(client)
-        .args([words, package])
+        .args([subcommand, package])
         .stdin(Stdio::null())
         .stderr(Stdio::null())
         .output();
@@ -58,6 +61,10 @@ fn has_package(package_manager: &str, package: &str) -> bool {
 
 /// The command that installs Docker, if this machine has none.
 pub fn docker_install_command() -> Option<String> {
-    let (_, install, _, docker) = detect_package_manager().filter(|_| find_in_path("docker").is_none())?;
+    if find_in_path("docker").is_some() {
+        return None;
+    }
+
+    let (_, install, _, docker) = detect_package_manager()?;
     docker.map(|package| format!("{install} {package}"))
 }

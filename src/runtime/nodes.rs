@@ -1,24 +1,26 @@
 //! Finds nodes and follows what happens to them: the first of a runtime's three parts.
 //!
-//! Every backend provides this part. An existing cluster provides this part alone: the lab watches its servers and runs SQL on them,
-//! but can't start, stop or create them.
+//! Every backend provides this part. An existing cluster provides this part alone: the lab watches its servers and runs
+//! SQL on them, but can't start, stop or create them.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
 
+use replab_model::NodeName;
+use replab_model::nodes::sample::{LogLine, NodeState};
+use replab_relay::{DialTarget, RelaySite};
 use tokio::sync::mpsc;
 
 use super::{NodePath, Result, RuntimeError};
-use crate::model::NodeName;
-use crate::model::nodes::sample::{LogLine, NodeState};
-use crate::relay::{DialTarget, RelaySite};
 
-/// Something that happened to a node or to the engine, spontaneously or on request. Events come in order, and only log lines may be left out.
+/// Something that happened to a node or to the engine, spontaneously or on request. Events come in order, and only log
+/// lines may be left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeEvent {
     /// A node's container or process tree changed state.
     State(NodeName, NodeState),
-    /// Lines of a node's server log, already escaped, in batches. When too many come at once, one line says how many were left out.
+    /// Lines of a node's server log, already escaped, in batches. When too many come at once, one line says how many
+    /// were left out.
     Log(NodeName, Vec<LogLine>),
     /// A node reached its memory limit (in megabytes), and the kernel killed one of its processes.
     OutOfMemory(NodeName, u32),
@@ -30,19 +32,22 @@ pub enum RuntimeEvent {
     Relays(Option<String>),
 }
 
-/// Knows where a lab's nodes are and what happens to them. That is enough to watch them, to run SQL and to set up links.
+/// Knows where a lab's nodes are and what happens to them. That is enough to watch them, to run SQL and to set up
+/// links.
 pub trait Nodes: Debug + Send + Sync + 'static {
-    /// The server's version, "17.11", known after `prepare`.
+    /// The server's version, "17.11", known after `prepare_templates`.
     fn postgres_version(&self) -> String;
-    /// Whether the node's processes exist (frozen ones too).
+    /// Whether the node's server runs; a frozen one counts.
     fn is_up(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
     /// Where the lab's own connections go: a port of 127.0.0.1 that may change after a restart.
     fn control_address(&self, node: &NodeName) -> impl Future<Output = Result<SocketAddr>> + Send;
-    /// For commands that the user could type: the engine's program, and the prefix of its node names. None if it has no program.
+    /// For commands that the user could type: the engine's program, and the prefix of its node names. None if it has no
+    /// program.
     fn engine_cli_and_name_prefix(&self) -> Option<(&'static str, String)> {
         None
     }
-    /// The command that opens psql on a node whose local address ends with this program; None if the address stays valid.
+    /// The command that opens psql on a node whose local address ends with this program; None if the address stays
+    /// valid.
     fn psql_command(&self, _node: &NodeName) -> Option<String> {
         None
     }
@@ -54,7 +59,8 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     /// Where relays must listen so that nodes reach them, and the host name or address that nodes use. An
     /// error (nodes can't reach this host) makes links direct.
     fn relay_site_and_host(&self) -> impl Future<Output = Result<(RelaySite, String)>> + Send;
-    /// Runs relays in a container on the nodes' network from now on, because nodes can't reach this host (`why`). An error says why that fails.
+    /// Runs relays in a container on the nodes' network from now on, because nodes can't reach this host (`why`). An
+    /// error says why that fails.
     fn move_relays_to_sidecar(&self, why: &str) -> impl Future<Output = Result<()>> + Send {
         let refusal = RuntimeError::new("run relays in a sidecar", why);
         async { Err(refusal) }
@@ -69,8 +75,8 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     }
     /// The real path of a node's file as the server sees it (for `passfile=` in primary_conninfo).
     fn server_side_path(&self, node: &NodeName, node_path: &NodePath) -> String;
-    /// The directory that all nodes share, as they see it. It belongs to the servers' user, and has [`super::ARCHIVE_DIR`] and
-    /// [`super::BACKUPS_DIR`] once a server has run. The path may contain any character.
+    /// The directory that all nodes share, as they see it. It belongs to the servers' user, and has
+    /// [`super::ARCHIVE_DIR`] and [`super::BACKUPS_DIR`] once a server has run. The path may contain any character.
     fn store_path(&self) -> String;
     /// Bytes free where the nodes' data is; None if that can't be found out.
     fn free_bytes(&self) -> impl Future<Output = Option<u64>> + Send;

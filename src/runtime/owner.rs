@@ -1,8 +1,9 @@
 //! Identifies the process that owns a lab, and checks whether it still runs.
 //!
-//! Process ids are reused, so the start time and the kernel's boot id go with them. So does the PID namespace, because an
-//! id means nothing outside of it: a replab in a container may share the host's engine. Without `/proc` (systems other
-//! than Linux) the start time isn't known, and a lab counts as alive while a process has that id, until the next boot.
+//! Process ids are reused, so the start time and the kernel's boot id go with them. So does the PID namespace, because
+//! an id means nothing outside of it: a replab in a container may share the host's engine. Without `/proc` (systems
+//! other than Linux) the start time isn't known, and a lab counts as alive while a process has that id, until the next
+//! boot.
 
 use std::fs;
 use std::path::Path;
@@ -38,7 +39,7 @@ pub fn is_lab_id(text: &str) -> bool {
     text.len() == 8 && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
-/// This process as the owner of `lab`.
+/// This process as the owner of the lab with this id.
 pub fn this_process_as_owner(lab_id: impl Into<String>) -> Owner {
     let pid = std::process::id().cast_signed();
     Owner {
@@ -54,24 +55,27 @@ pub fn this_process_as_owner(lab_id: impl Into<String>) -> Owner {
 
 /// Whether the owner still runs: same boot, same process id, same start time.
 ///
-/// Processes of other PID namespaces are visible from the first namespace only. Seen from any other, such an owner counts as alive until
-/// the next boot: leaving a dead lab to `clean --all` is better than destroying a live one. An owner on another machine that shares the
-/// engine counts as alive too, and so does one in a container without a machine-id, even after a boot.
+/// Processes of other PID namespaces are visible from the first namespace only. Seen from any other, such an owner
+/// counts as alive until the next boot: leaving a dead lab to `clean --all` is better than destroying a live one. An
+/// owner on another machine that shares the engine counts as alive too, and so does one in a container without a
+/// machine-id, even after a boot.
 pub fn is_alive(owner: &Owner) -> bool {
-    let here = boot_id();
+    let this_boot = boot_id();
     // Without a boot id only the machine is known.
-    if (here.is_empty() || owner.boot_id != here) && is_known_to_differ(&owner.machine, &hashed_machine_id()) {
+    if (this_boot.is_empty() || owner.boot_id != this_boot) && is_known_to_differ(&owner.machine, &hashed_machine_id())
+    {
         return true;
     }
     if !cfg!(target_os = "linux") {
-        return !is_known_to_differ(&owner.boot_id, &here) && process_exists(owner.pid);
+        return !is_known_to_differ(&owner.boot_id, &this_boot) && process_exists(owner.pid);
     }
-    if owner.boot_id != here {
+    if owner.boot_id != this_boot {
         return false;
     }
     if is_known_to_differ(&owner.pid_ns, &pid_namespace()) {
         return pid_namespace() != FIRST_NAMESPACE || runs_in_inner_namespace(Path::new("/proc"), owner);
     }
+
     ProcStat::read_if_alive(owner.pid).is_some_and(|stat| stat.start == owner.pid_start)
 }
 
@@ -81,31 +85,35 @@ const FIRST_NAMESPACE: &str = "pid:[4026531836]";
 /// Whether any process has the owner's id in its own, inner namespace. Start times are the same in all PID
 /// namespaces; a time namespace may change them, and then the PID namespace decides, if it is readable.
 fn runs_in_inner_namespace(proc_dir: &Path, owner: &Owner) -> bool {
-    let Ok(all) = fs::read_dir(proc_dir) else { return true };
+    let Ok(entries) = fs::read_dir(proc_dir) else {
+        return true;
+    };
     // If other users' processes are hidden (hidepid), even process 1 is invisible, and nothing is known.
     if !proc_dir.join("1/status").exists() {
         return true;
     }
-    all.flatten().any(|one| {
-        let read = |name: &str| fs::read_to_string(one.path().join(name)).unwrap_or_default();
+
+    entries.flatten().any(|process| {
+        let read = |name: &str| fs::read_to_string(process.path().join(name)).unwrap_or_default();
         if innermost_namespace_pid(&read("status")) != Some(owner.pid) {
             return false;
         }
         let Some(stat) = ProcStat::parse(&read("stat")).filter(|stat| !stat.is_dead()) else {
             return false;
         };
-        let namespace = || fs::read_link(one.path().join("ns/pid")).unwrap_or_default();
+        let namespace = || fs::read_link(process.path().join("ns/pid")).unwrap_or_default();
         stat.start == owner.pid_start || namespace().as_os_str() == owner.pid_ns.as_str()
     })
 }
 
-/// A process's id in its innermost namespace, unless that is the first one: the last `NSpid` in `/proc/PID/status` (proc(5)).
+/// A process's id in its innermost namespace, unless that is the first one: the last `NSpid` in `/proc/PID/status`
+/// (proc(5)).
 fn innermost_namespace_pid(proc_status: &str) -> Option<i32> {
     let ids = proc_status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
     ids.split_whitespace().skip(1).last()?.parse().ok()
 }
 
-/// An empty value is unknown.
+/// Whether two ids differ. An empty one is unknown, and differs from nothing.
 fn is_known_to_differ(theirs: &str, ours: &str) -> bool {
     !theirs.is_empty() && !ours.is_empty() && theirs != ours
 }
@@ -123,13 +131,16 @@ static MAC_BOOT_ID: LazyLock<Option<String>> =
 
 /// What a program of macOS prints; None on other systems, or if it fails.
 fn output_on_macos(program: &str, args: &[&str]) -> Option<String> {
-    let output = cfg!(target_os = "macos")
-        .then(|| Command::new(program).args(args).output())?
-        .ok()?;
-    output
-        .status
-        .success()
-        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    if !cfg!(target_os = "macos") {
+        return None;
+    }
+
+    let output = Command::new(program).args(args).output().ok()?;
+    if !output.status.success() {
+        return None;
+    }
+
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// A hash of this machine's id (machine-id(5)), or else of its name: neither is for others to read.
@@ -202,7 +213,8 @@ pub struct ProcStat {
     pub state: char,
     /// Field 4: the parent.
     pub parent: i32,
-    /// Field 5: the process group, which is a shell's job. Like the session, it is 0 if it is outside of this PID namespace.
+    /// Field 5: the process group, which is a shell's job. Like the session, it is 0 if it is outside of this PID
+    /// namespace.
     pub group: i32,
     /// Field 6: the session.
     pub session: i32,
@@ -256,6 +268,7 @@ mod tests {
                 ..me.clone()
             }));
         }
+
         assert!(!is_alive(&Owner { pid: -1, ..me.clone() }));
         let elsewhere = Owner {
             boot_id: "another".to_owned(),
@@ -288,6 +301,7 @@ mod tests {
             ..this_process_as_owner(new_lab_id())
         };
         let here = ("1", "1", 0, FIRST_NAMESPACE);
+
         for (other, lives) in [
             (("40", "40\t7", 99, "pid:[5]"), true),
             // Its namespace may be unreadable, and a time namespace may shift its start time.
@@ -303,6 +317,7 @@ mod tests {
             let proc = processes(&[here, (other.0, other.1, other.2, namespace)]);
             assert_eq!(runs_in_inner_namespace(proc.path(), &owner), lives, "{other:?}");
         }
+
         let hidden = processes(&[("40", "40", 3, FIRST_NAMESPACE)]);
         assert!(
             runs_in_inner_namespace(hidden.path(), &owner),
@@ -317,6 +332,7 @@ mod tests {
         if me.pid_ns.is_empty() {
             return;
         }
+
         let elsewhere = Owner {
             pid: -1,
             pid_ns: "pid:[1]".to_owned(),

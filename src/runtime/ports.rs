@@ -1,4 +1,5 @@
-//! Claims ports of 127.0.0.1 for nodes. A node that is down keeps its port, so no other lab of this program may take it.
+//! Claims ports of 127.0.0.1 for nodes. A node that is down keeps its port, so no other lab of this program may take
+//! it.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
@@ -36,6 +37,7 @@ impl Ports {
         let found = std::iter::repeat_with(|| fastrand::u16(ports.clone()))
             .take(TRIES)
             .find(free);
+
         let why = || {
             format!(
                 "{TRIES} ports of 127.0.0.1 from {} to {} are all taken",
@@ -44,6 +46,7 @@ impl Ports {
             )
         };
         let port = found.ok_or_else(|| RuntimeError::new("find a free port", why()))?;
+
         claimed.insert(port);
         self.0.insert(port);
         Ok(port)
@@ -73,7 +76,8 @@ pub fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
-/// Waits until the port is free, but not for long. Podman's monitor of a killed container holds its port for up to some seconds more.
+/// Waits until the port is free, but not for long. Podman's monitor of a killed container holds its port for up to some
+/// seconds more.
 pub async fn wait_until_free(port: u16) {
     let deadline = Instant::now() + RELEASE_TIMEOUT;
     while !is_free(port) && Instant::now() < deadline {
@@ -102,7 +106,8 @@ mod tests {
         // Below those that other tests' labs take.
         let five = 14_990..14_995;
         let squatter = TcpListener::bind((Ipv4Addr::LOCALHOST, 14_992)).expect("free");
-        let (mut one, mut other) = (Ports::default(), Ports::default());
+        let mut one = Ports::default();
+        let mut other = Ports::default();
         let claim = |lab: &mut Ports| lab.claim_in_range(five.clone()).map_err(|e| e.why);
         let first = claim(&mut one).unwrap();
         let mut all: BTreeSet<u16> = (0..3)

@@ -1,12 +1,13 @@
 //! Starts and stops nodes: the second of a runtime's three parts.
 //!
-//! A failover manager such as Patroni provides [`Nodes`] and this part: it creates its nodes itself, and the lab only breaks them. An engine
-//! provides it too; an existing cluster doesn't.
+//! A failover manager such as Patroni provides [`Nodes`] and this part: it creates its nodes itself, and the lab only
+//! breaks them. An engine provides it too; an existing cluster doesn't.
 
 use std::time::Duration;
 
+use replab_model::NodeName;
+
 use super::{Nodes, Result};
-use crate::model::NodeName;
 
 /// Starts, stops and freezes nodes, regardless of what created them.
 pub trait Power: Nodes {
@@ -20,11 +21,8 @@ pub trait Power: Nodes {
     fn freeze(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
     /// Undoes `freeze`.
     fn thaw(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
-    /// Why nodes can't be frozen here, if they can't; known after `prepare`.
-    fn freeze_unsupported_reason(&self) -> Option<String> {
-        None
-    }
-    /// Limits a node to this share of one processor, in thousandths; None removes the limit. False if this runtime can't do that.
+    /// Limits a node to this share of one processor, in thousandths; None removes the limit. False if this runtime
+    /// can't do that.
     fn try_limit_cpu(&self, _node: &NodeName, _millicores: Option<u32>) -> impl Future<Output = Result<bool>> + Send {
         async { Ok(false) }
     }

@@ -1,5 +1,5 @@
-//! The process runtime: PostgreSQL servers of this machine as child processes.
-//! A lab is one directory: `lab.json` (the owner), `nodes/<name>/{data,private,log}`, `store`, and `trash` with destroyed nodes.
+//! The process runtime: PostgreSQL servers of this machine as child processes. A lab is one directory: `lab.json` (the
+//! owner), `nodes/<name>/{data,private}`, `store`, and `trash` with destroyed nodes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
@@ -9,33 +9,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
-
-use crate::model::NodeName;
-use crate::model::basics::text::escape_keeping_newlines;
-use crate::runtime::events::EventSender;
-use crate::runtime::ports::Ports;
-use crate::runtime::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, lock_ignoring_poison};
 use directories::LabFile;
 use node::ProcessNode;
 use os_user::OsUser;
 pub use programs::{Programs, how_to_install, library_path_env, program_environment};
+use replab_model::NodeName;
+use replab_model::basics::text::escape_keeping_newlines;
+use tokio::sync::mpsc;
 
-mod by_hand;
+use crate::events::EventSender;
+use crate::ports::Ports;
+use crate::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, lock_ignoring_poison};
+
 pub mod clean;
 mod copy;
 mod directories;
 pub mod fetch;
 mod files;
-mod job;
 mod log;
 mod node;
 mod nodes;
 mod os_user;
 mod power;
+mod program;
 mod programs;
 mod provision;
 mod shell;
+mod supervisor;
 mod template;
 mod tree;
 
@@ -76,6 +76,7 @@ pub struct ProcessRuntime {
     trash: Mutex<VecDeque<PathBuf>>,
     events: EventSender,
     receiver: Mutex<Option<mpsc::Receiver<RuntimeEvent>>>,
+    /// Whether the servers are to keep running when this is dropped.
     kept: AtomicBool,
 }
 
@@ -85,6 +86,7 @@ impl ProcessRuntime {
         if !super::owner::is_lab_id(&owner.lab) {
             return Err(runtime_error("create the lab", "its id isn't 8 hexadecimal digits"));
         }
+
         let account = OsUser::current_or_unprivileged()?;
         if !account.may_enter(programs.dir()).unwrap_or(false) {
             let why = format!("the servers' user may not enter {}", programs.dir().display());
@@ -92,6 +94,7 @@ impl ProcessRuntime {
                 runtime_error("create the lab", why).with_hint("run replab as the user who owns these programs")
             );
         }
+
         let dirs = directories::choose_and_create_dirs(dirs, &account)?;
         let lab = directories::labs_dir(&dirs).join(&owner.lab);
         let mode = account.parent_dir_mode();
@@ -100,6 +103,7 @@ impl ProcessRuntime {
         for below in ["nodes", "trash"] {
             directories::create_dir(&lab.join(below), mode).failed("create the lab's directories")?;
         }
+
         directories::create_empty_store(&lab, &account).failed("create the lab's store")?;
         let (events, receiver) = EventSender::new();
         Ok(Self {

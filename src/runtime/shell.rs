@@ -1,17 +1,17 @@
-//! A shell on a node, as all runtimes provide it: what is asked for, and the streams of one that runs. `shell.sh` sets up its environment.
+//! A shell on a node, as all runtimes provide it: what is asked for, and the streams of one that runs. `shell.sh` sets
+//! up its environment.
 
+use replab_model::NodeName;
+use replab_model::basics::text::shell_quote;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::{NodeFile, NodePath};
-use crate::model::NodeName;
 
 /// The script that starts every shell, in the node's private directory, which is the shell's home directory.
 pub(super) const SCRIPT: &str = ".shell.sh";
-/// The log of servers that were started in a shell, in the same directory.
+/// The log of the servers that this script starts, in the same directory.
 pub(super) const SERVER_LOG: &str = "server.log";
-/// The password file of shells, in the same directory. The node's server uses it for connection strings that have no password.
-pub const SHELL_PASSFILE: &str = ".pgpass";
 /// How many chunks may wait in each direction.
 const CAPACITY: usize = 16;
 
@@ -24,8 +24,6 @@ pub struct ShellSpec {
     pub env: Vec<(String, String)>,
     /// The columns and rows of its terminal; None gives it pipes.
     pub terminal: Option<(u16, u16)>,
-    /// Files to write before the node's first shell. Later they belong to the user.
-    pub first_files: Vec<NodeFile>,
 }
 
 /// What is sent to a shell.
@@ -61,13 +59,30 @@ pub struct Shell {
 impl Shell {
     /// A shell, and the runtime's ends of its streams.
     pub(super) fn new() -> (Self, mpsc::Receiver<ShellInput>, mpsc::Sender<ShellOutput>) {
-        let ((input, inputs), (outputs, output)) = (mpsc::channel(CAPACITY), mpsc::channel(CAPACITY));
+        let (input, inputs) = mpsc::channel(CAPACITY);
+        let (outputs, output) = mpsc::channel(CAPACITY);
         (Self { input, output }, inputs, outputs)
+    }
+
+    /// Waits for the shell's end, and returns its exit code or why it has none. `tail` gets the last `max_bytes` of its
+    /// output, even if this is cancelled.
+    pub async fn read_until_exit(&mut self, tail: &mut Vec<u8>, max_bytes: usize) -> Result<u8, String> {
+        loop {
+            match self.output.recv().await {
+                Some(ShellOutput::Stdout(bytes) | ShellOutput::Stderr(bytes)) => {
+                    tail.extend(bytes);
+                    tail.drain(..tail.len().saturating_sub(max_bytes));
+                }
+                Some(ShellOutput::Exit(code)) => return Ok(code),
+                Some(ShellOutput::Lost(why)) => return Err(why),
+                None => return Err("the shell has ended".to_owned()),
+            }
+        }
     }
 }
 
 /// A node's directories and address, as its own programs see them.
-pub(super) struct ShellPlace<'a> {
+pub(super) struct ShellEnvironment<'a> {
     pub node: &'a NodeName,
     pub data: &'a str,
     pub private: &'a str,
@@ -81,10 +96,12 @@ pub(super) struct ShellPlace<'a> {
     pub host: &'a str,
 }
 
-impl ShellPlace<'_> {
-    /// `shell.sh` for this node. `path` is put before `PATH`, as a word of `sh`: the directory of PostgreSQL's programs.
+impl ShellEnvironment<'_> {
+    /// `shell.sh` for this node. `path` is put before `PATH`, as a word of `sh`: the directory of PostgreSQL's
+    /// programs.
     pub fn script_file(&self, path: &str) -> NodeFile {
-        let (private, script) = (shell_quote(self.private), include_str!("shell.sh"));
+        let private = shell_quote(self.private);
+        let script = include_str!("shell.sh");
         private_file(
             SCRIPT,
             format!("#!/bin/sh\nprivate={private}\nprograms={path}\n{script}"),
@@ -103,7 +120,12 @@ impl ShellPlace<'_> {
             host,
             ..
         } = *self;
-        let [data, store, listen, sockets, host] = [data, store, listen, sockets, host].map(shell_quote);
+        let data = shell_quote(data);
+        let store = shell_quote(store);
+        let listen = shell_quote(listen);
+        let sockets = shell_quote(sockets);
+        let host = shell_quote(host);
+
         let text = format!(
             "node={node}\ndata={data}\nstore={store}\nport={port}\nlisten={listen}\nsockets={sockets}\nhost={host}\n"
         );
@@ -116,11 +138,6 @@ fn private_file(name: &str, text: String) -> NodeFile {
         path: NodePath::Private(name.to_owned()),
         text,
     }
-}
-
-/// Quotes text as one word for a shell.
-pub fn shell_quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 mod as_base64 {

@@ -54,7 +54,7 @@ run_postgres() {
   done
   case ${1-} in --single | --boot | --check | --describe-config | --help | '-?' | --version | -V | -C) dir= ;; esac
   [ "$dir" -ef "$data" ] || exec "$(real postgres)" "$@"
-  # The server's own connections get the same defaults as when the lab starts it.
+  # Defaults of the server's own connections: one without a port must not reach the user's PostgreSQL at 5432.
   unset PGHOST PGUSER PGDATABASE
   export LC_ALL=C PGPORT="$port"
   # A restart has them already.

@@ -1,9 +1,10 @@
 //! Turns a file's tree into a topology: nodes with their groups, regions with their distances.
 
-use crate::model::NodeName;
-use crate::model::nodes::topology::{Distance, NodePlan, RegionName, Subscription, Topology};
-use crate::scenario::table::{self, Span, SpannedText, TomlTable};
-use crate::scenario::tree::FileReader;
+use replab_model::NodeName;
+use replab_model::nodes::topology::{Distance, NodePlan, RegionName, Subscription, Topology};
+
+use crate::table::{self, Span, SpannedText, TomlTable};
+use crate::tree::FileReader;
 
 /// A primary and sixteen standbys.
 const NODES_MAX: usize = 17;
@@ -15,6 +16,7 @@ pub fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topol
     let Some(cluster) = file.table("cluster") else {
         return Topology::primary_with_standbys(2);
     };
+
     if cluster.has("node") {
         if let Some(key) = cluster.key_span("standbys") {
             reader.error(key, "either standbys = N or [[cluster.node]], not both");
@@ -28,18 +30,23 @@ pub fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topol
             "regions and groups belong to nodes: [[cluster.node]] with region = \"eu\" or group = \"a\"",
         );
     }
+
     let topology = match cluster.number("standbys") {
         None if cluster.has("node") => read_explicit_topology(reader, &cluster),
         standbys => Topology::primary_with_standbys(standbys.unwrap_or(2).min(16)),
     };
+
     let archive = cluster
         .text("archive")
         .and_then(|word| word.text.parse().ok())
         .unwrap_or_default();
-    topology.clone().with_archive(archive).unwrap_or_else(|why| {
-        reader.error(cluster.key_span("archive").unwrap_or(0..0), why);
-        topology
-    })
+    match topology.clone().with_archive(archive) {
+        Ok(with_archive) => with_archive,
+        Err(why) => {
+            reader.error(cluster.key_span("archive").unwrap_or(0..0), why);
+            topology
+        }
+    }
 }
 
 /// A cluster that is listed node by node.
@@ -55,6 +62,7 @@ pub fn read_explicit_topology(reader: &mut FileReader<'_>, cluster: &TomlTable<'
         subscriptions,
         ..Topology::default()
     };
+
     let span = cluster
         .text("clients")
         .map(|t| t.span)
@@ -69,11 +77,13 @@ fn read_name_field(reader: &mut FileReader<'_>, table: &TomlTable<'_>, field: &s
     reader.parse(table.text(field)?)
 }
 
-/// A name with capitals is an error, but is returned in lower case, so that no errors about missing regions follow from it.
+/// A name with capitals is an error, but is returned in lower case, so that no errors about missing regions follow from
+/// it.
 fn parse_region_name(reader: &mut FileReader<'_>, name: SpannedText) -> Option<RegionName> {
     let Ok(region) = name.text.to_ascii_lowercase().parse::<RegionName>() else {
         return reader.parse(name).map(|(region, _)| region);
     };
+
     if region.as_str() != name.text {
         reader.error(
             name.span,
@@ -86,20 +96,11 @@ fn parse_region_name(reader: &mut FileReader<'_>, name: SpannedText) -> Option<R
 fn read_subscriptions(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>, nodes: &[NodePlan]) -> Vec<Subscription> {
     let mut found: Vec<Subscription> = Vec::new();
     for item in cluster.tables("subscription") {
-        let mut group = |field| {
-            let (name, span) = read_name_field(reader, &item, field)?;
-            if !nodes.iter().any(|node| node.group.as_ref() == Some(&name)) {
-                reader.error(
-                    span,
-                    format!("there is no group {name}: [[node]] with group = \"{name}\""),
-                );
-                return None;
-            }
-            Some((name, span))
-        };
-        let (Some((from, _)), Some((to, location))) = (group("from"), group("to")) else {
-            continue;
-        };
+        let from = read_existing_group(reader, &item, "from", nodes);
+        let to = read_existing_group(reader, &item, "to", nodes);
+        let Some((from, _)) = from else { continue };
+        let Some((to, location)) = to else { continue };
+
         if from == to {
             reader.error(
                 location,
@@ -121,20 +122,41 @@ fn read_subscriptions(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>, node
     found
 }
 
+/// The name of a group in this field. Reports an error if none of `nodes` is in that group.
+fn read_existing_group(
+    reader: &mut FileReader<'_>,
+    table: &TomlTable<'_>,
+    field: &str,
+    nodes: &[NodePlan],
+) -> Option<(NodeName, Span)> {
+    let (name, span) = read_name_field(reader, table, field)?;
+    if !nodes.iter().any(|node| node.group.as_ref() == Some(&name)) {
+        reader.error(
+            span,
+            format!("there is no group {name}: [[node]] with group = \"{name}\""),
+        );
+        return None;
+    }
+    Some((name, span))
+}
+
 fn read_region_distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<Distance> {
     let mut found: Vec<Distance> = Vec::new();
     for item in cluster.tables("distance") {
-        let (texts, span) = (item.texts("between"), item.value_span("between").unwrap_or(0..0));
+        let texts = item.texts("between");
+        let span = item.value_span("between").unwrap_or(0..0);
         let regions: Vec<RegionName> = texts
             .iter()
             .filter_map(|text| parse_region_name(reader, text.clone()))
             .collect();
+
         let Ok([a, b]) = <[RegionName; 2]>::try_from(regions) else {
             if texts.len() != 2 {
                 reader.error(span, "a distance is between two regions: between = [\"eu\", \"us\"]");
             }
             continue;
         };
+
         if a == b {
             reader.error(span, format!("{a} and {b}: a region has no distance to itself"));
         } else if found.iter().any(|d| d.is_between(&a, &b)) {
@@ -153,70 +175,75 @@ fn read_region_distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -
     found
 }
 
-/// If regions are used, every node has one, and every two of them a distance.
-fn check_distances(reader: &mut FileReader<'_>, topology: &Topology, at: &Span) {
+/// Checks that, if regions are used, every node has one and every pair of them has a distance. Errors are reported at
+/// `span`.
+fn check_distances(reader: &mut FileReader<'_>, topology: &Topology, span: &Span) {
+    let node_regions = topology.nodes.iter().filter_map(|node| node.region.as_ref());
     let mut regions: Vec<&RegionName> = Vec::new();
-    for region in topology
-        .nodes
-        .iter()
-        .filter_map(|n| n.region.as_ref())
-        .chain(&topology.clients)
-    {
+    for region in node_regions.chain(&topology.clients) {
         if !regions.contains(&region) {
             regions.push(region);
         }
     }
-    let without_region = topology
-        .nodes
-        .iter()
-        .find(|n| n.region.is_none())
-        .filter(|_| !regions.is_empty());
-    if let Some(node) = without_region {
+    if regions.is_empty() {
+        return;
+    }
+
+    if let Some(node) = topology.nodes.iter().find(|node| node.region.is_none()) {
         reader.error(
-            at.clone(),
+            span.clone(),
             format!(
                 "other nodes have a region, so {} needs one too: region = \"…\"",
                 node.name
             ),
         );
     }
-    let pairs = regions
-        .iter()
-        .enumerate()
-        .flat_map(|(i, a)| regions[i + 1..].iter().map(move |b| (*a, *b)));
-    for (a, b) in pairs.filter(|(a, b)| !topology.distances.iter().any(|d| d.is_between(a, b))) {
-        let example = format!("[[distance]] with between = [\"{a}\", \"{b}\"], round_trip = \"80ms\"");
-        reader.error(
-            at.clone(),
-            format!("the distance between {a} and {b} is missing: add {example}"),
-        );
+
+    for (index, a) in regions.iter().enumerate() {
+        for b in &regions[index + 1..] {
+            if topology.distances.iter().any(|distance| distance.is_between(a, b)) {
+                continue;
+            }
+
+            let example = format!("[[distance]] with between = [\"{a}\", \"{b}\"], round_trip = \"80ms\"");
+            reader.error(
+                span.clone(),
+                format!("the distance between {a} and {b} is missing: add {example}"),
+            );
+        }
     }
 }
 
 fn read_node_plans(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<NodePlan> {
     let mut plans: Vec<NodePlan> = Vec::new();
-    if let Some(more) = cluster.items("node").get(NODES_MAX) {
-        reader.error(more.span(), format!("a lab starts with at most {NODES_MAX} nodes"));
+    if let Some(first_excess) = cluster.items("node").get(NODES_MAX) {
+        reader.error(
+            first_excess.span(),
+            format!("a lab starts with at most {NODES_MAX} nodes"),
+        );
         return plans;
     }
+
     for item in cluster.tables("node") {
-        let (Some((node, span)), follows) = (
-            read_name_field(reader, &item, "name"),
-            read_name_field(reader, &item, "follows"),
-        ) else {
+        let name = read_name_field(reader, &item, "name");
+        let follows = read_name_field(reader, &item, "follows");
+        let Some((node, span)) = name else {
             continue;
         };
+
         if plans.iter().any(|p| p.name == node) {
             reader.error(span, format!("there are two nodes called {node}"));
             continue;
         }
+
         let upstream = follows.as_ref().map(|(up, _)| up.clone());
-        let above = plans.iter().find(|p| Some(&p.name) == upstream.as_ref());
-        let own_group = read_name_field(reader, &item, "group");
-        let group = own_group
-            .as_ref()
-            .map(|(group, _)| group.clone())
-            .or_else(|| above?.group.clone());
+        let upstream_plan = plans.iter().find(|p| Some(&p.name) == upstream.as_ref());
+        let declared_group = read_name_field(reader, &item, "group");
+        let group = match &declared_group {
+            Some((group, _)) => Some(group.clone()),
+            None => upstream_plan.and_then(|plan| plan.group.clone()),
+        };
+
         if item.text("follows").is_none() {
             if plans.iter().any(|p| p.upstream.is_none() && p.group == group) {
                 let why = "and its group already has a primary: add follows = \"…\", or another group = \"…\"";
@@ -226,19 +253,27 @@ fn read_node_plans(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<
                 reader.error(span, why);
             }
         }
-        if let (Some((up, up_span)), None) = (follows, above) {
+
+        if let Some((up, up_span)) = follows
+            && upstream_plan.is_none()
+        {
             reader.error(up_span, format!("{node} follows {up}, which is not a node above it"));
         }
-        if let (Some((own, group_span)), Some(up)) = (own_group, above.filter(|up| up.group != group)) {
+
+        if let Some((declared, group_span)) = declared_group
+            && let Some(up) = upstream_plan
+            && up.group != group
+        {
             reader.error(
                 group_span,
-                format!("{node} follows {}, which is not in the group {own}", up.name),
+                format!("{node} follows {}, which is not in the group {declared}", up.name),
             );
         }
+
         let region = item
             .text("region")
             .and_then(|text| parse_region_name(reader, text))
-            .or_else(|| above?.region.clone());
+            .or_else(|| upstream_plan?.region.clone());
         plans.push(NodePlan {
             name: node,
             upstream,

@@ -1,10 +1,12 @@
-//! A course: lessons in parts, in an order, with a core path. The built-in course and a teacher's folder have the same file.
+//! A course: lessons in parts, in an order, with a core path. The built-in course and a teacher's folder have the same
+//! file.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use crate::model::basics::text::{quote_shell_word, toml_file_stem};
-use crate::scenario::{self, Consent, Diagnostics, Edition, LoadError, Scenario};
+use replab_model::basics::text::{shell_quote_if_needed, toml_file_stem};
+
+use crate::{Consent, Diagnostics, Edition, LoadError, Scenario};
 
 mod file;
 mod language;
@@ -16,7 +18,7 @@ pub const COURSE_FILE: &str = "course.toml";
 
 /// The course that ships with the program.
 pub static BUILT_IN: LazyLock<Course> = LazyLock::new(|| {
-    let (course, diagnostics) = file::parse("assets/course.toml", include_str!("../../assets/course.toml"), None);
+    let (course, diagnostics) = file::parse("assets/course.toml", include_str!("assets/course.toml"), None);
     course.unwrap_or_else(|| unreachable!("the tests read this file: {diagnostics}"))
 });
 
@@ -37,7 +39,7 @@ pub struct Course {
 /// A lesson's position in a course.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CourseLesson {
-    /// What [`scenario::load`] takes: the name of a built-in lesson, or a path.
+    /// What [`crate::load`] takes: the name of a built-in lesson, or a path.
     pub source: String,
     /// Its file name without `.toml`, unique in the course. Pages and the progress file use it.
     pub name: String,
@@ -55,16 +57,18 @@ impl CourseLesson {
         if let Ok(number) = name.parse::<u32>() {
             return number == self.number;
         }
-        let words = self
+
+        let without_number = self
             .name
             .trim_start_matches(|c: char| c.is_ascii_digit())
             .strip_prefix('-');
-        (!name.contains('/') && toml_file_stem(name) == self.name) || words == Some(name)
+        (!name.contains('/') && toml_file_stem(name) == self.name) || without_number == Some(name)
     }
 }
 
 impl Course {
-    /// Reads the course in a folder; `path` is the folder or its [`COURSE_FILE`]. The lessons must exist, but are not read.
+    /// Reads the course in a folder; `path` is the folder or its [`COURSE_FILE`]. The lessons must exist, but are not
+    /// read.
     pub fn open(path: &Path) -> Result<Self, LoadError> {
         let (course, diagnostics) = Self::check(path)?;
         Ok(course.ok_or(diagnostics)?)
@@ -77,6 +81,7 @@ impl Course {
         } else {
             path
         };
+
         let dir = if dir.as_os_str().is_empty() {
             Path::new(".")
         } else {
@@ -87,11 +92,13 @@ impl Course {
             path: dir.display().to_string(),
             why,
         };
+
         if !dir.is_dir() {
             return Err(unreadable(format!(
                 "there is no such folder; a course is a folder with a {COURSE_FILE}"
             )));
         }
+
         if !file.exists() {
             let is_misnamed = |name: &String| name.to_lowercase().starts_with(COURSE_FILE);
             if let Some(name) = file_names_in(dir).find(is_misnamed) {
@@ -100,15 +107,17 @@ impl Course {
                     name.escape_debug()
                 )));
             }
-            let file = quote_shell_word(&file.to_string_lossy());
+
+            let file = shell_quote_if_needed(&file.to_string_lossy());
             return Err(unreadable(format!(
                 "it has no {COURSE_FILE}; `replab new {file}` writes one"
             )));
         }
+
         file::check_inside(dir, &file).map_err(|why| unreadable(format!("{COURSE_FILE} {why}")))?;
         Ok(file::parse(
             &file.display().to_string(),
-            &scenario::read(&file, "a course")?,
+            &crate::read(&file, "a course")?,
             Some(dir),
         ))
     }
@@ -123,11 +132,13 @@ impl Course {
         self.lessons.iter().find(|lesson| lesson.source == source)
     }
 
-    /// What [`scenario::load`] takes for a lesson that the user named. Fails for a number that an own course doesn't have.
+    /// What [`crate::load`] takes for a lesson that the user named. Fails for a number that a course in a folder
+    /// doesn't have.
     pub fn resolve(&self, name: &str) -> Result<String, LoadError> {
         let Some(dir) = &self.dir else {
             return Ok(name.to_owned());
         };
+
         match self.find(name) {
             Some(lesson) => Ok(lesson.source.clone()),
             None if name.parse::<u32>().is_ok() => Err(LoadError::NotInCourse {
@@ -152,16 +163,17 @@ impl Course {
                 format!(
                     "play {:02} --course {}",
                     lesson.number,
-                    quote_shell_word(&dir.to_string_lossy())
+                    shell_quote_if_needed(&dir.to_string_lossy())
                 )
             }
-            (None, _) => format!("play {}", quote_shell_word(source)),
+            (None, _) => format!("play {}", shell_quote_if_needed(source)),
         }
     }
 
-    /// Reads all lessons, in the course's order, to list them. Shell steps are no error here, so the result must not be played.
+    /// Reads all lessons, in the course's order, to list them. Shell steps are no error here, so the result must not be
+    /// played.
     pub fn read_for_listing(&self) -> Result<Vec<Scenario>, LoadError> {
-        let read = |lesson: &CourseLesson| scenario::load_with(&lesson.source, Edition::default(), Consent::Given);
+        let read = |lesson: &CourseLesson| crate::load_with(&lesson.source, Edition::default(), Consent::Given);
         self.lessons.iter().map(read).collect()
     }
 }

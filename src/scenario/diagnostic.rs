@@ -4,10 +4,8 @@ use std::fmt;
 use std::ops::Range;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
+use replab_model::basics::text::{count_with_noun, is_terminal_control_char};
 
-use crate::model::basics::text::{count_with_noun, is_terminal_control_char};
-
-/// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
     /// The file can be played, but may not say what its author meant. Only `check` reports it.
@@ -46,14 +44,14 @@ impl Diagnostic {
         let start = text.floor_char_boundary(span.start);
         let before = &text[..start];
         let line = before.bytes().filter(|b| *b == b'\n').count() + 1;
-        let first = before.rfind('\n').map_or(0, |at| at + 1);
-        let column = text[first..start].chars().count() + 1;
-        let end = text[start..].find('\n').map_or(text.len(), |at| start + at);
-        let snippet = render_snippet(
-            line,
-            &text[first..end],
-            start - first..span.end.clamp(start, end) - first,
-        );
+        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
+        let line_end = text[start..].find('\n').map_or(text.len(), |at| start + at);
+        let column = text[line_start..start].chars().count() + 1;
+
+        let end = span.end.clamp(start, line_end);
+        let span_in_line = start - line_start..end - line_start;
+        let snippet = render_snippet(line, &text[line_start..line_end], span_in_line);
+
         // A message may quote the file: TOML's escapes turn harmless bytes into control characters.
         Self {
             severity,
@@ -69,7 +67,7 @@ impl Diagnostic {
 /// A longer line is cut around the position.
 const MAX_LINE_LEN: usize = 400;
 
-/// The line of this number, with a caret under `span`.
+/// Draws one line of a file, `text`, with its number and with a caret under `span`.
 fn render_snippet(line_number: usize, text: &str, span: Range<usize>) -> String {
     let first = if text.len() > MAX_LINE_LEN {
         text.floor_char_boundary(span.start.saturating_sub(MAX_LINE_LEN / 4))
@@ -78,6 +76,7 @@ fn render_snippet(line_number: usize, text: &str, span: Range<usize>) -> String 
     };
     let line = &text[first..text.floor_char_boundary(first + MAX_LINE_LEN)];
     let safe = sanitize(line.trim_end_matches('\r'));
+
     // `sanitize` keeps the number of characters, not of bytes: find the positions again by counting characters.
     let offset = |byte: usize| {
         let characters = line[..line.floor_char_boundary(byte - first)].chars().count();
@@ -85,6 +84,7 @@ fn render_snippet(line_number: usize, text: &str, span: Range<usize>) -> String 
     };
     let caret = AnnotationKind::Primary.span(offset(span.start)..offset(span.end));
     let snippet = Snippet::source(&safe).line_start(line_number).annotation(caret);
+
     // Without a title: the message is printed before it.
     Renderer::plain().render(&[Group::with_level(Level::ERROR).element(snippet)])
 }
@@ -101,6 +101,7 @@ impl fmt::Display for Diagnostic {
         } else {
             ""
         };
+
         writeln!(
             f,
             "{}:{}:{}: {prefix}{}",
@@ -116,7 +117,7 @@ pub struct Diagnostics {
     /// The diagnostics that are shown.
     pub shown: Vec<Diagnostic>,
     /// How many more were only counted.
-    pub more: usize,
+    pub omitted_count: usize,
 }
 
 impl Diagnostics {
@@ -135,14 +136,19 @@ impl Diagnostics {
                 .filter(|diagnostic| diagnostic.severity == severity)
                 .count()
         };
-        let some = |n: usize, word: &str| (n > 0).then(|| count_with_noun(n as u64, word));
-        let shown = [
-            some(count(Severity::Error), "error"),
-            some(count(Severity::Warning), "warning"),
-        ];
-        let unshown = (self.more > 0).then(|| format!("{} more not shown", self.more));
-        let all: Vec<String> = shown.into_iter().chain([unshown]).flatten().collect();
-        (!all.is_empty()).then(|| all.join(", "))
+
+        let mut parts = Vec::new();
+        for severity in [Severity::Error, Severity::Warning] {
+            let number = count(severity);
+            if number > 0 {
+                parts.push(count_with_noun(number as u64, severity.word()));
+            }
+        }
+        if self.omitted_count > 0 {
+            parts.push(format!("{} more not shown", self.omitted_count));
+        }
+
+        (!parts.is_empty()).then(|| parts.join(", "))
     }
 }
 
@@ -151,6 +157,7 @@ impl fmt::Display for Diagnostics {
         for diagnostic in &self.shown {
             write!(f, "{diagnostic}\n\n")?;
         }
+
         let file = self.shown.first().map_or("", |diagnostic| &diagnostic.file);
         write!(
             f,

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::NodeName;
-use crate::model::commands::{Command, Rate};
-use crate::model::lab::messages::WriterPlan;
-use crate::model::nodes::topology::{Distance, NodePlan, Subscription, Topology};
-use crate::scenario::{Severity, check, settings};
+use replab_model::NodeName;
+use replab_model::commands::{Command, Rate};
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::{Distance, NodePlan, Subscription, Topology};
+
+use crate::{Severity, check, settings};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum DraftStep {
@@ -51,7 +52,8 @@ impl Draft {
         self.toml_and_step_line_numbers(&BTreeMap::new()).0
     }
 
-    /// The text, with a comment instead of each step that `check` refuses, and a list of those. The error is an error outside the steps.
+    /// The text, with a comment instead of each step that `check` refuses, and a list of those steps with the reasons.
+    /// Fails if the text has an error outside the steps.
     pub fn to_valid_toml_and_omissions(&self) -> Result<(String, Vec<String>), String> {
         let mut left_out = BTreeMap::new();
         loop {
@@ -63,6 +65,7 @@ impl Draft {
                     .map(|(n, why)| format!("{}: {why}", describe(&self.entries[*n])));
                 return Ok((text, reasons.collect()));
             };
+
             // The last entry that starts before the error. Each is left out once, so the loop ends.
             let entry = lines.partition_point(|first| *first <= error.line).checked_sub(1);
             let entry = entry
@@ -72,10 +75,12 @@ impl Draft {
         }
     }
 
-    /// The text, and the line at which each entry starts. `left_out` has indices of entries, with the reasons.
+    /// The text, and the line at which each entry starts. The entries whose indexes are in `omitted_step_reasons`
+    /// become comments.
     fn toml_and_step_line_numbers(&self, omitted_step_reasons: &BTreeMap<usize, String>) -> (String, Vec<usize>) {
         let mut text = self.header_toml();
-        let (mut line, mut lines) = (text.lines().count() + 1, Vec::new());
+        let mut line = text.lines().count() + 1;
+        let mut lines = Vec::new();
         for (n, entry) in self.entries.iter().enumerate() {
             let piece = match omitted_step_reasons.get(&n) {
                 Some(why) => {
@@ -100,17 +105,23 @@ impl Draft {
             quote_toml_string(&self.title),
             quote_toml_string(&collapse_whitespace(&self.summary))
         );
-        let clients = self.topology.clients.as_ref();
-        let archive = Some(self.topology.archive).filter(|mode| !mode.is_off());
-        let fields = [
-            clients.map(|region| format!("clients = \"{region}\"\n")),
-            archive.map(|mode| format!("archive = \"{mode}\"\n")),
-        ];
-        let fields: String = fields.into_iter().flatten().collect();
-        text.extend((!fields.is_empty()).then(|| format!("[cluster]\n{fields}\n")));
+
+        let mut cluster_fields = String::new();
+        if let Some(region) = &self.topology.clients {
+            cluster_fields.push_str(&format!("clients = \"{region}\"\n"));
+        }
+        let mode = self.topology.archive;
+        if !mode.is_off() {
+            cluster_fields.push_str(&format!("archive = \"{mode}\"\n"));
+        }
+        if !cluster_fields.is_empty() {
+            text.push_str(&format!("[cluster]\n{cluster_fields}\n"));
+        }
+
         text.extend(self.topology.nodes.iter().map(node_toml));
         text.extend(self.topology.distances.iter().map(distance_toml));
         text.extend(self.topology.subscriptions.iter().map(subscription_toml));
+
         let settings = self
             .topology
             .settings
@@ -122,6 +133,7 @@ impl Draft {
         if !settings.is_empty() {
             text.push_str(&format!("[settings]\n{settings}\n"));
         }
+
         text + &writer_toml(&self.writer)
     }
 }
@@ -137,17 +149,20 @@ fn node_toml(plan: &NodePlan) -> String {
     format!("[[cluster.node]]\nname = \"{}\"\n{lines}\n", plan.name)
 }
 
-fn distance_toml(of: &Distance) -> String {
-    let ([a, b], ms) = (&of.between, of.round_trip_us / 1_000);
+fn distance_toml(distance: &Distance) -> String {
+    let [a, b] = &distance.between;
+    let ms = distance.round_trip_us / 1_000;
     format!("[[cluster.distance]]\nbetween = [\"{a}\", \"{b}\"]\nround_trip = \"{ms}ms\"\n\n")
 }
 
-fn subscription_toml(of: &Subscription) -> String {
-    let (from, to, origin) = (&of.from, &of.to, of.origin_option());
+fn subscription_toml(subscription: &Subscription) -> String {
+    let from = &subscription.from;
+    let to = &subscription.to;
+    let origin = subscription.origin_option();
     format!("[[cluster.subscription]]\nfrom = \"{from}\"\nto = \"{to}\"\norigin = \"{origin}\"\n\n")
 }
 
-/// The name of an extension's setting has a dot in it.
+/// A setting's name as a TOML key. The name of an extension's setting has a dot, so it needs quotes.
 fn toml_key(name: &str) -> String {
     if name.contains('.') {
         quote_toml_string(name)
@@ -161,7 +176,9 @@ fn writer_toml(plan: &WriterPlan) -> String {
         Rate::Max => "\"max\"".to_owned(),
         Rate::PerSecond(n) => n.to_string(),
     };
-    let (clients, level, paused) = (plan.clients, quote_toml_string(plan.level.word()), plan.paused);
+    let clients = plan.clients;
+    let level = quote_toml_string(plan.level.word());
+    let paused = plan.paused;
     format!("[writer]\nclients = {clients}\nrate = {rate}\ncommit = {level}\npaused = {paused}\n\n")
 }
 
@@ -194,13 +211,13 @@ fn step_toml(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
 fn format_commands(commands: &[Command]) -> String {
     match commands {
         [one] => quote_toml_string(&one.to_string()),
-        many => format!(
-            "[{}]",
-            many.iter()
-                .map(|c| quote_toml_string(&c.to_string()))
-                .collect::<Vec<_>>()
-                .join(", ")
-        ),
+        many => {
+            let quoted: Vec<String> = many
+                .iter()
+                .map(|command| quote_toml_string(&command.to_string()))
+                .collect();
+            format!("[{}]", quoted.join(", "))
+        }
     }
 }
 
@@ -224,9 +241,10 @@ fn quote_toml_string(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use replab_model::lessons::script::StepKind;
+
     use super::*;
-    use crate::model::lessons::script::StepKind;
-    use crate::scenario::{Diagnostics, parse};
+    use crate::{Diagnostics, parse};
 
     fn draft(commands: &[&str]) -> Draft {
         let entry = |text: &&str| DraftStep::Do {

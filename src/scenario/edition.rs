@@ -1,17 +1,19 @@
-//! Chooses and orders the steps of each edition of a lesson. An edition is a version of PostgreSQL with one of the built-in solutions.
+//! Chooses and orders the steps of each edition of a lesson. An edition is a version of PostgreSQL with one of the
+//! built-in solutions.
 
 use std::collections::BTreeSet;
 use std::iter::once;
 use std::mem::take;
 
-use crate::model::POSTGRES;
-use crate::model::lessons::script::{Step, StepKind};
-use crate::scenario::fields::SOLUTIONS_MAX;
-use crate::scenario::spanned::SpannedStep;
-use crate::scenario::steps::{self, Annotations, ParsedStep, STEPS_MAX};
-use crate::scenario::table::{Span, TomlTable};
-use crate::scenario::tree::FileReader;
-use crate::scenario::vars::Vars;
+use replab_model::POSTGRES;
+use replab_model::lessons::script::{Step, StepKind};
+
+use crate::fields::SOLUTIONS_MAX;
+use crate::spanned::SpannedStep;
+use crate::steps::{self, Annotations, ParsedStep, STEPS_MAX};
+use crate::table::{Span, TomlTable};
+use crate::tree::FileReader;
+use crate::vars::Vars;
 
 /// At most this many versions of PostgreSQL may change a lesson's steps.
 const CHANGES_MAX: usize = 4;
@@ -43,7 +45,8 @@ impl Edition {
             && (!step.has("solution") || step.numbers("solution").contains(&self.solution))
     }
 
-    /// This edition first, and then all others of a lesson.
+    /// This edition first, and then all other combinations of these major versions with the solutions 1 to
+    /// `solution_total`.
     pub(super) fn all_editions_self_first(self, majors: &BTreeSet<u32>, solution_total: u32) -> Vec<Self> {
         let majors = once(self.major).chain(majors.iter().copied().filter(|major| *major != self.major));
         let solutions = once(self.solution).chain((1..=solution_total).filter(|solution| *solution != self.solution));
@@ -57,7 +60,8 @@ impl Edition {
 pub(super) fn majors_where_steps_differ(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) -> BTreeSet<u32> {
     let mut majors = BTreeSet::new();
     for step in steps {
-        let (since, until) = (step.number("since"), step.number("until"));
+        let since = step.number("since");
+        let until = step.number("until");
         let span = step
             .key_span(if until.is_some() { "until" } else { "since" })
             .unwrap_or(0..0);
@@ -65,14 +69,20 @@ pub(super) fn majors_where_steps_differ(reader: &mut FileReader<'_>, steps: &[To
             reader.error(span, "this step never runs: `until` is earlier than `since`");
             continue;
         }
+
         // A number that is not a version was already reported by `check_shape`.
-        let version = |number: &u32| (10..100).contains(number);
-        majors.extend(
-            since
-                .filter(version)
-                .into_iter()
-                .chain(until.filter(version).map(|last| last + 1)),
-        );
+        let is_version = |number: u32| (10..100).contains(&number);
+        if let Some(first) = since
+            && is_version(first)
+        {
+            majors.insert(first);
+        }
+        if let Some(last) = until
+            && is_version(last)
+        {
+            majors.insert(last + 1);
+        }
+
         if majors.len() > CHANGES_MAX {
             reader.error(
                 span,
@@ -81,22 +91,29 @@ pub(super) fn majors_where_steps_differ(reader: &mut FileReader<'_>, steps: &[To
             return BTreeSet::new();
         }
     }
-    majors.extend(majors.first().map(|first| first - 1));
+
+    if let Some(&first_change) = majors.first() {
+        majors.insert(first_change - 1);
+    }
     majors
 }
 
 /// The number of built-in solutions. Reports an error if one of them has no steps.
 pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>], is_student_copy: bool) -> u32 {
-    let first = |field| steps.iter().find_map(|step| step.key_span(field));
+    let first_key_span = |field| steps.iter().find_map(|step| step.key_span(field));
     let numbers: BTreeSet<u32> = steps.iter().flat_map(|step| step.numbers("solution")).collect();
     let last = numbers.last().copied().unwrap_or(0).min(SOLUTIONS_MAX);
     if let Some(missing) = (1..last).find(|solution| !numbers.contains(solution)) {
         reader.error(
-            first("solution").unwrap_or(0..0),
+            first_key_span("solution").unwrap_or(0..0),
             format!("there is a solution {last} but no solution {missing}"),
         );
     }
-    if let (0, Some(task), false) = (last, first("task"), is_student_copy) {
+
+    if last == 0
+        && !is_student_copy
+        && let Some(task) = first_key_span("task")
+    {
         reader.warning(
             task,
             "this task has no solution: add the steps that solve it, with solution = 1",
@@ -113,29 +130,33 @@ pub(super) fn read_steps_per_edition(
     editions: Vec<Edition>,
 ) -> Vec<(Edition, Vec<SpannedStep>)> {
     let too_many = format!("a lesson has at most {STEPS_MAX} steps");
-    if let Some(more) = file.items("step").get(2 * STEPS_MAX) {
-        reader.error(more.span(), too_many);
+    if let Some(first_excess) = file.items("step").get(2 * STEPS_MAX) {
+        reader.error(first_excess.span(), too_many);
         return Vec::new();
     }
+
     let mut sequences: Vec<_> = editions
         .iter()
         .map(|edition| (*edition, StepSequence::default()))
         .collect();
-    for table in file
-        .tables("step")
-        .iter()
-        .filter(|step| editions.iter().any(|edition| edition.includes_step(step)))
-    {
-        for round in steps::read_repetitions(reader, table) {
-            let sequence = sequences.iter().find(|(edition, _)| edition.includes_step(table));
-            let goal = sequence.and_then(|(_, sequence)| sequence.goal.as_ref());
-            let parsed = steps::parse(reader, table, vars, round, goal.map_or(&[], |goal| &goal.step.hints));
+    for table in &file.tables("step") {
+        if !editions.iter().any(|edition| edition.includes_step(table)) {
+            continue;
+        }
+
+        for repetition in steps::read_repetitions(reader, table) {
+            let first_sequence = sequences.iter().find(|(edition, _)| edition.includes_step(table));
+            let open_goal = first_sequence.and_then(|(_, sequence)| sequence.goal.as_ref());
+            let task_hints: &[String] = open_goal.map_or(&[], |goal| &goal.step.hints);
+            let parsed = steps::parse(reader, table, vars, repetition, task_hints);
+
             for (_, sequence) in sequences.iter_mut().filter(|(edition, _)| edition.includes_step(table)) {
                 sequence.push(reader, parsed.clone());
                 if sequence.steps.len() > STEPS_MAX {
                     reader.error(table.heading.clone(), too_many);
                     return Vec::new();
                 }
+
                 if sequence.bytes > TEXT_MAX {
                     let why = format!(
                         "with its repetitions a lesson has at most {} MiB of text",
@@ -147,6 +168,7 @@ pub(super) fn read_steps_per_edition(
             }
         }
     }
+
     sequences
         .into_iter()
         .map(|(edition, sequence)| (edition, sequence.finish(reader)))
@@ -158,9 +180,10 @@ pub(super) fn read_steps_per_edition(
 struct StepSequence {
     steps: Vec<SpannedStep>,
     bytes: usize,
-    /// They wait for the next step with an action.
+    /// The chapter, hints and notes that belong to the next step with an action.
     annotations: Annotations,
-    /// The index of a question. Its answer comes right before the next text, so that the learner sees the fault and its evidence first.
+    /// The index of a question. Its answer comes right before the next text, so that the learner sees the fault and its
+    /// evidence first.
     question: Option<usize>,
     /// The goal of a task. It comes after the built-in solution, and takes the task's hints.
     goal: Option<SpannedStep>,
@@ -173,48 +196,67 @@ impl StepSequence {
         if !parsed.has_action {
             return;
         }
+
         let Annotations {
             chapter, hints, notes, ..
         } = take(&mut self.annotations);
-        let Some(mut placed) = parsed.placed else { return };
-        let step = &mut placed.step;
-        (step.chapter, step.hints, step.note) = (chapter, hints, (!notes.is_empty()).then(|| notes.join("\n\n")));
+        let Some(mut spanned) = parsed.spanned else { return };
+        let step = &mut spanned.step;
+        step.chapter = chapter;
+        step.hints = hints;
+        step.note = (!notes.is_empty()).then(|| notes.join("\n\n"));
+
         if !step.is_solution {
-            self.steps.extend(self.goal.take());
+            self.close_task();
         } else if self.goal.is_none() {
             reader.error(
-                placed.span.clone(),
+                spanned.span.clone(),
                 "this step is part of a solution, but there is no task before it",
             );
         }
+
         if step.is_text() {
             if step.is_solution {
                 reader.error(
-                    placed.span.clone(),
+                    spanned.span.clone(),
                     "a text in a solution is never shown: put it after the goal",
                 );
             }
-            self.reveal(Some(&placed.span));
+            self.reveal(Some(&spanned.span));
         }
+
         if matches!(step.kind, StepKind::Ask(_)) {
             self.question = Some(self.steps.len());
         }
-        if let (None, Some(mut goal)) = (&self.goal, parsed.goal) {
+
+        if self.goal.is_none()
+            && let Some(mut goal) = parsed.goal
+        {
             goal.step.hints = take(&mut step.hints);
             self.goal = Some(goal);
         }
-        self.steps.push(placed);
+
+        self.steps.push(spanned);
     }
 
-    /// Adds the answer to the open question, if there is one. It has the position of the text that follows, or else of the question.
-    fn reveal(&mut self, next: Option<&Span>) {
+    /// Adds the goal of the open task, if there is one.
+    fn close_task(&mut self) {
+        if let Some(goal) = self.goal.take() {
+            self.steps.push(goal);
+        }
+    }
+
+    /// Adds the answer to the open question, if there is one. The answer gets the position `next_text`, or else that of
+    /// the question.
+    fn reveal(&mut self, next_text: Option<&Span>) {
         let Some(asked) = self.question.take() else { return };
         let SpannedStep {
             step: question,
-            marks,
+            text_spans,
             span,
             ..
         } = &mut self.steps[asked];
+
         let step = Step {
             show: question.show.clone(),
             // What the question points at is shown only after the fault.
@@ -222,22 +264,25 @@ impl StepSequence {
             holds: question.holds.take(),
             ..Step::new(format!("answer to: {}", question.name), StepKind::Reveal(asked))
         };
+
         let answer = SpannedStep {
-            marks: marks.clone(),
-            ..SpannedStep::implied_by_text(step, next.unwrap_or(span))
+            text_spans: text_spans.clone(),
+            ..SpannedStep::implied_by_text(step, next_text.unwrap_or(span))
         };
         self.steps.push(answer);
     }
 
     fn finish(mut self, reader: &mut FileReader<'_>) -> Vec<SpannedStep> {
-        self.steps.extend(self.goal.take());
+        self.close_task();
         self.reveal(None);
+
         let Annotations {
             chapter,
             hints,
             notes,
             heading,
         } = self.annotations;
+
         if chapter.is_some() || !hints.is_empty() || !notes.is_empty() {
             reader.error(
                 heading,

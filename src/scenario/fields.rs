@@ -1,6 +1,7 @@
-//! Every field of the format: what it holds, and what it belongs to. The reader, the JSON schema and the documents are generated from these tables.
+//! Every field of the format: what it holds, and what it belongs to. The reader, the JSON schema and the documents are
+//! generated from these tables.
 
-use crate::model::basics::terms::CommitLevel;
+use replab_model::basics::terms::CommitLevel;
 
 #[derive(Clone, Copy, Debug)]
 pub enum FieldKind {
@@ -9,9 +10,9 @@ pub enum FieldKind {
     Texts,
     /// Several texts.
     List,
-    /// A whole number from .. to.
+    /// A whole number between these two, inclusive.
     Integer(u32, u32),
-    /// A whole number from .. to, or several.
+    /// One or several whole numbers between these two, inclusive.
     Integers(u32, u32),
     /// true or false.
     Flag,
@@ -59,7 +60,6 @@ impl FieldKind {
 pub struct Field {
     pub name: &'static str,
     pub kind: FieldKind,
-    /// Whether it must be there.
     pub required: bool,
     /// For a step: the actions that it goes with; empty means all.
     pub with: &'static [&'static str],
@@ -76,7 +76,6 @@ pub struct TableSchema {
 }
 
 impl TableSchema {
-    /// The field of this name.
     pub fn field(&self, name: &str) -> Option<&Field> {
         self.fields.iter().find(|field| field.name == name)
     }

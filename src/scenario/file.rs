@@ -1,24 +1,28 @@
-//! Turns a file into the model's values: head, settings and writer here, the rest in `cluster` and `edition`. The format: docs/scenario-format.md.
+//! Turns a file into the model's values: head, settings and writer here, the rest in `cluster` and `edition`. The
+//! format: docs/scenario-format.md.
 
 use std::collections::BTreeMap;
 
-use crate::model::commands::{Rate, SettingContext};
-use crate::model::lab::messages::WriterPlan;
-use crate::model::lessons::script::{Script, Step};
-use crate::model::nodes::topology::Topology;
-use crate::scenario::edition::{self, Edition};
-use crate::scenario::table::{SpannedText, TomlTable, scalar_as_setting_text, span_without_quotes};
-use crate::scenario::tree::FileReader;
-use crate::scenario::{
+use replab_model::commands::{Rate, SettingContext};
+use replab_model::lab::messages::WriterPlan;
+use replab_model::lessons::script::{Script, Step};
+use replab_model::nodes::topology::Topology;
+
+use crate::edition::{self, Edition};
+use crate::table::{SpannedText, TomlTable, scalar_as_setting_text, span_without_quotes};
+use crate::tree::FileReader;
+use crate::{
     Consent, Diagnostics, Scenario, cluster, fields, flow, is_trusted, markdown, recipes, settings, student_copy, vars,
 };
 
-/// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
-/// of every PostgreSQL version and of every built-in solution.
+/// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all
+/// editions: of every PostgreSQL version and of every built-in solution.
 pub fn parse_scenario(name: &str, source: &str, edition: Edition, consent: Consent) -> (Option<Scenario>, Diagnostics) {
     let mut reader = FileReader::new(name, source);
+
     let is_trusted = is_trusted(source);
     reader.allows_shell = is_trusted || consent == Consent::Given;
+
     let tree = reader.parse_and_check_toml(&fields::LESSON);
     let lesson = tree.and_then(|tree| {
         let file = TomlTable {
@@ -27,6 +31,7 @@ pub fn parse_scenario(name: &str, source: &str, edition: Edition, consent: Conse
             heading: 0..0,
         };
         let (mut lesson, uses) = read_lesson(&mut reader, name, &file, edition)?;
+
         for script in lesson.by_version.values_mut().chain([&mut lesson.script]) {
             script.limits_learner_sql = !is_trusted && uses.limits_learner_sql(consent);
             script.has_consent = script.limits_learner_sql && consent == Consent::Given;
@@ -51,7 +56,9 @@ impl Uses {
         self.shell_elsewhere |= step.runs_shell() && !step.is_solution;
     }
 
-    /// Consent lifts the limit, unless only a solution needs it. Students then play without it, and their teacher must see what they will.
+    /// Whether the learner's SQL runs with limited rights, as it does in a lesson with SQL of its own. Consent lifts
+    /// the limit, unless only a solution uses the shell: students play such a lesson without consent, and their teacher
+    /// must see what they will see.
     fn limits_learner_sql(&self, consent: Consent) -> bool {
         let is_only_for_solution = self.shell_in_solution && !self.shell_elsewhere;
         self.sql && (consent == Consent::Withheld || is_only_for_solution)
@@ -70,8 +77,10 @@ pub fn parse_topology(name: &str, source: &str) -> Result<Topology, Diagnostics>
         if topology.nodes.is_empty() && !reader.has_errors() {
             reader.error(0..0, "a topology has at least one [[node]]");
         }
+
         add_settings_to_topology(&mut reader, &file, topology)
     });
+
     let (topology, diagnostics) = reader.finish(topology);
     topology.ok_or(diagnostics)
 }
@@ -85,46 +94,53 @@ fn read_lesson(
     let topology = cluster::read_topology(reader, file);
     let topology = add_settings_to_topology(reader, file, topology);
     let vars = vars::read(reader, file);
+
     let steps = file.tables("step");
     markdown::check_steps(reader, &steps);
+
     let is_student_copy = file.has(student_copy::FIELD);
     let majors = edition::majors_where_steps_differ(reader, &steps);
     let solutions = edition::solution_count(reader, &steps, is_student_copy);
-    let [title, summary, level] = ["title", "summary", "level"].map(|f| file.text(f).map_or(String::new(), |t| t.text));
-    if let Some(SpannedText { span, .. }) = file.text("title").filter(|title| title.text.trim().is_empty()) {
+
+    let text_of = |field| file.text(field).map_or(String::new(), |value| value.text);
+    let title = text_of("title");
+    let summary = text_of("summary");
+    let level = text_of("level");
+    if let Some(SpannedText { text, span }) = file.text("title")
+        && text.trim().is_empty()
+    {
         reader.warning(span, "the title is empty");
     }
+
     let closing = recipes::ClosingRecipes::read(reader, file);
     let mut scripts = BTreeMap::new();
     let mut uses = Uses {
         sql: file.flag(student_copy::SQL_FIELD),
         ..Uses::default()
     };
-    for (edition, mut steps) in edition::read_steps_per_edition(
-        reader,
-        file,
-        &vars,
-        requested.all_editions_self_first(&majors, solutions),
-    ) {
+
+    let editions = requested.all_editions_self_first(&majors, solutions);
+    for (edition, mut steps) in edition::read_steps_per_edition(reader, file, &vars, editions) {
         flow::check(reader, &topology, &mut steps);
-        for placed in &steps {
-            uses.add(&placed.step);
+        for spanned in &steps {
+            uses.add(&spanned.step);
         }
+
         if edition.solution == requested.solution {
-            let mut steps = steps.into_iter().map(|placed| placed.step).collect();
+            let mut steps = steps.into_iter().map(|spanned| spanned.step).collect();
             closing.append_to(&mut steps);
-            scripts.insert(
-                edition.major,
-                Script {
-                    is_student_copy,
-                    ..Script::new(name, &title, &summary, steps)
-                },
-            );
+            let script = Script {
+                is_student_copy,
+                ..Script::new(name, &title, &summary, steps)
+            };
+            scripts.insert(edition.major, script);
         }
     }
+
     if steps.is_empty() && !reader.has_errors() {
         reader.error(0..0, "a lesson without a [[step]] shows nothing");
     }
+
     let lesson = Scenario {
         by_version: scripts
             .clone()
@@ -148,13 +164,15 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
     let Some(given) = file.table("settings") else {
         return topology;
     };
+
     let topology = Topology {
         settings: given.scalar_fields_as_text(),
         ..topology
     };
     let too_low = topology.too_low_settings();
     for (key, value) in given.fields {
-        let (name, span) = (key.get_ref(), span_without_quotes(file.source, value.span()));
+        let name = key.get_ref();
+        let span = span_without_quotes(file.source, value.span());
         let value = scalar_as_setting_text(value.get_ref()).unwrap_or_default();
         if reader.is_error_limit_reached() && !settings::is_setting_allowed(name) {
             reader.count_omitted_diagnostic();
@@ -165,7 +183,8 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
         } else if let Err((severity, why)) = settings::check_value(name, &value, SettingContext::Start) {
             reader.report(span.clone(), why, severity);
         }
-        // A value that no server accepts was already reported.
+
+        // The second condition skips a value that no server accepts, because that was reported above.
         if let Some(low) = too_low.iter().find(|low| low.setting.eq_ignore_ascii_case(name))
             && settings::check_value(name, &low.value.to_string(), SettingContext::Start).is_ok()
         {
@@ -180,6 +199,7 @@ fn read_writer_plan(file: &TomlTable<'_>) -> WriterPlan {
     let Some(writer) = file.table("writer") else {
         return plan;
     };
+
     plan.paused = writer.flag("paused");
     plan.clients = writer.number("clients").unwrap_or(plan.clients);
     if writer.has("rate") {

@@ -1,19 +1,22 @@
-//! Finds steps that can't succeed, without a server: plays them in a dry run. What depends on how things turn out is accepted.
+//! Finds steps that can't succeed, without a server: plays them in a dry run. What depends on how things turn out is
+//! accepted.
 //!
-//! A command is an error only if nothing can make it work. If the learner could, while the lesson waits, it gets a warning.
+//! A command is an error only if nothing can make it work. If the learner could, while the lesson waits, it gets a
+//! warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::model::NodeName;
-use crate::model::commands::{Command, Sql, closest_spelling};
-use crate::model::lessons::condition::Condition;
-use crate::model::lessons::script::{Feedback, HighlightTarget, Step, StepKind};
-use crate::model::nodes::topology::Topology;
-use crate::scenario::spanned::{NodeRef, SpannedStep};
-use crate::scenario::steps;
-use crate::scenario::tree::FileReader;
 use dry_run::DryRun;
+use replab_model::NodeName;
+use replab_model::commands::{Command, Sql, closest_spelling};
+use replab_model::lessons::condition::Condition;
+use replab_model::lessons::script::{Feedback, HighlightTarget, Step, StepKind};
+use replab_model::nodes::topology::Topology;
+
+use crate::spanned::{NodeRef, SpannedStep};
+use crate::steps;
+use crate::tree::FileReader;
 
 mod dry_run;
 mod refusal;
@@ -23,7 +26,7 @@ struct FlowChecker<'r, 'a> {
     topology: &'r Topology,
     /// The lesson as it probably goes: a learner does only what its conditions suggest.
     run: DryRun,
-    /// What is certain whatever the learner did during the last wait; None before the first.
+    /// What is certain whatever the learner did during the last wait; None before the first wait.
     since_wait: Option<DryRun>,
     /// The node of each session.
     sessions: BTreeMap<NodeName, NodeName>,
@@ -42,24 +45,33 @@ pub fn check(reader: &mut FileReader<'_>, topology: &Topology, steps: &mut [Span
         sessions: BTreeMap::new(),
         closed: BTreeSet::new(),
     };
-    for placed in steps.iter_mut() {
-        checker.check_step(placed);
+    for spanned in steps.iter_mut() {
+        checker.check_step(spanned);
     }
+
     check_learner_has_action(reader, steps);
 }
 
 /// Warns if a lesson has actions but leaves none of them to the learner.
 fn check_learner_has_action(reader: &mut FileReader<'_>, steps: &[SpannedStep]) {
-    let is_lesson = steps.iter().any(|placed| placed.step.is_text());
-    let is_played = |placed: &&SpannedStep| placed.step.by_learner || matches!(placed.step.kind, StepKind::Task(_));
-    let first = steps.iter().find(|placed| matches!(placed.step.kind, StepKind::Do(_)));
-    if let Some(first) = first.filter(|_| is_lesson && !steps.iter().any(|placed| is_played(&placed))) {
+    let has_text = steps.iter().any(|spanned| spanned.step.is_text());
+    let is_left_to_learner =
+        |spanned: &SpannedStep| spanned.step.by_learner || matches!(spanned.step.kind, StepKind::Task(_));
+    if !has_text || steps.iter().any(is_left_to_learner) {
+        return;
+    }
+
+    if let Some(first) = steps
+        .iter()
+        .find(|spanned| matches!(spanned.step.kind, StepKind::Do(_)))
+    {
         let text = "no action is left to the learner: add you = true to the `do` that matters most";
         reader.warning(first.span.clone(), text);
     }
 }
 
-/// Whether the step waits until the cluster is in some state, so that a lesson may count on the learner to bring it there.
+/// Whether the step waits until the cluster is in some state, so that a lesson may count on the learner to bring it
+/// there.
 fn waits_for_learner(step: &Step) -> bool {
     matches!(
         step.kind,
@@ -68,15 +80,32 @@ fn waits_for_learner(step: &Step) -> bool {
 }
 
 impl FlowChecker<'_, '_> {
+    /// The dry runs that every step is played in.
     fn runs(&mut self) -> impl Iterator<Item = &mut DryRun> {
         std::iter::once(&mut self.run).chain(&mut self.since_wait)
     }
 
-    fn check_step(&mut self, placed: &mut SpannedStep) {
-        let span = placed.span.clone();
-        // A step that must be refused may be wrong.
-        let may_be_wrong = placed.step.refused.is_some();
-        for target in &mut placed.step.highlights {
+    fn assume_condition_holds(&mut self, condition: &Condition) {
+        for run in self.runs() {
+            run.assume_condition_holds(condition);
+        }
+    }
+
+    fn simulate_command(&mut self, command: &Command, may_fail: bool) {
+        for run in self.runs() {
+            run.simulate_command(command, may_fail);
+        }
+    }
+
+    /// Whether the lab has a node of this name, or had one earlier in the lesson.
+    fn has_ever_had_node(&self, name: &str) -> bool {
+        self.run.all_nodes.iter().any(|known| known.as_str() == name)
+    }
+
+    /// Checks the nodes that a text highlights or shows a metric of. A highlighted part of the screen that yields to a
+    /// node of the same name is replaced by that node.
+    fn check_referenced_nodes(&mut self, spanned: &mut SpannedStep) {
+        for target in &mut spanned.step.highlights {
             if matches!(target, HighlightTarget::Part(part) if part.yields_to_node())
                 && let Some(node) = self
                     .run
@@ -87,9 +116,13 @@ impl FlowChecker<'_, '_> {
                 *target = HighlightTarget::Node(node.clone());
             }
         }
-        for NodeRef { node, span, part } in placed.marks.referenced_nodes(&placed.step) {
+
+        for NodeRef { node, span, part } in spanned.text_spans.referenced_nodes(&spanned.step) {
+            if self.has_ever_had_node(&node) {
+                continue;
+            }
+
             match part {
-                _ if self.run.all_nodes.iter().any(|known| known.as_str() == node) => {}
                 Some(part) => {
                     let text = format!("there is no part of the screen called {node}; did you mean `{part}`?");
                     self.reader.error(span, text);
@@ -97,51 +130,67 @@ impl FlowChecker<'_, '_> {
                 None => self.report_unknown_node(&node, &span),
             }
         }
-        if waits_for_learner(&placed.step) {
+    }
+
+    fn check_step(&mut self, spanned: &mut SpannedStep) {
+        let span = spanned.span.clone();
+        // A step that must be refused may be wrong.
+        let may_be_wrong = spanned.step.refused.is_some();
+        self.check_referenced_nodes(spanned);
+
+        if waits_for_learner(&spanned.step) {
             self.since_wait = Some(self.run.after_any_action());
         }
-        if let Some(condition) = &placed.step.holds {
-            self.check_condition(condition, &placed.marks.holds);
-            self.runs().for_each(|run| run.assume_condition_holds(condition));
+
+        if let Some(condition) = &spanned.step.holds {
+            self.check_condition(condition, &spanned.text_spans.holds);
+            self.assume_condition_holds(condition);
         }
-        match &mut placed.step.kind {
+
+        match &mut spanned.step.kind {
             StepKind::Do(commands) | StepKind::Together(commands) => {
-                for (command, span) in commands.iter().zip(&placed.spans) {
+                for (command, span) in commands.iter().zip(&spanned.spans) {
                     if !may_be_wrong {
-                        self.check_command(command, span, placed.step.may_fail);
+                        self.check_command(command, span, spanned.step.may_fail);
                     } else if commands.len() > 1 {
                         // Only one of them must be refused.
-                        self.runs().for_each(|run| run.simulate_command(command, true));
+                        self.simulate_command(command, true);
                     }
                 }
             }
             StepKind::Sql(query) => {
-                let [on, at] = [0, 1].map(|n| placed.spans.get(n).cloned().unwrap_or(span.clone()));
+                let node_span = spanned.spans.first().unwrap_or(&span);
+                let session_span = spanned.spans.get(1).unwrap_or(&span);
                 if let Sql {
                     node,
                     session: Some(session),
                     ..
                 } = &mut query.sql
-                    && !(may_be_wrong && placed.names_node)
+                    && !(may_be_wrong && spanned.names_node)
                 {
-                    self.open_session_or_fill_in_node(node, session, placed.names_node, &at);
+                    self.open_session_or_fill_in_node(node, session, spanned.names_node, session_span);
                 }
+
                 // The error may be the one with which the server has ended the session.
-                if query.expected.error.is_some() || placed.step.may_fail {
-                    self.closed.extend(query.sql.session.clone());
+                let may_end_session = query.expected.error.is_some() || spanned.step.may_fail;
+                if may_end_session && let Some(session) = &query.sql.session {
+                    self.closed.insert(session.clone());
                 }
-                if !placed.named {
-                    placed.step.name = steps::default_step_name(&StepKind::Sql(query.clone()));
+                if !spanned.has_name {
+                    spanned.step.name = steps::default_step_name(&StepKind::Sql(query.clone()));
                 }
+
                 if !may_be_wrong {
-                    self.check_node_exists(&query.sql.node, &on, placed.step.may_fail);
-                    self.runs().for_each(|run| run.simulate_sql(&query.sql));
+                    self.check_node_exists(&query.sql.node, node_span, spanned.step.may_fail);
+                    for run in self.runs() {
+                        run.simulate_sql(&query.sql);
+                    }
                 }
             }
             StepKind::Wait { condition, .. } => {
                 self.check_condition(condition, &span);
-                self.runs().for_each(|run| run.assume_condition_holds(condition));
-                if !placed.timed {
+                self.assume_condition_holds(condition);
+                if !spanned.has_within {
                     self.reader.warning(
                         span,
                         "a wait without a deadline: add within = \"10s\", or what it may take",
@@ -150,12 +199,12 @@ impl FlowChecker<'_, '_> {
             }
             StepKind::Expect { condition, .. } => {
                 self.check_condition(condition, &span);
-                self.runs().for_each(|run| run.assume_condition_holds(condition));
+                self.assume_condition_holds(condition);
             }
             StepKind::Goal { conditions, .. } => {
-                for (condition, span) in conditions.iter().zip(&placed.spans) {
+                for (condition, span) in conditions.iter().zip(&spanned.spans) {
                     self.check_condition(condition, span);
-                    self.runs().for_each(|run| run.assume_condition_holds(condition));
+                    self.assume_condition_holds(condition);
                 }
             }
             StepKind::Say(_)
@@ -165,31 +214,30 @@ impl FlowChecker<'_, '_> {
             | StepKind::Pause(_)
             | StepKind::Task(_) => {}
         }
-        self.check_goal_parts(placed);
+
+        self.check_goal_parts(spanned);
     }
 
-    /// The queries of a goal, what it forbids, the target state of a "Your turn", and their feedback.
-    fn check_goal_parts(&mut self, SpannedStep { step, marks, .. }: &SpannedStep) {
+    /// Checks the queries of a goal, what it forbids, the target state of a "Your turn", and their feedback.
+    fn check_goal_parts(&mut self, SpannedStep { step, text_spans, .. }: &SpannedStep) {
         let queries = step
             .queries
             .iter()
             .chain(step.feedback.iter().filter_map(Feedback::query));
-        for (query, span) in queries.zip(&marks.queries) {
+        for (query, span) in queries.zip(&text_spans.queries) {
             self.check_node_exists(&query.node, span, true);
         }
-        let of_feedback = step.feedback.iter().flat_map(|entry| &entry.when);
-        for (condition, span) in step
-            .done
-            .iter()
-            .chain(&step.forbidden)
-            .chain(of_feedback)
-            .zip(&marks.conditions)
-        {
+
+        let feedback_conditions = step.feedback.iter().flat_map(|entry| &entry.when);
+        let conditions = step.done.iter().chain(&step.forbidden).chain(feedback_conditions);
+        for (condition, span) in conditions.zip(&text_spans.conditions) {
             self.check_condition(condition, span);
         }
+
         for condition in &step.done {
-            self.runs().for_each(|run| run.assume_condition_holds(condition));
+            self.assume_condition_holds(condition);
         }
+
         self.run.has_waited |= !step.queries.is_empty();
     }
 
@@ -205,27 +253,28 @@ impl FlowChecker<'_, '_> {
                 self.sessions.insert(session.clone(), node.clone());
             }
             (None, false) => {
-                let hint = closest_spelling(session.as_str(), self.sessions.keys().map(NodeName::as_str));
-                let hint = hint.map_or_else(
-                    || "its first step says where: on = \"p\"".to_owned(),
-                    |n| format!("did you mean `{n}`?"),
-                );
+                let hint = match closest_spelling(session.as_str(), self.sessions.keys().map(NodeName::as_str)) {
+                    Some(near) => format!("did you mean `{near}`?"),
+                    None => "its first step says where: on = \"p\"".to_owned(),
+                };
                 self.reader.error(
                     span.clone(),
                     format!("session {session} is used before it is opened; {hint}"),
                 );
+
                 // One diagnostic is enough: assume from here on that it is on the primary.
                 if let Some(primary) = self.topology.primary() {
                     node.clone_from(primary);
                     self.sessions.insert(session.clone(), primary.clone());
                 }
             }
-            (Some(at), false) => node.clone_from(at),
+            (Some(session_node), false) => node.clone_from(session_node),
             (Some(_), true) => self.check_session_node(node, session, span),
         }
     }
 
-    /// A session stays on its node until the server or the lesson ends it.
+    /// Records that the session is on this node, or reports that it is still on another one. A session stays on its
+    /// node until the server or the lesson ends it.
     fn check_session_node(&mut self, node: &NodeName, session: &NodeName, span: &Range<usize>) {
         let closed = self.closed.remove(session);
         match self.sessions.get(session) {
@@ -233,7 +282,9 @@ impl FlowChecker<'_, '_> {
                 self.reader
                     .error(span.clone(), format!("session {session} is on {at}, not on {node}"));
             }
-            _ => drop(self.sessions.insert(session.clone(), node.clone())),
+            _ => {
+                self.sessions.insert(session.clone(), node.clone());
+            }
         }
     }
 
@@ -244,12 +295,14 @@ impl FlowChecker<'_, '_> {
         {
             self.reader.error(span.clone(), why);
         }
+
         let node = condition.node().map(NodeName::as_str);
         for name in node.into_iter().chain(condition.expected_primary_name()) {
-            if !self.run.all_nodes.iter().any(|known| known.as_str() == name) {
+            if !self.has_ever_had_node(name) {
                 self.report_unknown_node(name, span);
             }
         }
+
         if let Some(session) = condition.session_argument() {
             if !self.sessions.contains_key(session) {
                 let name_span = self.reader.span_of_word_within(span, session.as_str());
@@ -264,13 +317,13 @@ impl FlowChecker<'_, '_> {
     /// What is wrong with the group that a condition names, or doesn't name.
     fn condition_group_error(&self, condition: &Condition) -> Option<String> {
         let groups = self.topology.groups();
-        let names: Vec<&str> = groups
-            .iter()
-            .flatten()
-            .filter(|_| groups.len() > 1)
-            .map(NodeName::as_str)
-            .collect();
+        let names: Vec<&str> = if groups.len() > 1 {
+            groups.iter().flatten().map(NodeName::as_str).collect()
+        } else {
+            Vec::new()
+        };
         let quantity = condition.quantity_name();
+
         match condition.group().map(NodeName::as_str) {
             Some(_) if names.is_empty() => Some(format!("`{quantity}` takes no node")),
             Some(name) if !names.contains(&name) => {
@@ -289,16 +342,20 @@ impl FlowChecker<'_, '_> {
         let names: Vec<&str> = self.run.node_names().map(NodeName::as_str).collect();
         let near =
             closest_spelling(node, names.iter().copied()).map_or(String::new(), |n| format!("; did you mean `{n}`?"));
+
         let node: String = node.chars().take(40).collect();
-        let gone = self.run.all_nodes.iter().any(|known| known.as_str() == node);
-        let gone = if gone { "no longer a node" } else { "no node" };
+        let gone = if self.has_ever_had_node(&node) {
+            "no longer a node"
+        } else {
+            "no node"
+        };
         self.reader.error(
             name_span,
             format!("there is {gone} {node}; the nodes are {}{near}", names.join(", ")),
         );
     }
 
-    /// A command that may fail may name a node that was removed.
+    /// Reports a node that doesn't exist now. A step that `may_fail` may name a node that was removed.
     fn check_node_exists(&mut self, node: &NodeName, span: &Range<usize>, may_fail: bool) {
         let gone = may_fail && self.run.all_nodes.contains(node);
         if !gone && !self.run.node_names().any(|name| name == node) {
@@ -314,22 +371,27 @@ impl FlowChecker<'_, '_> {
         if !names.iter().all(|node| self.run.node_names().any(|name| name == node)) {
             return;
         }
+
         if !may_fail && let Some(why) = refusal::reason_if_certainly_refused(&self.run, command) {
-            if self
+            let is_refused_whatever_learner_did = self
                 .since_wait
                 .as_ref()
-                .is_none_or(|run| refusal::reason_if_certainly_refused(run, command).is_some())
-            {
-                return self.reader.error(span.clone(), why);
+                .is_none_or(|run| refusal::reason_if_certainly_refused(run, command).is_some());
+            if is_refused_whatever_learner_did {
+                self.reader.error(span.clone(), why);
+                return;
             }
+
             self.reader.warning(
                 span.clone(),
                 format!("refused unless the learner acts while the lesson waits: {why}"),
             );
         }
+
         if *command == Command::HEAL && self.run.is_fault_free() {
             self.reader.warning(span.clone(), "there is no fault to heal here");
         }
+
         if let Some(Sql {
             node,
             session: Some(session),
@@ -338,11 +400,13 @@ impl FlowChecker<'_, '_> {
         {
             self.check_session_node(node, session, span);
         }
+
         if *command == Command::RESET {
             self.sessions.clear();
             self.closed.clear();
             self.since_wait = None;
         }
-        self.runs().for_each(|run| run.simulate_command(command, may_fail));
+
+        self.simulate_command(command, may_fail);
     }
 }

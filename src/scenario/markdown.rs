@@ -1,10 +1,10 @@
 //! The Markdown of lessons, as both the screen and the pages read it: CommonMark with tables.
 
 use pulldown_cmark::{Event, LinkType, Options, Parser, Tag};
+use replab_model::basics::text::is_terminal_control_char;
 
-use crate::model::basics::text::is_terminal_control_char;
-use crate::scenario::table::TomlTable;
-use crate::scenario::tree::FileReader;
+use crate::table::TomlTable;
+use crate::tree::FileReader;
 
 /// A link with another scheme could run a script or open a local file.
 const LINK_SCHEMES: [&str; 3] = ["https://", "http://", "mailto:"];
@@ -24,11 +24,13 @@ pub fn link_address(tag: &Tag<'_>) -> Option<String> {
     else {
         return None;
     };
+
     let address = if *link_type == LinkType::Email {
         format!("mailto:{dest_url}")
     } else {
         dest_url.to_string()
     };
+
     let has_scheme = |scheme: &&str| {
         address
             .get(..scheme.len())
@@ -49,10 +51,12 @@ pub fn plain_text(markdown: &str) -> String {
             plain.push(' ');
         }
     }
+
     plain.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Removes the indentation that all lines of a text have in common: Markdown would make a code block of it. A single line stays as it is.
+/// Removes the indentation that all lines of a text have in common: Markdown would make a code block of it. A single
+/// line stays as it is.
 pub(super) fn remove_common_indentation(text: &str) -> String {
     let indentation = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
     let common = text
@@ -64,6 +68,7 @@ pub(super) fn remove_common_indentation(text: &str) -> String {
     if common == 0 || !text.contains('\n') {
         return text.to_owned();
     }
+
     text.split_inclusive('\n')
         .map(|line| &line[common.min(indentation(line))..])
         .collect()
@@ -93,9 +98,11 @@ pub(super) fn check_steps(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) 
             } else {
                 continue;
             };
+
             if reader.has_omitted_diagnostics() {
                 return;
             }
+
             reader.warning(reader.span_of_word_within(&text.span, address), message);
         }
     }

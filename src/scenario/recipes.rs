@@ -1,14 +1,16 @@
-//! "On your own server": the commands that repeat a lesson without replab. They become the lesson's last texts, and are never run.
+//! "On your own server": the commands that repeat a lesson without replab. They become the lesson's last texts, and are
+//! never run.
 
 use std::sync::LazyLock;
 
-use crate::model::basics::text::joined;
-use crate::model::commands::closest_spelling;
-use crate::model::lessons::script::{RECIPE_HEADING, Script, Step, StepKind};
-use crate::scenario::fields;
-use crate::scenario::markdown::remove_common_indentation;
-use crate::scenario::table::TomlTable;
-use crate::scenario::tree::FileReader;
+use replab_model::basics::text::joined;
+use replab_model::commands::closest_spelling;
+use replab_model::lessons::script::{RECIPE_HEADING, Script, Step, StepKind};
+
+use crate::fields;
+use crate::markdown::remove_common_indentation;
+use crate::table::TomlTable;
+use crate::tree::FileReader;
 
 /// A lesson ends with at most this many recipes.
 const RECIPES_MAX: usize = 9;
@@ -33,7 +35,7 @@ pub struct Recipe {
 
 /// The recipes that ship with the program, in the order of the cheat sheet.
 pub static SHIPPED_RECIPES: LazyLock<Vec<Recipe>> = LazyLock::new(|| {
-    let source = include_str!("../../assets/recipes.toml");
+    let source = include_str!("assets/recipes.toml");
     let mut reader = FileReader::new("assets/recipes.toml", source);
     let tree = reader.parse_and_check_toml(&fields::RECIPES);
     let all = tree.map(|tree| {
@@ -50,21 +52,18 @@ pub static SHIPPED_RECIPES: LazyLock<Vec<Recipe>> = LazyLock::new(|| {
 impl Recipe {
     fn all_in(file: &TomlTable<'_>) -> Vec<Self> {
         let read = |table: &TomlTable<'_>| {
-            let [name, title, text, commands, query, manual] = ["name", "title", "text", "commands", "query", "manual"]
-                .map(|field| {
-                    table.text(field).map_or(String::new(), |value| {
-                        remove_common_indentation(&value.text).trim().to_owned()
-                    })
-                });
-            let needs = table.texts("needs").into_iter().map(|name| name.text).collect();
+            let text_of = |field| match table.text(field) {
+                Some(value) => remove_common_indentation(&value.text).trim().to_owned(),
+                None => String::new(),
+            };
             Self {
-                name,
-                title,
-                text,
-                needs,
-                commands,
-                query,
-                manual,
+                name: text_of("name"),
+                title: text_of("title"),
+                text: text_of("text"),
+                needs: table.texts("needs").into_iter().map(|name| name.text).collect(),
+                commands: text_of("commands"),
+                query: text_of("query"),
+                manual: text_of("manual"),
             }
         };
         file.tables("recipe").iter().map(read).collect()
@@ -87,7 +86,8 @@ impl Recipe {
             .iter()
             .filter_map(|name| Self::shipped(name))
             .map(|recipe| format!("\"{}\"", recipe.title));
-        let first = if self.needs.is_empty() {
+
+        let prerequisites = if self.needs.is_empty() {
             String::new()
         } else {
             format!("After {}. ", joined(needed, " and "))
@@ -103,22 +103,27 @@ impl Recipe {
         } else {
             self.manual.clone()
         };
-        format!("{first}{}\n\n{fence}\n{}\n{fence}\n\n{manual}", self.text, code.trim())
-            .trim_end()
-            .to_owned()
+
+        format!(
+            "{prerequisites}{}\n\n{fence}\n{}\n{fence}\n\n{manual}",
+            self.text,
+            code.trim()
+        )
+        .trim_end()
+        .to_owned()
     }
 }
 
 /// The recipes that the text on the screen only names.
 pub fn related_recipes(script: &Script) -> impl Iterator<Item = &'static Recipe> {
-    let names = script
-        .displayed_text_step()
-        .into_iter()
-        .flat_map(|step| &step.related_recipes);
-    names.filter_map(|name| Recipe::shipped(name))
+    let names: &[String] = match script.displayed_text_step() {
+        Some(step) => &step.related_recipes,
+        None => &[],
+    };
+    names.iter().filter_map(|name| Recipe::shipped(name))
 }
 
-/// How a lesson ends.
+/// The recipes that a lesson ends with.
 #[derive(Default)]
 pub(super) struct ClosingRecipes {
     /// A text for each shipped recipe in `own_server`, and then for each of its own.
@@ -147,9 +152,10 @@ impl ClosingRecipes {
                 .flat_map(|recipe| &recipe.needs)
                 .filter_map(|name| Recipe::shipped(name)),
         );
-        for own in file.tables("recipe") {
-            related.extend(find_shipped(reader, &own, "needs"));
+        for recipe in file.tables("recipe") {
+            related.extend(find_shipped(reader, &recipe, "needs"));
         }
+
         let needed: Vec<&String> = related.iter().flat_map(|recipe| &recipe.needs).collect();
         let is_related =
             |recipe: &&Recipe| (related.contains(recipe) || needed.contains(&&recipe.name)) && !shown.contains(recipe);
@@ -170,13 +176,14 @@ impl ClosingRecipes {
             let text = format!("# {RECIPE_HEADING}{part}\n\n{}", recipe.markdown_with_title());
             Step::new(format!("{RECIPE_HEADING}{part}"), StepKind::Say(text))
         };
+
         Self {
             steps: (1..).zip(&shown).map(step).collect(),
             related,
         }
     }
 
-    /// Ends a lesson with them.
+    /// Adds the recipes' texts to a lesson's steps, and names the related recipes in its last text.
     pub fn append_to(&self, steps: &mut Vec<Step>) {
         steps.extend_from_slice(&self.steps);
         if let Some(last_text) = steps.iter_mut().rfind(|step| step.is_text()) {

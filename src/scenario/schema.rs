@@ -1,9 +1,11 @@
-//! The format as a JSON schema, for editors. `replab check` finds what a schema can't: wrong commands and conditions, steps that can't succeed.
+//! The format as a JSON schema, for editors. `replab check` finds what a schema can't: wrong commands and conditions,
+//! steps that can't succeed.
 
 use serde_json::{Map, Value, json};
 
 use super::fields::{ACTIONS, ALIASES, Field, FieldKind, GOAL_QUERY, LESSON, TableSchema};
 
+/// Fields of a step, each with the other fields that it requires.
 const NEEDS: [(&str, &[&str]); 4] = [
     ("ask", &["choices", "answer", "why"]),
     ("background", &["session"]),
@@ -26,6 +28,7 @@ fn table_json_schema(shape: &TableSchema) -> Value {
         .iter()
         .map(|f| (f.name.to_owned(), field_json_schema(f)))
         .collect();
+
     for (alias, standard) in ALIASES {
         if let Some(mut property) = properties.get(standard).cloned() {
             property["description"] = json!(format!("deprecated: use `{standard}`"));
@@ -33,6 +36,7 @@ fn table_json_schema(shape: &TableSchema) -> Value {
             properties.insert(alias.to_owned(), property);
         }
     }
+
     let required: Vec<&str> = shape.fields.iter().filter(|f| f.required).map(|f| f.name).collect();
     let mut schema = json!({
         "type": "object",
@@ -48,7 +52,8 @@ fn table_json_schema(shape: &TableSchema) -> Value {
 
 /// A step has one action, or none and belongs to the next step. Some fields go with some actions only.
 fn add_step_rules(schema: &mut Value, shape: &TableSchema) {
-    let each = |names: &[&str]| -> Vec<Value> {
+    // One schema for each name and each of its aliases, which requires that field.
+    let each_required = |names: &[&str]| -> Vec<Value> {
         let aliases = ALIASES
             .iter()
             .filter(|(_, standard)| names.contains(standard))
@@ -59,11 +64,13 @@ fn add_step_rules(schema: &mut Value, shape: &TableSchema) {
             .map(|name| json!({ "required": [name] }))
             .collect()
     };
-    let mut exactly_one = each(&ACTIONS);
-    exactly_one.push(json!({ "not": { "anyOf": each(&ACTIONS) } }));
+
+    let mut exactly_one = each_required(&ACTIONS);
+    exactly_one.push(json!({ "not": { "anyOf": each_required(&ACTIONS) } }));
     schema["oneOf"] = json!(exactly_one);
+
     for field in shape.fields.iter().filter(|field| !field.with.is_empty()) {
-        schema["dependencies"][field.name]["anyOf"] = json!(each(field.with));
+        schema["dependencies"][field.name]["anyOf"] = json!(each_required(field.with));
     }
     for (field, needs) in NEEDS {
         schema["dependencies"][field]["required"] = json!(needs);
@@ -76,9 +83,9 @@ fn field_json_schema(field: &Field) -> Value {
     schema
 }
 
-fn field_kind_json_schema(of: FieldKind) -> Value {
+fn field_kind_json_schema(kind: FieldKind) -> Value {
     let scalar = json!({ "type": ["string", "number", "boolean"] });
-    match of {
+    match kind {
         FieldKind::Text => json!({ "type": "string" }),
         FieldKind::Time => json!({ "type": "string", "examples": ["5s", "250ms", "1m 30s"] }),
         FieldKind::Texts => json!({ "anyOf": [{ "type": "string" }, field_kind_json_schema(FieldKind::List)] }),

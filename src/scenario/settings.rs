@@ -1,12 +1,14 @@
 //! The settings of PostgreSQL 15 to 19 and their values: what a file sets is checked before anything starts.
-//! `settings.tsv` joins pg_settings of 15, 17, 18 and 19, with the ranges and words of all: name, vartype, unit, least, greatest, change, words.
+//! `settings.tsv` joins pg_settings of 15, 17, 18 and 19, with the ranges and words of all: name, vartype, unit, least,
+//! greatest, change, words.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use crate::model::basics::units::{self, SIZES, TIMES};
-use crate::model::commands::{SettingContext, closest_spelling};
-use crate::scenario::diagnostic::Severity;
+use replab_model::basics::units::{self, SIZES, TIMES};
+use replab_model::commands::{SettingContext, closest_spelling};
+
+use crate::diagnostic::Severity;
 
 const TABLE: &str = include_str!("settings.tsv");
 
@@ -95,12 +97,14 @@ pub fn check_name(name: &str) -> Result<(), String> {
     if is_setting_allowed(name) {
         return Ok(());
     }
+
     let lower = name.to_ascii_lowercase();
     if FORBIDDEN_SETTINGS.contains(&lower.as_str()) {
         return Err(format!(
             "`{name}` can't be set by a lesson: it runs programs, loads code or moves the server"
         ));
     }
+
     Err(match closest_spelling(&lower, SETTINGS.keys().copied()) {
         Some(near) => format!("PostgreSQL has no setting `{name:.40}`; did you mean `{near}`?"),
         None => format!("PostgreSQL has no setting `{name:.40}`"),
@@ -113,6 +117,7 @@ pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), 
     let Some(setting) = SETTINGS.get(name.as_str()) else {
         return Ok(());
     };
+
     let error = |why: &str| Err((Severity::Error, format!("`{name}` {why}")));
     match (setting.change, when, setting.kind) {
         ("fixed", ..) => error("can't be set: it is fixed when a server is built or initialised"),
@@ -120,9 +125,10 @@ pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), 
             error("changes with a restart only; give it in [settings], for the whole lesson")
         }
         (.., "bool") if !is_bool(value) => error(&format!("is on or off, not `{value:.30}`")),
-        (.., "integer" | "real") => setting
-            .check_number(value.trim())
-            .or_else(|expected| error(&format!("is {expected}, not `{value:.30}`"))),
+        (.., "integer" | "real") => match setting.check_number(value.trim()) {
+            Ok(()) => Ok(()),
+            Err(expected) => error(&format!("is {expected}, not `{value:.30}`")),
+        },
         // Only a warning: servers accept words that they don't list.
         (.., "enum") if !is_bool(value) && !setting.words.split(',').any(|word| word.eq_ignore_ascii_case(value)) => {
             Err((
@@ -152,10 +158,15 @@ impl SettingInfo<'_> {
     /// The error says what the value should be.
     fn check_number(&self, value: &str) -> Result<(), String> {
         // Hexadecimal, octal or with an exponent: valid, but too rare to be checked.
-        let other = |c: char| matches!(c, 'x' | 'X') || c.is_ascii_digit();
-        if value.strip_prefix('0').is_some_and(|rest| rest.starts_with(other)) || has_exponent(value) {
+        let follows_radix_zero = |c: char| matches!(c, 'x' | 'X') || c.is_ascii_digit();
+        if value
+            .strip_prefix('0')
+            .is_some_and(|rest| rest.starts_with(follows_radix_zero))
+            || has_exponent(value)
+        {
             return Ok(());
         }
+
         let (digits, unit) = units::split_number_and_unit(value);
         // Some sizes are counted in pages of 8 kB.
         let (base, pages) = if self.unit == "8kB" { ("kB", 8) } else { (self.unit, 1) };
@@ -172,21 +183,25 @@ impl SettingInfo<'_> {
         let Ok(number) = digits.parse::<f64>() else {
             return Err("a number".to_owned());
         };
+
         // PostgreSQL rounds integers.
-        let (number, tolerance) = (number * scale, if self.kind == "integer" { 0.5 } else { 0.0 });
+        let number = number * scale;
+        let tolerance = if self.kind == "integer" { 0.5 } else { 0.0 };
         let below = self.min.is_some_and(|least| number < least - tolerance);
         let above = self.max.is_some_and(|greatest| number > greatest + tolerance);
-        let [least, greatest] = [self.min, self.max].map(|n| n.map_or(String::new(), |n| n.to_string()));
+        if !below && !above {
+            return Ok(());
+        }
+
+        let limit_text = |limit: Option<f64>| limit.map_or(String::new(), |n| n.to_string());
+        let least = limit_text(self.min);
+        let greatest = limit_text(self.max);
         let unit = if self.unit.is_empty() {
             String::new()
         } else {
             format!(" (in {})", self.unit)
         };
-        if below || above {
-            Err(format!("from {least} to {greatest}{unit}"))
-        } else {
-            Ok(())
-        }
+        Err(format!("from {least} to {greatest}{unit}"))
     }
 }
 
@@ -201,6 +216,7 @@ mod tests {
             TABLE.lines().count(),
             "a line is no row, or a name comes twice"
         );
+
         for line in TABLE.lines() {
             let fields: Vec<&str> = line.split('\t').collect();
             assert_eq!(fields.len(), 7, "{line}");
@@ -210,6 +226,7 @@ mod tests {
             );
             assert!(["", "restart", "fixed"].contains(&fields[5]), "{line}");
         }
+
         assert!(TABLE.lines().count() > 400);
     }
 
@@ -260,6 +277,7 @@ mod tests {
                 }
             }
         }
+
         assert_eq!(check_value("shared_buffers", "16MB", SettingContext::Start), Ok(()));
         assert_eq!(check_value("max_wal_senders", "20", SettingContext::Start), Ok(()));
     }

@@ -1,8 +1,9 @@
 //! Steps with their positions in the file, for diagnostics.
 
-use crate::model::commands::closest_spelling;
-use crate::model::lessons::script::{HighlightTarget, SCREEN_PARTS, Step};
-use crate::scenario::table::Span;
+use replab_model::commands::closest_spelling;
+use replab_model::lessons::script::{HighlightTarget, SCREEN_PARTS, Step};
+
+use crate::table::Span;
 
 /// A step and its positions in the file.
 #[derive(Clone, Debug)]
@@ -10,42 +11,44 @@ pub struct SpannedStep {
     pub step: Step,
     /// The position of its action's text.
     pub span: Span,
-    /// For `do`: the position of each command. For `sql`: those of the node and of the session. For a goal: that of each condition.
+    /// For `do`: the position of each command. For `sql`: those of the node and of the session. For a goal: that of
+    /// each condition.
     pub spans: Vec<Span>,
-    pub marks: TextSpans,
+    pub text_spans: TextSpans,
     /// Whether the author gave it a name.
-    pub named: bool,
+    pub has_name: bool,
     /// Whether it has `within`.
-    pub timed: bool,
+    pub has_within: bool,
     /// For `sql`: whether it names its node.
     pub names_node: bool,
 }
 
 impl SpannedStep {
-    /// A step that the file has only as a part of this text.
+    /// A step that the file only implies, as a task implies its goal and a question its answer. It gets the position
+    /// `span`.
     pub fn implied_by_text(step: Step, span: &Span) -> Self {
-        let (span, spans, marks) = (span.clone(), Vec::new(), TextSpans::default());
         Self {
             step,
-            span,
-            spans,
-            marks,
-            named: true,
-            timed: true,
+            span: span.clone(),
+            spans: Vec::new(),
+            text_spans: TextSpans::default(),
+            has_name: true,
+            has_within: true,
             names_node: false,
         }
     }
 }
 
-/// The positions of what a text points at, shows and holds. An answer has those of its question, not of the text before which it comes.
+/// The positions of a step's `at`, `show`, `holds`, conditions and queries. An answer has those of its question, not
+/// those of the text that follows it.
 #[derive(Clone, Debug, Default)]
 pub struct TextSpans {
     pub at: Vec<Span>,
     pub show: Vec<Span>,
     pub holds: Span,
-    /// Of each condition of `done` or `forbid`, and then of `feedback`.
+    /// The position of each condition of `done` or `forbid`, and then of `feedback`.
     pub conditions: Vec<Span>,
-    /// Of the node of each query, and then of each query of `feedback`.
+    /// The position of the node of each query, and then of each query of `feedback`.
     pub queries: Vec<Span>,
 }
 
@@ -61,24 +64,27 @@ pub struct NodeRef {
 impl TextSpans {
     /// The nodes that `at` and `show` name.
     pub fn referenced_nodes(&self, step: &Step) -> Vec<NodeRef> {
-        let mut named = Vec::new();
-        for (spot, span) in step.highlights.iter().zip(&self.at) {
-            if let HighlightTarget::Node(node) = spot {
+        let mut nodes = Vec::new();
+        for (target, span) in step.highlights.iter().zip(&self.at) {
+            if let HighlightTarget::Node(node) = target {
                 let part = closest_spelling(node.as_str(), SCREEN_PARTS.iter().map(|(word, _)| *word));
-                named.push(NodeRef {
+                nodes.push(NodeRef {
                     node: node.to_string(),
                     span: span.clone(),
                     part,
                 });
             }
         }
+
         for (metric, span) in step.show.iter().zip(&self.show) {
-            named.extend(metric.node().map(|node| NodeRef {
-                node: node.to_string(),
-                span: span.clone(),
-                part: None,
-            }));
+            if let Some(node) = metric.node() {
+                nodes.push(NodeRef {
+                    node: node.to_string(),
+                    span: span.clone(),
+                    part: None,
+                });
+            }
         }
-        named
+        nodes
     }
 }

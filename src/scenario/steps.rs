@@ -2,19 +2,19 @@
 
 use std::str::FromStr;
 
+use replab_model::NodeName;
+use replab_model::commands::{Command, SettingContext, ShellLine, Sql};
+use replab_model::lessons::condition::SESSION_NAME_RULE;
+use replab_model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
 use toml::de::DeValue;
 
-use crate::model::NodeName;
-use crate::model::commands::{Command, SettingContext, ShellLine, Sql};
-use crate::model::lessons::condition::SESSION_NAME_RULE;
-use crate::model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
-use crate::scenario::fields::{ACTIONS, ANNOTATIONS, FieldKind, STEP};
-use crate::scenario::spanned::{SpannedStep, TextSpans};
-use crate::scenario::student_copy::answers;
-use crate::scenario::table::{self, Span, SpannedText, TomlTable};
-use crate::scenario::tree::FileReader;
-use crate::scenario::vars::{self, Vars};
-use crate::scenario::{markdown, settings};
+use crate::fields::{ACTIONS, ANNOTATIONS, FieldKind, STEP};
+use crate::spanned::{SpannedStep, TextSpans};
+use crate::student_copy::answers;
+use crate::table::{self, Span, SpannedText, TomlTable};
+use crate::tree::FileReader;
+use crate::vars::{self, Vars};
+use crate::{markdown, settings};
 
 mod feedback;
 mod goals;
@@ -23,13 +23,13 @@ pub const STEPS_MAX: usize = 1_000;
 /// `within` of a wait by default.
 const WITHIN_MS: u64 = 10_000;
 
-/// One round of a `[[step]]`.
+/// One repetition of a `[[step]]`.
 #[derive(Clone)]
 pub struct ParsedStep {
     pub annotations: Annotations,
     pub has_action: bool,
     /// None if it has no action, or an error.
-    pub placed: Option<SpannedStep>,
+    pub spanned: Option<SpannedStep>,
     /// For a task: the step that checks its goal.
     pub goal: Option<SpannedStep>,
     /// The size of its texts, variables replaced.
@@ -83,16 +83,18 @@ pub fn read_repetitions(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Ve
     }
 }
 
-/// `task_hints` are those of the task that the step may be a solution of.
+/// Parses one repetition of a step. `task_hints` are the hints of the task that the step may be a solution of.
 pub fn parse(
     reader: &mut FileReader<'_>,
     table: &TomlTable<'_>,
     vars: &Vars,
-    round: Repetition,
+    repetition: Repetition,
     task_hints: &[String],
 ) -> ParsedStep {
     let mut vars = vars.clone();
-    vars.extend(round.map(|(name, value)| (name.into(), value.into())));
+    if let Some((name, value)) = repetition {
+        vars.insert(name.into(), value.into());
+    }
     let mut parser = StepParser {
         reader,
         table,
@@ -100,21 +102,23 @@ pub fn parse(
         task_hints,
         bytes: 0,
     };
+
     let annotations = Annotations {
         hints: parser.expanded_texts("hint").into_iter().map(|t| t.text).collect(),
         notes: parser.expanded_string("note").into_iter().collect(),
         chapter: parser.expanded_string("chapter"),
         heading: table.heading.clone(),
     };
-    let placed = parser.parse_step();
-    let task = placed
-        .as_ref()
-        .filter(|placed| matches!(placed.step.kind, StepKind::Task(_)));
-    let goal = task.map(|task| parser.parse_task_goal(&task.span));
+    let spanned = parser.parse_step();
+    let goal = match &spanned {
+        Some(task) if matches!(task.step.kind, StepKind::Task(_)) => Some(parser.parse_task_goal(&task.span)),
+        _ => None,
+    };
+
     ParsedStep {
         annotations,
         has_action: ACTIONS.iter().any(|a| table.has(a)),
-        placed,
+        spanned,
         goal,
         bytes: parser.bytes,
     }
@@ -131,10 +135,17 @@ struct StepParser<'r, 'a> {
 
 impl StepParser<'_, '_> {
     fn expand_vars(&mut self, SpannedText { text, span }: SpannedText) -> Option<SpannedText> {
-        let wrong = |(name, why)| self.reader.error(self.reader.span_of_word_within(&span, name), why);
-        let text = vars::expand(&text, &self.vars).map_err(wrong).ok()?;
-        self.bytes += text.len();
-        Some(SpannedText { text, span })
+        match vars::expand(&text, &self.vars) {
+            Ok(text) => {
+                self.bytes += text.len();
+                Some(SpannedText { text, span })
+            }
+            Err((name, why)) => {
+                let name_span = self.reader.span_of_word_within(&span, name);
+                self.reader.error(name_span, why);
+                None
+            }
+        }
     }
 
     fn expanded_text(&mut self, field: &str) -> Option<SpannedText> {
@@ -201,10 +212,11 @@ impl StepParser<'_, '_> {
             }
             return None;
         };
+
         for key in table.fields.keys() {
-            if let Some(field) = STEP
-                .field(key.get_ref())
-                .filter(|f| !f.with.is_empty() && !f.with.contains(&action))
+            if let Some(field) = STEP.field(key.get_ref())
+                && !field.with.is_empty()
+                && !field.with.contains(&action)
             {
                 let message = format!("`{}` belongs to {}, not to {action}", field.name, field.with.join(", "));
                 self.reader.error(key.span(), message);
@@ -214,8 +226,10 @@ impl StepParser<'_, '_> {
     }
 
     fn parse_step(&mut self) -> Option<SpannedStep> {
-        let (table, action) = (self.table, self.find_action_field()?);
+        let table = self.table;
+        let action = self.find_action_field()?;
         let span = table::span_without_quotes(table.source, table.value_span(action)?);
+
         let mut spans = Vec::new();
         let kind = match action {
             "say" => {
@@ -227,8 +241,8 @@ impl StepParser<'_, '_> {
             }
             "observe" => StepKind::Observe(self.trimmed_string("observe")?),
             "do" => {
-                let commands;
-                (commands, spans) = self.parse_commands()?;
+                let (commands, command_spans) = self.parse_commands()?;
+                spans = command_spans;
                 if table.flag("together") {
                     StepKind::Together(commands)
                 } else {
@@ -254,6 +268,7 @@ impl StepParser<'_, '_> {
             "task" => StepKind::Task(self.trimmed_string("task")?),
             _ => StepKind::Pause(self.parse_duration_ms("pause")?),
         };
+
         let name = self.expanded_string("name").unwrap_or_else(|| default_step_name(&kind));
         let mut step = Step {
             refused: self.expanded_string("refused"),
@@ -271,23 +286,26 @@ impl StepParser<'_, '_> {
             points: table.number("points"),
             ..Step::new(name, kind)
         };
-        let mut marks = TextSpans {
+
+        let mut text_spans = TextSpans {
             holds: table.text("holds").map_or(0..0, |text| text.span),
             ..TextSpans::default()
         };
-        self.parse_target_state(&mut step, &mut marks, &span);
-        let (at, show) = (self.expanded_texts("at"), self.expanded_texts("show"));
-        (step.highlights, marks.at) = self.parse_texts(at);
-        (step.show, marks.show) = self.parse_texts(show);
-        let [named, timed, names_node] = ["name", "within", "on"].map(|field| table.has(field));
+        self.parse_target_state(&mut step, &mut text_spans, &span);
+
+        let at = self.expanded_texts("at");
+        let show = self.expanded_texts("show");
+        (step.highlights, text_spans.at) = self.parse_texts(at);
+        (step.show, text_spans.show) = self.parse_texts(show);
+
         Some(SpannedStep {
             step,
             span,
             spans,
-            marks,
-            named,
-            timed,
-            names_node,
+            text_spans,
+            has_name: table.has("name"),
+            has_within: table.has("within"),
+            names_node: table.has("on"),
         })
     }
 
@@ -299,25 +317,35 @@ impl StepParser<'_, '_> {
                 break;
             }
         }
-        if let Some(more) = texts.get(STEPS_MAX) {
-            self.reader
-                .error(more.span.clone(), format!("a step has at most {STEPS_MAX} commands"));
+
+        if let Some(first_excess) = texts.get(STEPS_MAX) {
+            self.reader.error(
+                first_excess.span.clone(),
+                format!("a step has at most {STEPS_MAX} commands"),
+            );
             return None;
         }
+
         let count = texts.len();
         let (commands, spans): (Vec<_>, Vec<_>) = texts.into_iter().filter_map(|text| self.parse_command(text)).unzip();
         (commands.len() == count && count > 0).then_some((commands, spans))
     }
 
-    /// In a solution, "hint 3" stands for the shell commands that the task's third hint shows. Any other text stands for itself.
+    /// In a solution, "hint 3" stands for the shell commands that the task's third hint shows. Any other text stands
+    /// for itself.
     fn expand_hint_reference(&mut self, text: SpannedText) -> Option<Vec<SpannedText>> {
+        if !self.table.has("solution") {
+            return Some(vec![text]);
+        }
+
         let number = text
             .text
             .strip_prefix("hint ")
             .and_then(|number| number.trim().parse::<usize>().ok());
-        let (Some(number), true) = (number, self.table.has("solution")) else {
+        let Some(number) = number else {
             return Some(vec![text]);
         };
+
         let hint = number.checked_sub(1).and_then(|index| self.task_hints.get(index));
         let lines = hint.map(|hint| ShellLine::all_in(hint)).unwrap_or_default();
         if lines.is_empty() {
@@ -339,6 +367,7 @@ impl StepParser<'_, '_> {
             self.reader.count_omitted_diagnostic();
             return None;
         }
+
         let (command, span) = self.reader.parse::<Command>(text)?;
         if let Some(script) = command.shell_script() {
             self.reader.require_shell_consent(span.clone(), script);
@@ -346,6 +375,7 @@ impl StepParser<'_, '_> {
         if let Some(setting) = command.changed_setting() {
             self.check_setting(&span, setting);
         }
+
         Some((command, span))
     }
 
@@ -366,6 +396,7 @@ impl StepParser<'_, '_> {
         if text.is_empty() {
             self.reader.error(span.clone(), "the question is empty");
         }
+
         let missing: Vec<&str> = ["choices", "answer", "why"]
             .into_iter()
             .filter(|f| !self.table.has(f))
@@ -379,12 +410,13 @@ impl StepParser<'_, '_> {
             self.reader
                 .error(span.clone(), format!("a question without {}", missing.join(", ")));
         }
+
         if let Some(choices_span) = self.table.value_span("choices") {
-            if let Some((_, twice)) = choices
+            let repeated = choices
                 .iter()
                 .enumerate()
-                .find(|(n, choice)| choices[..*n].contains(choice))
-            {
+                .find(|(n, choice)| choices[..*n].contains(choice));
+            if let Some((_, twice)) = repeated {
                 self.reader.error(
                     self.reader.span_of_word_within(&choices_span, twice),
                     "two choices are the same",
@@ -394,13 +426,16 @@ impl StepParser<'_, '_> {
                 self.reader.error(choices_span, "a question has 2 to 9 choices");
             }
         }
+
         // The answer 0 was already reported by `check_shape`.
-        let (answer, why) = (self.table.number("answer")?.checked_sub(1)? as usize, why?);
+        let answer = self.table.number("answer")?.checked_sub(1)? as usize;
+        let why = why?;
         if answer >= choices.len() {
             let message = format!("there are {} choices; answer is one of 1 to {0}", choices.len());
             self.reader.error(self.table.value_span("answer")?, message);
             return None;
         }
+
         Some(QuizQuestion {
             text,
             choices,
@@ -410,62 +445,71 @@ impl StepParser<'_, '_> {
     }
 
     fn parse_query(&mut self, span: &Span) -> Option<LessonQuery> {
-        let (table, text) = (self.table, self.trimmed_string("sql")?);
+        let table = self.table;
+        let text = self.trimmed_string("sql")?;
         if text.is_empty() {
             self.reader.error(span.clone(), "there is no SQL here");
             return None;
         }
+
         let session = self.parse_session_name();
+        // The outer None means that `on` is missing, and the inner one that it is invalid.
         let node = self.expanded_text("on").map(|text| Some(self.reader.parse(text)?.0));
         let background = table.flag("background");
         if background && !table.has("session") {
             let why = "background SQL needs a session, so that it can be checked later";
             self.reader.error(table.key_span("background")?, why);
         }
+
         if node.is_none() && !table.has("session") {
             self.reader.error(span.clone(), "sql needs its node: on = \"p\"");
             return None;
         }
-        let wanted = self.expected_result(span);
-        let expects = ["value", "rows", "error", "notice", "within"]
+
+        let expected = self.expected_result(span);
+        let expectation_key = ["value", "rows", "error", "notice", "within"]
             .iter()
             .find_map(|field| table.key_span(field));
-        if background && let Some(key_span) = expects {
+        if background && let Some(key_span) = expectation_key {
             let why = "check the result of background SQL in a later step: expect = \"session_value(a) = …\"";
             self.reader.error(key_span, why);
         }
+
         // If only the session is named, `flow` fills in its node.
         let node = node.unwrap_or(session.clone())?;
         Some(LessonQuery {
             sql: Sql { node, session, text },
             background,
             within_ms: self.parse_duration_ms("within"),
-            expected: wanted,
+            expected,
         })
     }
 
     fn parse_session_name(&mut self) -> Option<NodeName> {
         let SpannedText { text, span } = self.expanded_text("session")?;
-        text.parse()
-            .map_err(|_| self.reader.error(span, SESSION_NAME_RULE))
-            .ok()
+        let name = text.parse().ok();
+        if name.is_none() {
+            self.reader.error(span, SESSION_NAME_RULE);
+        }
+        name
     }
 
     fn expected_result(&mut self, span: &Span) -> ExpectedResult {
-        let (one, many) = (
-            self.table.value("value"),
-            self.table.value("rows").and_then(DeValue::as_array),
-        );
+        let one = self.table.value("value");
+        let many = self.table.value("rows").and_then(DeValue::as_array);
         if one.is_some() && many.is_some() {
             self.reader.error(span.clone(), "either value or rows, not both");
         }
+
         let cells = |row: &DeValue<'_>| -> Vec<String> {
-            row.as_array()
-                .into_iter()
-                .flatten()
+            let Some(row) = row.as_array() else {
+                return Vec::new();
+            };
+            row.iter()
                 .filter_map(|cell| table::scalar_as_sql_text(cell.get_ref()))
                 .collect()
         };
+
         let mut rows = match one.and_then(table::scalar_as_sql_text) {
             Some(value) => Some(vec![vec![value]]),
             None => many.map(|rows| rows.iter().map(|row| cells(row.get_ref())).collect()),
@@ -475,13 +519,17 @@ impl StepParser<'_, '_> {
             .value_span("value")
             .or(self.table.value_span("rows"))
             .unwrap_or(span.clone());
-        for cell in rows.iter_mut().flatten().flatten() {
-            let text = SpannedText {
-                text: std::mem::take(cell),
-                span: value_span.clone(),
-            };
-            *cell = self.expand_vars(text).map_or(String::new(), |t| t.text);
+
+        if let Some(rows) = &mut rows {
+            for cell in rows.iter_mut().flatten() {
+                let text = SpannedText {
+                    text: std::mem::take(cell),
+                    span: value_span.clone(),
+                };
+                *cell = self.expand_vars(text).map_or(String::new(), |t| t.text);
+            }
         }
+
         let error = self.expanded_text("error");
         if let Some(SpannedText { text, span }) = &error {
             if rows.is_some() {
@@ -495,6 +543,7 @@ impl StepParser<'_, '_> {
                     .error(span.clone(), "an SQLSTATE has five of 0-9 and A-Z, like \"25006\"");
             }
         }
+
         ExpectedResult {
             rows,
             error: error.map(|t| t.text),
@@ -503,7 +552,7 @@ impl StepParser<'_, '_> {
     }
 }
 
-/// Editors indent the lines of a text. In a field that is shown as Markdown, that must not change it.
+/// Removes the common indentation from a field that is shown as Markdown, because editors indent the lines of a text.
 fn without_indentation(field: &str, text: SpannedText) -> SpannedText {
     if field != "note" && !markdown::FIELDS.contains(&field) {
         return text;
@@ -518,16 +567,18 @@ fn is_sqlstate(text: &str) -> bool {
     text.len() == 5 && text.bytes().all(|b| b.is_ascii_digit() || b.is_ascii_uppercase())
 }
 
-/// The default name of a step.
+/// What reports call a step that has no `name`.
 pub fn default_step_name(kind: &StepKind) -> String {
     let short = |text: &str| format!("{:.80}", text.replace(['*', '`'], ""));
     let heading = |text: &str| short(text.lines().next().unwrap_or_default().trim_start_matches(['#', ' ']));
+
     // The question itself is the last sentence.
     let asked = |text: &str| {
         let text = text.trim().trim_end_matches('.').replace('\n', " ");
         short(text.rsplit(". ").next().unwrap_or_default()).trim().to_owned()
     };
     let list = |commands: &[Command]| commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+
     match kind {
         StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => heading(text),
         StepKind::Do(commands) | StepKind::Together(commands) => list(commands),

@@ -1,21 +1,22 @@
-//! The student's copy of a lesson, and the fingerprint that it shares with its original. Both come from the file's values, so comments,
-//! layout and line endings don't count.
+//! The student's copy of a lesson, and the fingerprint that it shares with its original. Both come from the file's
+//! values, so comments, layout and line endings don't count.
 
 use sha2::{Digest as _, Sha256};
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
-use crate::scenario::fields::LESSON;
-use crate::scenario::table::scalar_as_setting_text;
-use crate::scenario::tree::FileReader;
-use crate::scenario::{Consent, Diagnostics, Edition, LoadError, SHIPPED, find_lesson_name_and_text, parse_with};
+use crate::fields::LESSON;
+use crate::table::scalar_as_setting_text;
+use crate::tree::FileReader;
+use crate::{Consent, Diagnostics, Edition, LoadError, SHIPPED, find_lesson_name_and_text, parse_with};
 
 pub(super) mod answers;
 mod hints;
 
 /// The field that marks a copy. It has the original's fingerprint.
 pub(super) const FIELD: &str = "student_copy";
-/// Says that the original has SQL of its own, which limits the learner's rights. The copy may have lost that SQL with the solutions.
+/// Says that the original has SQL of its own, which limits the learner's rights. The copy may have lost that SQL with
+/// the solutions.
 pub(super) const SQL_FIELD: &str = "original_has_sql";
 const HEADING: &str = "# A student's copy. Don't edit it: the hand-in of a changed lesson is flagged.\n\
                        # replab play THIS-FILE --hand-in OUT.replab --name \"Your Name\"\n\n";
@@ -25,14 +26,14 @@ const HEADING: &str = "# A student's copy. Don't edit it: the hand-in of a chang
 pub struct StudentCopy {
     /// The file's text.
     pub text: String,
-    /// That of the original. A lesson that is a copy itself keeps the one that it has.
+    /// The original's fingerprint. A lesson that is a copy itself keeps the one that it has.
     pub fingerprint: String,
     /// How many hints were left out because they are the solution.
     pub solution_hints: usize,
 }
 
 impl StudentCopy {
-    /// Makes the copy of a lesson's text, with so many hints for each step at most; `name` is for messages.
+    /// Makes the copy of a lesson's text, with at most `max_hints` hints for each step; `name` is for messages.
     /// The error has the diagnostics of an invalid lesson.
     pub fn of_text(name: &str, text: &str, max_hints: Option<usize>) -> Result<Self, Diagnostics> {
         // Nothing is run here.
@@ -44,11 +45,17 @@ impl StudentCopy {
             hints::limit(steps, max_hints.unwrap_or(usize::MAX))
         });
         let mut copy = without_solutions(original);
-        change_steps(&mut copy, |steps| steps.iter_mut().for_each(answers::encode));
+        change_steps(&mut copy, |steps| {
+            for step in steps {
+                answers::encode(step);
+            }
+        });
+
         copy.insert(FIELD.to_owned(), Value::String(fingerprint.clone()));
         if lesson.has_own_sql {
             copy.insert(SQL_FIELD.to_owned(), Value::Boolean(true));
         }
+
         Ok(Self {
             text: format!("{HEADING}{copy}"),
             fingerprint,
@@ -63,18 +70,18 @@ impl StudentCopy {
     }
 }
 
-/// Whether a text is the copy of a lesson that is shipped, or was in a release. Only its hints may differ: nothing runs them.
+/// Whether a text is the copy of a lesson that is shipped, or was in a release. Only its hints may differ: nothing runs
+/// them.
 pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
     if !text.contains(FIELD) {
         return false;
     }
+
     let mut copy = read_values(text);
     copy.retain(|field, _| field != FIELD && field != SQL_FIELD);
     let digest = digest_of(&copy);
-    if include_str!("../../assets/released-lessons.txt")
-        .lines()
-        .any(|line| line.starts_with(&digest))
-    {
+    let released_digests = include_str!("assets/released-lessons.txt");
+    if released_digests.lines().any(|line| line.starts_with(&digest)) {
         return true;
     }
 
@@ -115,9 +122,12 @@ fn to_value(value: &DeValue<'_>) -> Value {
 
 /// Changes the steps of a lesson, and removes those that are empty afterwards.
 fn change_steps<T>(lesson: &mut Table, change: impl FnOnce(&mut Vec<Table>) -> T) -> T {
-    let items = lesson.get("step").and_then(Value::as_array).into_iter().flatten();
-    let mut steps: Vec<Table> = items.filter_map(Value::as_table).cloned().collect();
+    let mut steps: Vec<Table> = match lesson.get("step").and_then(Value::as_array) {
+        Some(items) => items.iter().filter_map(Value::as_table).cloned().collect(),
+        None => Vec::new(),
+    };
     let result = change(&mut steps);
+
     steps.retain(|step| !step.is_empty());
     lesson.insert("step".to_owned(), steps.into());
     result
@@ -130,14 +140,15 @@ fn without_solutions(mut lesson: Table) -> Table {
 
 fn without_hints(mut lesson: Table) -> Table {
     change_steps(&mut lesson, |steps| {
-        steps
-            .iter_mut()
-            .for_each(|step| step.retain(|field, _| field != "hint"))
+        for step in steps {
+            step.retain(|field, _| field != "hint");
+        }
     });
     without_unused_variables(lesson)
 }
 
-/// A variable that only a solution, a note or a removed hint uses would give it away.
+/// Removes the variables that no step uses, and empty tables. A variable that only a solution, a note or a removed hint
+/// uses would give that away.
 fn without_unused_variables(mut lesson: Table) -> Table {
     let steps = lesson.get("step").map(ToString::to_string).unwrap_or_default();
     if let Some(Value::Table(vars)) = lesson.get_mut("vars") {
@@ -163,7 +174,8 @@ fn remove_solutions_and_notes(steps: &mut Vec<Table>) {
     }
 }
 
-/// It is that of the copy with all hints and plain answers, so the options of `student-copy` don't change it.
+/// The fingerprint that a lesson shares with its copies. It is computed from the copy with all hints and plain answers,
+/// so the options of `student-copy` don't change it.
 fn fingerprint_of(lesson: &Table) -> String {
     match lesson.get(FIELD).and_then(Value::as_str) {
         Some(fingerprint) => fingerprint.to_owned(),
@@ -180,6 +192,7 @@ fn digest_of(lesson: &Table) -> String {
         let Some(table) = value.as_table() else {
             return serde_json::json!(value).to_string();
         };
+
         let is_points = |name: &str| name == "points" && (table.contains_key("ask") || table.contains_key("task"));
         let fields = table.iter().filter(|(name, _)| !is_points(name));
         let mut fields: Vec<String> = fields
@@ -188,6 +201,7 @@ fn digest_of(lesson: &Table) -> String {
         fields.sort();
         format!("{{{}}}", fields.join(","))
     }
+
     Sha256::digest(canonical(&Value::Table(lesson.clone())))
         .iter()
         .map(|byte| format!("{byte:02x}"))

@@ -1,4 +1,5 @@
-//! The tables and values of a file's TOML, with their positions. A field of the wrong kind reads as missing: `FileReader::check_shape` reports it.
+//! The tables and values of a file's TOML, with their positions. A field of the wrong kind reads as missing:
+//! `FileReader::check_shape` reports it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -127,7 +128,7 @@ impl<'t> TomlTable<'t> {
         self.value(field).and_then(DeValue::as_bool).unwrap_or(false)
     }
 
-    /// All fields that hold a [`scalar_as_setting_text`].
+    /// All fields that hold a scalar, with their values as [`scalar_as_setting_text`] gives them.
     pub fn scalar_fields_as_text(&self) -> BTreeMap<String, String> {
         self.fields
             .iter()
@@ -162,10 +163,11 @@ pub fn scalar_as_setting_text(value: &DeValue<'_>) -> Option<String> {
 
 /// A result of SQL as text; true and false become t and f, as PostgreSQL shows them.
 pub fn scalar_as_sql_text(value: &DeValue<'_>) -> Option<String> {
-    let Some(yes) = value.as_bool() else {
-        return scalar_as_setting_text(value);
-    };
-    Some(if yes { "t" } else { "f" }.to_owned())
+    match value.as_bool() {
+        Some(true) => Some("t".to_owned()),
+        Some(false) => Some("f".to_owned()),
+        None => scalar_as_setting_text(value),
+    }
 }
 
 pub fn value_as_u32(value: &DeValue<'_>) -> Option<u32> {

@@ -1,21 +1,20 @@
-//! Reads a file as a tree of values, and checks its shape. Diagnostics are collected, so that all of them can be reported at once.
+//! Reads a file as a tree of values, and checks its shape. Diagnostics are collected, so that all of them can be
+//! reported at once.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use replab_model::basics::text::is_terminal_control_char;
+use replab_model::commands::closest_spelling;
+use replab_model::escape_control_chars;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::model::basics::text::is_terminal_control_char;
-use crate::model::commands::closest_spelling;
-use crate::model::escape_control_chars;
-use crate::scenario::characters::{self, KEEP_BACKSLASHES};
-use crate::scenario::diagnostic::{Diagnostic, Diagnostics, Severity};
-use crate::scenario::fields::{ALIASES, Field, FieldKind, GOAL_QUERY, TableSchema};
-use crate::scenario::student_copy::answers;
-use crate::scenario::table::{
-    Span, SpannedText, parse_duration_ms, scalar_as_setting_text, span_without_quotes, value_as_u32,
-};
+use crate::characters::{self, KEEP_BACKSLASHES};
+use crate::diagnostic::{Diagnostic, Diagnostics, Severity};
+use crate::fields::{ALIASES, Field, FieldKind, GOAL_QUERY, TableSchema};
+use crate::student_copy::answers;
+use crate::table::{Span, SpannedText, parse_duration_ms, scalar_as_setting_text, span_without_quotes, value_as_u32};
 
 /// Diagnostics shown for one file; more are only counted.
 const SHOWN_MAX: usize = 50;
@@ -52,7 +51,12 @@ impl<'a> FileReader<'a> {
                 .unwrap_or_else(|| (span, error.message().to_owned()));
             self.error(span, message);
         }
-        let mut tree = errors.is_empty().then(|| tree.into_inner())?;
+
+        if !errors.is_empty() {
+            return None;
+        }
+
+        let mut tree = tree.into_inner();
         resolve_aliases(&mut tree, shape);
         answers::decode_all(&mut tree);
         self.check_shape(&tree, shape, 0..0);
@@ -64,7 +68,7 @@ impl<'a> FileReader<'a> {
         self.report(span, message.into(), Severity::Error);
     }
 
-    /// Names a line of `sh` in an error, unless the file may run programs.
+    /// Reports an error that quotes this line of `sh`, unless the file may run programs.
     pub fn require_shell_consent(&mut self, span: Span, script: &str) {
         if !self.allows_shell {
             let script = escape_control_chars(script.trim());
@@ -86,6 +90,7 @@ impl<'a> FileReader<'a> {
         if self.seen.contains(&key) {
             return;
         }
+
         if self.diagnostics.shown.len() >= SHOWN_MAX {
             self.count_omitted_diagnostic();
             // The first error is shown in any case.
@@ -94,10 +99,12 @@ impl<'a> FileReader<'a> {
             }
             self.diagnostics.shown.pop();
         }
+
         self.diagnostics
             .shown
             .push(Diagnostic::new(severity, self.name, self.text, span, &key.1));
-        // Only those that are shown: a damaged file may have very many long ones.
+
+        // Only diagnostics that are shown are remembered, because a damaged file may have very many long ones.
         self.seen.insert(key);
     }
 
@@ -112,36 +119,42 @@ impl<'a> FileReader<'a> {
 
     /// Whether the limit of diagnostics that are shown was passed.
     pub fn has_omitted_diagnostics(&self) -> bool {
-        self.diagnostics.more > 0
+        self.diagnostics.omitted_count > 0
     }
 
     pub fn count_omitted_diagnostic(&mut self) {
-        self.diagnostics.more += 1;
+        self.diagnostics.omitted_count += 1;
     }
 
     /// What was read, unless the file has an error; and all diagnostics, in the order of the file.
     pub fn finish<T>(mut self, parsed_value: Option<T>) -> (Option<T>, Diagnostics) {
         self.diagnostics.shown.sort_by_key(|c| (c.line, c.column));
-        (parsed_value.filter(|_| !self.has_errors()), self.diagnostics)
+        let value = if self.has_errors() { None } else { parsed_value };
+        (value, self.diagnostics)
     }
 
     /// Parses a text, or reports an error. Returns the value with the text's position.
     pub fn parse<T: FromStr<Err: ToString>>(&mut self, SpannedText { text, span }: SpannedText) -> Option<(T, Span)> {
-        let value = text
-            .parse()
-            .map_err(|why: T::Err| self.error(span.clone(), why.to_string()))
-            .ok()?;
-        Some((value, span))
+        match text.parse::<T>() {
+            Ok(value) => Some((value, span)),
+            Err(why) => {
+                self.error(span, why.to_string());
+                None
+            }
+        }
     }
 
-    /// The position of a word in a text; that of the whole text if the file doesn't have the word like this.
+    /// The position of `word` within `span`. It is the whole span if the file spells the word differently, as with an
+    /// escape or a variable.
     pub fn span_of_word_within(&self, span: &Span, word: &str) -> Span {
-        let found = self
-            .text
-            .get(span.clone())
-            .filter(|_| !word.is_empty())
-            .and_then(|raw| raw.find(word));
-        found.map_or(span.clone(), |at| span.start + at..span.start + at + word.len())
+        if word.is_empty() {
+            return span.clone();
+        }
+
+        match self.text.get(span.clone()).and_then(|raw| raw.find(word)) {
+            Some(offset) => span.start + offset..span.start + offset + word.len(),
+            None => span.clone(),
+        }
     }
 
     /// Reports unknown fields, wrong values and missing fields. Missing ones are reported at `heading`.
@@ -161,11 +174,9 @@ impl<'a> FileReader<'a> {
                 }
             }
         }
-        for field in shape
-            .fields
-            .iter()
-            .filter(|f| f.required && !table.contains_key(f.name))
-        {
+
+        let is_missing = |field: &&Field| field.required && !table.contains_key(field.name);
+        for field in shape.fields.iter().filter(is_missing) {
             self.error(
                 heading.clone(),
                 format!("{} needs `{}`: {}", shape.what, field.name, field.help),
@@ -235,10 +246,10 @@ impl<'a> FileReader<'a> {
     fn check_printable(&mut self, value: &DeValue<'_>, span: Span) {
         let text = value.as_str().unwrap_or_default();
         let harmless = |rest: &str| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n");
-        if let Some((_, c)) = text
+        let control_char = text
             .char_indices()
-            .find(|(at, c)| is_terminal_control_char(*c) && !harmless(&text[*at..]))
-        {
+            .find(|(at, c)| is_terminal_control_char(*c) && !harmless(&text[*at..]));
+        if let Some((_, c)) = control_char {
             let position = self.span_of_word_within(&span, &c.to_string());
             let is_escaped = position == span && "\u{8}\u{c}\u{1b}\r".contains(c);
             let position = if position == span {
@@ -246,23 +257,25 @@ impl<'a> FileReader<'a> {
             } else {
                 position
             };
+
             let why = format!(
                 "a terminal would act on U+{:04X} instead of showing it: leave it out",
                 u32::from(c)
             );
-            self.error(
-                position,
-                if is_escaped {
-                    format!("{why}. {KEEP_BACKSLASHES}")
-                } else {
-                    why
-                },
-            );
+            let message = if is_escaped {
+                format!("{why}. {KEEP_BACKSLASHES}")
+            } else {
+                why
+            };
+            self.error(position, message);
         } else if let Some((position, why)) = characters::find_accidental_escape(self.text, &span) {
             self.warning(position, why);
         }
-        for item in value.as_array().into_iter().flatten() {
-            self.check_printable(item.get_ref(), item.span());
+
+        if let Some(items) = value.as_array() {
+            for item in items {
+                self.check_printable(item.get_ref(), item.span());
+            }
         }
     }
 }
@@ -277,6 +290,7 @@ fn resolve_aliases(table: &mut DeTable<'_>, shape: &TableSchema) {
             table.insert(Spanned::new(key.span(), standard.into()), value);
         }
     }
+
     for (key, value) in table.iter_mut() {
         match (shape.field(key.get_ref()).map(|field| field.kind), value.get_mut()) {
             (Some(FieldKind::Table(shape)), DeValue::Table(table)) => resolve_aliases(table, shape),
@@ -298,6 +312,7 @@ fn value_matches_kind(kind: FieldKind, value: &DeValue<'_>) -> bool {
             .as_array()
             .is_some_and(|items| !items.is_empty() && items.iter().all(|item| value_matches_kind(kind, item.get_ref())))
     };
+
     match kind {
         FieldKind::Text => value.is_str(),
         FieldKind::Texts => value.is_str() || list_of(FieldKind::Text),

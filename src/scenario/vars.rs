@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::model::commands::closest_spelling;
-use crate::scenario::table::{SpannedText, TomlTable};
-use crate::scenario::tree::FileReader;
+use replab_model::commands::closest_spelling;
+
+use crate::table::{SpannedText, TomlTable};
+use crate::tree::FileReader;
 
 /// Variables by name. Each step has a copy, and the copies share their texts, which may be long.
 pub type Vars = BTreeMap<Rc<str>, Rc<str>>;
@@ -18,6 +19,7 @@ pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
     let Some(vars) = file.table("vars") else {
         return Vars::new();
     };
+
     if vars.fields.len() > VARS_MAX {
         reader.error(
             file.key_span("vars").unwrap_or(0..0),
@@ -25,9 +27,11 @@ pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
         );
         return Vars::new();
     }
+
     for value in vars.fields.keys().filter_map(|name| vars.text(name.get_ref())) {
         refuse_nested_variable(reader, &value);
     }
+
     vars.scalar_fields_as_text()
         .into_iter()
         .map(|(name, value)| (name.into(), value.into()))
@@ -44,9 +48,10 @@ pub fn refuse_nested_variable(reader: &mut FileReader<'_>, SpannedText { text, s
     }
 }
 
-/// Replaces every `${name}`; `$${` becomes `${`. The error: the name that is wrong, and the message.
+/// Replaces every `${name}`; `$${` becomes `${`. The error has the name that is wrong, and the message.
 pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String)> {
-    let (mut out, mut rest) = (String::new(), text);
+    let mut out = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
         out.push_str(before);
         if before.ends_with('$') {
@@ -54,13 +59,15 @@ pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String
             rest = after;
             continue;
         }
+
         let Some((name, after)) = after.split_once('}') else {
             return Err(("${", "a variable is written ${name}; the } is missing".to_owned()));
         };
-        out.push_str(
-            vars.get(name)
-                .ok_or_else(|| (name, unknown_variable_message(name, vars)))?,
-        );
+
+        let Some(value) = vars.get(name) else {
+            return Err((name, unknown_variable_message(name, vars)));
+        };
+        out.push_str(value);
         if out.len() > MAX_EXPANDED_LEN {
             return Err((name, "the text is too long with its variables".to_owned()));
         }

@@ -18,6 +18,7 @@ pub struct Animation {
     themes: [Theme; 2],
     /// Each style in both themes.
     styles: Vec<[CellStyle; 2]>,
+    /// The cells of the last frame: each one's character, and its index in `styles`.
     before: Vec<(char, usize)>,
 }
 
@@ -36,70 +37,80 @@ impl Animation {
         self.before.clear();
     }
 
-    /// Takes a frame in the first theme and returns what changed. `other` draws it in the second theme, for new styles.
+    /// Takes a frame in the first theme and returns what changed. `draw_in_second_theme` is called only if the frame
+    /// has a new style.
     pub fn add_frame_and_diff(&mut self, frame: &Buffer, draw_in_second_theme: impl Fn() -> Buffer) -> Value {
-        let mut second = None;
-        let mut now: Vec<(char, usize)> = Vec::with_capacity(self.before.len());
-        let mut covered = false;
+        let mut second_frame = None;
+        let mut cells: Vec<(char, usize)> = Vec::with_capacity(self.before.len());
+        let mut is_covered = false;
         for (n, cell) in frame.content.iter().enumerate() {
-            let own = cell_style(cell, &self.themes[0]);
-            let known = self.styles.iter().position(|pair| pair[0] == own);
-            let number = known.unwrap_or_else(|| {
-                let drawn = second.get_or_insert_with(&draw_in_second_theme);
-                self.styles.push([own, cell_style(&drawn.content[n], &self.themes[1])]);
+            let style = cell_style(cell, &self.themes[0]);
+            let style_index = if let Some(known) = self.styles.iter().position(|pair| pair[0] == style) {
+                known
+            } else {
+                let drawn = second_frame.get_or_insert_with(&draw_in_second_theme);
+                self.styles
+                    .push([style, cell_style(&drawn.content[n], &self.themes[1])]);
                 self.styles.len() - 1
-            });
-            now.push((
-                if covered {
-                    COVERED
-                } else {
-                    cell.symbol().chars().next().unwrap_or(' ')
-                },
-                number,
-            ));
-            covered = !covered && cell.symbol().width() > 1;
+            };
+
+            let character = if is_covered {
+                COVERED
+            } else {
+                cell.symbol().chars().next().unwrap_or(' ')
+            };
+            cells.push((character, style_index));
+            is_covered = !is_covered && cell.symbol().width() > 1;
         }
-        self.before.resize(now.len(), (' ', usize::MAX));
-        let changes = encode_cell_diff(&self.before, &now);
-        self.before = now;
+
+        self.before.resize(cells.len(), (' ', usize::MAX));
+        let changes = encode_cell_diff(&self.before, &cells);
+        self.before = cells;
         changes
     }
 
     /// The colours and text attributes that frames refer to by number.
     pub fn style_table_json(&self) -> Vec<Value> {
-        let one = |[a, b]: &[CellStyle; 2]| {
-            let kind: u8 = MODIFIERS
-                .iter()
-                .enumerate()
-                .map(|(n, (one, ..))| u8::from(a.modifier.contains(*one)) << n)
-                .sum();
-            json!([a.fg, a.bg, b.fg, b.bg, kind])
+        let encode = |[first, second]: &[CellStyle; 2]| {
+            let mut attribute_bits = 0_u8;
+            for (bit, (modifier, ..)) in MODIFIERS.iter().enumerate() {
+                if first.modifier.contains(*modifier) {
+                    attribute_bits |= 1 << bit;
+                }
+            }
+            json!([first.fg, first.bg, second.fg, second.bg, attribute_bits])
         };
-        self.styles.iter().map(one).collect()
+        self.styles.iter().map(encode).collect()
     }
 }
 
 /// `[cells skipped, style, text, ...]`: what has changed, run by run.
-fn encode_cell_diff(before: &[(char, usize)], now: &[(char, usize)]) -> Value {
-    let (mut all, mut end, mut at): (Vec<Value>, usize, usize) = (Vec::new(), 0, 0);
-    while at < now.len() {
-        if before[at] == now[at] {
+fn encode_cell_diff(before: &[(char, usize)], after: &[(char, usize)]) -> Value {
+    let mut runs: Vec<Value> = Vec::new();
+    let mut end: usize = 0;
+    let mut at: usize = 0;
+    while at < after.len() {
+        if before[at] == after[at] {
             at += 1;
             continue;
         }
-        let style = now[at].1;
-        let (from, mut last) = (at, at);
-        while at < now.len() && now[at].1 == style && at - last <= BRIDGED {
-            if before[at] != now[at] {
+
+        let style = after[at].1;
+        let from = at;
+        let mut last = at;
+        while at < after.len() && after[at].1 == style && at - last <= BRIDGED {
+            if before[at] != after[at] {
                 last = at;
             }
             at += 1;
         }
-        let text: String = now[from..=last].iter().map(|(c, _)| c).collect();
-        all.extend([json!(from - end), json!(style), json!(text)]);
-        (end, at) = (last + 1, last + 1);
+
+        let text: String = after[from..=last].iter().map(|(c, _)| c).collect();
+        runs.extend([json!(from - end), json!(style), json!(text)]);
+        end = last + 1;
+        at = end;
     }
-    all.into()
+    runs.into()
 }
 
 #[cfg(test)]

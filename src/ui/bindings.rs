@@ -1,24 +1,25 @@
 //! The key bindings of the main screen, one row each: label, handler and help text. The hint line, the help,
 //! docs/keys.md and the dispatch of keys (`input`) all read this table.
 
-use crate::keys::{EJECT, Intent, Key};
-use crate::model::commands::{
+use actions::{
+    add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, cycle_sync_standby_rule,
+    heal_all, leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom,
+    open_history, promote, report_learner_is_stuck, reread_previous_text, running_lesson, scroll_by_page,
+    select_next_group, selected_node_name, show_next_hint, stop_or_start, toggle_autoplay, toggle_freeze,
+    toggle_mouse_capture, toggle_replay_pause, toggle_upstream_link_cut, toggle_zoom,
+};
+use binding::{KeyBinding, KeyCategory, KeyHandler};
+use replab_model::commands::{
     Command, HandoverCommand, LabCommand, MemberCommand, PowerAction, TraceCommand, WorkloadCommand,
 };
-use crate::ui::windows::{
+
+use crate::keys::{EJECT, Intent, Key};
+use crate::windows::{
     client::ClientWindow, command::CommandWindow, confirm::ConfirmWindow, contents::ContentsWindow, files::FilesWindow,
     follow::FollowWindow, help::HelpWindow, link::LinkWindow, logs::LogsWindow, recipes::RecipesWindow,
     rule::RuleWindow, shared_rows::SharedRowsWindow, sql::SqlWindow, steps::StepsWindow, verdict::VerdictWindow,
     writer::WriterWindow, writer::pause,
 };
-use actions::{
-    add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, cycle_sync_standby_rule,
-    heal_all, leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom,
-    open_history, promote, reread_previous_text, running_lesson, scroll_by_page, select_next_group, selected_node_name,
-    show_next_hint, stop_or_start, tell_class_learner_is_stuck, toggle_autoplay, toggle_freeze, toggle_mouse_capture,
-    toggle_replay_pause, toggle_upstream_link_cut, toggle_zoom,
-};
-use binding::{KeyBinding, KeyCategory, KeyHandler};
 
 pub(super) mod actions;
 pub mod binding;
@@ -163,7 +164,11 @@ pub const TABLE: &[KeyBinding] = &[
         .hint(10)
         .help("read every node: which acknowledged writes are lost or stranded"),
     Writes
-        .new_binding(&[C('T')], "client", Open(|_, _| Ok(Box::new(ClientWindow { up: 0 }))))
+        .new_binding(
+            &[C('T')],
+            "client",
+            Open(|_, _| Ok(Box::new(ClientWindow { scrolled_back: 0 }))),
+        )
         .help("what one client sent, and what came back, warnings too"),
     Writes
         .new_binding(&[C('V')], "verdict", Open(VerdictWindow::open))
@@ -308,7 +313,7 @@ pub const TABLE: &[KeyBinding] = &[
     .help("write this cluster as plain files for Docker Compose: it runs there without replab"),
     Lab.new_binding(&[C('U')], "share", Send(|_, _| Ok(Some(Intent::Share(String::new())))))
         .help("share the lab with browsers; then shows its address and the list of pairs"),
-    Lab.new_binding(&[C('u')], "stuck", Send(tell_class_learner_is_stuck))
+    Lab.new_binding(&[C('u')], "stuck", Send(report_learner_is_stuck))
         .help("after --join: tell the teacher that you are stuck, or no longer are"),
     Lab.new_binding(&[C('?')], "help", Open(|_, _| Ok(Box::new(HelpWindow::new(TABLE)))))
         .help("all keys and commands, with the reason why a key is unavailable now; Tab: the glossary"),
@@ -332,17 +337,14 @@ pub(super) fn binding_for(key: Key) -> Option<&'static KeyBinding> {
 
 /// The table for docs/keys.md.
 pub fn markdown_table() -> String {
-    let line = |row: &KeyBinding| format!("| {} | {} |\n", row.format_keys(|key| format!("`{key}`")), row.help);
-    let part = |rows: &[KeyBinding]| {
-        format!(
-            "| {} | |\n|---|---|\n{}",
-            rows[0].group.title(),
-            rows.iter().map(line).collect::<String>()
-        )
-    };
-    TABLE
-        .chunk_by(|a, b| a.group == b.group)
-        .map(part)
-        .collect::<Vec<_>>()
-        .join("\n")
+    let mut tables = Vec::new();
+    for rows in TABLE.chunk_by(|a, b| a.group == b.group) {
+        let mut table = format!("| {} | |\n|---|---|\n", rows[0].group.title());
+        for row in rows {
+            let keys = row.format_keys(|key| format!("`{key}`"));
+            table += &format!("| {keys} | {} |\n", row.help);
+        }
+        tables.push(table);
+    }
+    tables.join("\n")
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use replab_model::basics::text::{count_with_noun, escape_control_chars, singular_or_plural};
+use replab_model::lessons::script::{QuizQuestion, Script, StepKind};
+use replab_scenario::markdown::plain_text;
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{count_with_noun, escape_control_chars, singular_or_plural};
-use crate::model::lessons::script::{QuizQuestion, Script, StepKind};
-use crate::scenario::markdown::plain_text;
-use crate::ui::prose;
+use crate::prose;
 
 /// The columns of a choice in the one-line result of a vote.
 const CHOICE_WIDTH: usize = 30;
@@ -30,27 +30,29 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// The schedules of all lessons of a class, given each lesson's name and minutes. A `length` in minutes is shared out in proportion.
+    /// The schedules of all lessons of a class, given each lesson's name and minutes. If `class_minutes` is given, it
+    /// is shared out in proportion.
     pub fn for_lessons(lesson_minutes: &[(String, u64)], class_minutes: Option<u64>) -> Vec<Self> {
         let sum = lesson_minutes.iter().map(|(_, minutes)| minutes).sum::<u64>().max(1);
         let length = class_minutes.unwrap_or(sum);
-        let mut own = 0;
-        let one = |(n, (_, minutes)): (usize, &(String, u64))| {
-            let from = own;
-            own += minutes;
-            Self {
+
+        let mut schedules = Vec::with_capacity(lesson_minutes.len());
+        let mut minutes_before = 0;
+        for (n, (_, minutes)) in lesson_minutes.iter().enumerate() {
+            schedules.push(Self {
                 lesson: n + 1,
                 lessons: lesson_minutes.len(),
                 next: lesson_minutes.get(n + 1).map(|(name, _)| name.clone()),
-                from_min: from * length / sum,
-                to_min: own * length / sum,
+                from_min: minutes_before * length / sum,
+                to_min: (minutes_before + minutes) * length / sum,
                 before_us: 0,
-            }
-        };
-        lesson_minutes.iter().enumerate().map(one).collect()
+            });
+            minutes_before += minutes;
+        }
+        schedules
     }
 
-    /// The clock of the class against its plan. `age` is the age of this lesson's lab in microseconds.
+    /// The clock of the class against its plan. `lab_age_us` is the age of this lesson's lab.
     pub fn describe_time_vs_plan(&self, lab_age_us: u64) -> String {
         let minute = (self.before_us + lab_age_us) / 60_000_000;
         let late = match minute.saturating_sub(self.to_min) {
@@ -127,22 +129,19 @@ impl Poll {
     pub fn choices(&self) -> impl Iterator<Item = (&str, usize, bool)> {
         let choices = self.question.choices.iter().enumerate();
         choices.map(|(n, text)| {
-            (
-                text.as_str(),
-                self.votes.get(&n).copied().unwrap_or(0),
-                n == self.question.answer,
-            )
+            let votes = self.votes.get(&n).copied().unwrap_or(0);
+            (text.as_str(), votes, n == self.question.answer)
         })
     }
 
     /// The question, and below it a line for each choice.
     pub fn summary_lines(&self) -> Vec<String> {
-        let choice = |(text, votes, is_right): (&str, usize, bool)| {
-            format!("{votes:>5} {} {}", if is_right { "✔" } else { " " }, plain_text(text))
-        };
-        std::iter::once(plain_text(&self.question.text))
-            .chain(self.choices().map(choice))
-            .collect()
+        let mut lines = vec![plain_text(&self.question.text)];
+        for (text, votes, is_right) in self.choices() {
+            let mark = if is_right { "✔" } else { " " };
+            lines.push(format!("{votes:>5} {mark} {}", plain_text(text)));
+        }
+        lines
     }
 }
 
@@ -150,38 +149,35 @@ impl ClassStatus {
     /// The votes on the question that is asked or answered now, and whether its answer is shown. None if nobody voted.
     pub fn current_poll(&self, script: &Script) -> Option<(Poll, bool)> {
         let at = script.displayed_text_index()?;
-        let step = if let StepKind::Reveal(of) = script.steps.get(at)?.kind {
-            of
-        } else {
-            at
+        let asked_at = match script.steps.get(at)?.kind {
+            StepKind::Reveal(asked_at) => asked_at,
+            _ => at,
         };
-        Some((
-            Poll {
-                question: script.question_at_step(step)?.clone(),
-                votes: self.votes.get(&step)?.clone(),
-            },
-            step != at,
-        ))
+
+        let poll = Poll {
+            question: script.question_at_step(asked_at)?.clone(),
+            votes: self.votes.get(&asked_at)?.clone(),
+        };
+        let is_answer_shown = asked_at != at;
+        Some((poll, is_answer_shown))
     }
 
-    /// The same in a line. `always_by_choice`: by choice also before the answer, which would sway the vote.
+    /// The votes of the current poll in a line. Before the answer it has only their total, so as not to sway the vote,
+    /// unless `always_by_choice` is set.
     pub fn describe_votes(&self, script: &Script, always_by_choice: bool) -> Option<String> {
         let (poll, is_answered) = self.current_poll(script)?;
         let all = count_with_noun(poll.total() as u64, "vote");
         if !is_answered && !always_by_choice {
             return Some(format!("{all} so far"));
         }
-        let choice = |(text, votes, is_right): (&str, usize, bool)| {
-            format!(
-                "{votes} for “{}”{}",
-                prose::clip(&plain_text(text), CHOICE_WIDTH),
-                if is_right { " ✔" } else { "" }
-            )
-        };
-        Some(format!(
-            "{all}: {}",
-            poll.choices().map(choice).collect::<Vec<_>>().join(", ")
-        ))
+
+        let mut choices = Vec::new();
+        for (text, votes, is_right) in poll.choices() {
+            let text = prose::clip(&plain_text(text), CHOICE_WIDTH);
+            let mark = if is_right { " ✔" } else { "" };
+            choices.push(format!("{votes} for “{text}”{mark}"));
+        }
+        Some(format!("{all}: {}", choices.join(", ")))
     }
 
     /// How many follow, and how many are stuck.
@@ -211,9 +207,12 @@ impl ClassStatus {
                 singular_or_plural(count as u64, "is", "are")
             )
         };
+
         let mut positions: BTreeMap<(&str, usize), usize> = BTreeMap::new();
-        self.stuck_pairs()
-            .for_each(|pair| *positions.entry((&pair.lesson, pair.text)).or_default() += 1);
+        for pair in self.stuck_pairs() {
+            *positions.entry((&pair.lesson, pair.text)).or_default() += 1;
+        }
+
         let viewers = self.stuck.iter().map(|(text, count)| stuck(*count, "viewer", *text));
         let pairs = positions
             .iter()
@@ -253,12 +252,14 @@ impl PairProgress {
             goals,
             ..
         } = self;
+
         let solution = if self.saw_solution {
             "the lab's solution".to_owned()
         } else {
             self.commands.join("; ")
         };
         let away = if self.is_away { " (away)" } else { "" };
+
         match reached {
             _ if lesson.is_empty() => format!("has no lesson open{away}"),
             0 => format!("{lesson}  at text {text}{away}"),

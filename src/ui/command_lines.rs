@@ -1,10 +1,10 @@
 //! Wraps a shell command with backslashes, so that it works when it is typed as it is shown.
 
 use ratatui::text::{Line, Span};
+use replab_model::commands::ShellLine;
 
-use crate::model::commands::ShellLine;
-use crate::ui::prose;
-use crate::ui::theme::Theme;
+use crate::prose;
+use crate::theme::Theme;
 
 const INDENT: &str = "    ";
 /// The columns that the end of a wrapped line may need: a quote and a backslash.
@@ -49,6 +49,7 @@ fn wrap(script: &str, mut used: usize, width: usize) -> Vec<String> {
             let is_outside_literals = matches!(quoting, Quoting::None | Quoting::Double);
             (follows_blank && is_outside_literals, follows_blank, *at)
         });
+
         let (end, quoting) = match best {
             Some(best) if prose::width(rest) > available => best,
             _ => {
@@ -57,7 +58,8 @@ fn wrap(script: &str, mut used: usize, width: usize) -> Vec<String> {
             }
         };
 
-        // In single quotes a backslash is an ordinary character, and in any quotes an indentation would be part of the text.
+        // In single quotes a backslash is an ordinary character, and in any quotes an indentation would be part of the
+        // text.
         let closing = if quoting == Quoting::Single { "'" } else { "" };
         lines.push(format!("{opening}{}{closing}\\", &script[start..end]));
         let is_between_words =
@@ -74,9 +76,11 @@ fn possible_breaks(script: &str) -> Vec<(usize, Quoting)> {
     let mut quoting = Quoting::None;
     let mut is_escaped = false;
     for (at, c) in script.char_indices() {
-        if std::mem::take(&mut is_escaped) {
+        if is_escaped {
+            is_escaped = false;
             continue;
         }
+
         breaks.push((at, quoting));
         is_escaped = c == '\\' && quoting != Quoting::Single;
         quoting = match (quoting, c) {
@@ -118,6 +122,7 @@ mod tests {
             "'é \\ \"'",
             "x=$HOME/y",
         ];
+
         let run = |script: &str| {
             Command::new("sh")
                 .args(["-c", script])
@@ -126,6 +131,7 @@ mod tests {
                 .stdout
         };
         let mut rng = fastrand::Rng::with_seed(55);
+
         for _ in 0..100 {
             let arguments: Vec<&str> = (0..8).map(|_| words[rng.usize(..words.len())]).collect();
             let script = format!("printf '<%s>' {}", arguments.join(if rng.bool() { " " } else { "" }));

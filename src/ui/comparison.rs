@@ -4,19 +4,18 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Span;
+use replab_model::Model;
+use replab_model::work::comparison::{ComparisonColumn, ComparisonTable};
 
-use crate::model::Model;
-use crate::model::work::comparison::{ComparisonColumn, ComparisonTable};
-use crate::ui::prose;
-use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{self, Cell};
+use crate::prose;
+use crate::view::{Panel, View};
+use crate::widgets::{self, Cell};
 
-/// The narrowest and the widest bar.
-const BAR: (u16, u16) = (8, 40);
+const MIN_BAR_WIDTH: u16 = 8;
+const MAX_BAR_WIDTH: u16 = 40;
 /// Below this width numbers come before bars: they say more.
 const NARROW: u16 = 60;
-/// The widest name.
-const NAME: usize = 26;
+const MAX_NAME_WIDTH: usize = 26;
 
 pub(super) fn title(model: Model) -> String {
     model
@@ -31,17 +30,20 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let Some(table) = model.shared.comparisons.last() else {
         return widgets::draw_placeholder(buf, inner, "No comparison yet. Try `compare statements`.", theme);
     };
+
     let inner = widgets::inset_horizontally(inner, 1);
     if inner.height == 0 || table.cases.is_empty() {
         return widgets::draw_placeholder(buf, inner, "Measuring …", theme);
     }
+
     let widths = Widths::of(table, inner.width);
     let heads = widths
         .columns
         .iter()
         .map(|(column, width)| Cell::right_aligned(*width, column.short_heading(), theme.dim));
     widgets::draw_row(buf, inner, &widths.row_cells("", heads, Span::raw("")));
-    let most = table
+
+    let greatest = table
         .cases
         .iter()
         .filter_map(|case| case.values.first())
@@ -51,30 +53,26 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let first = view
         .scroll_offset(Panel::Compared)
         .min(table.cases.len().saturating_sub(body.height.into()));
+
     for (case, row) in table.cases.iter().skip(first).zip(body.rows()) {
-        let share = case
-            .values
-            .first()
-            .filter(|_| most > 0.0)
-            .map_or(0.0, |(_, value)| value / most);
-        let bar = if share > 0.0 {
+        let share = match case.values.first() {
+            Some((_, value)) if greatest > 0.0 => value / greatest,
+            _ => 0.0,
+        };
+        let bar_width = if share > 0.0 {
             (share * f64::from(widths.bar)).round().max(1.0) as usize
         } else {
             0
         };
+        let bar = Span::styled("█".repeat(bar_width), theme.strong);
+
         let values = widths.columns.iter().enumerate().map(|(at, (column, width))| {
-            Cell::right_aligned(
-                *width,
-                case.format_value(*column),
-                if at == 0 { theme.strong } else { theme.dim },
-            )
+            let style = if at == 0 { theme.strong } else { theme.dim };
+            Cell::right_aligned(*width, case.format_value(*column), style)
         });
-        widgets::draw_row(
-            buf,
-            row,
-            &widths.row_cells(&case.label, values, Span::styled("█".repeat(bar), theme.strong)),
-        );
+        widgets::draw_row(buf, row, &widths.row_cells(&case.label, values, bar));
     }
+
     let notes = prose::wrap(&table.notes.join(" "), theme.dim, usize::from(inner.width));
     widgets::lines(buf, widgets::skip_top_rows(body, table.cases.len() as u16 + 1), notes);
 }
@@ -87,36 +85,36 @@ struct Widths {
 
 impl Widths {
     fn of(table: &ComparisonTable, width: u16) -> Self {
-        let widest = |texts: &mut dyn Iterator<Item = usize>| texts.max().unwrap_or(0) as u16;
-        let name = widest(&mut table.cases.iter().map(|case| prose::width(&case.label).min(NAME)));
-        let need = |column: ComparisonColumn| {
+        let name_widths = table.cases.iter().map(|case| prose::width(&case.label));
+        let name = name_widths.max().unwrap_or(0).min(MAX_NAME_WIDTH) as u16;
+        let column_width = |column: ComparisonColumn| {
             let values = table.cases.iter().filter_map(|case| case.get(column));
-            widest(
-                &mut values
-                    .map(|value| prose::width(&column.format_value(value)))
-                    .chain([prose::width(column.short_heading())]),
-            )
+            let value_widths = values.map(|value| prose::width(&column.format_value(value)));
+            value_widths.fold(prose::width(column.short_heading()), usize::max) as u16
         };
+
         let mut left = width.saturating_sub(name + 1);
         let mut columns = Vec::new();
         for column in table.columns() {
-            let need = need(column) + 1;
+            let need = column_width(column) + 1;
             // The first metric and its bar come before all others.
             let bar_width = if columns.is_empty() || width < NARROW {
                 0
             } else {
-                BAR.0 + 1
+                MIN_BAR_WIDTH + 1
             };
             if left < need + bar_width {
                 break;
             }
+
             left -= need;
             columns.push((column, need - 1));
         }
+
         Self {
             name,
             columns,
-            bar: left.saturating_sub(1).min(BAR.1),
+            bar: left.saturating_sub(1).min(MAX_BAR_WIDTH),
         }
     }
 
@@ -125,7 +123,7 @@ impl Widths {
         let mut cells: Vec<Cell> = std::iter::once(Cell::new(self.name, name, Style::new()))
             .chain(metrics)
             .collect();
-        if cells.len() > 1 && self.bar >= BAR.0 {
+        if cells.len() > 1 && self.bar >= MIN_BAR_WIDTH {
             cells.insert(2, Cell::new(self.bar, bar.content, bar.style));
         }
         cells

@@ -1,7 +1,8 @@
 //! Which server will give up on a silent link, and when, in one line.
 
-use crate::model::network::timeouts::TimeoutCountdown;
-use crate::ui::metrics;
+use replab_model::network::timeouts::TimeoutCountdown;
+
+use crate::metrics;
 
 /// `p gives up on s1 in 0.9 s (wal_sender_timeout 5 s)`, or without the setting.
 pub(super) fn describe_countdown(countdown: &TimeoutCountdown, with_setting: bool) -> String {
@@ -13,6 +14,7 @@ pub(super) fn describe_countdown(countdown: &TimeoutCountdown, with_setting: boo
         ..
     } = countdown;
     let left = countdown.left_ms().map(metrics::format_elapsed);
+
     match (left, with_setting) {
         (Some(left), true) => {
             format!(
@@ -28,19 +30,23 @@ pub(super) fn describe_countdown(countdown: &TimeoutCountdown, with_setting: boo
 
 /// All countdowns where they fit; else the first, and the number of the others.
 pub(super) fn countdowns_line(countdowns: &[TimeoutCountdown], width: usize) -> String {
-    let joined = |long| {
+    let joined = |with_setting| {
         countdowns
             .iter()
-            .map(|c| describe_countdown(c, long))
+            .map(|countdown| describe_countdown(countdown, with_setting))
             .collect::<Vec<_>>()
             .join(" · ")
     };
     let fits = [joined(true), joined(false)]
         .into_iter()
         .find(|text| text.chars().count() <= width);
-    fits.unwrap_or_else(|| match countdowns {
+    if let Some(text) = fits {
+        return text;
+    }
+
+    match countdowns {
         [] => String::new(),
         [only] => describe_countdown(only, false),
         [first, rest @ ..] => format!("{} · and {} more", describe_countdown(first, false), rest.len()),
-    })
+    }
 }

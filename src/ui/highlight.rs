@@ -1,17 +1,19 @@
-//! What the lesson's text points at: framed in double lines and labelled, so that it shows without colour too. A label hides nothing.
+//! What the lesson's text points at: framed in double lines and labelled, so that it shows without colour too. A label
+//! hides nothing.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
+use replab_model::Lab;
+use replab_model::lessons::script::{HighlightTarget, Script};
 
-use crate::model::Lab;
-use crate::model::lessons::script::{HighlightTarget, Script};
-use crate::ui::layout::ScreenLayout;
-use crate::ui::theme::Theme;
-use crate::ui::view::{Panel, View};
-use crate::ui::{prose, topology, widgets};
+use crate::layout::ScreenLayout;
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::{prose, topology, widgets};
 
+/// Characters of a frame, and the double line that replaces each of them.
 const DOUBLE: [(&str, &str); 8] = [
     ("─━═", "═"),
     ("│┃║", "║"),
@@ -26,27 +28,27 @@ const DOUBLE: [(&str, &str); 8] = [
 /// The areas on the screen that the text points at.
 pub(super) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> Vec<Rect> {
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
-    let spots = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
-    let area = |spot: &HighlightTarget| match spot {
+    let targets = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
+    let area = |target: &HighlightTarget| match target {
         HighlightTarget::Node(name) => cluster.and_then(|area| topology::node_area(area, lab, view, name)),
-        HighlightTarget::Part(_) => screen.pane(Panel::for_highlight(spot)?).map(|pane| pane.area),
+        HighlightTarget::Part(_) => screen.pane(Panel::for_highlight(target)?).map(|pane| pane.area),
     };
-    spots.iter().filter_map(area).collect()
+    targets.iter().filter_map(area).collect()
 }
 
 pub(super) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
     let style = theme.highlight;
-    let screen = buf.area;
-    for area in areas
-        .iter()
-        .map(|area| area.intersection(screen))
-        .filter(|area| !area.is_empty())
-    {
+    for area in areas {
+        let area = area.intersection(buf.area);
+        if area.is_empty() {
+            continue;
+        }
+
         // A node in the list has no frame.
         if area.height > 2 {
-            mark_frame(buf, area, style)
+            mark_frame(buf, area, style);
         } else {
-            mark_row(buf, area, style)
+            mark_row(buf, area, style);
         }
     }
 }
@@ -59,7 +61,9 @@ fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
             cell.set_symbol(line).set_style(style);
         }
     }
-    let (below, above) = (area.bottom() - 1, area.y);
+
+    let below = area.bottom() - 1;
+    let above = area.y;
     let labels = [
         (below, " ▲ look here "),
         (above, " ▼ look here "),
@@ -76,11 +80,11 @@ fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
 
 fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
     let text = " ◀ here ";
-    if let Some(at) = area
+    let position = area
         .rows()
         .rev()
-        .find_map(|row| label_position(buf, area, row.y, text, " "))
-    {
+        .find_map(|row| label_position(buf, area, row.y, text, " "));
+    if let Some(at) = position {
         widgets::line(buf, at, Line::styled(text, style));
     } else {
         // The first column is for marks.

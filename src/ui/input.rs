@@ -1,18 +1,20 @@
 //! What a key, a click or the wheel means here and now. Pure: changes the view, and returns what the app has to do.
 
+use replab_model::lab::journal::Tone;
+use replab_model::{Lab, Model};
+
+use crate::bindings::binding::{KeyBinding, KeyHandler};
+use crate::bindings::next_steps::next_steps;
+use crate::bindings::{actions, binding_for};
 use crate::keys::{Intent, Key, KeyInput, QuitMode};
-use crate::model::lab::journal::Tone;
-use crate::model::{Lab, Model};
-use crate::ui::bindings::binding::{KeyBinding, KeyHandler};
-use crate::ui::bindings::next_steps::next_steps;
-use crate::ui::bindings::{actions, binding_for};
-use crate::ui::pane::Pane;
-use crate::ui::view::{Panel, View, WindowOutcome};
-use crate::ui::windows::confirm::{ConfirmWindow, Confirmation};
-use crate::ui::{journal, layout, past, topology};
+use crate::pane::Pane;
+use crate::view::{Panel, View, WindowOutcome};
+use crate::windows::confirm::{ConfirmWindow, Confirmation};
+use crate::{journal, layout, past, topology};
 
 impl View {
-    /// Changes the view, and returns what the app has to do. While the past is shown, keys only seek or navigate; commands are refused.
+    /// Changes the view, and returns what the app has to do. While the past is shown, keys only seek or navigate;
+    /// commands are refused.
     pub fn handle_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
         if let KeyInput::Key(key) = input
             && let Some(first) = self.first_letter_of_word(lab.group_at(self.group), key)
@@ -28,28 +30,30 @@ impl View {
 
     fn dispatch_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
         let Some(live) = self.past.as_ref().map(|past| past.live) else {
-            return self.input(lab, input);
+            return self.apply_input(lab, input);
         };
-        let key = if let KeyInput::Key(key) = input {
-            Some(key).filter(|_| self.windows.is_empty())
-        } else {
-            None
+
+        let key = match input {
+            KeyInput::Key(key) if self.windows.is_empty() => Some(key),
+            _ => None,
         };
-        if let Some(seek) = key.and_then(|key| past::seek_for_key(key, live)) {
+        if let Some(key) = key
+            && let Some(seek) = past::seek_for_key(key, live)
+        {
             self.toast = None;
             return Some(Intent::Seek(seek));
         }
+
         // Refuse action keys before consulting the model: being in the past is the main reason.
         let is_action = key
             .and_then(binding_for)
             .is_some_and(|row| matches!(row.handler, KeyHandler::Action(_)));
-        let intent = if is_action { None } else { self.input(lab, input) };
-        if is_action
-            || matches!(
-                intent,
-                Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_) | Intent::Shell(_))
-            )
-        {
+        let intent = if is_action { None } else { self.apply_input(lab, input) };
+        let needs_present = matches!(
+            intent,
+            Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_) | Intent::Shell(_))
+        );
+        if is_action || needs_present {
             let why = if live {
                 "this is the past: t returns to now"
             } else {
@@ -60,19 +64,23 @@ impl View {
         intent
     }
 
-    fn input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
+    /// Handles an input without regard to whether the past is shown.
+    fn apply_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
         if self.handle_wheel_near_shell(lab, &input) {
             return None;
         }
+
         match input {
             KeyInput::Resized(w, h) => self.size = (w, h),
             KeyInput::Click(x, y) if self.windows.is_empty() => self.handle_click(lab, x, y),
             KeyInput::Click(..) => {}
-            KeyInput::Wheel(up, x, y) if self.windows.is_empty() => {
-                self.focus_at(lab, x, y)?;
-                actions::move_cursor(lab, self, if up { -1 } else { 1 });
+            KeyInput::Wheel { is_up, column, row } if self.windows.is_empty() => {
+                self.focus_at(lab, column, row)?;
+                actions::move_cursor(lab, self, if is_up { -1 } else { 1 });
             }
-            KeyInput::Wheel(up, ..) => return self.handle_key_press(lab, if up { Key::Up } else { Key::Down }),
+            KeyInput::Wheel { is_up, .. } => {
+                return self.handle_key_press(lab, if is_up { Key::Up } else { Key::Down });
+            }
             KeyInput::Paste(text) | KeyInput::Burst(text) => {
                 self.toast = None;
                 match self.windows.last_mut().and_then(|window| window.input_line()) {
@@ -88,7 +96,8 @@ impl View {
         None
     }
 
-    /// Focuses the panel or the tab under the mouse, found through the same layout that is drawn. Returns its pane as it was.
+    /// Focuses the panel or the tab under the mouse, found through the same layout that is drawn. Returns its pane as
+    /// it was.
     fn focus_at(&mut self, lab: &Lab, x: u16, y: u16) -> Option<Pane> {
         let panes = layout::layout_at_last_size(lab.group_at(self.group), self).panes;
         let pane = panes.into_iter().find(|pane| pane.area.contains((x, y).into()))?;
@@ -97,9 +106,14 @@ impl View {
     }
 
     fn handle_click(&mut self, lab: &Lab, x: u16, y: u16) {
-        let Some(pane) = self.focus_at(lab, x, y).filter(|pane| pane.panel == self.focus) else {
+        let Some(pane) = self.focus_at(lab, x, y) else {
             return;
         };
+        let is_other_tab = pane.panel != self.focus;
+        if is_other_tab {
+            return;
+        }
+
         if pane.panel == Panel::Journal {
             self.journal = journal::entry_number_at(pane.area, lab.group_at(self.group), self, y).or(self.journal);
         } else if pane.panel == Panel::Cluster
@@ -118,6 +132,7 @@ impl View {
             Key::Ctrl('z') => return Some(Intent::Suspend),
             _ => {}
         }
+
         if let Some(mut window) = self.windows.pop() {
             if key == Key::Esc && !window.handles_esc() {
                 return None;
@@ -130,23 +145,26 @@ impl View {
                 }
             };
         }
+
         if let Some(play) = actions::lesson_playback_for_key(model, key) {
             return Some(Intent::Play(play));
         }
         if let Some(row) = binding_for(key) {
             return self.run_on_step_node_or_selection(lab, row);
         }
+
         self.show_toast(Tone::Plain, "that key does nothing here; ? lists the keys");
         None
     }
 
     /// Ctrl-C asks once; the second one quits.
     fn handle_ctrl_c(&mut self, model: Model) -> Option<Intent> {
-        if self
+        let has_asked = self
             .top_window::<ConfirmWindow>()
-            .is_some_and(|window| window.question == Confirmation::Quit)
-        {
-            return Some(Intent::Quit(if self.keep { QuitMode::Keep } else { QuitMode::Destroy }));
+            .is_some_and(|window| window.question == Confirmation::Quit);
+        if has_asked {
+            let mode = if self.keep { QuitMode::Keep } else { QuitMode::Destroy };
+            return Some(Intent::Quit(mode));
         }
         self.windows.push(Box::new(ConfirmWindow::quit(model, self)));
         None
@@ -159,13 +177,17 @@ impl View {
             .into_iter()
             .find(|step| binding.keys.contains(&step.key))
             .and_then(|s| s.node);
-        let Some(node) = offered.filter(|_| binding.unavailable_reason(model, self).is_some()) else {
-            return self.run_binding(lab, binding);
-        };
-        let selected = self.node.replace(node.clone());
-        let intent = self.run_binding(lab, binding);
-        self.node = selected;
-        intent
+
+        if let Some(node) = offered
+            && binding.unavailable_reason(model, self).is_some()
+        {
+            let selected = self.node.replace(node.clone());
+            let intent = self.run_binding(lab, binding);
+            self.node = selected;
+            return intent;
+        }
+
+        self.run_binding(lab, binding)
     }
 
     fn run_binding(&mut self, lab: &Lab, binding: &KeyBinding) -> Option<Intent> {
@@ -175,24 +197,31 @@ impl View {
             self.close_zoom();
             return None;
         }
+
         // The continue key turns the page first, where the text is longer than its panel.
-        if let Some(line) = layout::next_lesson_page_start(model, self).filter(|_| binding.continues_lesson()) {
+        if binding.continues_lesson()
+            && let Some(line) = layout::next_lesson_page_start(model, self)
+        {
             self.scroll.insert(Panel::Lesson, line);
             return None;
         }
-        let done = match binding.handler {
+
+        let result = match binding.handler {
             KeyHandler::Action(make) => make(model, self)
                 .and_then(|command| self.submit_key(model, command.for_group(model.group_name.as_ref()))),
-            KeyHandler::Open(make) => make(model, self).map(|window| {
-                self.windows.push(window);
-                None
-            }),
+            KeyHandler::Open(make) => match make(model, self) {
+                Ok(window) => {
+                    self.windows.push(window);
+                    Ok(None)
+                }
+                Err(why) => Err(why),
+            },
             KeyHandler::Send(make) => make(model, self),
             KeyHandler::Navigate(change) => {
                 change(lab, self);
                 Ok(None)
             }
         };
-        done.unwrap_or_else(|why| self.show_refusal(&why))
+        result.unwrap_or_else(|why| self.show_refusal(&why))
     }
 }

@@ -2,19 +2,19 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use replab_model::Model;
+use replab_model::commands::steps::join_steps;
+use replab_model::lab::journal::{Actor, JournalEntry};
+use replab_model::lessons::script::Script;
 
-use crate::model::Model;
-use crate::model::commands::steps::join_steps;
-use crate::model::lab::journal::{Actor, JournalEntry};
-use crate::model::lessons::script::Script;
-use crate::ui::lesson::text::without_answer;
-use crate::ui::theme::Theme;
-use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{self, Cell, tone, tone_glyph};
-use crate::ui::{metrics, prose};
+use crate::lesson::text::without_answer;
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::widgets::{self, Cell, tone, tone_glyph};
+use crate::{metrics, prose};
 
 /// The columns before the sentence: the moment, its author, the sign, and a blank after each.
-const BEFORE: u16 = 7 + 1 + 6 + 1 + 1 + 1;
+const PREFIX_WIDTH: u16 = 7 + 1 + 6 + 1 + 1 + 1;
 
 /// An entry's number, the entry, and its sentence line by line.
 type VisibleEntry<'a> = (usize, &'a JournalEntry, Vec<String>);
@@ -23,7 +23,12 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     if model.shared.journal.total_entries_written() == 0 {
         return widgets::draw_placeholder(buf, inner, "Nothing has happened yet.", &view.theme);
     }
-    let cursor = selected_entry_number(model, view).filter(|_| view.focus == Panel::Journal);
+
+    let cursor = if view.focus == Panel::Journal {
+        selected_entry_number(model, view)
+    } else {
+        None
+    };
     let mut rest = inner;
     for (number, entry, text) in visible_entries(inner, model, view) {
         if cursor == Some(number) {
@@ -52,42 +57,56 @@ fn selected_entry_number(model: Model, view: &View) -> Option<usize> {
 /// The entries that fit, the newest at the bottom; a cursor further back scrolls to its entry.
 fn visible_entries<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<VisibleEntry<'a>> {
     let journal = &model.shared.journal;
-    let hidden = model.shared.script.as_ref().map(Script::hidden_journal_entries);
-    let numbered = || {
-        (journal.total_entries_written() - journal.entries().len()..journal.total_entries_written())
-            .zip(journal.entries())
-    };
-    let until_full = |entries: &mut dyn Iterator<Item = (usize, &'a JournalEntry)>| {
-        let (mut fits, mut used) = (Vec::new(), 0);
-        for (n, entry) in entries.filter(|(n, _)| !hidden.as_ref().is_some_and(|hidden| hidden.contains(*n))) {
-            let text = wrap_entry_text(
-                &without_answer(model, &entry.text),
-                text_and_steps_widths(entry, inner.width).0,
-            );
-            used += text.len();
-            if used > usize::from(inner.height) && !fits.is_empty() {
-                break;
-            }
-            fits.push((n, entry, text));
-        }
-        fits
-    };
-    let mut shown = until_full(&mut numbered().rev());
-    shown.reverse();
-    match selected_entry_number(model, view).filter(|at| shown.first().is_some_and(|(n, ..)| at < n)) {
-        Some(at) => until_full(&mut numbered().skip_while(|(n, _)| *n < at)),
-        None => shown,
+    let end = journal.total_entries_written();
+    let numbered = || (end - journal.entries().len()..end).zip(journal.entries());
+
+    let mut newest = entries_until_full(numbered().rev(), inner, model);
+    newest.reverse();
+
+    if let Some(selected) = selected_entry_number(model, view)
+        && let Some((first_shown, ..)) = newest.first()
+        && selected < *first_shown
+    {
+        return entries_until_full(numbered().skip_while(|(n, _)| *n < selected), inner, model);
     }
+    newest
 }
 
+/// The first of these numbered entries that fit, at least one. Those that the lesson hides are skipped.
+fn entries_until_full<'a>(
+    entries: impl Iterator<Item = (usize, &'a JournalEntry)>,
+    inner: Rect,
+    model: Model,
+) -> Vec<VisibleEntry<'a>> {
+    let hidden = model.shared.script.as_ref().map(Script::hidden_journal_entries);
+    let mut fitting = Vec::new();
+    let mut used = 0;
+    for (number, entry) in entries {
+        if hidden.as_ref().is_some_and(|hidden| hidden.contains(number)) {
+            continue;
+        }
+
+        let (text_width, _) = text_and_steps_widths(entry, inner.width);
+        let text = wrap_entry_text(&without_answer(model, &entry.text), text_width);
+        used += text.len();
+        if used > usize::from(inner.height) && !fitting.is_empty() {
+            break;
+        }
+        fitting.push((number, entry, text));
+    }
+    fitting
+}
+
+/// Whether a journal panel of this area can show the whole entry.
 pub(super) fn fits_entry(area: Rect, entry: &JournalEntry) -> bool {
     let inner = widgets::inside_border(area);
-    wrap_entry_text(&entry.text, text_and_steps_widths(entry, inner.width).0).len() <= usize::from(inner.height)
+    let (text_width, _) = text_and_steps_widths(entry, inner.width);
+    wrap_entry_text(&entry.text, text_width).len() <= usize::from(inner.height)
 }
 
 /// Columns of the sentence and of the steps.
 fn text_and_steps_widths(entry: &JournalEntry, width: u16) -> (u16, u16) {
-    let available = width.saturating_sub(BEFORE);
+    let available = width.saturating_sub(PREFIX_WIDTH);
     if width < 110 || entry.steps.is_empty() {
         return (available, 0);
     }
@@ -107,17 +126,18 @@ fn draw_entry(buf: &mut Buffer, area: Rect, entry: &JournalEntry, text: &[String
     let at = metrics::format_timestamp(entry.at);
     let steps = join_steps(&entry.steps, " ; ");
     let (width, steps_width) = text_and_steps_widths(entry, area.width);
-    let who = match entry.actor {
+    let actor_style = match entry.actor {
         Actor::User | Actor::External => theme.key,
         Actor::Script => theme.info,
         Actor::Lab => theme.dim,
     };
     let tone_style = tone(theme, entry.tone);
+
     for (i, (line, text)) in area.rows().zip(text).enumerate() {
         let head = |value| if i == 0 { value } else { "" };
         let cells = [
             Cell::new(7, head(at.as_str()), theme.dim),
-            Cell::new(6, head(entry.actor.word()), who),
+            Cell::new(6, head(entry.actor.word()), actor_style),
             Cell::new(1, head(tone_glyph(entry.tone)), tone_style),
             Cell::new(width, text, tone_style),
             Cell::new(steps_width, head(&steps), theme.dim),

@@ -1,12 +1,12 @@
 //! Which panel is where, by the size of the screen. Drawing and mouse clicks share it, so that they agree.
 
 use ratatui::layout::Rect;
+use replab_model::Model;
 
-use crate::model::Model;
-use crate::ui::large_text;
-use crate::ui::pane::Pane;
-use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{skip_top_rows, top_rows};
+use crate::large_text;
+use crate::pane::Pane;
+use crate::view::{Panel, View};
+use crate::widgets::{skip_top_rows, top_rows};
 
 pub(super) mod lesson;
 mod sandbox;
@@ -33,7 +33,7 @@ pub(super) struct ScreenLayout {
     /// The panels' area.
     pub body: Rect,
     pub hints: Rect,
-    /// The row above the keys. It has the timeline while the past is shown, and is a part of the body otherwise.
+    /// The row above the keys. It has the time bar while the past is shown, and is a part of the body otherwise.
     pub timeline: Rect,
     /// The rows of the shell's terminal. Its pane may show fewer.
     pub terminal_rows: u16,
@@ -59,61 +59,46 @@ impl ScreenLayout {
 /// Divides the screen.
 pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
     let line = |y| top_rows(skip_top_rows(area, y), 1);
+    let has_two_status_rows = area.height >= 24 && area.width >= MIN_SIZE.0;
     let status = Rect {
-        height: if area.height >= 24 && area.width >= MIN_SIZE.0 {
-            2
-        } else {
-            1
-        },
+        height: if has_two_status_rows { 2 } else { 1 },
         ..line(1)
     };
-    let lines = 2 + status.height + u16::from(view.past.is_some());
+
+    // The keys are below the body, and in the past the time bar too.
+    let rows_above = 1 + status.height;
+    let rows_below = if view.past.is_some() { 2 } else { 1 };
     let body = top_rows(
-        skip_top_rows(area, 1 + status.height),
-        area.height.saturating_sub(lines),
+        skip_top_rows(area, rows_above),
+        area.height.saturating_sub(rows_above + rows_below),
     );
-    let (large, body) = split_rows(
-        body,
-        if view.large {
-            large_text::needed_height(body, model, view)
-        } else {
-            0
-        },
-    );
-    let lesson = view.has_lesson(model);
-    let mut all = PaneAllocator {
+    let large_height = if view.large {
+        large_text::needed_height(body, model, view)
+    } else {
+        0
+    };
+    let (large, body) = split_rows(body, large_height);
+
+    let mut allocator = PaneAllocator {
         panes: Vec::new(),
         model,
         view,
         status,
         terminal_rows: body.height.saturating_sub(1),
     };
-    match (body.width, body.height) {
-        // The lesson's text, choices and hints belong to the large sentence.
-        (_, 20..) if view.large && lesson => all.lay_out_lesson(body),
-        _ if view.large && lesson => all.place_panel(Panel::Lesson, body),
-        _ if (view.zoom || view.large) && !lesson && view.focus == Panel::Lesson => {
-            all.place_panel(Panel::Cluster, body);
-        }
-        _ if view.zoom || view.large => all.place_panel(view.focus, body),
-        _ if all.shows_shell(body) => all.lay_out_with_shell(body),
-        _ if lesson => all.lay_out_lesson(body),
-        // A page has the lesson's text outside the picture.
-        _ if model.shared.script.is_some() => all.lay_out_cluster_and_panel(body),
-        (110.., 30..) => all.lay_out_wide(body),
-        (78.., 20..) => all.lay_out_medium(body),
-        _ => all.lay_out_narrow(body),
-    }
-    let (timeline, hints) = (line(area.height.saturating_sub(2)), line(area.height.saturating_sub(1)));
+    allocator.lay_out_body(body);
+
+    let timeline = line(area.height.saturating_sub(2));
+    let hints = line(area.height.saturating_sub(1));
     ScreenLayout {
         header: line(0),
-        status: all.status,
+        status: allocator.status,
         large,
-        panes: all.panes,
+        panes: allocator.panes,
         body,
         hints,
         timeline,
-        terminal_rows: all.terminal_rows,
+        terminal_rows: allocator.terminal_rows,
     }
 }
 
@@ -124,7 +109,8 @@ pub(super) fn layout_at_last_size(model: Model, view: &View) -> ScreenLayout {
 
 /// The first line of the next page of the lesson's text; None where it ends on this one.
 pub(super) fn next_lesson_page_start(model: Model, view: &View) -> Option<usize> {
-    super::lesson::next_page_start(layout_at_last_size(model, view).pane(Panel::Lesson)?.area, model, view)
+    let area = layout_at_last_size(model, view).pane(Panel::Lesson)?.area;
+    super::lesson::next_page_start(area, model, view)
 }
 
 /// The first `height` rows, and the others.
@@ -135,14 +121,13 @@ fn split_rows(area: Rect, height: u16) -> (Rect, Rect) {
 /// The first `width` columns, and the others.
 fn split_columns(area: Rect, width: u16) -> (Rect, Rect) {
     let width = width.min(area.width);
-    (
-        Rect { width, ..area },
-        Rect {
-            x: area.x + width,
-            width: area.width - width,
-            ..area
-        },
-    )
+    let left = Rect { width, ..area };
+    let right = Rect {
+        x: area.x + width,
+        width: area.width - width,
+        ..area
+    };
+    (left, right)
 }
 
 /// The panes assigned so far.
@@ -156,6 +141,38 @@ struct PaneAllocator<'a> {
 }
 
 impl PaneAllocator<'_> {
+    /// Chooses the layout for the view's state and the body's size, and assigns the panes.
+    fn lay_out_body(&mut self, body: Rect) {
+        let view = self.view;
+        let has_lesson = view.has_lesson(self.model);
+
+        if view.large && has_lesson {
+            // The lesson's text, choices and hints belong to the large sentence.
+            if body.height >= 20 {
+                self.lay_out_lesson(body);
+            } else {
+                self.place_panel(Panel::Lesson, body);
+            }
+        } else if view.zoom || view.large {
+            let is_focus_missing = view.focus == Panel::Lesson && !has_lesson;
+            let panel = if is_focus_missing { Panel::Cluster } else { view.focus };
+            self.place_panel(panel, body);
+        } else if self.shows_shell(body) {
+            self.lay_out_with_shell(body);
+        } else if has_lesson {
+            self.lay_out_lesson(body);
+        } else if self.model.shared.script.is_some() {
+            // A page has the lesson's text outside the picture.
+            self.lay_out_cluster_and_panel(body);
+        } else {
+            match (body.width, body.height) {
+                (110.., 30..) => self.lay_out_wide(body),
+                (78.., 20..) => self.lay_out_medium(body),
+                _ => self.lay_out_narrow(body),
+            }
+        }
+    }
+
     fn place_panel(&mut self, panel: Panel, area: Rect) {
         self.panes.push(Pane {
             panel,
@@ -171,13 +188,15 @@ impl PaneAllocator<'_> {
             .filter(|panel| panel.is_available(self.model))
     }
 
-    /// The panels that have no pane yet, the requested ones first. The cluster and the lesson's text never share a pane.
+    /// The panels that have no pane yet, the requested ones first. The cluster and the lesson's text never share a
+    /// pane.
     fn unplaced_panels(&self) -> Vec<Panel> {
         let mut deck: Vec<Panel> = self.requested_panels().collect();
-        let others = Panel::all_available(self.model)
-            .into_iter()
-            .filter(|panel| !deck.contains(panel));
-        deck.extend(others.collect::<Vec<_>>());
+        for panel in Panel::all_available(self.model) {
+            if !deck.contains(&panel) {
+                deck.push(panel);
+            }
+        }
         deck.retain(|panel| !matches!(panel, Panel::Cluster | Panel::Lesson) && !self.is_placed(*panel));
         deck
     }

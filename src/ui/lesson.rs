@@ -6,16 +6,15 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
+use replab_model::lessons::script::{Script, Step};
+use replab_model::work::exam::Grade;
+use replab_model::{Model, Stamp};
+use replab_report::learner::LearnerReport;
+use replab_scenario::recipes::related_recipes;
 
-use crate::model::lessons::condition::Metric;
-use crate::model::lessons::script::{Script, Step};
-use crate::model::work::exam::Grade;
-use crate::model::{Model, Stamp};
-use crate::report::learner::LearnerReport;
-use crate::scenario::recipes::related_recipes;
-use crate::ui::theme::Theme;
-use crate::ui::view::{Panel, View};
-use crate::ui::{markdown, metrics, prose, shop, widgets};
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::{markdown, metrics, prose, shop, widgets};
 
 mod goal;
 mod mistake;
@@ -36,6 +35,7 @@ struct LessonPage {
     text: Rect,
     foot: Vec<Line<'static>>,
     lines: Vec<Line<'static>>,
+    /// The index of the first of `lines` that is shown.
     first: usize,
     /// Whether a line separates the text from the foot.
     has_rule: bool,
@@ -54,33 +54,42 @@ impl LessonPage {
         let mut lines = mistake::text_lines(script, model, width, &view.theme)
             .unwrap_or_else(|| narration_lines(script, model, width, &view.theme));
         let mut foot = footer_lines(script, model, inner, &lines, view);
-        // The keys that would continue apply to the present.
-        if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.is_over()) {
+
+        // In the past, the last line of a finished lesson loses its keys: they apply to the present.
+        if view.past.is_some()
+            && script.is_over()
+            && let Some(last) = foot.last_mut()
+        {
             last.spans.truncate(1);
         }
+
         let full_height = lines.len().max(2) + 1 + foot.len();
         let has_rule = squeeze_text(&mut lines, usize::from(inner.height).saturating_sub(foot.len()));
-        let tall = (foot.len() as u16 + u16::from(has_rule)).min(inner.height.saturating_sub(2));
+        let mut below_text = foot.len() as u16;
+        if has_rule {
+            below_text += 1;
+        }
+        let below_text = below_text.min(inner.height.saturating_sub(2));
         let mut text = Rect {
-            height: inner.height - tall,
+            height: inner.height - below_text,
             ..inner
         };
+
         // The choices stand right below their question.
         if text::current_question(script).is_some() {
             text.height = text.height.min(lines.len().max(2) as u16);
         }
+
         let height = usize::from(text.height);
-        // A hint is below the text: the end is shown.
-        let hinted = script.hints > 0 && script.reread.is_none();
-        let unscrolled = || {
-            if hinted {
-                usize::MAX
-            } else {
-                autoplay_first_line(script, model, lines.len(), height)
-            }
+        let has_hint = script.hints > 0 && script.reread.is_none();
+        let first = match view.scroll.get(&Panel::Lesson) {
+            Some(scrolled) => *scrolled,
+            // A hint is below the text, so the end is shown.
+            None if has_hint => usize::MAX,
+            None => autoplay_first_line(script, model, lines.len(), height),
         };
-        let first = view.scroll.get(&Panel::Lesson).copied().unwrap_or_else(unscrolled);
         let first = first.min(lines.len().saturating_sub(height));
+
         Self {
             text,
             foot,
@@ -102,16 +111,14 @@ fn narration_lines(script: &Script, model: Model, width: usize, theme: &Theme) -
     let mut lines = markdown::render(&text::current_narration(script), width, theme);
 
     // The first line of an answer says whether the learner's was right.
-    let revealed = script.displayed_text_step().and_then(Step::revealed_question_index);
-    if let Some((first, is_right)) = lines
-        .first_mut()
-        .zip(revealed.and_then(|at| script.is_answered_correctly(at)))
+    if let Some(question) = script.displayed_text_step().and_then(Step::revealed_question_index)
+        && let Some(is_right) = script.is_answered_correctly(question)
+        && let Some(first) = lines.first_mut()
     {
         let colour = if is_right { theme.good } else { theme.bad };
-        first
-            .spans
-            .iter_mut()
-            .for_each(|span| span.style = span.style.patch(colour));
+        for span in &mut first.spans {
+            span.style = span.style.patch(colour);
+        }
     }
 
     if script.is_text_stale(model.shared.now) && script.reread.is_none() {
@@ -122,8 +129,8 @@ fn narration_lines(script: &Script, model: Model, width: usize, theme: &Theme) -
     lines
 }
 
-/// Fits a text into so many lines, and returns whether one is left for the rule below it. It gives up the blank line after its heading,
-/// then the rule, then its other blank lines. If even that isn't enough, it has pages.
+/// Fits a text into so many lines, and returns whether one is left for the rule below it. It gives up the blank line
+/// after its heading, then the rule, then its other blank lines. If even that isn't enough, it has pages.
 fn squeeze_text(lines: &mut Vec<Line<'_>>, height: usize) -> bool {
     let is_blank = |line: &Line| line.width() == 0;
     if lines.len() >= height && lines.get(1).is_some_and(is_blank) {
@@ -132,7 +139,10 @@ fn squeeze_text(lines: &mut Vec<Line<'_>>, height: usize) -> bool {
     if lines.len() < height || filled_line_count(lines) > height {
         return true;
     }
-    while let Some(at) = lines.iter().rposition(is_blank).filter(|_| lines.len() > height) {
+
+    while lines.len() > height
+        && let Some(at) = lines.iter().rposition(is_blank)
+    {
         lines.remove(at);
     }
     false
@@ -148,7 +158,8 @@ pub(super) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
     LessonPage::of(area, script, model, view).full_height as u16 + 1
 }
 
-/// Lines that the panel can't do without: for its text without blank lines, or else for the last hint, and for all below it.
+/// Lines that the panel can't do without: for its text without blank lines, or else for the last hint, and for all
+/// below it.
 pub(super) fn essential_height(area: Rect, model: Model, view: &View) -> u16 {
     let Some(script) = &model.shared.script else { return 0 };
     let page = LessonPage::of(area, script, model, view);
@@ -186,14 +197,14 @@ fn page_scroll_lines(height: usize) -> usize {
 
 /// The first line shown in autoplay, where pages turn automatically as the reading time passes.
 fn autoplay_first_line(script: &Script, model: Model, line_count: usize, height: usize) -> usize {
-    let Some((left, whole)) = script
-        .autoplay_left_and_total_ms(model.shared.now)
-        .filter(|(_, whole)| *whole > 0)
-    else {
+    let Some((left_ms, total_ms @ 1..)) = script.autoplay_left_and_total_ms(model.shared.now) else {
         return 0;
     };
-    let pages = 1 + line_count.saturating_sub(height).div_ceil(page_scroll_lines(height)) as u64;
-    (pages * (whole - left) / whole) as usize * page_scroll_lines(height)
+
+    let lines_per_page = page_scroll_lines(height);
+    let pages = 1 + line_count.saturating_sub(height).div_ceil(lines_per_page) as u64;
+    let page = pages * (total_ms - left_ms) / total_ms;
+    page as usize * lines_per_page
 }
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
@@ -203,6 +214,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let available = usize::from(area.width).saturating_sub(corner.width() + 8);
     let chapter = script.chapter_of(script.current_index()).map(|(_, name)| name);
     let whole = chapter.map_or_else(|| script.title.clone(), |name| format!("{} · {name}", script.title));
+
     // The chapter says better where the lesson is. And the lesson's title could give away the answer to a question.
     let asks = text::current_question(script).is_some();
     let title = if prose::width(&whole) <= available && !asks {
@@ -211,6 +223,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         chapter.unwrap_or(&script.title).to_owned()
     };
     let is_focused = view.focus == Panel::Lesson;
+
     // The line may lie on the lower frame of the panel above.
     widgets::clear_area(buf, widgets::top_rows(area, 1), theme);
     let block = widgets::panel_block(prose::clip(&title, available), is_focused, theme).borders(Borders::TOP);
@@ -218,19 +231,27 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         .border_style(if is_focused { theme.focus } else { theme.base })
         .render(area, buf);
     widgets::draw_top_corner_note(buf, area, corner);
+
     let page = LessonPage::of(area, script, model, view);
-    let (hidden, text) = (page.lines_below_page(), page.text);
-    let shown = usize::from(text.height).saturating_sub(usize::from(hidden > 0));
-    widgets::lines(buf, text, page.lines.into_iter().skip(page.first).take(shown));
+    let hidden = page.lines_below_page();
+    let text = page.text;
+    let mut shown = usize::from(text.height);
     if hidden > 0 {
-        let more = Rect {
+        // The last line says how many more there are.
+        shown = shown.saturating_sub(1);
+    }
+    widgets::lines(buf, text, page.lines.into_iter().skip(page.first).take(shown));
+
+    if hidden > 0 {
+        let last_line = Rect {
             y: text.bottom().saturating_sub(1),
             height: 1,
             ..text
         };
         let text = format!("▼ {} more", metrics::plural(hidden + 1, "line"));
-        widgets::line(buf, more, Line::styled(text, theme.key));
+        widgets::line(buf, last_line, Line::styled(text, theme.key));
     }
+
     let below = Rect {
         y: text.bottom(),
         height: page.foot.len() as u16 + 1,
@@ -243,14 +264,17 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     } else {
         ""
     };
-    let line = format!("{legend:─<width$}", width = usize::from(text.width));
-    let rule = page.has_rule.then(|| Line::styled(line, theme.border));
-    widgets::lines(buf, below.intersection(area), rule.into_iter().chain(page.foot));
+    let mut below = below.intersection(area);
+    if page.has_rule {
+        let rule = format!("{legend:─<width$}", width = usize::from(text.width));
+        below = widgets::lines(buf, below, [Line::styled(rule, theme.border)]);
+    }
+    widgets::lines(buf, below, page.foot);
 }
 
 fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
-    let (at, of) = script.page_number_and_total();
-    let step = span!(theme.dim; "text {at} of {of}");
+    let (number, total) = script.page_number_and_total();
+    let step = span!(theme.dim; "text {number} of {total}");
     let is_auto = script.autoplay_since.is_some() && !script.is_over();
     if is_auto {
         line![
@@ -265,72 +289,72 @@ fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
 
 fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let answered = script.displayed_text_index().and_then(|at| script.answers.get(&at));
-    let one = |(digit, choice): (usize, &String)| {
+    let mut lines = Vec::new();
+    for (digit, choice) in text::choices(script) {
         let (sign, style) = if answered == Some(&(digit - 1)) {
             ("▸", theme.strong)
         } else {
             (" ", Style::new())
         };
-        prose::wrap_spans(
-            &[span!(theme.key; "{sign}{digit}  "), Span::styled(choice, style)],
-            width,
-            4,
-        )
-    };
-    text::choices(script).flat_map(one).collect()
+        let spans = [span!(theme.key; "{sign}{digit}  "), Span::styled(choice, style)];
+        lines.extend(prose::wrap_spans(&spans, width, 4));
+    }
+    lines
 }
 
 /// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
 fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let goal = script.current_goal_conditions();
-    // Those of a question belong to its answer.
-    let shown = script
-        .displayed_text_step()
-        .filter(|step| step.kind_name() != "ask")
-        .map_or(&[][..], |step| &step.show);
-    let shown = shown
-        .iter()
-        .filter(|metric| !script.has_open_task() || goal.iter().all(|condition| condition.metric() != *metric));
-    let sign = |is_met: bool| {
+    let mut items = Vec::new();
+    for (is_met, text) in goal::parts(script, model, view) {
         if is_met {
-            ("✔\u{a0}", theme.good)
+            items.push(("✔\u{a0}", theme.good, text));
         } else {
-            ("○\u{a0}", theme.warn)
+            items.push(("○\u{a0}", theme.warn, text));
         }
-    };
-    let all = goal::parts(script, model, view)
-        .into_iter()
-        .map(|(is_met, text)| (sign(is_met), text));
+    }
+
+    // The metrics of a question belong to its answer.
+    if let Some(step) = script.displayed_text_step()
+        && step.kind_name() != "ask"
+    {
+        let goal = script.current_goal_conditions();
+        for metric in &step.show {
+            let is_shown_as_goal = script.has_open_task() && goal.iter().any(|condition| condition.metric() == metric);
+            if is_shown_as_goal {
+                continue;
+            }
+
+            let text = view.metric(metric, model);
+            if metric.reports_loss(model) {
+                items.push(("✖\u{a0}", theme.bad, text));
+            } else {
+                items.push(("◆\u{a0}", theme.key, text));
+            }
+        }
+    }
+    if items.is_empty() {
+        return Vec::new();
+    }
+
     let mut spans = Vec::new();
-    let current = |metric: &Metric| {
-        let sign = if metric.reports_loss(model) {
-            ("✖\u{a0}", theme.bad)
-        } else {
-            ("◆\u{a0}", theme.key)
-        };
-        (sign, view.metric(metric, model))
-    };
-    for ((sign, style), text) in all.chain(shown.map(current)) {
+    for (sign, style, text) in items {
         if !spans.is_empty() {
             spans.push(Span::raw("  "));
         }
+
         // Blanks that don't break keep a metric on one line, if it fits into one.
         let text = if prose::width(&text) + 2 <= width {
             text.replace(' ', "\u{a0}")
         } else {
             text
         };
-        spans.extend([
-            Span::styled(sign, style),
-            Span::styled(text, if style == theme.bad { style.bold() } else { theme.strong }),
-        ]);
+
+        let text_style = if style == theme.bad { style.bold() } else { theme.strong };
+        spans.extend([Span::styled(sign, style), Span::styled(text, text_style)]);
     }
-    let mut lines = if spans.is_empty() {
-        Vec::new()
-    } else {
-        prose::wrap_spans(&spans, width, 0)
-    };
+
+    let mut lines = prose::wrap_spans(&spans, width, 0);
     for span in lines.iter_mut().flat_map(|line| &mut line.spans) {
         span.content = span.content.replace('\u{a0}', " ").into();
     }
@@ -340,42 +364,51 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
 /// What stays on the screen however long the text is: metrics, choices, the last check, and what happens now.
 fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let (width, height) = (usize::from(area.width), area.height);
+    let width = usize::from(area.width);
+    let height = area.height;
     if let Some(mistake) = script.shown_mistake(model.shared.now) {
         return mistake::offer_lines(mistake, width, view);
     }
+
     let mut lines = metric_lines(script, model, width, view);
     if matches!(model.shared.exam, Some((_, Grade::Running, _))) {
         lines.extend(shop::activity_lines(model, width, theme));
     }
+
     // Beside a shell, the commands need the lines of a question that is answered.
     if view.focused_shell().is_none() || !script.is_learners_turn() {
         lines.extend(quiz_choice_lines(script, width, theme));
     }
-    let vote = view
-        .audience
-        .as_ref()
-        .and_then(|audience| audience.describe_votes(script, false));
-    lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));
-    let above = lines.len();
-    // A check that held is no news to a learner. A failed one gets more lines where the lesson stopped for it: the text above is over then.
-    let checked = |step: &Step| !step.is_text() && (step.has_check() || step.kind_name() == "wait");
-    let last = script
+
+    if let Some(audience) = &view.audience
+        && let Some(votes) = audience.describe_votes(script, false)
+    {
+        lines.extend(prose::wrap(&votes, theme.info, width));
+    }
+    let sql_position = lines.len();
+
+    // The last check is shown only if it failed. It gets more lines if the lesson stopped for it, because the text
+    // above no longer applies then.
+    let is_check = |step: &Step| !step.is_text() && (step.has_check() || step.kind_name() == "wait");
+    let last_check = script
         .steps
         .iter()
         .zip(&script.results)
         .rev()
-        .find(|(step, result)| !result.ok || checked(step));
-    if let Some((step, result)) = last.filter(|(_, result)| !result.ok) {
-        let most = if script.fatal_step_index().is_some() {
+        .find(|(step, result)| !result.ok || is_check(step));
+    if let Some((step, result)) = last_check
+        && !result.ok
+    {
+        let max_lines = if script.fatal_step_index().is_some() {
             usize::from(height.saturating_sub(5).max(1))
         } else {
             ERROR_LINES_MAX
         };
         let mut evidence = prose::wrap_spans(&[span!(theme.bad; "✖ {}", result.describe(step))], width, 2);
-        prose::truncate_lines(&mut evidence, most, width);
+        prose::truncate_lines(&mut evidence, max_lines, width);
         lines.extend(evidence);
     }
+
     if !script.is_over()
         && let Some(error) = &script.last_error
     {
@@ -383,6 +416,7 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
         prose::truncate_lines(&mut error, ERROR_LINES_MAX, width);
         lines.extend(error);
     }
+
     lines.extend(related_recipes_lines(script, width, view));
     if script.is_text_stale(model.shared.now) && script.suspending_command(model.shared.now).is_none() {
         lines.push(Line::styled(
@@ -390,6 +424,7 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
             theme.warn,
         ));
     }
+
     match (script.fatal_step_index(), script.reread) {
         (Some(_), None) => lines.extend(failed_step_lines(width, theme)),
         (None, None) if script.is_over() => lines.extend(finished_lesson_lines(script, width, view)),
@@ -397,30 +432,29 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
         (None, None) if view.focused_shell().is_some() && script.has_open_task() => {}
         _ => lines.extend(next::next_action_lines(script, model, width, view)),
     }
+
     let spare = usize::from(height).saturating_sub(filled_line_count(text) + lines.len());
     let spare = spare.min(if height < 14 { 3 } else { 6 });
     let sql = sql_answers::statement_lines(script, model, (width, spare), theme);
-    lines.splice(above..above, sql);
+    lines.splice(sql_position..sql_position, sql);
     lines
 }
 
-/// The titles of the recipes that are behind a key.
+/// A line with the titles of the related recipes, and the key that shows them.
 fn related_recipes_lines(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
     let titles: Vec<&str> = related_recipes(script).map(|recipe| recipe.title.as_str()).collect();
     if titles.is_empty() || !view.medium.has_keys() {
         return Vec::new();
     }
-    let mut lines = next::badged_lines(
-        Span::raw(""),
-        &format!("`M` shows more recipes: {}", titles.join(" · ")),
-        width,
-        &view.theme,
-    );
+
+    let text = format!("`M` shows more recipes: {}", titles.join(" · "));
+    let mut lines = next::badged_lines(Span::raw(""), &text, width, &view.theme);
     prose::truncate_lines(&mut lines, 1, width);
     lines
 }
 
-/// The keys that help are a span after the first: in the past they are cut off.
+/// Says that the lesson has stopped. The keys are never in a line's first span, because the past shows only that span
+/// of the last line.
 fn failed_step_lines(width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let badge = widgets::badge("✖ The lesson has stopped", theme.badge_bad);
     let offer = "[ restarts the chapter, X leaves";
@@ -437,23 +471,29 @@ fn failed_step_lines(width: usize, theme: &Theme) -> Vec<Line<'static>> {
 /// The learner's result; without a learner, or with nothing to score, that of the checks.
 fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let (good, bad) = script.passed_and_failed_counts();
-    let (sign, style) = if bad == 0 {
+    let (passed, failed) = script.passed_and_failed_counts();
+    let (sign, style) = if failed == 0 {
         ("✔", theme.badge_good)
     } else {
         ("✖", theme.badge_bad)
     };
-    let learner = script.interactive.then(|| LearnerReport::from_script(script, Stamp(0)));
-    let mut parts = learner.map(|learner| learner.summary_parts("you")).unwrap_or_default();
-    if (bad > 0 && !script.has_given_up) || parts.is_empty() {
-        parts.insert(0, format!("{good} of {} checks passed", good + bad));
+
+    let mut parts = if script.interactive {
+        LearnerReport::from_script(script, Stamp(0)).summary_parts("you")
+    } else {
+        Vec::new()
+    };
+    if (failed > 0 && !script.has_given_up) || parts.is_empty() {
+        parts.insert(0, format!("{passed} of {} checks passed", passed + failed));
     }
+
     let next = if view.next_lesson_name(script).is_ok() {
         "N next lesson  "
     } else {
         ""
     };
     let whole = format!("{sign} Finished: {}.", parts.join(", "));
+
     if width >= 60 && whole.chars().count() + 2 <= width {
         let keys = line![
             "",
@@ -461,6 +501,7 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
         ];
         return vec![Line::from(widgets::badge(&whole, style)), keys];
     }
+
     let below = line![
         format!(" {}", parts[1..].join(", ")),
         span!(theme.key; "  {next}X leaves")

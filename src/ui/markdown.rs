@@ -4,11 +4,11 @@ use pulldown_cmark::{Event, Tag, TagEnd};
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_scenario::markdown;
+use table::Table;
 
 use super::prose;
 use super::theme::Theme;
-use crate::scenario::markdown;
-use table::Table;
 
 mod table;
 
@@ -21,6 +21,7 @@ pub(super) fn render(text: &str, width: usize, theme: &Theme) -> Vec<Line<'stati
     for event in markdown::events(text) {
         out.event(event);
     }
+
     out.finish_paragraph("");
     while out.lines.last().is_some_and(|l| l.width() == 0) {
         out.lines.pop();
@@ -37,8 +38,8 @@ struct MarkdownRenderer {
     styles: Vec<Style>,
     /// Open lists: the next number, or None for bullets.
     lists: Vec<Option<u64>>,
-    code: bool,
-    quote: bool,
+    is_in_code_block: bool,
+    is_in_quote: bool,
     table: Table,
     /// The open link's address, and the index of its first span.
     link: Option<(String, usize)>,
@@ -49,7 +50,7 @@ impl MarkdownRenderer {
         match event {
             Event::Start(tag) => self.start_tag(&tag),
             Event::End(tag) => self.end_tag(tag),
-            Event::Text(text) if self.code => self.push_code_block(&text),
+            Event::Text(text) if self.is_in_code_block => self.push_code_block(&text),
             Event::Text(text) | Event::InlineHtml(text) | Event::Html(text) => self.text(&text),
             Event::Code(text) => self.spans.push(Span::styled(text.into_string(), self.theme.code)),
             Event::SoftBreak => self.text(" "),
@@ -64,12 +65,12 @@ impl MarkdownRenderer {
             Tag::Strong => self.push_style(self.theme.strong),
             Tag::Emphasis => self.push_style(Style::new().italic().underlined()),
             Tag::Heading { .. } => self.push_style(self.theme.title),
-            Tag::BlockQuote(_) => self.quote = true,
+            Tag::BlockQuote(_) => self.is_in_quote = true,
             Tag::List(first) => {
                 self.finish_list_item(); // the text before an inner list
                 self.lists.push(*first);
             }
-            Tag::CodeBlock(_) => self.code = true,
+            Tag::CodeBlock(_) => self.is_in_code_block = true,
             Tag::Link { .. } => self.link = markdown::link_address(tag).map(|address| (address, self.spans.len())),
             Tag::Table(alignments) => {
                 self.finish_list_item();
@@ -89,7 +90,9 @@ impl MarkdownRenderer {
 
     fn end_tag(&mut self, tag: TagEnd) {
         match tag {
-            TagEnd::Strong | TagEnd::Emphasis | TagEnd::TableHead => _ = self.styles.pop(),
+            TagEnd::Strong | TagEnd::Emphasis | TagEnd::TableHead => {
+                self.styles.pop();
+            }
             TagEnd::Link => self.finish_link(),
             TagEnd::TableCell => {
                 if let Some(row) = self.table.rows.last_mut() {
@@ -105,7 +108,7 @@ impl MarkdownRenderer {
                 self.finish_paragraph("");
                 self.ensure_blank_line();
             }
-            TagEnd::Paragraph if self.quote => self.finish_paragraph("│ "),
+            TagEnd::Paragraph if self.is_in_quote => self.finish_paragraph("│ "),
             TagEnd::Paragraph if self.lists.is_empty() => {
                 self.finish_paragraph("");
                 self.ensure_blank_line();
@@ -118,11 +121,11 @@ impl MarkdownRenderer {
                 }
             }
             TagEnd::CodeBlock => {
-                self.code = false;
+                self.is_in_code_block = false;
                 self.ensure_blank_line();
             }
             TagEnd::BlockQuote(_) => {
-                self.quote = false;
+                self.is_in_quote = false;
                 self.ensure_blank_line();
             }
             _ => {}
@@ -159,11 +162,11 @@ impl MarkdownRenderer {
             } else {
                 prose::wrap_plain(line, width)
             };
-            self.lines.extend(
-                parts
-                    .iter()
-                    .map(|part| line![Span::raw("  "), span!(self.theme.code; " {part} ")]),
-            );
+
+            for part in parts {
+                self.lines
+                    .push(line![Span::raw("  "), span!(self.theme.code; " {part} ")]);
+            }
         }
     }
 
@@ -171,18 +174,20 @@ impl MarkdownRenderer {
         if self.spans.is_empty() {
             return;
         }
-        let inner = "  ".repeat(self.lists.len().saturating_sub(1));
+
+        let indent = "  ".repeat(self.lists.len().saturating_sub(1));
         let mark = match self.lists.last_mut() {
-            Some(Some(n)) => {
-                *n += 1;
-                format!("{inner}{}. ", *n - 1)
+            Some(Some(next_number)) => {
+                let mark = format!("{indent}{next_number}. ");
+                *next_number += 1;
+                mark
             }
-            _ => format!("{inner}• "),
+            _ => format!("{indent}• "),
         };
         self.finish_paragraph(&mark);
     }
 
-    /// Ends a paragraph: its first line begins with `mark`, the others are indented as far.
+    /// Ends a paragraph: its first line begins with `first_line_prefix`, and the others are indented as far.
     fn finish_paragraph(&mut self, first_line_prefix: &str) {
         if self.spans.is_empty() {
             return;

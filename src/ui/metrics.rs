@@ -1,8 +1,8 @@
 //! Formats numbers with their units: bytes, durations, counts and timestamps.
 
-use crate::model::Stamp;
-pub(crate) use crate::model::basics::text::{format_bytes, format_micros};
-use crate::model::basics::text::{format_minutes_or_hours, pluralize};
+use replab_model::Stamp;
+pub(crate) use replab_model::basics::text::{format_bytes, format_micros};
+use replab_model::basics::text::{format_minutes_or_hours, pluralize};
 
 /// A running duration: in seconds with one decimal, so that its unit doesn't change while it is watched.
 pub(crate) fn format_elapsed(ms: u64) -> String {
@@ -66,6 +66,7 @@ mod tests {
                 assert_eq!(f(*n), *text);
             }
         };
+
         all(
             format_bytes,
             &[
@@ -76,6 +77,7 @@ mod tests {
                 (300 << 30, "300 GB"),
             ],
         );
+
         all(
             format_micros,
             &[
@@ -86,6 +88,7 @@ mod tests {
                 (4_100_000, "4.1 s"),
             ],
         );
+
         all(
             format_micros,
             &[
@@ -94,6 +97,7 @@ mod tests {
                 (3_720_000_000, "1 h 02 min"),
             ],
         );
+
         all(
             format_count,
             &[(0, "0"), (999, "999"), (48_203, "48,203"), (1_234_567, "1,234,567")],
@@ -117,6 +121,7 @@ mod tests {
             ),
             ("03:12".into(), "03:12.4".into())
         );
+
         assert_eq!(
             (plural(1, "fault"), plural(0, "fault")),
             ("1 fault".into(), "0 faults".into())

@@ -1,8 +1,9 @@
 //! Which lesson `N` opens.
 
-use crate::model::lessons::script::Script;
-use crate::scenario::course::{BUILT_IN, Course};
-use crate::ui::View;
+use replab_model::lessons::script::Script;
+use replab_scenario::course::{BUILT_IN, Course};
+
+use crate::View;
 
 const LAST_LESSON: &str = "this was the last lesson";
 

@@ -1,10 +1,10 @@
 //! How a node is shown wherever it is named: a glyph, a word and a colour that say the same.
 
 use ratatui::style::Style;
+use replab_model::nodes::sample::{NodeState, Role};
+use replab_model::{Fault, LabStage, Model, Node};
 
-use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::{Fault, LabStage, Model, Node};
-use crate::ui::theme::Theme;
+use crate::theme::Theme;
 
 pub(super) struct NodeBadge {
     /// One column wide.
@@ -15,26 +15,26 @@ pub(super) struct NodeBadge {
 }
 
 pub(super) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBadge {
-    let face = |glyph, word, style| NodeBadge { glyph, word, style };
+    let badge = |glyph, word, style| NodeBadge { glyph, word, style };
     match node.state {
-        NodeState::Frozen => face("❄", "frozen", theme.warn),
-        NodeState::Exited(_) if node.phase.is_none() => face("✖", "down", theme.bad),
-        NodeState::Unknown => face("?", "unknown", theme.dim),
-        _ if model.shared.engine_down.is_some() => face("?", "last known", theme.dim),
-        NodeState::Created if is_empty(model, node) => face("○", "empty", theme.dim),
-        NodeState::Running if model.is_starting(node) => face("◌", "starting", theme.dim),
-        NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => face("▲", "no answer", theme.bad),
+        NodeState::Frozen => badge("❄", "frozen", theme.warn),
+        NodeState::Exited(_) if node.phase.is_none() => badge("✖", "down", theme.bad),
+        NodeState::Unknown => badge("?", "unknown", theme.dim),
+        _ if model.shared.engine_down.is_some() => badge("?", "last known", theme.dim),
+        NodeState::Created if is_empty(model, node) => badge("○", "empty", theme.dim),
+        NodeState::Running if model.is_starting(node) => badge("◌", "starting", theme.dim),
+        NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => badge("▲", "no answer", theme.bad),
         _ => match &node.sample {
-            None => face("◌", "starting", theme.dim),
-            Some(s) if node.is_restored && s.role == Role::Primary => face("◈", "restored", theme.info),
-            Some(s) if node.is_restored && s.replay_paused => face("◈", "at target", theme.info),
-            Some(_) if node.is_restored => face("◈", "restoring", theme.dim),
-            Some(s) if s.role == Role::Primary => face("◆", "primary", theme.primary),
-            Some(_) if model.describe_pausing_shortfall(&node.name).is_some() => face("◇", "no replay", theme.bad),
-            Some(_) if node.is_at_recovery_target() => face("◇", "at target", theme.warn),
-            Some(s) if s.replay_paused => face("◇", "paused", theme.warn),
-            Some(s) if s.apply_delay_ms().is_some() => face("◇", "delayed", theme.standby),
-            Some(_) => face("◇", "standby", theme.standby),
+            None => badge("◌", "starting", theme.dim),
+            Some(s) if node.is_restored && s.role == Role::Primary => badge("◈", "restored", theme.info),
+            Some(s) if node.is_restored && s.replay_paused => badge("◈", "at target", theme.info),
+            Some(_) if node.is_restored => badge("◈", "restoring", theme.dim),
+            Some(s) if s.role == Role::Primary => badge("◆", "primary", theme.primary),
+            Some(_) if model.describe_pausing_shortfall(&node.name).is_some() => badge("◇", "no replay", theme.bad),
+            Some(_) if node.is_at_recovery_target() => badge("◇", "at target", theme.warn),
+            Some(s) if s.replay_paused => badge("◇", "paused", theme.warn),
+            Some(s) if s.apply_delay_ms().is_some() => badge("◇", "delayed", theme.standby),
+            Some(_) => badge("◇", "standby", theme.standby),
         },
     }
 }
@@ -45,6 +45,7 @@ fn is_empty(model: Model, node: &Node) -> bool {
     is_live && node.sample.is_none() && node.upstream.is_none() && model.pending_start_of(&node.name).is_none()
 }
 
+/// A fault in a few words, after its glyph.
 pub(super) fn fault(fault: &Fault) -> String {
     match fault {
         Fault::Link(fault) => format!("{} {fault}", fault.kind.display_symbol()),

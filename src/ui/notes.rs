@@ -1,4 +1,5 @@
-//! The presenter's notes, shown in a second terminal. The lab's process builds them and another process displays them, so they are plain data.
+//! The presenter's notes, shown in a second terminal. The lab's process builds them and another process displays them,
+//! so they are plain data.
 
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
@@ -6,14 +7,14 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::lessons::script::{Script, StepKind, StepProgress};
+use replab_model::{Shared, Stamp, escape_control_chars};
 use serde::{Deserialize, Serialize};
 
-use crate::model::lessons::script::{Script, StepKind, StepProgress};
-use crate::model::{Shared, Stamp, escape_control_chars};
-use crate::ui::class::Schedule;
-use crate::ui::theme::Theme;
-use crate::ui::view::View;
-use crate::ui::{prose, widgets};
+use crate::class::Schedule;
+use crate::theme::Theme;
+use crate::view::View;
+use crate::{prose, widgets};
 
 /// A running lesson as its presenter sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +28,8 @@ pub struct Notes {
     /// How many texts there are.
     pub steps: usize,
     /// The present step, in a line.
-    pub now: String,
+    #[serde(rename = "now")]
+    pub current_step: String,
     /// What it waits for.
     pub state: String,
     /// The text that the learners read, in markdown; a question with its choices.
@@ -41,7 +43,8 @@ pub struct Notes {
     /// The next step, in a line.
     pub next: Option<String>,
     /// The next note after this step's: its text's number, and what it says.
-    pub coming: Option<(usize, String)>,
+    #[serde(rename = "coming")]
+    pub next_note: Option<(usize, String)>,
     /// When the lesson began, in microseconds of the lab's life.
     pub began_us: Option<u64>,
     /// Where the lesson stands in its class, if it is one.
@@ -49,7 +52,8 @@ pub struct Notes {
     pub class: Option<Schedule>,
     /// What covers the cluster on the lab's screen and takes the keys there: a window, or the past.
     #[serde(default)]
-    pub shows: Option<String>,
+    #[serde(rename = "shows")]
+    pub overlay: Option<String>,
     /// While the lab is shared: the viewers, their votes and the teacher's list, line by line.
     #[serde(default)]
     #[serde(rename = "room")]
@@ -61,8 +65,16 @@ impl Notes {
     pub fn for_running_lesson(lab: &Shared) -> Option<Self> {
         let script = lab.script.as_ref()?;
         let at = script.current_index();
-        let continues = script.fatal_step_index().is_none();
         let note = |step: usize| script.steps.get(step).and_then(|s| s.note.clone());
+
+        // Nothing comes after a step that has stopped the lesson.
+        let mut next = None;
+        let mut next_note = None;
+        if script.fatal_step_index().is_none() {
+            next = describe_step(script, at + 1);
+            next_note = (at + 1..script.steps.len()).find_map(|i| Some((script.page_number_of_step(i), note(i)?)));
+        }
+
         // A text's note holds until the next text, while the steps behind it play out.
         let from = script.displayed_text_index().unwrap_or(at).min(at);
         Some(Self {
@@ -70,21 +82,19 @@ impl Notes {
             chapter: script.chapter_of(at).map(|(_, name)| name.to_owned()),
             step: script.page_number_of_step(at),
             steps: script.page_number_of_step(script.steps.len()),
-            now: describe_step(script, at).unwrap_or_else(|| "the lesson is over".to_owned()),
+            current_step: describe_step(script, at).unwrap_or_else(|| "the lesson is over".to_owned()),
             state: playback_state_label(script, lab.now).to_owned(),
             text: super::lesson::text::text(script),
             chapter_number: script.chapter_of(at).map_or(0, |(number, _)| number),
             note: (from..=at).rev().find_map(note),
-            next: describe_step(script, at + 1).filter(|_| continues),
-            coming: (at + 1..script.steps.len())
-                .find_map(|i| Some((script.page_number_of_step(i), note(i)?)))
-                .filter(|_| continues),
+            next,
+            next_note,
             began_us: script.started_at.map(|Stamp(us)| us),
             ..Self::default()
         })
     }
 
-    /// How long the lesson has been running, in minutes and seconds; `now` is the age of its lab in microseconds.
+    /// How long the lesson has been running, in minutes and seconds.
     pub fn format_running_time(&self, lab_age_us: u64) -> String {
         Stamp(lab_age_us.saturating_sub(self.began_us.unwrap_or(lab_age_us))).format_elapsed()
     }
@@ -95,28 +105,27 @@ impl Notes {
         format!("text {} of {}{chapter}", self.step.min(self.steps), self.steps)
     }
 
-    /// As plain lines; `now` as for `clock`.
+    /// The notes as plain lines, for output without a screen.
     pub fn to_plain_text(&self, lab_age_us: u64) -> String {
         let mut text = format!(
             "{}  {}\n",
             self.format_running_time(lab_age_us),
             escape_control_chars(&self.describe_position())
         );
-        let mut part = |word: &str, what: &str| {
-            for (n, line) in what.lines().enumerate() {
-                text.push_str(&format!(
-                    "  {:<5} {}\n",
-                    if n == 0 { word } else { "" },
-                    escape_control_chars(line)
-                ));
+
+        let mut part = |label: &str, content: &str| {
+            for (n, line) in content.lines().enumerate() {
+                let label = if n == 0 { label } else { "" };
+                text.push_str(&format!("  {label:<5} {}\n", escape_control_chars(line)));
             }
         };
         if let Some(class) = &self.class {
             part("class", &class.describe_time_vs_plan(lab_age_us));
         }
-        part("shown", self.shows.as_deref().unwrap_or_default());
+
+        part("shown", self.overlay.as_deref().unwrap_or_default());
         part("class", &self.audience.join("\n"));
-        part("now", &format!("{} ({})", self.now, self.state));
+        part("now", &format!("{} ({})", self.current_step, self.state));
         part("text", &self.text);
         part("note", self.note.as_deref().unwrap_or_default());
         part("next", self.next.as_deref().unwrap_or_default());
@@ -136,7 +145,7 @@ fn describe_step(script: &Script, step_index: usize) -> Option<String> {
                 question.correct_choice()
             )
         }
-        StepKind::Reveal(of) => format!("answer to text {}", script.page_number_of_step(*of)),
+        StepKind::Reveal(asked_at) => format!("answer to text {}", script.page_number_of_step(*asked_at)),
         StepKind::Observe(_) => format!("observe {}", step.headline()),
         _ => format!("{} {}", step.kind_name(), step.headline()),
     };
@@ -159,7 +168,7 @@ fn playback_state_label(script: &Script, now: Stamp) -> &'static str {
     }
 }
 
-/// Draws the time between two labs: no notes, and `why`.
+/// Draws the screen for the time between two labs, with `why` there are no notes.
 pub fn render_waiting(frame: &mut Frame, why: &str, view: &View) {
     super::draw_with_screen_setup(frame.buffer_mut(), view, |buf| {
         let theme = &view.theme;
@@ -175,16 +184,14 @@ pub fn render_waiting(frame: &mut Frame, why: &str, view: &View) {
 fn draw_header(buf: &mut Buffer, text: &str, theme: &Theme) {
     let head = widgets::top_rows(buf.area, 1);
     buf.set_style(head, theme.badge);
-    widgets::line(
-        buf,
-        head,
-        prose::clipped_line(text, theme.strong, usize::from(head.width).saturating_sub(9)),
-    );
+    let line = prose::clipped_line(text, theme.strong, usize::from(head.width).saturating_sub(9));
+    widgets::line(buf, head, line);
 }
 
 /// Draws the last lines, and returns the area between them and the head.
 fn draw_footer(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
-    let (area, above) = (buf.area, buf.area.height.saturating_sub(texts.len() as u16));
+    let area = buf.area;
+    let above = buf.area.height.saturating_sub(texts.len() as u16);
     let lines = texts
         .iter()
         .map(|text| prose::clipped_line(text, style, usize::from(area.width)));
@@ -192,10 +199,10 @@ fn draw_footer(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
     widgets::inset_horizontally(widgets::skip_top_rows(widgets::top_rows(area, above), 2), 2)
 }
 
-/// Draws the notes. `now` is the lab's age in microseconds.
+/// Draws the notes, or only a header if no lesson is running.
 pub fn render(frame: &mut Frame, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64, view: &View) {
     super::draw_with_screen_setup(frame.buffer_mut(), view, |buf| {
-        draw(buf, lab_name, notes, lab_age_us, &view.theme)
+        draw(buf, lab_name, notes, lab_age_us, &view.theme);
     });
 }
 
@@ -205,23 +212,19 @@ fn draw(buf: &mut Buffer, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64
         "  projector: Z large  t past  J steps  i SQL  Tab panel  U share  N next lesson",
     ];
     let title = notes.map_or("no lesson is running", |notes| &notes.title);
-    draw_header(
-        buf,
-        &format!(" notes · {title} · lab {}", escape_control_chars(lab_name)),
-        theme,
-    );
+    let header = format!(" notes · {title} · lab {}", escape_control_chars(lab_name));
+    draw_header(buf, &header, theme);
+
     let Some(notes) = notes else { return };
-    widgets::draw_right_aligned(
-        buf,
-        buf.area,
-        Line::styled(format!(" {} ", notes.format_running_time(lab_age_us)), theme.strong),
-    );
-    let body = match &notes.shows {
-        Some(shows) => {
-            let shows = format!("  The projector shows {}.", escape_control_chars(shows));
+    let clock = format!(" {} ", notes.format_running_time(lab_age_us));
+    widgets::draw_right_aligned(buf, buf.area, Line::styled(clock, theme.strong));
+
+    let body = match &notes.overlay {
+        Some(overlay) => {
+            let warning = format!("  The projector shows {}.", escape_control_chars(overlay));
             draw_footer(
                 buf,
-                &[&shows, "  All keys go there. Ctrl-C quits the notes."],
+                &[&warning, "  All keys go there. Ctrl-C quits the notes."],
                 theme.warn,
             )
         }
@@ -232,17 +235,19 @@ fn draw(buf: &mut Buffer, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64
 
 fn body_lines(notes: &Notes, lab_age_us: u64, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let mut lines = vec![prose::clipped_line(&notes.describe_position(), theme.dim, width)];
-    lines.extend(
-        notes
-            .class
-            .as_ref()
-            .map(|class| prose::clipped_line(&class.describe_time_vs_plan(lab_age_us), theme.info, width)),
-    );
-    // The list may be long: it comes last.
+    if let Some(class) = &notes.class {
+        lines.push(prose::clipped_line(
+            &class.describe_time_vs_plan(lab_age_us),
+            theme.info,
+            width,
+        ));
+    }
+
+    // The teacher's list may be long, so it comes last.
     let (audience, list) = notes.audience.split_at(notes.audience.len().min(2));
     lines.extend(audience.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines.push(Line::default());
-    lines.extend(prose::wrap(&notes.now, theme.title, width));
+    lines.extend(prose::wrap(&notes.current_step, theme.title, width));
     lines.push(prose::clipped_line(&notes.state, theme.info, width));
     lines.push(Line::default());
     lines.extend(super::markdown::render(&notes.text, width, theme));
@@ -251,21 +256,18 @@ fn body_lines(notes: &Notes, lab_age_us: u64, width: usize, theme: &Theme) -> Ve
         Some(note) => lines.extend(note.lines().flat_map(|line| prose::wrap(line, theme.strong, width))),
         None => lines.push(Line::styled("no note for this step", theme.dim)),
     }
+
     lines.push(Line::default());
     if let Some(next) = &notes.next {
-        lines.extend(prose::wrap_spans(
-            &[Span::styled("next  ", theme.key), Span::raw(next)],
-            width,
-            6,
-        ));
+        let spans = [Span::styled("next  ", theme.key), Span::raw(next)];
+        lines.extend(prose::wrap_spans(&spans, width, 6));
     }
-    if let Some((step, note)) = &notes.coming {
-        lines.extend(prose::wrap_spans(
-            &[span!(theme.dim; "note at text {step}  {note}")],
-            width,
-            6,
-        ));
+
+    if let Some((step, note)) = &notes.next_note {
+        let spans = [span!(theme.dim; "note at text {step}  {note}")];
+        lines.extend(prose::wrap_spans(&spans, width, 6));
     }
+
     lines.extend(list.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines
 }

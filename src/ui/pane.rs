@@ -5,14 +5,14 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::Span;
 
-use crate::ui::view::{Panel, View};
-use crate::ui::widgets;
+use crate::view::{Panel, View};
+use crate::widgets;
 
 /// A region of the screen. Several panels may share it.
 pub(super) struct Pane {
     pub panel: Panel,
     pub area: Rect,
-    /// All panels that share the pane; empty where there is one.
+    /// All panels that share the pane; empty if it has only one.
     pub deck: Vec<Panel>,
 }
 
@@ -26,22 +26,21 @@ impl Pane {
         } else {
             self.deck.iter().position(|p| *p == self.panel).unwrap_or(0)
         };
+
         let mut used = 0;
-        self.deck[first..]
-            .iter()
-            .chain(&self.deck[..first])
-            .copied()
-            .take_while(move |panel| {
-                used += tab_width(*panel);
-                used <= available
-            })
+        let rotated = self.deck[first..].iter().chain(&self.deck[..first]);
+        rotated.copied().take_while(move |panel| {
+            used += tab_width(*panel);
+            used <= available
+        })
     }
 
     /// Draws the tabs on the lower frame.
     pub fn draw_tabs(&self, buf: &mut Buffer, view: &View) {
         let mut line = line![if view.focus == self.panel { "▸" } else { " " }];
         for panel in self.visible_tabs() {
-            let (title, theme) = (panel.tab_label(), &view.theme);
+            let title = panel.tab_label();
+            let theme = &view.theme;
             let tab = if panel == self.panel {
                 span!(theme.title; "[{title}]")
             } else {
@@ -49,27 +48,30 @@ impl Pane {
             };
             line.extend([tab, Span::raw(" ")]);
         }
-        let width = (line.width() as u16).min(self.area.width.saturating_sub(2));
-        widgets::line(
-            buf,
-            Rect {
-                x: self.area.x + 1,
-                width,
-                ..widgets::last_row(self.area)
-            },
-            line,
-        );
+
+        let area = Rect {
+            x: self.area.x + 1,
+            width: (line.width() as u16).min(self.area.width.saturating_sub(2)),
+            ..widgets::last_row(self.area)
+        };
+        widgets::line(buf, area, line);
     }
 
     /// The panel whose tab is at this column and row; else the one shown.
     pub fn panel_at(&self, x: u16, y: u16) -> Panel {
-        let mut next = self.area.x + 2;
-        let is_hit = |panel: &Panel| {
-            let left = next;
-            next += tab_width(*panel) as u16;
-            y + 1 == self.area.bottom() && (left..next - 1).contains(&x)
-        };
-        self.visible_tabs().find(is_hit).unwrap_or(self.panel)
+        if y + 1 != self.area.bottom() {
+            return self.panel;
+        }
+
+        let mut left = self.area.x + 2;
+        for panel in self.visible_tabs() {
+            let next = left + tab_width(panel) as u16;
+            if (left..next - 1).contains(&x) {
+                return panel;
+            }
+            left = next;
+        }
+        self.panel
     }
 }
 

@@ -1,17 +1,18 @@
-//! Time travel in a recording or a running lab: its clock, timeline and seek keys. Navigation keys work as usual; action keys are refused.
+//! Time travel in a recording or a running lab: its clock, timeline and seek keys. Navigation keys work as usual;
+//! action keys are refused.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
+use replab_model::Stamp;
 
+use crate::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
 use crate::keys::Key::{self, Char as C};
 use crate::keys::Seek;
-use crate::model::Stamp;
-use crate::ui::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
-use crate::ui::theme::Theme;
-use crate::ui::view::Past;
-use crate::ui::{prose, widgets};
+use crate::theme::Theme;
+use crate::view::Past;
+use crate::{prose, widgets};
 
 /// Speeds, as multiples of the recorded one.
 pub const SPEEDS: [f64; 9] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0];
@@ -30,50 +31,45 @@ pub(super) fn replay_clock_line(past: &Past, theme: &Theme) -> Line<'static> {
         (false, true) => ("◀", "the past"),
         (false, false) => ("■", "replay"),
     };
+
     let speed = if past.speed == NORMAL_SPEED {
         String::new()
     } else {
         format!(" ×{}", SPEEDS[past.speed])
     };
-    span!(theme.badge_warn; " {glyph} {word} {} of {}{speed} ", past.at.format_elapsed(), past.end.format_elapsed())
-        .into()
+    let at = past.at.format_elapsed();
+    let end = past.end.format_elapsed();
+    span!(theme.badge_warn; " {glyph} {word} {at} of {end}{speed} ").into()
 }
 
 /// A line over the hints: the whole time, the moment shown, the marks, and the text of the last one.
 pub(super) fn draw_time_bar(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
     let width = usize::from(area.width);
-    let last = prose::clip(&past.last, width * 2 / 5);
+    let last = prose::clip(&past.last_mark_text, width * 2 / 5);
     let available = width.saturating_sub(prose::width(&last) + 4);
     let column = |share: u16| usize::from(share) * available.saturating_sub(1) / 1_000;
-    let here = column(position_per_mille(past.at, past.end));
-    let mut cells: Vec<&str> = (0..available).map(|at| if at < here { "━" } else { "─" }).collect();
-    for mark in past
-        .marks
-        .iter()
-        .map(|mark| column(*mark))
-        .filter(|mark| *mark < available)
-    {
-        cells[mark] = if mark < here { "╋" } else { "┼" };
-    }
-    let Some((before, after)) = cells.split_at_checked(here).filter(|(_, after)| !after.is_empty()) else {
+    let cursor = column(position_per_mille(past.at, past.end));
+    if cursor >= available {
         return;
-    };
-    let (before, after) = (
-        Span::styled(before.concat(), theme.key),
-        Span::styled(after[1..].concat(), theme.dim),
-    );
-    widgets::line(
-        buf,
-        area,
-        line![
-            " ",
-            before,
-            Span::styled("●", theme.strong),
-            after,
-            "  ",
-            Span::styled(last, theme.dim)
-        ],
-    );
+    }
+
+    let mut cells: Vec<&str> = (0..available).map(|at| if at < cursor { "━" } else { "─" }).collect();
+    for mark in &past.marks {
+        let at = column(*mark);
+        if let Some(cell) = cells.get_mut(at) {
+            *cell = if at < cursor { "╋" } else { "┼" };
+        }
+    }
+
+    let bar = line![
+        " ",
+        Span::styled(cells[..cursor].concat(), theme.key),
+        Span::styled("●", theme.strong),
+        Span::styled(cells[cursor + 1..].concat(), theme.dim),
+        "  ",
+        Span::styled(last, theme.dim)
+    ];
+    widgets::line(buf, area, bar);
 }
 
 pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
@@ -163,12 +159,12 @@ pub(super) fn usable_keys(binding: &KeyBinding, lab_is_running: bool) -> Vec<Key
         }
         KeyHandler::Action(_) => false,
     };
-    binding
-        .keys
-        .iter()
-        .copied()
-        .filter(|key| is_read_only && !ACTION_WINDOW_KEYS.contains(key) && seek_for_key(*key, lab_is_running).is_none())
-        .collect()
+    if !is_read_only {
+        return Vec::new();
+    }
+
+    let is_usable = |key: &Key| !ACTION_WINDOW_KEYS.contains(key) && seek_for_key(*key, lab_is_running).is_none();
+    binding.keys.iter().copied().filter(is_usable).collect()
 }
 
 /// The table for docs/recordings.md.

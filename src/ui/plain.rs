@@ -1,12 +1,14 @@
-//! Last passes over the finished frame: drop what a terminal would act on, replace characters it lacks, drop colours, or grey all of it.
+//! Last passes over the finished frame: drop what a terminal would act on, replace characters it lacks, drop colours,
+//! or grey all of it.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
+use replab_model::basics::text::is_terminal_control_char;
 
-use crate::model::basics::text::is_terminal_control_char;
-use crate::ui::theme::Glyphs;
+use crate::theme::Glyphs;
 
+/// Characters, and the ASCII character that replaces each of them.
 const ASCII: &[(&str, &str)] = &[
     ("─╌┄╍╾╼", "-"),
     ("━═", "="),
@@ -41,8 +43,9 @@ const ASCII: &[(&str, &str)] = &[
     ("≥≤", "~"),
 ];
 
-/// What the Linux console's fonts have (those of PCs, code page 437, and Debian's), and what replaces lines that they lack.
+/// What the Linux console's fonts have: those of PCs (code page 437), and Debian's.
 const CONSOLE: &str = "─│┌┐└┘├┤┬┴┼═║╔╗╚╝╠╣╦╩╬█▓▒░▄▀▌▐·•►◄▲▼↑↓→←◆±µ°";
+/// Characters that those fonts lack, and what replaces each of them.
 const CONSOLE_FALLBACKS: &[(&str, &str)] = &[
     ("╌┄╍╾╼", "─"),
     ("━", "═"),
@@ -70,7 +73,7 @@ const CONSOLE_FALLBACKS: &[(&str, &str)] = &[
 ];
 
 /// Replaces what the terminal can't show; what has no replacement becomes `?`.
-pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
+pub(super) fn replace_missing_glyphs(buf: &mut Buffer, glyphs: Glyphs) {
     if glyphs == Glyphs::All {
         return;
     }
@@ -78,16 +81,18 @@ pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
         if cell.symbol().is_ascii() {
             continue;
         }
+
         let first = cell.symbol().chars().next().unwrap_or(' ');
         if glyphs == Glyphs::Console {
-            let fallback = CONSOLE_FALLBACKS.iter().find(|(from, _)| from.contains(first));
-            if let Some((_, to)) = fallback {
-                cell.set_symbol(to);
+            if let Some((_, fallback)) = CONSOLE_FALLBACKS.iter().find(|(from, _)| from.contains(first)) {
+                cell.set_symbol(fallback);
+                continue;
             }
-            if fallback.is_some() || CONSOLE.contains(first) || ('\u{a1}'..='\u{ff}').contains(&first) {
+            if CONSOLE.contains(first) || ('\u{a1}'..='\u{ff}').contains(&first) {
                 continue;
             }
         }
+
         let replacement = ASCII
             .iter()
             .find(|(from, _)| from.contains(first))
@@ -96,7 +101,8 @@ pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
     }
 }
 
-/// Removes what turns the reading direction or moves the cursor, from any source. Clipping misses it: it has no width of its own.
+/// Removes characters that turn the reading direction or move the cursor, from any source. Clipping doesn't remove
+/// them, because they have no width.
 pub(super) fn strip_control_chars(buf: &mut Buffer) {
     let has_control_char = |symbol: &str| match symbol.as_bytes() {
         // Nearly all cells: ASCII, or a line, block or dot from U+2080 to U+2FFF.

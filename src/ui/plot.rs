@@ -1,16 +1,17 @@
-//! Plots values over time as lines of braille dots, with evenly spaced ticks on both axes. Terminals without braille get half blocks or ASCII.
+//! Plots values over time as lines of braille dots, with evenly spaced ticks on both axes. Terminals without braille
+//! get half blocks or ASCII.
 
 use std::ops::Range;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
+use replab_model::Stamp;
+use replab_model::basics::time_axis::TimeAxis;
 
-use crate::model::Stamp;
-use crate::model::basics::time_axis::TimeAxis;
-use crate::ui::theme::{Glyphs, Theme};
-use crate::ui::view::View;
-use crate::ui::widgets::draw_text_at;
+use crate::theme::{Glyphs, Theme};
+use crate::view::View;
+use crate::widgets::draw_text_at;
 
 /// Columns left of a plot, for its labels. All plots have the same, so that their time axes line up.
 pub(super) const GUTTER: u16 = 9;
@@ -67,7 +68,9 @@ struct ValueAxis {
 
 impl ValueAxis {
     fn new(scale: Scale, greatest: f64, rows: u16) -> Self {
-        let (above, rows_apart) = (rows.saturating_sub(1), 1 + rows / 5);
+        let above = rows.saturating_sub(1);
+        let rows_apart = 1 + rows / 5;
+
         // The top row has two dots above its tick.
         let least_step = |top: f64| greatest.max(top) * f64::from(rows_apart) / (f64::from(above) + 0.5);
         match scale {
@@ -77,7 +80,8 @@ impl ValueAxis {
                 log_base: None,
             },
             Scale::Decimal(top) => {
-                let (least, power) = (least_step(top), 10_f64.powf(least_step(top).log10().floor()));
+                let least = least_step(top);
+                let power = 10_f64.powf(least.log10().floor());
                 let step = [1.0, 2.0, 5.0]
                     .into_iter()
                     .map(|n| n * power)
@@ -121,12 +125,16 @@ struct Canvas {
 }
 
 impl Canvas {
+    /// Sets the dots of column `x` between two heights. Heights outside the canvas are moved to its edge.
     fn set_column(&mut self, x: i64, from_y: i64, to_y: i64, series: usize) {
         let Some(x) = usize::try_from(x).ok().filter(|x| *x < self.width * 2) else {
             return;
         };
+
         let top = self.height as i64 * 4 - 1;
-        for y in from_y.min(to_y).clamp(0, top) as usize..=from_y.max(to_y).clamp(0, top) as usize {
+        let lowest = from_y.min(to_y).clamp(0, top) as usize;
+        let highest = from_y.max(to_y).clamp(0, top) as usize;
+        for y in lowest..=highest {
             let cell = &mut self.cells[y / 4 * self.width + x / 2];
             *cell = (cell.0 | DOTS[x % 2][y % 4], series);
         }
@@ -141,17 +149,24 @@ impl Canvas {
             } else {
                 y0 + (y1 - y0) * (x - x0) / (x1 - x0)
             };
-            self.set_column(x, if is_filled { 1 } else { before + (y - before).signum() }, y, series);
+            let from_y = if is_filled { 1 } else { before + (y - before).signum() };
+            self.set_column(x, from_y, y, series);
             before = y;
         }
     }
 }
 
+/// The character for a cell's dots, or the closest one that the terminal has.
 fn glyph(dots: u8, glyphs: Glyphs) -> char {
     let has = |rows: Range<usize>| rows.into_iter().any(|y| dots & (DOTS[0][y] | DOTS[1][y]) != 0);
     match glyphs {
         Glyphs::All => char::from_u32(0x2800 + u32::from(dots)).unwrap_or(' '),
-        Glyphs::Console => [' ', '▄', '▀', '█'][usize::from(has(0..2)) + 2 * usize::from(has(2..4))],
+        Glyphs::Console => match (has(0..2), has(2..4)) {
+            (false, false) => ' ',
+            (true, false) => '▄',
+            (false, true) => '▀',
+            (true, true) => '█',
+        },
         Glyphs::Ascii => match (has(0..1), has(1..3), has(3..4)) {
             (true, _, true) => '|',
             (_, true, _) => '-',
@@ -167,6 +182,7 @@ impl Plot<'_> {
         if area.is_empty() {
             return;
         }
+
         let greatest = self
             .series
             .iter()
@@ -174,7 +190,9 @@ impl Plot<'_> {
             .fold(0.0, |a, b| b.max(a));
         let values = ValueAxis::new(self.scale, greatest, area.height);
         self.draw_value_axis(buf, area, values, &view.theme);
-        let (width, height) = (usize::from(area.width), usize::from(area.height));
+
+        let width = usize::from(area.width);
+        let height = usize::from(area.height);
         let mut canvas = Canvas {
             width,
             height,
@@ -183,38 +201,38 @@ impl Plot<'_> {
         let xs: Vec<i64> = self.moments.iter().map(|at| axis.position(*at, 2)).collect();
         let mut peaks = Vec::new();
         for (number, series) in self.series.iter().enumerate() {
-            let (mut last, mut peak) = (None, (0, 0));
+            let mut previous = None;
+            let mut peak = (0, 0);
             for (n, value) in series.values.iter().enumerate() {
-                let dot = value.map(|value| (xs[n], values.dot(value)));
-                if let Some(dot) = dot {
-                    let last = last.filter(|_| self.moments[n].ms_since(self.moments[n - 1]) <= MAX_JOINED_MS);
-                    canvas.join(last.unwrap_or(dot), dot, number, series.is_filled);
-                    peak = if dot.1 >= peak.1 { dot } else { peak };
+                let Some(value) = value else {
+                    previous = None;
+                    continue;
+                };
+
+                let dot = (xs[n], values.dot(*value));
+                let from = match previous {
+                    Some(previous) if self.moments[n].ms_since(self.moments[n - 1]) <= MAX_JOINED_MS => previous,
+                    _ => dot,
+                };
+                canvas.join(from, dot, number, series.is_filled);
+
+                if dot.1 >= peak.1 {
+                    peak = dot;
                 }
-                last = dot;
+                previous = Some(dot);
             }
+
             peaks.push(peak);
         }
+
         for (n, (dots, series)) in canvas.cells.iter().enumerate().filter(|(_, (dots, _))| *dots != 0) {
-            let (x, y) = (area.x + (n % width) as u16, area.bottom() - 1 - (n / width) as u16);
+            let x = area.x + (n % width) as u16;
+            let y = area.bottom() - 1 - (n / width) as u16;
             fill_row(buf, x..x + 1, y, glyph(*dots, view.glyphs), self.series[*series].style);
         }
-        for (series, (x, y)) in self
-            .series
-            .iter()
-            .zip(peaks)
-            .filter(|(series, (_, y))| *y >= 4 && !series.name.is_empty())
-        {
-            let y = area.bottom() - 1 - (y / 4).min(height as i64 - 1) as u16;
-            let ends = (x / 2 - 8..x / 2)
-                .rev()
-                .filter_map(|end| u16::try_from(end - series.name.len() as i64).ok());
-            if let Some(start) = ends
-                .into_iter()
-                .find(|x| is_blank(buf, area, area.x + x, y, series.name.len() + 1))
-            {
-                draw_text_at(buf, area, area.x + start, y, series.name, series.style.bold());
-            }
+
+        for (series, peak) in self.series.iter().zip(peaks) {
+            draw_series_name(buf, area, series, peak);
         }
     }
 
@@ -226,18 +244,30 @@ impl Plot<'_> {
         };
         for (row, y) in (0_u16..).zip((area.top()..area.bottom()).rev()) {
             let is_tick = row.is_multiple_of(values.rows_apart);
-            fill_row(
-                buf,
-                gutter.right() - 1..gutter.right(),
-                y,
-                if is_tick { '┤' } else { '│' },
-                theme.border,
-            );
+            let line = if is_tick { '┤' } else { '│' };
+            fill_row(buf, gutter.right() - 1..gutter.right(), y, line, theme.border);
+
             if is_tick {
                 let label = (self.format)(values.tick_value(row / values.rows_apart));
                 draw_text_at(buf, gutter, gutter.x, y, &format!("{label:>7}"), theme.dim);
             }
         }
+    }
+}
+
+/// Writes a line's name into the nearest empty cells left of its highest dot, unless that dot is in the bottom row.
+fn draw_series_name(buf: &mut Buffer, area: Rect, series: &Series, (peak_x, peak_y): (i64, i64)) {
+    if peak_y < 4 || series.name.is_empty() {
+        return;
+    }
+
+    let y = area.bottom() - 1 - (peak_y / 4).min(i64::from(area.height) - 1) as u16;
+    let peak_column = peak_x / 2;
+    let mut starts = (peak_column - 8..peak_column)
+        .rev()
+        .filter_map(|end| u16::try_from(end - series.name.len() as i64).ok());
+    if let Some(start) = starts.find(|start| is_blank(buf, area, area.x + start, y, series.name.len() + 1)) {
+        draw_text_at(buf, area, area.x + start, y, series.name, series.style.bold());
     }
 }
 
@@ -247,13 +277,15 @@ fn is_blank(buf: &Buffer, area: Rect, x: u16, y: u16, width: usize) -> bool {
     end <= area.right() && (x..end).all(|x| buf.cell((x, y)).is_some_and(|cell| cell.symbol() == " "))
 }
 
-/// Marks events, oldest first, with vertical lines behind the plots in `area`. Its top row gets the labels that fit, the latest first.
+/// Marks events, oldest first, with vertical lines behind the plots in `area`. Its top three rows get the labels that
+/// fit, the latest first.
 pub(super) fn draw_marks(buf: &mut Buffer, area: Rect, axis: TimeAxis, marks: &[(Stamp, String)], theme: &Theme) {
     let placed = || {
         marks
             .iter()
             .filter_map(|(at, label)| Some((area.x + axis.column(*at)? as u16, label)))
     };
+
     for (x, _) in placed() {
         for y in area.top()..area.bottom() {
             if is_blank(buf, area, x, y, 1) {
@@ -261,37 +293,54 @@ pub(super) fn draw_marks(buf: &mut Buffer, area: Rect, axis: TimeAxis, marks: &[
             }
         }
     }
+
     for (x, label) in placed().rev().filter(|(_, label)| !label.is_empty()) {
-        let width = crate::ui::prose::width(label);
-        let sides = [Some(x + 1), x.checked_sub(width as u16).filter(|x| *x >= area.x)];
-        let spots = || {
-            (area.top()..area.bottom())
-                .take(3)
-                .flat_map(move |y| sides.into_iter().flatten().map(move |x| (x, y)))
-        };
-        // Where no place is empty, a label may cross the lines of other marks.
-        let is_free = |x: u16, y: u16| buf.cell((x, y)).is_some_and(|cell| [" ", "┊"].contains(&cell.symbol()));
-        let crossing = |&(x, y): &(u16, u16)| (x..x + width as u16).all(|x| x < area.right() && is_free(x, y));
-        // Two labels must not read as one word.
-        let is_text = |x: u16, y: u16| {
-            buf.cell((x, y))
-                .is_some_and(|cell| cell.symbol().is_ascii() && cell.symbol() != " ")
-        };
-        let spots = || spots().filter(|&(x, y)| !is_text(x.saturating_sub(1), y) && !is_text(x + width as u16, y));
-        let found = spots()
-            .find(|(x, y)| is_blank(buf, area, *x, *y, width))
-            .or_else(|| spots().find(crossing));
-        if let Some((x, y)) = found {
+        if let Some((x, y)) = mark_label_position(buf, area, x, crate::prose::width(label)) {
             draw_text_at(buf, area, x, y, label, theme.dim);
         }
     }
+}
+
+/// Where a label of this width fits beside the mark in column `mark_x`: as high as possible, and rather right than
+/// left.
+fn mark_label_position(buf: &Buffer, area: Rect, mark_x: u16, width: usize) -> Option<(u16, u16)> {
+    let sides = [
+        Some(mark_x + 1),
+        mark_x.checked_sub(width as u16).filter(|x| *x >= area.x),
+    ];
+    let is_text = |x: u16, y: u16| {
+        buf.cell((x, y))
+            .is_some_and(|cell| cell.symbol().is_ascii() && cell.symbol() != " ")
+    };
+    let is_blank_or_mark = |x: u16, y: u16| buf.cell((x, y)).is_some_and(|cell| [" ", "┊"].contains(&cell.symbol()));
+
+    // If no position is empty, a label may cross the lines of other marks.
+    let mut across_marks = None;
+    for y in (area.top()..area.bottom()).take(3) {
+        for x in sides.into_iter().flatten() {
+            // Two labels must not read as one word.
+            let end = x + width as u16;
+            if is_text(x.saturating_sub(1), y) || is_text(end, y) {
+                continue;
+            }
+
+            if is_blank(buf, area, x, y, width) {
+                return Some((x, y));
+            }
+            if across_marks.is_none() && (x..end).all(|x| x < area.right() && is_blank_or_mark(x, y)) {
+                across_marks = Some((x, y));
+            }
+        }
+    }
+    across_marks
 }
 
 /// One row: a line with a tick and the lab's clock at round times.
 pub(super) fn draw_time_axis(buf: &mut Buffer, row: Rect, axis: TimeAxis, theme: &Theme) {
     fill_row(buf, row.left()..row.right(), row.y, '─', theme.border);
     for (column, at) in axis.ticks() {
-        let (x, label) = (row.x + column as u16, at.format_elapsed());
+        let x = row.x + column as u16;
+        let label = at.format_elapsed();
         fill_row(buf, x..(x + 1).min(row.right()), row.y, '┴', theme.dim);
         if x + (label.len() as u16) < row.right() {
             draw_text_at(buf, row, x + 1, row.y, &label, theme.dim);

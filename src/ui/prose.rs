@@ -35,7 +35,7 @@ pub(super) fn first_fitting<T: AsRef<str>>(texts: impl IntoIterator<Item = T>, m
     texts.into_iter().find(|text| width(text.as_ref()) <= max_width)
 }
 
-/// Keeps the first `most` lines, which must be one at least; the last one says if others are left out.
+/// Keeps the first `max_lines`, which must be at least one. If others are left out, the last one ends in `…`.
 pub(super) fn truncate_lines(lines: &mut Vec<Line<'static>>, max_lines: usize, width: usize) {
     if lines.len() > max_lines {
         lines.truncate(max_lines);
@@ -67,7 +67,7 @@ pub(crate) fn fitting_suffix(text: &str, max_width: usize) -> &str {
 }
 
 /// Wraps text of one style.
-pub(crate) fn wrap(text: &str, style: Style, max_width: usize) -> Vec<Line<'static>> {
+pub fn wrap(text: &str, style: Style, max_width: usize) -> Vec<Line<'static>> {
     wrap_spans(&[Span::styled(text, style)], max_width, 0)
 }
 
@@ -84,7 +84,8 @@ pub(super) fn collapse_whitespace(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Wraps at blanks, so that a word of several styles stays together, and indents the wrapped lines. Line feeds break, too.
+/// Wraps at blanks, so that a word of several styles stays together, and indents the wrapped lines. Line feeds break,
+/// too.
 pub(crate) fn wrap_spans(spans: &[Span<'_>], max_width: usize, indent: usize) -> Vec<Line<'static>> {
     let max = max_width.max(1);
     let mut out = Wrapper {
@@ -95,6 +96,7 @@ pub(crate) fn wrap_spans(spans: &[Span<'_>], max_width: usize, indent: usize) ->
         used: 0,
     };
     let mut word: Vec<(&str, Style)> = Vec::new();
+
     for span in spans {
         for (i, piece) in span.content.split('\n').enumerate() {
             if i > 0 {
@@ -109,6 +111,7 @@ pub(crate) fn wrap_spans(spans: &[Span<'_>], max_width: usize, indent: usize) ->
             }
         }
     }
+
     out.push_word(&word);
     out.line_break(0);
     out.lines
@@ -141,6 +144,7 @@ impl Wrapper {
             self.append_to_line(if text.width() <= available { text } else { bare }, style);
             return;
         }
+
         let mut rest = bare;
         while !rest.is_empty() {
             let piece = fitting_prefix(rest, self.max.saturating_sub(self.used));
@@ -151,9 +155,11 @@ impl Wrapper {
                 self.line_break(self.indent);
                 continue;
             }
+
             self.append_to_line(piece, style);
             rest = &rest[piece.len()..];
         }
+
         if text.len() > bare.len() && self.used < self.max {
             self.append_to_line(" ", style);
         }
@@ -178,8 +184,9 @@ impl Wrapper {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn plain(lines: &[Line<'_>]) -> Vec<String> {
         lines.iter().map(ToString::to_string).collect()

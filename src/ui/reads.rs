@@ -1,16 +1,16 @@
-//! Read staleness for each server that clients read from: how many reads were stale, by how much, and how soon a write is visible.
+//! Read staleness for each server that clients read from: how many reads were stale, by how much, and how soon a write
+//! is visible.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
-use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::work::readers::{ReadStats, Readers};
+use replab_model::{Model, Node, NodeName};
 
-use crate::model::work::readers::{ReadStats, Readers};
-use crate::model::{Model, Node, NodeName};
-use crate::ui::theme::Theme;
-use crate::ui::view::{Panel, View};
-use crate::ui::{metrics, prose, widgets};
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::{metrics, prose, widgets};
 
 const WINDOW_US: u64 = 60_000_000;
 
@@ -27,48 +27,40 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let Some(plan) = &model.readers.plan else {
         return widgets::draw_placeholder(buf, inner, "No readers. `readers 4 from standbys` starts four.", theme);
     };
+
     let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
-    let from = model
-        .readers
-        .targets
-        .nodes
-        .iter()
-        .map(NodeName::as_str)
-        .collect::<Vec<_>>()
-        .join(", ");
-    let from = if from.is_empty() {
+    let servers: Vec<&str> = model.readers.targets.nodes.iter().map(NodeName::as_str).collect();
+    let from = if servers.is_empty() {
         "(no server answers)".to_owned()
     } else {
-        format!("from {from}")
+        format!("from {}", servers.join(", "))
     };
+
     let latency = model
         .readers
         .pulse
         .p50_us
         .map_or(String::new(), |us| format!(" · p50 {}", metrics::format_micros(us)));
+
     let head = [
         Span::styled(metrics::format_rate(model.readers.reads_per_second()), theme.strong),
         span!(theme.dim; " {from} ({}){latency}", plan.route),
     ];
     let mut top = prose::wrap_spans(&head, width, 0);
     if let Some(why) = &model.readers.pulse.last_error {
-        let is_of = |node: &&Node| why.starts_with(&format!("{}: ", node.name)) && model.is_starting(node);
-        let starting = model
-            .nodes
-            .iter()
-            .find(is_of)
-            .map(|node| format!("{} is starting", node.name));
-        let text = format!("▲ {}", starting.as_ref().unwrap_or(why));
+        let is_starting = |node: &&Node| why.starts_with(&format!("{}: ", node.name)) && model.is_starting(node);
+        let text = match model.nodes.iter().find(is_starting) {
+            Some(node) => format!("▲ {} is starting", node.name),
+            None => format!("▲ {why}"),
+        };
         top.push(prose::clipped_line(&text, theme.warn, width));
     }
+
     let rest = widgets::lines(buf, inner, top);
     let rest = draw_server_table(buf, rest, model, view);
-    widgets::line(
-        buf,
-        rest,
-        stale_reads_chart(&model.readers, model.shared.now.0, width, theme),
-    );
+    let chart = stale_reads_chart(&model.readers, model.shared.now.0, width, theme);
+    widgets::line(buf, rest, chart);
 }
 
 /// The last column is left out in a narrow panel.
@@ -77,47 +69,50 @@ const HEADS: [&str; 7] = ["", "reads", "stale", "lacks", "oldest", "back", "99% 
 
 /// A row for each server below the heads of the columns; returns the area below them.
 fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Rect {
-    let (theme, nodes) = (&view.theme, &model.readers.nodes);
+    let theme = &view.theme;
+    let nodes = &model.readers.nodes;
     let widths = if area.width >= 52 { &WIDTHS } else { &WIDTHS[..6] };
-    widgets::draw_row(
-        buf,
-        area,
-        &widgets::table_row_cells(widths, 1, HEADS.map(|head| Span::styled(head, theme.dim))),
-    );
+    let heads = HEADS.map(|head| Span::styled(head, theme.dim));
+    widgets::draw_row(buf, area, &widgets::table_row_cells(widths, 1, heads));
+
     let body = widgets::skip_top_rows(area, 1);
     let first = view
         .scroll_offset(Panel::Reads)
         .min(nodes.len().saturating_sub(body.height.into()));
+
     for ((name, tally), row) in nodes.iter().skip(first).zip(body.rows()) {
-        widgets::draw_row(
-            buf,
-            row,
-            &widgets::table_row_cells(widths, 1, server_row_spans(name, tally, theme)),
-        );
+        let spans = server_row_spans(name, tally, theme);
+        widgets::draw_row(buf, row, &widgets::table_row_cells(widths, 1, spans));
     }
+
     widgets::skip_top_rows(body, nodes.len() as u16)
 }
 
 fn server_row_spans<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) -> [Span<'a>; 7] {
     let dash = || "–".to_owned();
-    let is = |some: bool, style: Style| if some { style } else { theme.dim };
-    let stale = is(tally.stale > 0, theme.warn);
+    let stale = if tally.stale > 0 { theme.warn } else { theme.dim };
+    let back = if tally.went_back_in_time > 0 {
+        theme.bad
+    } else {
+        theme.dim
+    };
     let if_stale = |text: String| if tally.stale > 0 { text } else { dash() };
-    let shown = |us| {
+    let format_delay = |us| {
         if us == 0 {
             "at once".to_owned()
         } else {
             format!("in ≤{}", metrics::format_micros(us))
         }
     };
+
     [
         Span::styled(name.as_str(), theme.strong),
         Span::raw(metrics::format_count(tally.reads)),
         Span::styled(tally.stale_percent().map_or_else(dash, format_percent), stale),
-        Span::styled(if_stale(metrics::format_count(tally.most)), stale),
+        Span::styled(if_stale(metrics::format_count(tally.max_missing_writes)), stale),
         Span::styled(if_stale(metrics::format_micros(tally.oldest_us)), stale),
-        Span::styled(metrics::format_count(tally.back), is(tally.back > 0, theme.bad)),
-        Span::raw(tally.visibility_delay_us(99).map_or_else(dash, shown)),
+        Span::styled(metrics::format_count(tally.went_back_in_time), back),
+        Span::raw(tally.visibility_delay_us(99).map_or_else(dash, format_delay)),
     ]
 }
 
@@ -133,18 +128,22 @@ fn format_percent(share: f64) -> String {
 }
 
 /// The share of stale reads over the last minute: a full bar means that all were stale.
-fn stale_reads_chart(readers: &Readers, now: u64, width: usize, theme: &Theme) -> Line<'static> {
+fn stale_reads_chart(readers: &Readers, now_us: u64, width: usize, theme: &Theme) -> Line<'static> {
     const WORD: &str = "stale, last minute ";
     let columns = width.saturating_sub(WORD.len());
     if columns < 10 {
         return Line::default();
     }
+
     let mut sums = vec![(0_u64, 0_u64); columns];
     for (at, reads, stale) in &readers.recent {
-        let age = now.saturating_sub(at.0).min(WINDOW_US);
+        let age = now_us.saturating_sub(at.0).min(WINDOW_US);
         let column = columns - 1 - (age as usize * (columns - 1) / WINDOW_US as usize);
-        sums[column] = (sums[column].0 + reads, sums[column].1 + stale);
+        let (reads_sum, stale_sum) = &mut sums[column];
+        *reads_sum += reads;
+        *stale_sum += stale;
     }
+
     let height = |(reads, stale): &(u64, u64)| {
         if *reads == 0 {
             0

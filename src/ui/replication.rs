@@ -1,22 +1,22 @@
-//! How far each standby has received, written, flushed and replayed the WAL of the primary; stale values show their age. While the primary is
-//! down, the sandbox compares the standbys with each other.
+//! How far each standby has received, written, flushed and replayed the WAL of the primary; stale values show their
+//! age. While the primary is down, the sandbox compares the standbys with each other.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::basics::terms::{Stream, SyncState, WalStatus};
+use replab_model::nodes::recovery::format_delay;
+use replab_model::nodes::slots::Slot;
+use replab_model::replication::status::{LinkStatus, StandbyStatus};
+use replab_model::{Lsn, Model, Node, NodeName};
 
-use crate::model::basics::terms::{Stream, SyncState, WalStatus};
-use crate::model::nodes::recovery::format_delay;
-use crate::model::nodes::slots::Slot;
-use crate::model::replication::status::{LinkStatus, StandbyStatus};
-use crate::model::{Lsn, Model, Node, NodeName};
-use crate::ui::pane::Pane;
-use crate::ui::rows::{self, Mentions};
-use crate::ui::theme::Theme;
-use crate::ui::view::{Panel, View};
-use crate::ui::{detection, metrics, node_badge, prose, subscriptions, widgets};
+use crate::pane::Pane;
+use crate::rows::{self, Mentions};
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::{detection, metrics, node_badge, prose, subscriptions, widgets};
 
 /// The bar's pieces, from the beginning of the log to its end.
 const PIECES: [(&str, &str); 5] = [
@@ -38,29 +38,25 @@ const STAGES: [&str; 4] = ["sent", "write", "flush", "replay"];
 pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let theme = &view.theme;
     // A lesson may ask which standby is ahead.
-    let positions = model
-        .shared
-        .script
-        .is_none()
-        .then(|| model.lags_without_primary())
-        .flatten();
-    let compares = positions.is_some();
-    let standbys = positions.unwrap_or_else(|| model.lags());
-    let inner = widgets::draw_panel_frame(
-        buf,
-        pane.area,
-        title(model, &standbys),
-        view.focus == Panel::Replication,
-        theme,
-    );
+    let without_primary = if model.shared.script.is_none() {
+        model.lags_without_primary()
+    } else {
+        None
+    };
+    let compares = without_primary.is_some();
+    let standbys = without_primary.unwrap_or_else(|| model.lags());
+    let is_focused = view.focus == Panel::Replication;
+    let inner = widgets::draw_panel_frame(buf, pane.area, title(model, &standbys), is_focused, theme);
+
     // Below the standbys, the subscriptions between groups.
     let standby_lines = if standbys.is_empty() {
         0
     } else {
         1 + 2 * standbys.len() as u16
     };
-    let table = subscriptions::table_height(model).min(inner.height.saturating_sub(standby_lines));
-    if standbys.is_empty() && table <= 1 {
+    let table_lines = subscriptions::table_height(model).min(inner.height.saturating_sub(standby_lines));
+
+    if standbys.is_empty() && table_lines <= 1 {
         let advice = if model.shared.script.is_some() {
             ""
         } else {
@@ -68,138 +64,156 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
         };
         return widgets::draw_placeholder(buf, inner, &format!("No standby follows anything.{advice}"), theme);
     }
-    let (inner, at) = (
-        widgets::top_rows(inner, standby_lines),
-        widgets::top_rows(widgets::skip_top_rows(inner, standby_lines), table),
-    );
-    if table > 1 {
-        subscriptions::draw_table(buf, at, model, theme);
+
+    if table_lines > 1 {
+        let table = widgets::top_rows(widgets::skip_top_rows(inner, standby_lines), table_lines);
+        subscriptions::draw_table(buf, table, model, theme);
     }
     if standbys.is_empty() {
         return;
     }
+
+    let inner = widgets::top_rows(inner, standby_lines);
     let columns = StandbyColumns::of(inner.width, &standbys, model, compares);
     columns.draw_header(buf, inner, theme);
+
     let body = widgets::skip_top_rows(inner, 1);
-    let deep = standbys.len() * 2 <= usize::from(body.height);
-    let whole = view.zoom && body.height >= ZOOMED_LINES;
-    let each = if whole {
+    let has_second_lines = standbys.len() * 2 <= usize::from(body.height);
+    let shows_all_stages = view.zoom && body.height >= ZOOMED_LINES;
+    let lines_per_standby = if shows_all_stages {
         usize::from(ZOOMED_LINES)
+    } else if has_second_lines {
+        2
     } else {
-        1 + usize::from(deep)
+        1
     };
+
     let mentions = Mentions::in_current_lesson(model);
     let is_mentioned = |standby: &StandbyStatus| mentions.contains(standby.name.as_str());
+    let scrolled = view.scroll_offset(Panel::Replication);
+    let visible = rows::lay_out_visible_items(buf, body, &standbys, (lines_per_standby, scrolled), is_mentioned, theme);
+
     let span = bar_range_bytes(&standbys);
-    for (standby, row) in rows::lay_out_visible_items(
-        buf,
-        body,
-        &standbys,
-        (each, view.scroll_offset(Panel::Replication)),
-        is_mentioned,
-        theme,
-    ) {
-        columns.standby(buf, row, standby, span, model, theme);
-        let under = |indent, margin| Rect::new(row.x + indent, row.y + 1, row.width.saturating_sub(margin), 1);
-        if whole {
-            widgets::lines(
-                buf,
-                Rect {
-                    height: ZOOMED_LINES - 2,
-                    ..under(4, 4)
-                }
-                .intersection(body),
-                stage_lines(standby, theme),
-            );
-        } else if deep && columns.bar == 0 {
-            let at = under(2, 4);
-            widgets::line(buf, at, lag_bar_line(standby, at.width, span, theme));
-        } else if deep {
-            let at = under(2, 2);
-            let line = warning_line(model, &standby.name, at.width, theme);
-            widgets::line(buf, at, line.unwrap_or_else(|| stage_summary(standby, at.width, theme)));
+    for (standby, row) in visible {
+        columns.draw_standby(buf, row, standby, span, model, theme);
+
+        let line_below = |indent, margin| Rect::new(row.x + indent, row.y + 1, row.width.saturating_sub(margin), 1);
+        if shows_all_stages {
+            let area = Rect {
+                height: ZOOMED_LINES - 2,
+                ..line_below(4, 4)
+            };
+            widgets::lines(buf, area.intersection(body), stage_lines(standby, theme));
+        } else if has_second_lines && columns.bar == 0 {
+            let area = line_below(2, 4);
+            widgets::line(buf, area, lag_bar_line(standby, area.width, span, theme));
+        } else if has_second_lines {
+            let area = line_below(2, 2);
+            let line = warning_line(model, &standby.name, area.width, theme)
+                .unwrap_or_else(|| stage_summary(standby, area.width, theme));
+            widgets::line(buf, area, line);
         }
     }
-    // On the frame, so that it is there however many standbys there are.
-    let (area, has_bars) = (pane.area, columns.bar > 0 || deep);
-    match area.width {
-        80.. => widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3, 4])),
-        _ if !has_bars => {}
-        _ if !pane.deck.is_empty() => widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 3])),
-        52.. => widgets::draw_bottom_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3, 4])),
-        _ => widgets::draw_bottom_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3])),
+
+    let has_bars = columns.bar > 0 || has_second_lines;
+    if has_bars || pane.area.width >= 80 {
+        draw_legend(buf, pane, theme);
     }
-    if area.width < 80 && standbys.len() * each < usize::from(body.height) {
-        let countdowns = detection::countdowns_line(&model.link_timeout_countdowns(), usize::from(body.width));
-        let silent = (!countdowns.is_empty()).then(|| Line::styled(countdowns, theme.warn));
-        let danger = || {
-            model
-                .slots()
-                .iter()
-                .filter(|s| s.fresh)
-                .find_map(|s| slot_warning_line(s, body.width, theme))
-        };
-        widgets::lines(buf, widgets::last_row(body), silent.or_else(danger));
+
+    let has_free_line = standbys.len() * lines_per_standby < usize::from(body.height);
+    if pane.area.width < 80
+        && has_free_line
+        && let Some(line) = group_warning_line(model, body.width, theme)
+    {
+        widgets::line(buf, widgets::last_row(body), line);
     }
 }
 
-/// What matters more than the lag: which end will give up on a silent link, and when; else that WAL which the standby needs may be removed.
+/// Draws the bar's legend on the frame, so that it is there however many standbys there are.
+fn draw_legend(buf: &mut Buffer, pane: &Pane, theme: &Theme) {
+    let area = pane.area;
+    let has_tabs_below = !pane.deck.is_empty();
+    if area.width >= 80 {
+        widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3, 4]));
+    } else if has_tabs_below {
+        widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 3]));
+    } else if area.width >= 52 {
+        widgets::draw_bottom_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3, 4]));
+    } else {
+        widgets::draw_bottom_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3]));
+    }
+}
+
+/// One warning for all standbys, for a narrow panel: the timeouts of silent links, or else a slot that loses WAL.
+fn group_warning_line(model: Model, width: u16, theme: &Theme) -> Option<Line<'static>> {
+    let countdowns = detection::countdowns_line(&model.link_timeout_countdowns(), usize::from(width));
+    if !countdowns.is_empty() {
+        return Some(Line::styled(countdowns, theme.warn));
+    }
+
+    model
+        .slots()
+        .iter()
+        .filter(|slot| slot.fresh)
+        .find_map(|slot| slot_warning_line(slot, width, theme))
+}
+
+/// What matters more than a standby's lag. In this order: which end will give up on a silent link and when, that
+/// another connection has its name, that its slot loses WAL, or why it stays behind on purpose.
 fn warning_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let node = model.node(standby)?;
-    let both: Vec<_> = model
+    let countdowns: Vec<_> = model
         .sender_countdown(node)
         .into_iter()
         .chain(model.receiver_countdown(node))
         .collect();
-    if !both.is_empty() {
-        return Some(Line::styled(
-            detection::countdowns_line(&both, usize::from(width)),
-            theme.warn,
-        ));
+    if !countdowns.is_empty() {
+        let text = detection::countdowns_line(&countdowns, usize::from(width));
+        return Some(Line::styled(text, theme.warn));
     }
+
     // What a silent upstream reported last may be stale.
     let upstream = model.node(node.upstream.as_ref()?).filter(|up| up.is_responding())?;
-    if model
+    let has_namesake = model
         .counted_foreign_senders(upstream)
         .iter()
-        .any(|row| node.connects_as(&row.name))
-    {
+        .any(|row| node.connects_as(&row.name));
+    if has_namesake {
         let text = format!(
             "another connection is also named {}: either one may confirm a commit",
             node.application_name()
         );
         return Some(prose::clipped_line(&text, theme.warn, usize::from(width)));
     }
-    let slot = model
-        .slot_of(node)
-        .and_then(|slot| slot_warning_line(&slot, width, theme));
-    slot.or_else(|| {
-        Some(prose::clipped_line(
-            &describe_recovery_settings(node)?,
-            theme.info,
-            usize::from(width),
-        ))
-    })
+
+    if let Some(slot) = model.slot_of(node)
+        && let Some(line) = slot_warning_line(&slot, width, theme)
+    {
+        return Some(line);
+    }
+
+    let text = describe_recovery_settings(node)?;
+    Some(prose::clipped_line(&text, theme.info, usize::from(width)))
 }
 
 /// Why a standby stays behind on purpose.
 fn describe_recovery_settings(node: &Node) -> Option<String> {
-    let stops = if node.is_at_recovery_target() {
-        "paused at"
-    } else {
-        "replays until"
-    };
-    let target = node.recovery_target().map(|target| format!("{stops} {target}"));
-    target.or_else(|| {
-        Some(format!(
-            "delayed: recovery_min_apply_delay = {}",
-            format_delay(node.apply_delay_ms()?)
-        ))
-    })
+    if let Some(target) = node.recovery_target() {
+        let stops = if node.is_at_recovery_target() {
+            "paused at"
+        } else {
+            "replays until"
+        };
+        return Some(format!("{stops} {target}"));
+    }
+
+    let delay = format_delay(node.apply_delay_ms()?);
+    Some(format!("delayed: recovery_min_apply_delay = {delay}"))
 }
 
 fn slot_warning_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
-    let (name, status) = (&slot.row.name, slot.row.wal_status?);
+    let name = &slot.row.name;
+    let status = slot.row.wal_status?;
     let text = match (status, slot.retained_wal_bytes(), slot.limit) {
         (WalStatus::Lost, ..) => format!("slot {name} is lost: {name} must be rebuilt"),
         (WalStatus::Unreserved, Some(kept), Some(limit)) => {
@@ -211,6 +225,7 @@ fn slot_warning_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'sta
         }
         _ => return None,
     };
+
     let style = if status == WalStatus::Lost {
         theme.bad
     } else {
@@ -219,20 +234,21 @@ fn slot_warning_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'sta
     Some(prose::clipped_line(&text, style, usize::from(width)))
 }
 
-/// The upstreams: first the server that the clients write to, if it has standbys. The rows of the others' standbys name them again.
+/// The panel's title names the upstreams: first the server that the clients write to, if it has standbys.
 fn title(model: Model, standbys: &[StandbyStatus]) -> String {
-    let upstreams = || standbys.iter().filter_map(|r| r.upstream.as_ref());
+    let upstreams = || standbys.iter().filter_map(|standby| standby.upstream.as_ref());
     let mut from: Vec<&str> = Vec::new();
-    for upstream in model
-        .write_target_name()
-        .into_iter()
-        .filter(|n| upstreams().any(|u| u == *n))
-        .chain(upstreams())
+    if let Some(target) = model.write_target_name()
+        && upstreams().any(|upstream| upstream == target)
     {
+        from.push(target.as_str());
+    }
+    for upstream in upstreams() {
         if !from.contains(&upstream.as_str()) {
             from.push(upstream.as_str());
         }
     }
+
     if from.is_empty() {
         "Replication".to_owned()
     } else {
@@ -249,6 +265,7 @@ fn standby_row_label(standby: &StandbyStatus, model: Model) -> String {
     }
 }
 
+/// The legend of the bar's pieces with these indices in `PIECES`.
 fn lag_bar_legend(theme: &Theme, stage_indices: &[usize]) -> Line<'static> {
     let piece = |n: &usize| {
         let (glyph, word) = PIECES[*n];
@@ -263,16 +280,17 @@ fn lag_bar_legend(theme: &Theme, stage_indices: &[usize]) -> Line<'static> {
 
 /// Bytes that the bar's last three quarters stand for.
 fn bar_range_bytes(standbys: &[StandbyStatus]) -> u64 {
-    let gaps = standbys.iter().flat_map(|r| {
-        r.stages
-            .iter()
-            .flatten()
-            .filter_map(|s| Some(r.wal?.bytes_ahead_of(*s)))
-    });
-    gaps.fold(SMALLEST_SPAN, u64::max)
+    let mut range = SMALLEST_SPAN;
+    for standby in standbys {
+        let Some(wal) = standby.wal else { continue };
+        for position in standby.stages.iter().flatten() {
+            range = range.max(wal.bytes_ahead_of(*position));
+        }
+    }
+    range
 }
 
-/// Widths; 0 where a column doesn't fit.
+/// The widths of the table's columns; 0 where a column doesn't fit.
 struct StandbyColumns {
     name: u16,
     state: u16,
@@ -292,40 +310,47 @@ impl StandbyColumns {
             .max()
             .unwrap_or(9)
             .min(14) as u16;
-        let (state, sync) = if compares { (14, 12) } else { (17, 9) };
-        let mut c = Self {
+        let mut columns = Self {
             name: longest.max(8),
-            state,
-            sync,
+            state: if compares { 14 } else { 17 },
+            sync: if compares { 12 } else { 9 },
             bar: 0,
             behind: 8,
             lag: 0,
             compares,
         };
-        if width < c.used_width() {
-            c.name = (c.name + width).saturating_sub(c.used_width()).min(longest).max(6);
+        if width < columns.used_width() {
+            let remaining = (columns.name + width).saturating_sub(columns.used_width());
+            columns.name = remaining.min(longest).max(6);
         }
-        // "heard 58.2 s ago" still fits.
-        c.state -= u16::from(width < c.used_width());
-        if width >= c.used_width() + 9 && !compares {
-            c.lag = 8;
+        if width < columns.used_width() {
+            // "heard 58.2 s ago" still fits.
+            columns.state -= 1;
         }
-        if width >= c.used_width() + 27 {
-            c.bar = width - c.used_width() - 1;
+
+        if width >= columns.used_width() + 9 && !compares {
+            columns.lag = 8;
         }
-        // Space for "last heard 58.2 s ago".
-        if c.bar > 14 {
-            (c.state, c.bar) = (c.state + 4, c.bar - 4);
+        if width >= columns.used_width() + 27 {
+            columns.bar = width - columns.used_width() - 1;
         }
-        c
+
+        // A wide bar gives up space for "last heard 58.2 s ago".
+        if columns.bar > 14 {
+            columns.state += 4;
+            columns.bar -= 4;
+        }
+        columns
     }
 
     fn widths(&self) -> [u16; 6] {
         [self.name, self.state, self.sync, self.bar, self.behind, self.lag]
     }
 
+    /// The width of the columns that are shown, with a blank between them.
     fn used_width(&self) -> u16 {
-        self.widths().iter().map(|w| w + u16::from(*w > 0)).sum::<u16>() - 1
+        let shown = self.widths().into_iter().filter(|width| *width > 0);
+        shown.map(|width| width + 1).sum::<u16>() - 1
     }
 
     fn draw_header(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
@@ -338,14 +363,12 @@ impl StandbyColumns {
             "behind",
             "time",
         ];
-        widgets::draw_row(
-            buf,
-            area,
-            &widgets::table_row_cells(&self.widths(), 4, heads.map(|head| Span::styled(head, theme.dim))),
-        );
+
+        let heads = heads.map(|head| Span::styled(head, theme.dim));
+        widgets::draw_row(buf, area, &widgets::table_row_cells(&self.widths(), 4, heads));
     }
 
-    fn standby(
+    fn draw_standby(
         &self,
         buf: &mut Buffer,
         row: Rect,
@@ -358,41 +381,40 @@ impl StandbyColumns {
         let badge = model
             .node(&standby.name)
             .map(|node| node_badge::badge_for_node(model, node, theme));
-        let (glyph, style) = badge.map_or(("?", value), |face| (face.glyph, face.style));
+        let (glyph, style) = badge.map_or(("?", value), |badge| (badge.glyph, badge.style));
         let lag = if standby.idle {
             "idle".to_owned()
         } else {
             standby.lag_us.map_or_else(|| "?".to_owned(), format_lag)
         };
-        let (third, behind) = match (self.compares, standby.behind) {
-            (true, behind) => {
-                let at = standby.received().map_or_else(|| "?".to_owned(), |lsn| lsn.to_string());
-                let style = if model.node(&standby.name).is_some_and(Node::is_responding) {
-                    Style::new()
-                } else {
-                    theme.dim
-                };
-                let behind = if behind == Some(0) {
-                    Span::styled("most WAL", theme.good)
-                } else {
-                    Span::styled(format_behind(behind), style)
-                };
-                (Span::styled(at, style), behind)
-            }
-            (false, behind) => (
-                sync_state_span(standby, theme),
-                Span::styled(format_behind(behind), value),
-            ),
-        };
+
+        let sync_or_position;
+        let behind;
+        if self.compares {
+            let is_responding = model.node(&standby.name).is_some_and(Node::is_responding);
+            let style = if is_responding { Style::new() } else { theme.dim };
+            let received = standby.received().map_or_else(|| "?".to_owned(), |lsn| lsn.to_string());
+            sync_or_position = Span::styled(received, style);
+            behind = if standby.behind == Some(0) {
+                Span::styled("most WAL", theme.good)
+            } else {
+                Span::styled(format_behind(standby.behind), style)
+            };
+        } else {
+            sync_or_position = sync_state_span(standby, theme);
+            behind = Span::styled(format_behind(standby.behind), value);
+        }
+
         let texts = [
             span!(style; "{glyph} {}", standby_row_label(standby, model)),
             link_state_span(standby, self.state, theme),
-            third,
+            sync_or_position,
             Span::raw(""),
             behind,
             Span::styled(lag, value),
         ];
         widgets::draw_row(buf, row, &widgets::table_row_cells(&self.widths(), 4, texts));
+
         if self.bar > 0 {
             let at = Rect {
                 x: row.x + self.name + self.state + self.sync + 3,
@@ -433,10 +455,10 @@ fn link_state_span(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'
 fn sync_state_span(standby: &StandbyStatus, theme: &Theme) -> Span<'static> {
     match standby.sync_state {
         None => Span::styled("–", theme.dim),
-        Some(part @ (SyncState::Sync | SyncState::Quorum)) if is_connected(standby) => {
-            Span::styled(part.word(), theme.strong)
+        Some(state @ (SyncState::Sync | SyncState::Quorum)) if is_connected(standby) => {
+            Span::styled(state.word(), theme.strong)
         }
-        Some(part) => Span::styled(part.word(), value_style(standby, theme)),
+        Some(state) => Span::styled(state.word(), value_style(standby, theme)),
     }
 }
 
@@ -449,26 +471,31 @@ fn format_lag(us: i64) -> String {
 }
 
 fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme: &Theme) -> Line<'static> {
-    let Some(wal) = standby.wal.filter(|_| standby.stages.iter().any(Option::is_some)) else {
-        let why = match standby.link {
-            LinkStatus::Forked => "another history: not comparable",
-            LinkStatus::Unseen => "no data",
-            _ => "nothing to compare with",
-        };
-        return prose::clipped_line(why, theme.dim, usize::from(width));
+    let has_position = standby.stages.iter().any(Option::is_some);
+    let wal = match standby.wal {
+        Some(wal) if has_position => wal,
+        _ => {
+            let why = match standby.link {
+                LinkStatus::Forked => "another history: not comparable",
+                LinkStatus::Unseen => "no data",
+                _ => "nothing to compare with",
+            };
+            return prose::clipped_line(why, theme.dim, usize::from(width));
+        }
     };
+
     let width = u64::from(width);
-    let reach = |lsn: Lsn| {
-        width
-            - (wal.bytes_ahead_of(lsn).min(bar_span_bytes) * (width * 3 / 4))
-                .div_ceil(bar_span_bytes.max(1))
-                .min(width)
+    let column_of = |lsn: Lsn| {
+        let bytes_behind = wal.bytes_ahead_of(lsn).min(bar_span_bytes);
+        let columns_behind = (bytes_behind * (width * 3 / 4)).div_ceil(bar_span_bytes.max(1));
+        width.saturating_sub(columns_behind)
     };
+
     let [sent, write, flush, replay] = standby.stages;
     let mut from = 0;
     let mut spans = Vec::with_capacity(5);
-    for (i, step) in [replay, flush, write, sent].into_iter().enumerate() {
-        let to = step.map_or(from, reach).max(from);
+    for (i, stage) in [replay, flush, write, sent].into_iter().enumerate() {
+        let to = stage.map_or(from, column_of).max(from);
         let style = if is_connected(standby) {
             theme.steps[i]
         } else {
@@ -477,10 +504,9 @@ fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme:
         spans.push(Span::styled(PIECES[i].0.repeat((to - from) as usize), style));
         from = to;
     }
-    spans.push(Span::styled(
-        PIECES[4].0.repeat((width - from) as usize),
-        theme.steps[4],
-    ));
+
+    let not_sent = PIECES[4].0.repeat((width - from) as usize);
+    spans.push(Span::styled(not_sent, theme.steps[4]));
     Line::from(spans)
 }
 
@@ -502,22 +528,26 @@ fn stage_lines(standby: &StandbyStatus, theme: &Theme) -> Vec<Line<'static>> {
     STAGES.into_iter().zip(standby.stages).zip(lags).map(line).collect()
 }
 
+/// The four stages in one line: how far each is behind, and in a wide panel its position too.
 fn stage_summary(standby: &StandbyStatus, width: u16, theme: &Theme) -> Line<'static> {
     let value = value_style(standby, theme);
-    let long = width >= 112;
+    let is_wide = width >= 112;
     let lead = if standby.wal.is_some() { "behind: " } else { "at: " };
-    let mut spans = vec![Span::styled(if long { "" } else { lead }, theme.dim)];
+
+    let mut spans = vec![Span::styled(if is_wide { "" } else { lead }, theme.dim)];
     for (i, (word, lsn)) in STAGES.iter().zip(standby.stages).enumerate() {
         if i > 0 {
             spans.push(Span::styled(" ▸ ", theme.border));
         }
+
         let text = match lsn.zip(standby.wal) {
             None => lsn.map_or_else(|| "–".to_owned(), |lsn| lsn.to_string()),
-            Some((lsn, wal)) if long => format!("{lsn} (−{})", metrics::format_bytes(wal.bytes_ahead_of(lsn))),
+            Some((lsn, wal)) if is_wide => format!("{lsn} (−{})", metrics::format_bytes(wal.bytes_ahead_of(lsn))),
             Some((lsn, wal)) => metrics::format_bytes(wal.bytes_ahead_of(lsn)),
         };
         spans.push(span!(theme.dim; "{word} "));
         spans.push(Span::styled(text, value));
     }
+
     Line::from(spans)
 }

@@ -1,17 +1,18 @@
-//! Which rows of a table are shown where not all fit: first those that the lesson's text mentions. The last line says how many are left.
+//! Which rows of a table are shown where not all fit: first those that the lesson's text mentions. The last line says
+//! how many are left.
 
 use std::collections::BTreeSet;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Line;
+use replab_model::Model;
 
-use crate::model::Model;
-use crate::ui::lesson::text;
-use crate::ui::theme::Theme;
-use crate::ui::widgets;
+use crate::lesson::text;
+use crate::theme::Theme;
+use crate::widgets;
 
-/// The words of the present text, and what it points at.
+/// The words of the lesson's current text, metrics and goal, and the names of what it highlights.
 pub(super) struct Mentions(BTreeSet<String>);
 
 impl Mentions {
@@ -20,18 +21,19 @@ impl Mentions {
         let Some(script) = &model.shared.script else {
             return Self(BTreeSet::new());
         };
+
         let mut words = word_set(&text::text(script));
-        // An article, and no group's name.
+        // The article "a" must not count as a mention of the group `a`.
         words.remove("a");
         words.extend(script.highlights().iter().map(ToString::to_string));
-        let shown = script.displayed_text_step().into_iter().flat_map(|step| &step.show);
-        words.extend(shown.flat_map(|metric| word_set(&metric.to_string())));
-        words.extend(
-            script
-                .current_goal_conditions()
-                .iter()
-                .flat_map(|condition| word_set(&condition.text)),
-        );
+        if let Some(step) = script.displayed_text_step() {
+            for metric in &step.show {
+                words.extend(word_set(&metric.to_string()));
+            }
+        }
+        for condition in script.current_goal_conditions() {
+            words.extend(word_set(&condition.text));
+        }
         Self(words)
     }
 
@@ -45,8 +47,8 @@ fn word_set(text: &str) -> BTreeSet<String> {
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// The items shown in an area, with `each` lines for one and so many `scrolled` away; each with its first line. Where all fit, they keep their
-/// order. Else the last line says "▼ 3 more".
+/// The items that are shown in an area after skipping `scrolled` of them, each with its first line. If all fit, they
+/// keep their order. Otherwise the mentioned ones come first, and this draws "▼ 3 more" in the last line.
 pub(super) fn lay_out_visible_items<'a, T>(
     buf: &mut Buffer,
     area: Rect,
@@ -55,30 +57,29 @@ pub(super) fn lay_out_visible_items<'a, T>(
     is_mentioned: impl Fn(&T) -> bool,
     theme: &Theme,
 ) -> Vec<(&'a T, Rect)> {
-    let (rows, all) = (
-        area.rows().step_by(lines_per_item),
-        usize::from(area.height) / lines_per_item,
-    );
-    if items.len() <= all {
+    let rows = area.rows().step_by(lines_per_item);
+    let capacity = usize::from(area.height) / lines_per_item;
+    if items.len() <= capacity {
         return items.iter().zip(rows).collect();
     }
+
     let (mentioned, others): (Vec<&T>, Vec<&T>) = items.iter().partition(|item| is_mentioned(item));
-    let first = scrolled.min(items.len() - all);
-    let last_page = first + all >= items.len();
+    let first = scrolled.min(items.len() - capacity);
+    let is_last_page = first + capacity >= items.len();
+
     // The line that says how many are left takes the place of a row, unless there is only one.
-    let visible = if last_page {
-        all
+    let visible = if is_last_page {
+        capacity
     } else {
         (usize::from(area.height).saturating_sub(1) / lines_per_item).max(1)
     };
     let left = items.len().saturating_sub(first + visible);
+
     if left > 0 && area.height > 1 {
-        widgets::line(
-            buf,
-            widgets::last_row(area),
-            Line::styled(format!("▼ {left} more"), theme.key),
-        );
+        let note = Line::styled(format!("▼ {left} more"), theme.key);
+        widgets::line(buf, widgets::last_row(area), note);
     }
+
     mentioned
         .into_iter()
         .chain(others)

@@ -4,11 +4,11 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
+use replab_model::{Model, NodeName};
 
-use crate::model::{Model, NodeName};
-use crate::ui::lesson::text::without_answer;
-use crate::ui::view::{Panel, View};
-use crate::ui::{prose, widgets};
+use crate::lesson::text::without_answer;
+use crate::view::{Panel, View};
+use crate::{prose, widgets};
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let title = model
@@ -16,6 +16,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         .as_ref()
         .map_or("In words".to_owned(), |group| format!("Rule of {group}"));
     let inner = widgets::draw_panel_frame(buf, area, title, view.focus == Panel::Words, &view.theme);
+
     let beat = if model.heartbeat {
         "heartbeat every 100 ms"
     } else {
@@ -28,6 +29,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         level
     };
     widgets::draw_top_corner_note(buf, area, Line::styled(note, view.theme.dim));
+
     let inner = if inner.width > 40 {
         widgets::inset_horizontally(inner, 1)
     } else {
@@ -40,5 +42,9 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
 /// The server that the clients write to, if it must be named because there is another primary.
 pub(super) fn serving_primary_if_ambiguous(model: Model<'_>) -> Option<&NodeName> {
-    model.group.write_target_name().filter(|_| model.has_other_primary())
+    if model.has_other_primary() {
+        model.group.write_target_name()
+    } else {
+        None
+    }
 }

@@ -1,22 +1,22 @@
-//! The shell pane: a terminal emulator for each node whose shell is open. The app feeds it and runs the shells.
-//! It is part of the [`View`] of the lab's own terminal only, so recordings, exports and viewers never have its content.
+//! The shell pane: a terminal emulator for each node whose shell is open. The app feeds it and runs the shells. It is
+//! part of the [`View`] of the lab's own terminal only, so recordings, exports and viewers never have its content.
 
 use std::fmt;
 
+pub use lesson::ExpectedKey;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Span;
 use ratatui::widgets::{Borders, Widget};
+use replab_model::{Lab, LabStage, Model, NodeName};
 use tui_term::widget::{Cursor, PseudoTerminal};
 
 use crate::keys::{Intent, KeyInput};
-use crate::model::{Lab, LabStage, Model, NodeName};
-use crate::ui::layout::MIN_SIZE;
-use crate::ui::view::{KeyResult, Panel, View};
-use crate::ui::{layout, widgets};
-pub use lesson::ExpectedKey;
+use crate::layout::MIN_SIZE;
+use crate::view::{KeyResult, Panel, View};
+use crate::{layout, widgets};
 
 mod lesson;
 
@@ -60,7 +60,8 @@ impl vt100::Callbacks for Replies {
         params: &[&[u16]],
         c: char,
     ) {
-        if let (None, [[6]], 'n') = (prefix, params, c) {
+        let asks_for_cursor_position = prefix.is_none() && matches!(params, [[6]]) && c == 'n';
+        if asks_for_cursor_position {
             let (row, column) = screen.cursor_position();
             self.0.extend(format!("\x1b[{};{}R", row + 1, column + 1).bytes());
         }
@@ -93,10 +94,12 @@ impl ShellScreen {
     /// Sets the size in columns and rows. Returns whether it changed.
     pub fn resize(&mut self, (columns, rows): (u16, u16)) -> bool {
         // vt100 can't wrap a line in a single row.
-        let (columns, rows) = (columns.max(2), rows.max(2));
+        let columns = columns.max(2);
+        let rows = rows.max(2);
         if self.terminal().size() == (rows, columns) {
             return false;
         }
+
         self.scroll_back(isize::MIN);
         // The shell's parser may be in the middle of an escape sequence, so another one prepares the screen.
         let mut helper = vt100::Parser::default();
@@ -163,19 +166,27 @@ impl ShellPane {
 impl View {
     /// The shell in the pane. The past has no pane.
     pub fn shown_shell(&self) -> Option<&ShellScreen> {
-        let node = self.shell.shown.as_ref().filter(|_| self.past.is_none())?;
+        if self.past.is_some() {
+            return None;
+        }
+        let node = self.shell.shown.as_ref()?;
         self.shell.screens.iter().find(|screen| screen.node == *node)
     }
 
     /// The shell that gets the keys, if one does.
     pub fn focused_shell(&self) -> Option<&ShellScreen> {
-        self.shown_shell()
-            .filter(|_| self.focus == Panel::Shell && self.windows.is_empty())
+        if self.focus == Panel::Shell && self.windows.is_empty() {
+            self.shown_shell()
+        } else {
+            None
+        }
     }
 
     /// Shows this node's shell, and gives it the keys.
     pub fn enter_shell(&mut self, node: NodeName) {
-        (self.shell.shown, self.zoom, self.large) = (Some(node), false, false);
+        self.shell.shown = Some(node);
+        self.zoom = false;
+        self.large = false;
         self.shell.is_used_since_text = true;
         self.focus_on(Panel::Shell);
     }
@@ -189,15 +200,22 @@ impl View {
     /// Forgets this node's shell.
     pub fn close_shell(&mut self, node: &NodeName) {
         self.shell.screens.retain(|screen| screen.node != *node);
-        if self.shell.shown.take_if(|shown| shown == node).is_some() && self.focus == Panel::Shell {
-            self.leave_shell();
+        if self.shell.shown.as_ref() == Some(node) {
+            self.shell.shown = None;
+            if self.focus == Panel::Shell {
+                self.leave_shell();
+            }
         }
     }
 
-    /// The columns and rows of the pane's terminal while it has the keys. Otherwise the pane may be smaller, and shows a part of it.
+    /// The columns and rows of the pane's terminal while it has the keys. Otherwise the pane may be smaller, and shows
+    /// a part of it.
     pub fn focused_shell_size(&self, lab: &Lab) -> Option<(u16, u16)> {
-        self.focused_shell()
-            .filter(|_| self.size.0 >= MIN_SIZE.0 && self.size.1 >= MIN_SIZE.1)?;
+        let is_too_small = self.size.0 < MIN_SIZE.0 || self.size.1 < MIN_SIZE.1;
+        if self.focused_shell().is_none() || is_too_small {
+            return None;
+        }
+
         let screen = layout::layout_at_last_size(lab.group_at(self.group), self);
         Some((screen.pane(Panel::Shell)?.area.width, screen.terminal_rows))
     }
@@ -205,40 +223,36 @@ impl View {
     /// Scrolls the lesson's text down by so many lines, or up.
     pub fn scroll_lesson(&mut self, lab: &Lab, lines: isize) {
         let model = lab.group_at(self.group);
-        let Some(area) = layout::layout_at_last_size(model, self)
-            .pane(Panel::Lesson)
-            .map(|pane| pane.area)
-        else {
+        let screen = layout::layout_at_last_size(model, self);
+        let Some(pane) = screen.pane(Panel::Lesson) else {
             return;
         };
-        let first = super::lesson::first_line_shown(area, model, self);
+
+        let first = super::lesson::first_line_shown(pane.area, model, self);
         self.scroll.insert(Panel::Lesson, first.saturating_add_signed(lines));
     }
 
     /// Scrolls with the wheel, without moving the keys into a shell or out of it. Returns whether it took the input.
     pub(super) fn handle_wheel_near_shell(&mut self, lab: &Lab, input: &KeyInput) -> bool {
-        let KeyInput::Wheel(up, x, y) = *input else {
+        let KeyInput::Wheel { is_up, column, row } = *input else {
             return false;
         };
-        let Some(node) = self
-            .shown_shell()
-            .filter(|_| self.windows.is_empty())
-            .map(|shell| shell.node.clone())
-        else {
+        if !self.windows.is_empty() {
+            return false;
+        }
+        let Some(node) = self.shown_shell().map(|shell| shell.node.clone()) else {
             return false;
         };
+
         let panes = layout::layout_at_last_size(lab.group_at(self.group), self).panes;
-        let lines = if up { -1 } else { 1 };
-        match panes
-            .iter()
-            .find(|pane| pane.area.contains((x, y).into()))
-            .map(|pane| pane.panel)
-        {
-            Some(Panel::Shell) => self
-                .shell
-                .screen_mut(&node)
-                .into_iter()
-                .for_each(|shell| shell.scroll_back(-lines)),
+        let under_mouse = panes.iter().find(|pane| pane.area.contains((column, row).into()));
+        let lines = if is_up { -1 } else { 1 };
+        match under_mouse.map(|pane| pane.panel) {
+            Some(Panel::Shell) => {
+                if let Some(shell) = self.shell.screen_mut(&node) {
+                    shell.scroll_back(-lines);
+                }
+            }
             Some(Panel::Lesson) => self.scroll_lesson(lab, lines),
             _ => return self.focus == Panel::Shell,
         }
@@ -254,19 +268,23 @@ pub(super) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if model.shared.stage != LabStage::Live {
         return Err("the lab is not running yet".to_owned());
     }
-    Ok(Some(Intent::Shell(
-        view.node_for_shell(model).ok_or("there is no node for a shell")?,
-    )))
+
+    let node = view.node_for_shell(model).ok_or("there is no node for a shell")?;
+    Ok(Some(Intent::Shell(node)))
 }
 
-/// Draws a title line and the terminal. There is no frame at the sides: programs get the full width, and copied text is clean.
+/// Draws a title line and the terminal. There is no frame at the sides: programs get the full width, and copied text is
+/// clean.
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let Some(shell) = view.shown_shell() else { return };
-    let (theme, terminal, focused) = (&view.theme, shell.terminal(), view.focused_shell().is_some());
+    let theme = &view.theme;
+    let terminal = shell.terminal();
+    let focused = view.focused_shell().is_some();
     widgets::clear_area(buf, area, theme);
     widgets::panel_block(format!("Shell on {}", shell.node), focused, theme)
         .borders(Borders::TOP)
         .render(area, buf);
+
     let needed = lesson::needed_instead_of(&shell.node, model);
     let note = match (&shell.ended, terminal.scrollback(), view.node_for_shell(model)) {
         (Some(why), ..) => span!(theme.bad; "{why}"),
@@ -278,12 +296,14 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     if note.width() > 0 {
         widgets::draw_top_corner_note(buf, area, note.into());
     }
+
     let (rows, columns) = terminal.size();
     let mut whole = Buffer::empty(Rect::new(0, 0, columns, rows));
     let cursor = Cursor::default().symbol(" ").style(Style::new().reversed());
     PseudoTerminal::new(terminal)
         .cursor(cursor.visibility(focused && shell.ended.is_none()))
         .render(whole.area, &mut whole);
+
     // A pane that is smaller than the terminal shows the rows up to the cursor.
     let inside = widgets::skip_top_rows(area, 1);
     let first = (terminal.cursor_position().0 + 1).saturating_sub(inside.height);
@@ -294,6 +314,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
             colour
         }
     };
+
     for at in inside.positions() {
         if let Some(cell) = whole.cell((at.x - inside.x, at.y - inside.y + first)) {
             buf[at] = cell.clone();
@@ -321,9 +342,11 @@ pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
                 ExpectedKey::Space | ExpectedKey::Digit => add("Ctrl-C", "clears the line for the lesson"),
                 ExpectedKey::None | ExpectedKey::NoLesson => {}
             }
+
             if let Some(node) = lesson::node_after(&shell.node, model) {
                 add(NEXT_SHELL_KEY, &format!("shell on {node}"));
             }
+
             if script.has_hints_left() {
                 add(HINT_KEY, "hint");
             } else if script.can_show_solution() {
@@ -331,6 +354,7 @@ pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
             } else if script.can_give_up() {
                 add(HINT_KEY, "give up");
             }
+
             add("Ctrl-]", "or F12 leaves");
             add("PgUp", "scrolls");
             add("Shift-↑↓", "text");
@@ -343,6 +367,7 @@ pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
             add("exit", "ends it");
         }
     }
+
     let spans = hints
         .into_iter()
         .map(|(key, label)| [span!(view.theme.key; "{key}"), span!(" {label}  ")]);

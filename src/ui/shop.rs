@@ -2,10 +2,10 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
+use replab_model::Model;
 
-use crate::model::Model;
-use crate::ui::theme::Theme;
-use crate::ui::{metrics, prose};
+use crate::theme::Theme;
+use crate::{metrics, prose};
 
 /// The shop orders ten times a second: after so many milliseconds without an order it has stalled.
 const STALLED_MS: u64 = 1_000;
@@ -15,18 +15,19 @@ pub(super) fn activity_lines(model: Model, width: usize, theme: &Theme) -> Vec<L
     let Some(shop) = &model.shared.shop else {
         return Vec::new();
     };
+
     let mut orders = vec![span!(theme.strong; "shop: {} saved", metrics::plural(shop.orders as usize, "order"))];
     if shop.idle_ms >= STALLED_MS {
         orders.push(span!(theme.warn; ", then none for {}", metrics::format_elapsed(shop.idle_ms)));
     }
+
     let mut lines = prose::wrap_spans(&orders, width, 0);
-    lines.extend(match shop.errors {
-        0 => prose::wrap("no errors", theme.dim, width),
-        n => prose::wrap(
-            &format!("✖ {}, last: {}", metrics::plural(n as usize, "error"), shop.last_error),
-            theme.bad,
-            width,
-        ),
-    });
+    if shop.errors == 0 {
+        lines.extend(prose::wrap("no errors", theme.dim, width));
+    } else {
+        let errors = metrics::plural(shop.errors as usize, "error");
+        let text = format!("✖ {errors}, last: {}", shop.last_error);
+        lines.extend(prose::wrap(&text, theme.bad, width));
+    }
     lines
 }

@@ -4,15 +4,15 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::Model;
+use replab_model::basics::terms::WalStatus;
+use replab_model::nodes::slots::Slot;
 
-use crate::model::Model;
-use crate::model::basics::terms::WalStatus;
-use crate::model::nodes::slots::Slot;
-use crate::ui::rows::{self, Mentions};
-use crate::ui::theme::Theme;
-use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{self, Cell};
-use crate::ui::{metrics, prose};
+use crate::rows::{self, Mentions};
+use crate::theme::Theme;
+use crate::view::{Panel, View};
+use crate::widgets::{self, Cell};
+use crate::{metrics, prose};
 
 const GAUGE_MIN: u16 = 6;
 
@@ -26,27 +26,20 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     if slots.is_empty() {
         widgets::line(buf, inner, Line::styled("No slot keeps any WAL.", theme.dim));
     }
+
     let columns = SlotColumns::of(inner.width, &slots, model);
     let mentions = Mentions::in_current_lesson(model);
     let is_mentioned = |slot: &Slot| mentions.contains(&slot.row.name);
-    for (slot, row) in rows::lay_out_visible_items(
-        buf,
-        list,
-        &slots,
-        (1, view.scroll_offset(Panel::Slots)),
-        is_mentioned,
-        theme,
-    ) {
-        columns.row(buf, row, slot, model, theme);
+    let scrolled = view.scroll_offset(Panel::Slots);
+    for (slot, row) in rows::lay_out_visible_items(buf, list, &slots, (1, scrolled), is_mentioned, theme) {
+        columns.draw_slot(buf, row, slot, model, theme);
     }
-    widgets::line(
-        buf,
-        widgets::last_row(inner),
-        disk_space_line(model, usize::from(inner.width), theme),
-    );
+
+    let disk_space = disk_space_line(model, usize::from(inner.width), theme);
+    widgets::line(buf, widgets::last_row(inner), disk_space);
 }
 
-/// Widths; 0 where a column doesn't fit.
+/// The widths of the table's columns; 0 where a column doesn't fit.
 struct SlotColumns {
     name: u16,
     status: u16,
@@ -63,6 +56,7 @@ impl SlotColumns {
             .max()
             .unwrap_or(2)
             .clamp(2, 12) as u16;
+
         let mut columns = Self {
             name,
             status: 12,
@@ -77,7 +71,7 @@ impl SlotColumns {
         columns
     }
 
-    fn row(&self, buf: &mut Buffer, row: Rect, slot: &Slot, model: Model, theme: &Theme) {
+    fn draw_slot(&self, buf: &mut Buffer, row: Rect, slot: &Slot, model: Model, theme: &Theme) {
         let (glyph, style) = status_style(slot, theme);
         let word = match slot.row.copy {
             Some(true) => "ready copy",
@@ -99,6 +93,7 @@ impl SlotColumns {
             Cell::new(self.limit, limit, theme.dim),
         ];
         widgets::draw_row(buf, row, &cells);
+
         if self.gauge > 0 {
             let at = Rect {
                 x: row.x + self.name + self.status + self.kept + 3,

@@ -6,22 +6,21 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::Lab;
+use replab_model::lab::journal::Tone;
 
 use crate::keys::{Key, KeyInput};
-use crate::model::Lab;
-use crate::model::lab::journal::Tone;
-use crate::ui::prose;
-use crate::ui::theme::Theme;
-use crate::ui::view::View;
-use crate::ui::widgets::{self, Cell};
-use crate::ui::windows::cursor::clamped_index;
+use crate::prose;
+use crate::theme::Theme;
+use crate::view::View;
+use crate::widgets::{self, Cell};
+use crate::windows::cursor::clamped_index;
 
 /// Wider lines are hard to follow from one end to the other.
-const WIDEST: u16 = 100;
-/// The widest title.
-const LONGEST: u16 = 60;
+const MAX_WIDTH: u16 = 100;
+const MAX_TITLE_WIDTH: u16 = 60;
 /// The indent of an explanation below its entry.
-const BELOW: usize = 7;
+const EXPLANATION_INDENT: usize = 7;
 /// The sign of a lesson on the core path.
 pub const CORE_MARK: &str = "◆";
 
@@ -68,7 +67,7 @@ pub struct MenuEntry {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartMenu {
-    /// The title of an own course.
+    /// The title of the course, unless it is the built-in one.
     pub course: Option<String>,
     /// The entries: the next lesson and the sandbox first, or recordings where no lab can run.
     pub entries: Vec<MenuEntry>,
@@ -95,17 +94,18 @@ pub enum StartIntent {
 }
 
 impl StartMenu {
-    /// What this input means; `size` is the terminal's.
+    /// Moves the selection, or returns what the app has to do. Clicks are looked up with `terminal_size`.
     pub fn handle_input(&mut self, terminal_size: (u16, u16), input: &KeyInput) -> Option<StartIntent> {
         let typed = std::mem::take(&mut self.typed);
         match input {
             KeyInput::Click(_, y) => {
                 let at = entry_index_at(terminal_size, self, *y)?;
-                if std::mem::replace(&mut self.selected, at) == at {
+                if self.selected == at {
                     return self.open_selected();
                 }
+                self.selected = at;
             }
-            KeyInput::Wheel(up, ..) => self.move_selection(if *up { -1 } else { 1 }),
+            KeyInput::Wheel { is_up, .. } => self.move_selection(if *is_up { -1 } else { 1 }),
             KeyInput::Key(key) => match key {
                 Key::Char(digit @ '0'..='9') => self.select_by_typed_number(typed, [*digit]),
                 Key::Up | Key::BackTab | Key::Char('k') => self.move_selection(-1),
@@ -146,7 +146,8 @@ impl StartMenu {
         self.selected = found.unwrap_or(self.selected);
     }
 
-    /// "08" goes to lesson 8 in its part, and so does "8"; to its recording where that comes first.
+    /// Selects the entry with the number that is being typed: both "08" and "8" select lesson 8 in its part, or its
+    /// recording if that comes first. `typed` has the digit that came before these.
     fn select_by_typed_number(&mut self, mut typed: String, digits: impl IntoIterator<Item = char>) {
         let has_number = |e: &MenuEntry, n| e.number == Some(n) && !matches!(e.target, MenuTarget::CoreLesson(_));
         let lesson = |text: &str| {
@@ -154,6 +155,7 @@ impl StartMenu {
                 .ok()
                 .and_then(|n| self.entries.iter().position(|e| has_number(e, n)))
         };
+
         for digit in digits {
             let both = format!("{typed}{digit}");
             self.selected = lesson(&both)
@@ -181,7 +183,7 @@ pub fn render(frame: &mut Frame, menu: &StartMenu, view: &View) {
 }
 
 fn content_list_and_notes_areas(area: Rect, menu: &StartMenu) -> (Rect, Rect, Rect) {
-    let inner = widgets::inset_horizontally(widgets::centred_area(area, (WIDEST, area.height)), 2);
+    let inner = widgets::inset_horizontally(widgets::centred_area(area, (MAX_WIDTH, area.height)), 2);
     let wanted: usize = menu
         .notes
         .iter()
@@ -193,20 +195,17 @@ fn content_list_and_notes_areas(area: Rect, menu: &StartMenu) -> (Rect, Rect, Re
         height: inner.height.saturating_sub(4 + foot + 3),
         ..inner
     };
-    (
-        inner,
-        list,
-        Rect {
-            y: list.bottom() + 1,
-            height: foot,
-            ..inner
-        },
-    )
+    let notes = Rect {
+        y: list.bottom() + 1,
+        height: foot,
+        ..inner
+    };
+    (inner, list, notes)
 }
 
 fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
     let (inner, list, notes_area) = content_list_and_notes_areas(buf.area, menu);
-    let what = match &menu.course {
+    let subtitle = match &menu.course {
         Some(title) => span!(theme.title; "  {title}"),
         None => Span::styled(
             "  a PostgreSQL replication lab: real servers, broken on purpose",
@@ -214,17 +213,16 @@ fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
         ),
     };
     let machine = prose::clipped_line(&menu.machine, theme.dim, usize::from(inner.width));
-    widgets::lines(
-        buf,
-        widgets::skip_top_rows(inner, 1),
-        [Span::styled("replab", theme.primary) + what, machine],
-    );
+    let heading = [Span::styled("replab", theme.primary) + subtitle, machine];
+    widgets::lines(buf, widgets::skip_top_rows(inner, 1), heading);
     draw_entries(buf, list, menu, theme);
+
     let lines = menu
         .notes
         .iter()
         .flat_map(|(t, text)| note_lines(*t, text, inner.width, widgets::tone(theme, *t)));
     widgets::lines(buf, notes_area, lines);
+
     let keys = [
         ("↑↓", "select"),
         ("←→", "part"),
@@ -242,16 +240,13 @@ fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
 }
 
 fn note_lines(tone: Tone, text: &str, width: u16, style: Style) -> Vec<Line<'static>> {
-    prose::wrap_spans(
-        &[span!(style; "{} {text}", widgets::tone_glyph(tone))],
-        usize::from(width),
-        2,
-    )
+    let note = span!(style; "{} {text}", widgets::tone_glyph(tone));
+    prose::wrap_spans(&[note], usize::from(width), 2)
 }
 
 /// A line of the list.
 enum MenuRow<'a> {
-    /// A heading, a gap, or a line that explains the picked entry.
+    /// A heading, a gap, or a line that explains the selected entry.
     Text(Line<'static>),
     Entry(&'a MenuEntry),
 }
@@ -265,31 +260,36 @@ fn group_heading(menu: &StartMenu, group: &str) -> String {
     }
 }
 
-/// The lines of the list, each with the index of its entry; and the first one shown in this area, so that the picked entry is seen.
+/// The lines of the list, each with the index of its entry; and the first line to show in this area, so that the
+/// selected entry is visible.
 fn rows_and_first_visible<'a>(
     menu: &'a StartMenu,
     area: Rect,
     theme: &Theme,
 ) -> (Vec<(MenuRow<'a>, Option<usize>)>, usize) {
-    let (mut rows, mut group) = (Vec::new(), "");
+    let mut rows = Vec::new();
+    let mut group = "";
     for (at, entry) in menu.entries.iter().enumerate() {
         if entry.group != group {
             if !rows.is_empty() {
                 rows.push((MenuRow::Text(Line::default()), None));
             }
-            rows.push((
-                MenuRow::Text(Line::styled(group_heading(menu, &entry.group), theme.title)),
-                None,
-            ));
+            let heading = Line::styled(group_heading(menu, &entry.group), theme.title);
+            rows.push((MenuRow::Text(heading), None));
             group = &entry.group;
         }
+
         rows.push((MenuRow::Entry(entry), Some(at)));
         if at == menu.selected {
-            let text = [Span::raw(" ".repeat(BELOW)), Span::styled(&entry.line, theme.dim)];
-            let lines = prose::wrap_spans(&text, usize::from(area.width), BELOW);
+            let text = [
+                Span::raw(" ".repeat(EXPLANATION_INDENT)),
+                Span::styled(&entry.line, theme.dim),
+            ];
+            let lines = prose::wrap_spans(&text, usize::from(area.width), EXPLANATION_INDENT);
             rows.extend(lines.into_iter().map(|line| (MenuRow::Text(line), Some(at))));
         }
     }
+
     let last = rows.iter().rposition(|(_, at)| *at == Some(menu.selected)).unwrap_or(0);
     // The selected entry stands in the middle, so that the rest of its part is seen.
     let first = (last + usize::from(area.height / 2).max(1))
@@ -307,6 +307,7 @@ fn draw_entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
             MenuRow::Entry(entry) => draw_entry(buf, line, entry, at == Some(menu.selected), theme),
         }
     }
+
     if first > 0 {
         widgets::draw_right_aligned(buf, area, Line::styled("▲ more", theme.key));
     }
@@ -321,14 +322,15 @@ fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, t
         Some(major) => (format!("PG {major}+"), theme.warn),
         None => (entry.minutes.map(|n| format!("{n} min")).unwrap_or_default(), theme.dim),
     };
+    let title_width = line
+        .width
+        .saturating_sub(EXPLANATION_INDENT as u16 + 16)
+        .min(MAX_TITLE_WIDTH);
+
     let cells = [
         Cell::new(1, if entry.done { "✔" } else { " " }, theme.good),
         Cell::right_aligned(2, &number, theme.dim),
-        Cell::new(
-            line.width.saturating_sub(BELOW as u16 + 16).min(LONGEST),
-            &entry.title,
-            Style::new(),
-        ),
+        Cell::new(title_width, &entry.title, Style::new()),
         Cell::right_aligned(6, &remark, style),
         Cell::new(1, if entry.is_core { CORE_MARK } else { " " }, theme.key),
     ];

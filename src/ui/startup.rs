@@ -5,21 +5,22 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::nodes::sample::NodeState;
+use replab_model::{LabStage, Model, Node};
 
-use crate::model::nodes::sample::NodeState;
-use crate::model::{LabStage, Model, Node};
-use crate::ui::theme::Theme;
-use crate::ui::view::View;
-use crate::ui::widgets::{self, spinner_frame};
-use crate::ui::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::View;
+use crate::widgets::{self, spinner_frame};
+use crate::{metrics, prose};
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let width = area.width.min(76);
     let failed = matches!(model.shared.stage, LabStage::Failed(_));
     let mut lines = vec![Line::styled(startup_headline(model), theme.dim), Line::default()];
-    lines.extend(model.nodes.iter().map(|n| node(n, model, theme)));
+    lines.extend(model.nodes.iter().map(|node| node_line(node, model, theme)));
     lines.push(Line::default());
+
     if let LabStage::Failed(why) = &model.shared.stage {
         lines.extend(prose::wrap(why, Style::new(), usize::from(width.saturating_sub(4))));
         lines.push(Line::default());
@@ -38,6 +39,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
             Span::raw(prose::clip(what, usize::from(width.saturating_sub(8))))
         ]);
     }
+
     let at = widgets::centred_area(area, (width, lines.len() as u16 + 4));
     let title = if failed {
         "The lab did not start"
@@ -49,11 +51,9 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         let elapsed = metrics::format_elapsed(model.shared.now.0 / 1_000);
         widgets::draw_top_corner_note(buf, at, Line::styled(elapsed, theme.dim));
     }
-    widgets::lines(
-        buf,
-        widgets::inset_horizontally(widgets::skip_top_rows(inner, 1), 1),
-        lines,
-    );
+
+    let text_area = widgets::inset_horizontally(widgets::skip_top_rows(inner, 1), 1);
+    widgets::lines(buf, text_area, lines);
 }
 
 fn startup_headline(model: Model) -> String {
@@ -62,6 +62,7 @@ fn startup_headline(model: Model) -> String {
     } else {
         format!(" from {}", model.shared.source)
     };
+
     let groups = match model.shared.group_names.len() {
         0 => String::new(),
         count => format!(" in {}", metrics::plural(count, "group")),
@@ -75,7 +76,7 @@ fn startup_headline(model: Model) -> String {
     format!("{servers}{groups} on {runtime}{from}")
 }
 
-fn node<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
+fn node_line<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
     let spinner = spinner_frame(model.shared.now);
     let (glyph, word, style) = match (node.phase.as_deref(), &node.state) {
         (Some(phase), _) if model.shared.stage == LabStage::Starting => (spinner, phase, theme.info),
@@ -84,6 +85,7 @@ fn node<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
         (None, NodeState::Running) => (spinner, "starting", theme.info),
         _ => ("·", "waiting", theme.dim),
     };
+
     let follows = node
         .upstream
         .as_ref()

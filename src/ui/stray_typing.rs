@@ -1,14 +1,15 @@
-//! In a lesson, a learner may type a shell command while no shell has the keys. Its letters must not act as the lab's keys.
+//! In a lesson, a learner may type a shell command while no shell has the keys. Its letters must not act as the lab's
+//! keys.
 
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
+use replab_model::Model;
 
 use crate::keys::Key;
-use crate::model::Model;
-use crate::ui::prose;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::confirm::ConfirmWindow;
+use crate::prose;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::confirm::ConfirmWindow;
 
 /// Two letters that are pressed within this time begin a word.
 const TYPING_MS: u64 = 1_000;
@@ -23,7 +24,8 @@ pub struct PressedLetter {
 }
 
 impl View {
-    /// Returns the first letter of a word, if this key is its second. The caller then lets [`Self::catch_typing`] take over.
+    /// Returns the first letter of a word, if this key is its second. The caller then lets [`Self::catch_typing`] take
+    /// over.
     pub(super) fn first_letter_of_word(&mut self, model: Model, key: Key) -> Option<char> {
         let before = self.last_letter.take();
         let at_ms = self.key_pressed_at_ms.take()?;
@@ -45,9 +47,12 @@ impl View {
         None
     }
 
+    /// Whether the topmost window takes this letter: as an answer, or as text.
     fn top_window_expects(&mut self, letter: char) -> bool {
-        self.top_window::<ConfirmWindow>()
-            .is_some_and(|window| window.is_answered_by(letter))
+        let is_answer = self
+            .top_window::<ConfirmWindow>()
+            .is_some_and(|window| window.is_answered_by(letter));
+        is_answer
             || self
                 .windows
                 .last_mut()
@@ -87,11 +92,8 @@ impl Window for StrayTypingWindow {
             theme,
         );
         let width = usize::from(inner.width);
-        let mut lines = vec![prose::clipped_line(
-            prose::fitting_suffix(&self.typed, width),
-            theme.code,
-            width,
-        )];
+        let typed = prose::fitting_suffix(&self.typed, width);
+        let mut lines = vec![prose::clipped_line(typed, theme.code, width)];
         let text = "This goes nowhere. Close this notice, and press $ for a shell, or i for SQL. Then type it again.";
         lines.extend(prose::wrap(text, Style::new(), width));
         widgets::lines(buf, inner, lines);
@@ -100,10 +102,14 @@ impl Window for StrayTypingWindow {
     fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
         match key {
             // The command continues on the next line.
-            Key::Enter if self.typed.ends_with('\\') => drop(self.typed.pop()),
+            Key::Enter if self.typed.ends_with('\\') => {
+                self.typed.pop();
+            }
             Key::Enter => return WindowOutcome::Close(None),
             Key::Char(c) => self.typed.push(c),
-            Key::Backspace => drop(self.typed.pop()),
+            Key::Backspace => {
+                self.typed.pop();
+            }
             _ => {}
         }
         WindowOutcome::Stay(None)

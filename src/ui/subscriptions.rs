@@ -5,13 +5,13 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Span;
+use replab_model::network::links::LinkEnd;
+use replab_model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
+use replab_model::{Model, Shared};
 
-use crate::model::network::links::LinkEnd;
-use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use crate::model::{Model, Shared};
-use crate::ui::rows::{self, Mentions};
-use crate::ui::theme::Theme;
-use crate::ui::{metrics, widgets};
+use crate::rows::{self, Mentions};
+use crate::theme::Theme;
+use crate::{metrics, widgets};
 
 /// From these widths on there are more columns, or wider ones.
 const EXTRA_WIDE: u16 = 78;
@@ -26,8 +26,10 @@ pub(super) struct SubscriptionArrow {
     pub word: String,
     /// The character of its line.
     pub line: &'static str,
-    /// The arrow's end, pointing to the right and to the left.
-    pub ends: [&'static str; 2],
+    /// Its head where it points to the right.
+    pub right_head: &'static str,
+    /// Its head where it points to the left.
+    pub left_head: &'static str,
     pub style: Style,
     /// Whether writes arrive, as far as is known.
     pub is_healthy: bool,
@@ -35,12 +37,12 @@ pub(super) struct SubscriptionArrow {
 
 impl SubscriptionArrow {
     /// A subscription as it is now.
-    pub fn of(lab: &Shared, subscription: &SubscriptionStatus, theme: &Theme) -> Self {
-        let cut = lab.links.is_cut(
+    pub fn of(shared: &Shared, subscription: &SubscriptionStatus, theme: &Theme) -> Self {
+        let cut = shared.links.is_cut(
             &LinkEnd::Node(subscription.publisher.clone()),
             &LinkEnd::Node(subscription.subscriber.clone()),
         );
-        let (line, ends, style) = match subscription.state {
+        let (line, [right_head, left_head], style) = match subscription.state {
             _ if cut => ("━", ["╳"; 2], theme.bad),
             State::Streaming => ("━", ["▶", "◀"], theme.good),
             State::Copying => ("━", ["▷", "◁"], theme.good),
@@ -48,25 +50,29 @@ impl SubscriptionArrow {
             State::Connected | State::Unseen => ("╍", ["▷", "◁"], theme.dim),
             State::Silent | State::Idle | State::Disabled | State::Missing => ("╍", ["▷", "◁"], theme.warn),
         };
+
         let word = match (subscription.state, subscription.age_us) {
             _ if cut => "cut".to_owned(),
             _ if subscription.waits_for_publisher() => format!("{} is down", subscription.publisher),
             (State::Silent, Some(age)) => format!("silent {}", metrics::format_micros(age)),
             (state, _) => state.word().to_owned(),
         };
+
         Self {
             word,
             line,
-            ends,
+            right_head,
+            left_head,
             style,
             is_healthy: subscription.state.is_healthy() && !cut,
         }
     }
 }
 
+/// The lines of the table with its heading; 0 without subscriptions.
 pub(super) fn table_height(model: Model) -> u16 {
     let rows = model.shared.drawn_subscriptions().count() as u16;
-    rows + u16::from(rows > 0)
+    if rows > 0 { rows + 1 } else { 0 }
 }
 
 /// A row for each subscription: `?` is an unknown or stale value; `–` one that PostgreSQL doesn't count.
@@ -78,30 +84,37 @@ pub(super) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         39.. => [9, 12, 7, 8, 0, 0, 0],
         _ => [6, 12, 7, 8, 0, 0, 0],
     };
-    let late = if area.width >= EXTRA_WIDE {
+
+    let missing = if area.width >= EXTRA_WIDE {
         "not arrived"
     } else {
         "missing"
     };
     let direction = if area.width < NARROW { "link" } else { "from → to" };
-    let heads = [direction, "state", "newest", late, "errors", "no row", "origin differs"];
-    widgets::draw_row(
-        buf,
-        area,
-        &widgets::table_row_cells(&widths, 2, heads.map(|head| Span::styled(head, theme.dim))),
-    );
+    let heads = [
+        direction,
+        "state",
+        "newest",
+        missing,
+        "errors",
+        "no row",
+        "origin differs",
+    ];
+    let heads = heads.map(|head| Span::styled(head, theme.dim));
+    widgets::draw_row(buf, area, &widgets::table_row_cells(&widths, 2, heads));
+
     // Those of the group shown come first.
     let mut all: Vec<&SubscriptionStatus> = model.shared.drawn_subscriptions().collect();
-    all.sort_by_key(|subscription| {
-        ![Some(&subscription.from), Some(&subscription.to)].contains(&model.group_name.as_ref())
-    });
+    let is_in_shown_group = |name| Some(name) == model.group_name.as_ref();
+    all.sort_by_key(|&subscription| !is_in_shown_group(&subscription.from) && !is_in_shown_group(&subscription.to));
+
     let mentions = Mentions::in_current_lesson(model);
     let is_mentioned = |subscription: &&SubscriptionStatus| {
         mentions.contains(subscription.from.as_str()) && mentions.contains(subscription.to.as_str())
     };
-    for (subscription, row) in
-        rows::lay_out_visible_items(buf, widgets::skip_top_rows(area, 1), &all, (1, 0), is_mentioned, theme)
-    {
+
+    let body = widgets::skip_top_rows(area, 1);
+    for (subscription, row) in rows::lay_out_visible_items(buf, body, &all, (1, 0), is_mentioned, theme) {
         let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
         let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });
         let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));

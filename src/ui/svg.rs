@@ -2,14 +2,14 @@
 
 use ratatui::buffer::{Buffer, Cell};
 use ratatui::style::{Color, Modifier};
+use replab_report::markup::{Attribute, Markup};
 
 use super::theme::Theme;
-use crate::report::markup::{Attribute, Markup};
 
 /// The size of a character's cell, in the picture's units.
 const WIDTH: f64 = 8.4;
 const HEIGHT: f64 = 18.0;
-/// The text baseline, from the top of their cell.
+/// The text's baseline, from the top of its cell.
 const BASELINE: f64 = 13.5;
 
 /// The terminal's sixteen colours in their order, as xterm has them.
@@ -60,12 +60,15 @@ pub fn animated_svg(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
     let Some(first) = buffers.first() else {
         return String::new();
     };
-    let (count, whole) = (buffers.len() as u32, buffers.len() as u32 * seconds);
+
+    let count = buffers.len() as u32;
+    let total_seconds = count * seconds;
     let mut page = start_svg_document(first, theme);
+
     // One share of the time each: `step-end` has nothing between visible and hidden.
     let share = 100.0 / f64::from(count);
     let style = format!(
-        "g{{visibility:hidden;animation:turn {whole}s infinite step-end}}\
+        "g{{visibility:hidden;animation:turn {total_seconds}s infinite step-end}}\
          @keyframes turn{{0%{{visibility:visible}}{share:.3}%{{visibility:hidden}}}}"
     );
     page.text_element("style", &[], &style);
@@ -78,22 +81,22 @@ pub fn animated_svg(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
 }
 
 fn start_svg_document(buffer: &Buffer, theme: &Theme) -> Markup {
-    let (columns, rows) = (f64::from(buffer.area.width), f64::from(buffer.area.height));
+    let columns = f64::from(buffer.area.width);
+    let rows = f64::from(buffer.area.height);
     let mut page = Markup::with_prologue("");
     let view_box = format!("0 0 {:.1} {:.1}", columns * WIDTH, rows * HEIGHT);
-    let (space, fonts) = (
-        "http://www.w3.org/2000/svg",
-        "DejaVu Sans Mono, Menlo, Consolas, monospace",
-    );
+    let namespace = "http://www.w3.org/2000/svg";
+    let fonts = "DejaVu Sans Mono, Menlo, Consolas, monospace";
     page.open(
         "svg",
         &[
-            ("xmlns", &space),
+            ("xmlns", &namespace),
             ("viewBox", &view_box),
             ("font-family", &fonts),
             ("font-size", &14),
         ],
     );
+
     page.empty_element(
         "rect",
         &[
@@ -146,12 +149,11 @@ impl CellRun<'_> {
         if self.style.bg == default_bg {
             return;
         }
-        let (x, y, width, fill) = (
-            x_position(self.first),
-            y as f64 * HEIGHT,
-            x_position(self.cells.len()),
-            hex_colour(self.style.bg),
-        );
+
+        let x = x_position(self.first);
+        let y = y as f64 * HEIGHT;
+        let width = x_position(self.cells.len());
+        let fill = hex_colour(self.style.bg);
         page.empty_element(
             "rect",
             &[
@@ -169,12 +171,12 @@ impl CellRun<'_> {
         let mut first = self.first;
         for cells in self.cells.chunk_by(|a, b| is_blank(a) == is_blank(b)) {
             if !is_blank(&cells[0]) {
-                CellRun {
+                let word = CellRun {
                     first,
                     style: self.style,
                     cells,
-                }
-                .draw_word(page, y);
+                };
+                word.draw_word(page, y);
             }
             first += cells.len();
         }
@@ -182,25 +184,25 @@ impl CellRun<'_> {
 
     /// Every character has its own position, so that no font's widths move the next one.
     fn draw_word(&self, page: &mut Markup, y: usize) {
-        let (mut positions, mut text) = (Vec::new(), String::new());
+        let mut positions = Vec::new();
+        let mut text = String::new();
         for (n, cell) in self.cells.iter().enumerate() {
             // A letter and its accent, which are two characters, share one position.
-            let here = x_position(self.first + n);
-            positions.extend(std::iter::repeat_n(here, cell.symbol().chars().count()));
+            let x = x_position(self.first + n);
+            positions.extend(std::iter::repeat_n(x, cell.symbol().chars().count()));
             text.push_str(cell.symbol());
         }
-        let (positions, baseline, fill) = (
-            positions.join(" "),
-            y as f64 * HEIGHT + BASELINE,
-            hex_colour(self.style.fg),
-        );
+
+        let positions = positions.join(" ");
+        let baseline = y as f64 * HEIGHT + BASELINE;
+        let fill = hex_colour(self.style.fg);
         let mut attributes: Vec<Attribute<'_>> = vec![("x", &positions), ("y", &baseline), ("fill", &fill)];
-        for (_, name, value) in MODIFIERS
-            .iter()
-            .filter(|(kind, ..)| self.style.modifier.contains(*kind))
-        {
-            attributes.push((name, value));
+        for (modifier, name, value) in &MODIFIERS {
+            if self.style.modifier.contains(*modifier) {
+                attributes.push((name, value));
+            }
         }
+
         page.text_element("text", &attributes, &text);
     }
 }
@@ -210,13 +212,12 @@ fn is_blank(cell: &Cell) -> bool {
 }
 
 pub(super) fn cell_style(cell: &Cell, theme: &Theme) -> CellStyle {
-    let fg = colour(Some(cell.fg), colour(theme.base.fg, 0xd7_dee8));
-    let bg = colour(Some(cell.bg), background_rgb(theme));
-    let (fg, bg) = if cell.modifier.contains(Modifier::REVERSED) {
-        (bg, fg)
-    } else {
-        (fg, bg)
-    };
+    let mut fg = colour(Some(cell.fg), colour(theme.base.fg, 0xd7_dee8));
+    let mut bg = colour(Some(cell.bg), background_rgb(theme));
+    if cell.modifier.contains(Modifier::REVERSED) {
+        std::mem::swap(&mut fg, &mut bg);
+    }
+
     CellStyle {
         fg,
         bg,
@@ -232,7 +233,7 @@ fn hex_colour(colour: u32) -> String {
     format!("#{colour:06x}")
 }
 
-/// As 24 bits; `own` where a cell leaves the colour to the terminal.
+/// A colour as 24 bits; `default_rgb` where a cell leaves the colour to the terminal.
 fn colour(colour: Option<Color>, default_rgb: u32) -> u32 {
     let known = match colour {
         None | Some(Color::Reset) => None,

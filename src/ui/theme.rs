@@ -15,17 +15,19 @@ pub enum ColourMode {
 }
 
 impl ColourMode {
-    /// By the terminal's kind (`TERM`). `COLORTERM` is often inherited from another terminal: it counts only for kinds that may have 24 bits.
+    /// By the terminal's kind (`TERM`). `COLORTERM` is often inherited from another terminal: it counts only for kinds
+    /// that may have 24 bits.
     pub fn of_terminal(term: &str, colorterm: &str) -> Self {
         let is_one_of = |kinds: &[&str]| kinds.iter().any(|kind| term.starts_with(kind));
         if is_one_of(&["dumb", "vt", "xterm-mono", "wy", "adm"]) || term.ends_with("-m") {
             return Self::None;
         }
-        let few = term.is_empty()
+
+        let has_few_colours = term.is_empty()
             || is_one_of(&[
                 "linux", "screen", "ansi", "cons", "cygwin", "rxvt-16", "xterm-16", "xterm-c",
             ]);
-        if !few && ["truecolor", "24bit"].contains(&colorterm) {
+        if !has_few_colours && ["truecolor", "24bit"].contains(&colorterm) {
             Self::Full
         } else {
             Self::Sixteen
@@ -48,10 +50,12 @@ pub enum Glyphs {
 impl Glyphs {
     /// The characters of a terminal of this kind (`TERM`); `utf8` is whether its text is in UTF-8.
     pub fn of_terminal(term: &str, utf8: bool) -> Self {
-        match term {
-            _ if !utf8 || term.starts_with("vt") => Self::Ascii,
-            _ if term.starts_with("linux") => Self::Console,
-            _ => Self::All,
+        if !utf8 || term.starts_with("vt") {
+            Self::Ascii
+        } else if term.starts_with("linux") {
+            Self::Console
+        } else {
+            Self::All
         }
     }
 }
@@ -64,14 +68,15 @@ pub enum Shade {
     Dark,
     /// Dark text on light.
     Light,
-    /// White and strong colours on black: for a projector in a bright room.
+    /// White and strong colours on black: for a projector in a bright classroom.
     Contrast,
     /// Blue and orange in place of green and red, on dark.
     ColourBlind,
 }
 
 impl Shade {
-    /// By the terminal's "text;background" (`COLORFGBG`): of its sixteen colours, the two whites are a light background. Else dark.
+    /// By the terminal's "text;background" (`COLORFGBG`): of its sixteen colours, the two whites are a light
+    /// background. Else dark.
     pub fn of_terminal(colorfgbg: &str) -> Self {
         match colorfgbg.rsplit_once(';') {
             Some((_, "7" | "15")) => Self::Light,
@@ -83,7 +88,7 @@ impl Shade {
 /// Styles by meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Theme {
-    /// Whether colours are dropped from the finished frame.
+    /// How many colours it uses. With `ColourMode::None`, colours are dropped from the finished frame.
     pub mode: ColourMode,
     pub base: Style,
     pub dim: Style,
@@ -239,7 +244,8 @@ const BLUE_NAMED: Theme = sixteen_colour_theme(&AnsiPalette {
     steps: [Color::LightBlue, Color::Cyan, Color::Yellow, Color::Magenta],
 });
 
-/// Green, cyan and yellow can't be read on white, nor white on them: blue, magenta and red are left. Glyphs tell the bar's stages apart.
+/// Green, cyan and yellow can't be read on white, nor white on them: blue, magenta and red are left. Glyphs tell the
+/// bar's stages apart.
 const LIGHT_NAMED: Theme = sixteen_colour_theme(&AnsiPalette {
     good: Color::Blue,
     amber: Color::Magenta,
@@ -367,6 +373,7 @@ mod tests {
         let Some(Color::Rgb(r, g, b)) = colour else {
             panic!("no colour of its own")
         };
+
         let part = |value: u8| {
             let value = f64::from(value) / 255.0;
             if value <= 0.040_45 {
@@ -398,8 +405,8 @@ mod tests {
                 theme.key,
                 theme.highlight,
             ] {
-                let own = luminance(style.fg);
-                let ratio = (own.max(background) + 0.05) / (own.min(background) + 0.05);
+                let text = luminance(style.fg);
+                let ratio = (text.max(background) + 0.05) / (text.min(background) + 0.05);
                 assert!(ratio >= least, "{shade:?} {style:?}: {ratio:.1}");
             }
         }

@@ -1,19 +1,20 @@
-//! The timeline of an incident: a lane for each node and one for the clients, brackets that measure losses and outages, and the time axis.
+//! The timeline of an incident: a lane for each node and one for the clients, brackets that measure losses and outages,
+//! and the time axis.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
+use replab_model::Model;
+use replab_model::incident::archive::{self, ArchiveLanes};
+use replab_model::incident::diagram::{Bar, BracketKind, LaneRow, PositionedBracket};
+use replab_model::incident::lanes::{LaneOwner, LaneState, SpanDetail};
 
-use crate::model::Model;
-use crate::model::incident::archive::{self, ArchiveLanes};
-use crate::model::incident::diagram::{Bar, BracketKind, LaneRow, PlacedBracket};
-use crate::model::incident::lanes::{LaneOwner, LaneState, SpanDetail};
-use crate::ui::plot::{self, GUTTER, TICK_COLUMNS};
-use crate::ui::theme::{ColourMode, Glyphs, Theme};
-use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{self, draw_text_at};
-use crate::ui::{plain, prose};
+use crate::plot::{self, GUTTER, TICK_COLUMNS};
+use crate::theme::{ColourMode, Glyphs, Theme};
+use crate::view::{Panel, View};
+use crate::widgets::{self, draw_text_at};
+use crate::{plain, prose};
 
 /// Rows for brackets: wanted, and at most.
 const BRACKET_ROWS: usize = 2;
@@ -21,7 +22,7 @@ const MAX_BRACKET_ROWS: usize = 4;
 
 /// The lanes of the backups and the archive, and the line that says how far they restore.
 const ARCHIVE_ROWS: usize = 3;
-/// Beside those, brackets leave so many rows to nodes.
+/// If the archive has lanes, the brackets leave at least this many rows to the nodes.
 const MIN_NODE_ROWS: usize = 3;
 
 /// Longer names of nodes are clipped.
@@ -34,13 +35,19 @@ pub(super) fn needed_height(model: Model) -> u16 {
 }
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
-    let (theme, now) = (&view.theme, model.shared.now);
-    let (frame, inner) = (plot::frame_around(inner), draw_reach(buf, inner, model, theme));
+    let theme = &view.theme;
+    let now = model.shared.now;
+    let frame = plot::frame_around(inner);
+    let inner = draw_archive_reach(buf, inner, model, theme);
+
+    // In the past, the lanes continue to the latest moment, and a cursor marks the moment shown.
     let later = view
         .latest_incidents
         .get(model.number)
         .filter(|log| view.past.is_some() && log.now >= now);
-    let (log, cursor) = (later.unwrap_or(&model.group.incidents), later.map(|_| now));
+    let log = later.unwrap_or(&model.group.incidents);
+    let cursor = later.is_some().then_some(now);
+
     let longest = log.lanes.iter().map(|lane| lane.owner.name().len()).max().unwrap_or(0);
     let gutter = GUTTER.max(longest.min(MAX_NAME_WIDTH) as u16 + 2);
     let area = Rect {
@@ -51,127 +58,117 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     if area.width < 2 || area.height < 2 {
         return;
     }
+
     let incident = log.incident_at(now);
     let archive = ArchiveLanes::new(model, log).yielding_to(model, incident);
     let diagram = log.diagram_with_archive(&archive, incident, cursor, area.width.into(), TICK_COLUMNS);
     if diagram.rows.is_empty() {
         return widgets::draw_placeholder(buf, inner, "No node has been observed yet.", theme);
     }
+
     let lines = usize::from(area.height) - 1;
     let nodes = diagram
         .rows
         .iter()
         .filter(|row| matches!(row.owner, LaneOwner::Node(_)))
         .count();
+
     let reserved = if archive.lanes.is_empty() {
         0
     } else {
         diagram.rows.len() - nodes + nodes.min(MIN_NODE_ROWS)
     };
-    let least = diagram
+
+    let min_bracket_rows = diagram
         .brackets
         .len()
         .min(BRACKET_ROWS)
         .min(lines / 3)
         .min(lines.saturating_sub(reserved));
-    let rows = visible_rows(&diagram.rows, lines - least, view.scroll_offset(Panel::Timeline));
+    let rows = visible_rows(
+        &diagram.rows,
+        lines - min_bracket_rows,
+        view.scroll_offset(Panel::Timeline),
+    );
+
     let spacing = if lines >= rows.len() * 2 + BRACKET_ROWS { 2 } else { 1 };
     let lanes_height = (rows.len() - 1) * spacing + 1;
     let bracket_rows = (lines - lanes_height).min(MAX_BRACKET_ROWS);
     let top = area.y + ((lines - lanes_height - bracket_rows) / 2) as u16;
     let lane_y = |n: usize| top + (n * spacing) as u16;
+    let row_at = |y: u16| Rect { y, height: 1, ..area };
+
     for (n, row) in rows.iter().enumerate() {
-        draw_text_at(
-            buf,
-            inner,
-            inner.x + 1,
-            lane_y(n),
-            &prose::clip(row.owner.name(), MAX_NAME_WIDTH),
-            theme.strong,
-        );
-        draw_lane(
-            buf,
-            Rect {
-                y: lane_y(n),
-                height: 1,
-                ..area
-            },
-            &row.bars,
-            theme,
-        );
+        let name = prose::clip(row.owner.name(), MAX_NAME_WIDTH);
+        draw_text_at(buf, inner, inner.x + 1, lane_y(n), &name, theme.strong);
+        draw_lane(buf, row_at(lane_y(n)), &row.bars, theme);
     }
+
     if spacing == 1 && view.glyphs == Glyphs::All {
         separate_primaries(buf, area, &rows, top, theme);
     }
+
     draw_forks(buf, area, &rows, &lane_y, theme);
-    for placed in diagram.place_brackets(bracket_rows, 1) {
-        let y = top + (lanes_height + placed.row) as u16;
-        draw_bracket(buf, Rect { y, height: 1, ..area }, &placed, theme);
+    for positioned in diagram.lay_out_brackets(bracket_rows, 1) {
+        let y = top + (lanes_height + positioned.row) as u16;
+        draw_bracket(buf, row_at(y), &positioned, theme);
     }
+
     let axis_y = top + (lanes_height + bracket_rows) as u16;
-    plot::draw_time_axis(
-        buf,
-        Rect {
-            y: axis_y,
-            height: 1,
-            ..area
-        },
-        diagram.axis,
-        theme,
-    );
+    plot::draw_time_axis(buf, row_at(axis_y), diagram.axis, theme);
+
     if let Some(column) = cursor.and_then(|at| diagram.axis.column(at)) {
-        draw_cursor(
-            buf,
-            Rect {
-                y: top,
-                height: axis_y + 1 - top,
-                ..area
-            },
-            column as u16,
-            theme,
-        );
+        let lanes_and_axis = Rect {
+            y: top,
+            height: axis_y + 1 - top,
+            ..area
+        };
+        draw_cursor(buf, lanes_and_axis, column as u16, theme);
     }
+
     let hidden = diagram.rows.len() - rows.len();
-    let more = (hidden > 0).then(|| format!("▼ {hidden} more"));
-    let unchanged = diagram
-        .unchanged_since
-        .map(|at| format!("no change since {}", at.format_elapsed()));
-    if let Some(note) = more.or(unchanged.filter(|_| cursor.is_none())) {
-        widgets::draw_top_corner_note(buf, frame, Line::styled(note, theme.dim));
-    }
+    let note = if hidden > 0 {
+        format!("▼ {hidden} more")
+    } else if cursor.is_none()
+        && let Some(at) = diagram.unchanged_since
+    {
+        format!("no change since {}", at.format_elapsed())
+    } else {
+        return;
+    };
+    widgets::draw_top_corner_note(buf, frame, Line::styled(note, theme.dim));
 }
 
-/// Writes how far the archive restores into the last line, if the lab has one. Returns the lines above.
-fn draw_reach(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) -> Rect {
+/// Writes how far the archive restores into the last line, if the lab has an archive. Returns the lines above.
+fn draw_archive_reach(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) -> Rect {
+    if inner.height <= 3 {
+        return inner;
+    }
     let width = usize::from(inner.width.saturating_sub(2));
-    let Some(text) = archive::describe_reach(model, width).filter(|_| inner.height > 3) else {
+    let Some(text) = archive::describe_reach(model, width) else {
         return inner;
     };
+
     let style = match model.restorable() {
         Some(found) if found.ends_at_hole => theme.bad,
         Some(found) if found.backup.is_some() => theme.strong,
         _ => theme.warn,
     };
-    draw_text_at(
-        buf,
-        inner,
-        inner.x + 1,
-        inner.bottom() - 1,
-        &prose::clip(&text, width),
-        style,
-    );
+    let text = prose::clip(&text, width);
+    draw_text_at(buf, inner, inner.x + 1, inner.bottom() - 1, &text, style);
+
     Rect {
         height: inner.height - 1,
         ..inner
     }
 }
 
-/// At most so many rows, but one at least. If not all fit, standbys that nothing happened to come last; the newest restored copy comes first,
-/// and the lanes that aren't a node's always stay.
+/// At most `available` rows, but at least one. The lanes that aren't a node's always stay. If not all nodes fit, the
+/// newest restored copy is kept first, then the primaries, and standbys that nothing happened to last.
 fn visible_rows<'a>(rows: &'a [LaneRow<'a>], available: usize, scroll: usize) -> Vec<&'a LaneRow<'a>> {
     let (mut nodes, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| matches!(row.owner, LaneOwner::Node(_)));
-    let room = available.saturating_sub(others.len());
-    if nodes.len() > room {
+    let node_rows = available.saturating_sub(others.len());
+    if nodes.len() > node_rows {
         let has_been_primary = |row: &LaneRow| row.bars.iter().any(|bar| bar.span.state == LaneState::Primary);
         let is_copy = |row: &LaneRow| row.bars.iter().any(|bar| bar.span.state == LaneState::Restored);
         let newest_copy = rows.iter().rfind(|row| is_copy(row)).map(|row| row.owner);
@@ -179,15 +176,19 @@ fn visible_rows<'a>(rows: &'a [LaneRow<'a>], available: usize, scroll: usize) ->
             let is_healthy = row.bars.iter().all(|bar| bar.span.state.is_healthy());
             (Some(row.owner) != newest_copy, !has_been_primary(row), is_healthy)
         });
-        nodes.drain(..scroll.min(nodes.len() - room));
-        nodes.truncate(room);
+        nodes.drain(..scroll.min(nodes.len() - node_rows));
+        nodes.truncate(node_rows);
+
+        // The copy is drawn below the other nodes.
         nodes.sort_by_key(|row| Some(row.owner) == newest_copy);
     }
+
     nodes.into_iter().chain(others).take(available.max(1)).collect()
 }
 
-/// How a state is drawn: the sign at its start, its fill and its colour. Each state has its own signs, so that none needs the colour.
-fn look(state: LaneState, theme: &Theme) -> (char, char, Style) {
+/// How a state is drawn: the sign at its start, its fill and its colour. The signs show the state without the colour,
+/// too.
+fn state_appearance(state: LaneState, theme: &Theme) -> (char, char, Style) {
     match state {
         LaneState::Absent => (' ', ' ', theme.dim),
         LaneState::Primary => ('█', '█', theme.primary),
@@ -219,57 +220,57 @@ fn look(state: LaneState, theme: &Theme) -> (char, char, Style) {
 
 fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
     for (n, bar) in bars.iter().enumerate() {
-        let (sign, fill, style) = look(bar.span.state, theme);
-        let (x, width) = (row.x + bar.columns.start as u16, bar.columns.len());
+        let (sign, fill, style) = state_appearance(bar.span.state, theme);
+        let x = row.x + bar.columns.start as u16;
+        let width = bar.columns.len();
         let is_solid = matches!(fill, '█' | '▓');
-        // Many fonts leave gaps between blocks.
-        let background = style.fg.filter(|_| is_solid && theme.mode == ColourMode::Full);
-        plot::fill_row(
-            buf,
-            x..x + width as u16,
-            row.y,
-            fill,
-            background.map_or(style, |colour| style.bg(colour)),
-        );
+
+        // Many fonts leave gaps between blocks, which a background of the same colour closes.
+        let fill_style = match style.fg {
+            Some(colour) if is_solid && theme.mode == ColourMode::Full => style.bg(colour),
+            _ => style,
+        };
+        plot::fill_row(buf, x..x + width as u16, row.y, fill, fill_style);
+
         // Two bars of one colour would look like one.
-        let repeats = n > 0 && width > 1 && fill != ' ' && bars[n - 1].span.state == bar.span.state;
-        if repeats {
-            let sign = if is_solid { "│" } else { "┼" };
-            draw_label(
-                buf,
-                row,
-                x,
-                sign,
-                if is_solid { style.reversed() } else { style },
-                theme,
-            );
+        let has_divider = n > 0 && width > 1 && fill != ' ' && bars[n - 1].span.state == bar.span.state;
+        if has_divider && is_solid {
+            draw_label(buf, row, x, "│", style.reversed(), theme);
+        } else if has_divider {
+            draw_label(buf, row, x, "┼", style, theme);
         } else if !bar.is_clipped && sign != fill {
             plot::fill_row(buf, x..x + 1, row.y, sign, style.bold());
         }
-        let (inside, style_inside) = if is_solid {
-            (bar.label(width - usize::from(repeats)), style.reversed().bold())
+
+        let width_inside = if !is_solid {
+            width.saturating_sub(2)
+        } else if has_divider {
+            width - 1
         } else {
-            (bar.label(width.saturating_sub(2)), style)
+            width
         };
-        let after = if n + 1 == bars.len() {
-            usize::from(row.width).saturating_sub(bar.columns.end + 1)
+        let label_inside = bar.label(width_inside);
+
+        // The last bar's label stands behind it if a longer one fits there.
+        let is_last = n + 1 == bars.len();
+        let width_behind = usize::from(row.width).saturating_sub(bar.columns.end + 1);
+        if is_last
+            && width_behind > width
+            && let Some(label) = bar.label(width_behind)
+            && label_inside.as_ref().is_none_or(|inside| inside.len() < label.len())
+        {
+            draw_label(buf, row, x + width as u16 + 1, &label, style, theme);
+            continue;
+        }
+
+        let Some(label) = label_inside else { continue };
+        if is_solid {
+            let is_indented = has_divider || label.len() + 2 <= width;
+            let label_x = if is_indented { x + 1 } else { x };
+            draw_label(buf, row, label_x, &label, style.reversed().bold(), theme);
         } else {
-            0
-        };
-        let beside = (after > width).then(|| bar.label(after)).flatten();
-        match (inside, beside) {
-            (inside, Some(label)) if inside.as_ref().is_none_or(|inside| inside.len() < label.len()) => {
-                draw_label(buf, row, x + width as u16 + 1, &label, style, theme);
-            }
-            (Some(label), _) if is_solid => {
-                let indent = u16::from(repeats || label.len() + 2 <= width);
-                draw_label(buf, row, x + indent, &label, style_inside, theme);
-            }
-            (Some(label), _) => {
-                let end = if label.len() + 3 <= width { " " } else { "" };
-                draw_label(buf, row, x + 1, &format!(" {label}{end}"), style_inside, theme);
-            }
-            (None, _) => {}
+            let end = if label.len() + 3 <= width { " " } else { "" };
+            draw_label(buf, row, x + 1, &format!(" {label}{end}"), style, theme);
         }
     }
 }
@@ -295,15 +296,17 @@ fn separate_primaries(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], top: u16,
 /// A line from the lane of the old primary to that of the promoted node. It covers no label, and no solid bar.
 fn draw_forks(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], lane_y: &dyn Fn(usize) -> u16, theme: &Theme) {
     for (n, row) in rows.iter().enumerate() {
-        for bar in row
-            .bars
-            .iter()
-            .filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. }))
-        {
+        for bar in &row.bars {
+            if bar.is_clipped || !matches!(bar.span.detail, SpanDetail::Fork { .. }) {
+                continue;
+            }
             let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else {
                 continue;
             };
-            let (x, from, to) = (area.x + bar.columns.start as u16, lane_y(parent), lane_y(n));
+
+            let x = area.x + bar.columns.start as u16;
+            let from = lane_y(parent);
+            let to = lane_y(n);
             for y in (from.min(to)..=from.max(to)).filter(|y| *y != to) {
                 let sign = match (y == from, from < to) {
                     (true, true) => '╮',
@@ -312,10 +315,10 @@ fn draw_forks(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], lane_y: &dyn Fn(u
                     (false, false) if y == to + 1 => '▲',
                     _ => '│',
                 };
-                if buf
+                let is_free = buf
                     .cell((x, y))
-                    .is_some_and(|cell| [" ", "·", "─", "╌"].contains(&cell.symbol()))
-                {
+                    .is_some_and(|cell| [" ", "·", "─", "╌"].contains(&cell.symbol()));
+                if is_free {
                     plot::fill_row(buf, x..x + 1, y, sign, theme.primary);
                 }
             }
@@ -323,17 +326,16 @@ fn draw_forks(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], lane_y: &dyn Fn(u
     }
 }
 
-fn draw_bracket(buf: &mut Buffer, row: Rect, placed: &PlacedBracket, theme: &Theme) {
-    let style = match placed.bracket.kind {
+fn draw_bracket(buf: &mut Buffer, row: Rect, positioned: &PositionedBracket, theme: &Theme) {
+    let style = match positioned.bracket.kind {
         BracketKind::Loss | BracketKind::SplitBrain | BracketKind::Hole => theme.bad.bold(),
         BracketKind::Outage => theme.warn.bold(),
         BracketKind::NoLoss => theme.good.bold(),
         BracketKind::Fork => theme.dim,
     };
-    let (start, end) = (
-        row.x + placed.bracket.columns.start as u16,
-        row.x + placed.bracket.columns.end as u16,
-    );
+    let start = row.x + positioned.bracket.columns.start as u16;
+    let end = row.x + positioned.bracket.columns.end as u16;
+
     if end - start == 1 {
         plot::fill_row(buf, start..end, row.y, '↑', style);
     } else {
@@ -341,19 +343,15 @@ fn draw_bracket(buf: &mut Buffer, row: Rect, placed: &PlacedBracket, theme: &The
         plot::fill_row(buf, start..start + 1, row.y, '└', style);
         plot::fill_row(buf, end - 1..end, row.y, '┘', style);
     }
-    draw_label(
-        buf,
-        row,
-        row.x + placed.label_columns.start as u16,
-        &format!(" {} ", placed.label),
-        style,
-        theme,
-    );
+
+    let label_x = row.x + positioned.label_columns.start as u16;
+    draw_label(buf, row, label_x, &format!(" {} ", positioned.label), style, theme);
 }
 
 /// The moment that time travel shows. It covers no letter, and what came later is grey.
 fn draw_cursor(buf: &mut Buffer, area: Rect, column: u16, theme: &Theme) {
-    let (x, grey) = (area.x + column, theme.dim.fg.unwrap_or_default());
+    let x = area.x + column;
+    let grey = theme.dim.fg.unwrap_or_default();
     let later = Rect {
         x: x + 1,
         width: area.right() - x - 1,
@@ -362,13 +360,13 @@ fn draw_cursor(buf: &mut Buffer, area: Rect, column: u16, theme: &Theme) {
     };
     buf.set_style(later, theme.base);
     plain::grey_out(buf, later, grey);
+
     for y in area.top()..area.bottom() {
         let is_axis = y + 1 == area.bottom();
-        if is_axis
-            || !buf
-                .cell((x, y))
-                .is_some_and(|cell| cell.symbol().contains(char::is_alphanumeric))
-        {
+        let has_letter = buf
+            .cell((x, y))
+            .is_some_and(|cell| cell.symbol().contains(char::is_alphanumeric));
+        if is_axis || !has_letter {
             let style = theme.base.patch(theme.strong).not_reversed();
             draw_text_at(buf, area, x, y, if is_axis { "●" } else { "┃" }, style);
         }

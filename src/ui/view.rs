@@ -1,25 +1,26 @@
-//! View state: focus, selection, windows, scroll. Never recorded, nor part of the model: looking at the past moves no cursor.
+//! View state: focus, selection, windows, scroll. Never recorded, nor part of the model: looking at the past moves no
+//! cursor.
 
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use ratatui::buffer::Buffer;
+use replab_model::incident::IncidentLog;
+use replab_model::lab::journal::Tone;
+use replab_model::lessons::condition::{Condition, Metric, QuantityValue};
+use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
+use replab_model::{Lab, Model, Node, NodeName, Stamp};
 
+use crate::bindings::actions::why_next_step_is_blocked;
+use crate::class::{ClassStatus, Schedule};
 use crate::keys::{Intent, Key};
-use crate::model::incident::IncidentLog;
-use crate::model::lab::journal::Tone;
-use crate::model::lessons::condition::{Condition, Metric, QuantityValue};
-use crate::model::lessons::script::{HighlightTarget, ScreenPart, Script};
-use crate::model::{Lab, Model, Node, NodeName, Stamp};
-use crate::ui::bindings::actions::why_next_step_is_blocked;
-use crate::ui::class::{ClassStatus, Schedule};
-use crate::ui::next_lesson::NextLesson;
-use crate::ui::shell::ShellPane;
-use crate::ui::stray_typing::PressedLetter;
-use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
-use crate::ui::windows::input_line::InputLine;
-use crate::ui::windows::sql::SqlWindow;
+use crate::next_lesson::NextLesson;
+use crate::shell::ShellPane;
+use crate::stray_typing::PressedLetter;
+use crate::theme::{ColourMode, Glyphs, Shade, Theme};
+use crate::windows::input_line::InputLine;
+use crate::windows::sql::SqlWindow;
 
 /// A panel of the main screen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,21 +100,27 @@ impl Panel {
         }
     }
 
-    /// Whether it needs 80 columns and 10 lines. The panels listed here fit beside the cluster on a screen of 80 columns.
+    /// Whether it needs 80 columns and 10 lines. The panels listed here fit beside the cluster on a screen of 80
+    /// columns.
     pub(super) fn is_diagram(self) -> bool {
-        use Panel as P;
-        let tables = [
-            P::Replication,
-            P::Commits,
-            P::Words,
-            P::Writes,
-            P::Reads,
-            P::Compared,
-            P::Slots,
-            P::Journal,
-        ];
-        !tables.contains(&self)
-            && ![P::Rows, P::Latency, P::Throughput, P::Cluster, P::Lesson, P::Shell].contains(&self)
+        let is_small = matches!(
+            self,
+            Self::Cluster
+                | Self::Replication
+                | Self::Commits
+                | Self::Words
+                | Self::Writes
+                | Self::Reads
+                | Self::Rows
+                | Self::Compared
+                | Self::Latency
+                | Self::Throughput
+                | Self::Slots
+                | Self::Journal
+                | Self::Lesson
+                | Self::Shell
+        );
+        !is_small
     }
 
     /// The panel that a lesson points at, unless it points at a node.
@@ -236,7 +243,8 @@ pub enum Medium {
     Terminal,
     /// An animation or image file: no key hints.
     Animation,
-    /// A web page that shows the lesson text and the timeline outside the frame: the frame has neither, and no key hints.
+    /// A web page that shows the lesson text and the timeline outside the frame: the frame has neither, and no key
+    /// hints.
     Page,
 }
 
@@ -246,12 +254,12 @@ impl Medium {
         self == Self::Terminal
     }
 
-    /// The lines at the bottom that aren't in the frame: the keys, and the timeline that only the past has.
+    /// The lines at the bottom that aren't in the frame: the keys, and the time bar that only the past has.
     pub(super) fn hidden_bottom_rows(self, is_past: bool) -> u16 {
         match self {
             Self::Terminal => 0,
-            Self::Animation => 1,
-            Self::Page => 1 + u16::from(is_past),
+            Self::Page if is_past => 2,
+            Self::Page | Self::Animation => 1,
         }
     }
 }
@@ -278,7 +286,8 @@ pub struct View {
     pub pair: Option<String>,
     /// The number of the group shown.
     pub group: usize,
-    /// The values of the lesson's metrics in a lab of several groups, by their spelling: a model knows only its own group.
+    /// The values of the lesson's metrics in a lab of several groups, by their spelling: a model knows only its own
+    /// group.
     pub cross_group_values: BTreeMap<String, String>,
     /// The panel that arrows act on.
     pub focus: Panel,
@@ -297,7 +306,7 @@ pub struct View {
     /// First line shown, per panel that scrolls.
     pub scroll: BTreeMap<Panel, usize>,
     /// The step of the lesson whose text was shown last.
-    pub text: Option<usize>,
+    pub shown_text_step: Option<usize>,
     /// Windows, the topmost last.
     pub windows: Vec<Box<dyn Window>>,
     /// The statements that were run in the SQL window, the newest last, each once.
@@ -312,12 +321,13 @@ pub struct View {
     pub toast: Option<Toast>,
     /// The moment shown, while it is in the past.
     pub past: Option<Past>,
-    /// What each group's timeline has up to the present, or to the end of the recording: in the past, a cursor moves along it.
+    /// What each group's timeline has up to the present, or to the end of the recording: in the past, a cursor moves
+    /// along it.
     pub latest_incidents: Vec<IncidentLog>,
     /// Whether the graph shows lag as time; else in bytes.
     pub lag_as_time: bool,
     /// The step of the lesson that was the current one in the last frame, and whether it was the learner's turn.
-    pub step: Option<(usize, bool)>,
+    pub last_frame_step: Option<(usize, bool)>,
     /// Whether the user has selected a node during that step.
     pub is_node_chosen: bool,
     /// When the key that is about to be handled was pressed, in milliseconds; None if it didn't come from the terminal.
@@ -361,7 +371,10 @@ impl View {
     /// The selected node, if this is the group shown: the cluster panel draws the others, too.
     pub(super) fn selected_node_in_group<'a>(&self, model: Model<'a>) -> Option<&'a NodeName> {
         let is_marked = model.number == self.group && (self.medium.has_keys() || self.node.is_some());
-        self.selected_node(model).filter(|_| is_marked).map(|node| &node.name)
+        if !is_marked {
+            return None;
+        }
+        self.selected_node(model).map(|node| &node.name)
     }
 
     /// Whether the lesson has a panel.
@@ -382,20 +395,29 @@ impl View {
 
     /// What covers the cluster and takes the keys, in words: a window, or the past.
     pub fn overlay_name(&self) -> Option<&'static str> {
-        let window = self.windows.last().map(|window| window.name());
-        window.or(self.past.as_ref().map(|_| "the past"))
+        match self.windows.last() {
+            Some(window) => Some(window.name()),
+            None if self.past.is_some() => Some("the past"),
+            None => None,
+        }
     }
 
-    /// Copies the selected group, node and panel from another view. A page has no panel for the lesson, and never a shell.
+    /// Copies the selected group, node and panel from another view. A page has no panel for the lesson, and never a
+    /// shell.
     pub fn copy_focus_from(&mut self, other: &Self) {
-        (self.group, self.node, self.recent) = (other.group, other.node.clone(), other.recent.clone());
+        self.group = other.group;
+        self.node.clone_from(&other.node);
+        self.recent.clone_from(&other.recent);
+
         let is_chosen =
             !matches!(other.focus, Panel::Lesson | Panel::Shell) && (other.zoom || other.focus != Panel::Cluster);
-        (self.focus, self.zoom) = if is_chosen {
-            (other.focus, other.zoom)
+        if is_chosen {
+            self.focus = other.focus;
+            self.zoom = other.zoom;
         } else {
-            (Panel::Lesson, false)
-        };
+            self.focus = Panel::Lesson;
+            self.zoom = false;
+        }
     }
 
     /// Keeps the timelines of the latest state, before an earlier one is shown.
@@ -423,59 +445,49 @@ impl View {
         self.scroll.get(&panel).copied().unwrap_or(0)
     }
 
-    /// Starts a new text of the lesson at its top, and reads the metrics of all groups.
+    /// Follows the lesson: reads the metrics of all groups, starts a new text at its top, and shows what it mentions.
     pub fn sync_with_lesson(&mut self, lab: &Lab) {
-        self.cross_group_values = if lab.group_count() > 1 {
-            lab.lesson_metric_values()
-        } else {
-            BTreeMap::new()
-        };
-        let home = |condition: &Condition| lab.iter().find(|model| condition.metric().belongs_to_group(*model));
-        let goal = lab
-            .shared
-            .script
-            .as_ref()
-            .map_or(&[][..], Script::current_goal_conditions)
-            .iter()
-            .filter(|_| lab.group_count() > 1);
-        self.cross_group_values
-            .extend(goal.filter_map(|one| Some((one.text.clone(), one.describe_progress(home(one)?)))));
+        self.cross_group_values = cross_group_values(lab);
         let model = lab.group_at(self.group);
-        if let Some(why) = self
-            .next_step_refusal
-            .take_if(|why| why_next_step_is_blocked(model).as_ref() != Some(&*why))
+
+        // The toast about a refusal goes when its reason does.
+        let is_obsolete = |why: &mut String| why_next_step_is_blocked(model).as_ref() != Some(&*why);
+        if let Some(why) = self.next_step_refusal.take_if(is_obsolete)
+            && self.toast.as_ref().is_some_and(|toast| toast.text.ends_with(&why))
         {
-            self.toast.take_if(|toast| toast.text.ends_with(&why));
+            self.toast = None;
         }
+
         let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
-        let is_new_text = std::mem::replace(&mut self.text, text) != text;
+        let is_new_text = std::mem::replace(&mut self.shown_text_step, text) != text;
         if is_new_text {
             self.scroll.remove(&Panel::Lesson);
             self.scroll.remove(&Panel::Trace);
             self.focus_what_lesson_mentions(lab);
         }
+
         self.follow_step(model);
         self.sync_shell_with_lesson(model, is_new_text);
     }
 
-    /// When a turn is done, the SQL window makes way for the next text.
+    /// Notes a change of the lesson's step. After the learner's turn, an empty SQL window closes to show the next text.
     fn follow_step(&mut self, model: Model) {
         let step = model
             .shared
             .script
             .as_ref()
             .map(|script| (script.at, script.current_step().is_some_and(|step| step.by_learner)));
-        let before = std::mem::replace(&mut self.step, step);
+        let before = std::mem::replace(&mut self.last_frame_step, step);
         if before == step {
             return;
         }
+
         self.is_node_chosen = false;
         let was_turn = before.is_some_and(|(_, is_turn)| is_turn);
-        if was_turn
-            && self
-                .top_window::<SqlWindow>()
-                .is_some_and(|window| window.input.text.is_empty())
-        {
+        let is_sql_window_empty = self
+            .top_window::<SqlWindow>()
+            .is_some_and(|window| window.input.text.is_empty());
+        if was_turn && is_sql_window_empty {
             self.windows.pop();
         }
     }
@@ -484,24 +496,21 @@ impl View {
     fn focus_what_lesson_mentions(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return };
         let marked = script.highlights();
-        let pointed = marked.iter().find_map(|spot| {
-            if let HighlightTarget::Node(name) = spot {
-                lab.group_index_of_node(name)
-            } else {
-                None
-            }
+        let highlighted_group = marked.iter().find_map(|target| match target {
+            HighlightTarget::Node(name) => lab.group_index_of_node(name),
+            HighlightTarget::Part(_) => None,
         });
-        let shown = || {
-            let mut metrics = script.displayed_text_step().into_iter().flat_map(|step| &step.show);
-            let of_one = |metric: &Metric| {
-                let mut groups = (0..lab.group_count()).filter(|group| metric.belongs_to_group(lab.group_at(*group)));
-                groups.next().filter(|_| groups.next().is_none())
-            };
-            metrics.find_map(of_one)
+        let group_of_metrics = || {
+            let metrics = &script.displayed_text_step()?.show;
+            metrics.iter().find_map(|metric| only_group_of(metric, lab))
         };
-        if let Some(group) = pointed.or_else(shown).filter(|group| *group != self.group) {
-            (self.group, self.node) = (group, None);
+        if let Some(group) = highlighted_group.or_else(group_of_metrics)
+            && group != self.group
+        {
+            self.group = group;
+            self.node = None;
         }
+
         if marked.is_empty() {
             // A focused trace takes the arrow keys, which the next step may need to select a node.
             if self.focus == Panel::Trace {
@@ -509,24 +518,29 @@ impl View {
             }
             return;
         }
+
         self.recent.clear();
         let mut parts = marked.iter().filter_map(Panel::for_highlight);
         let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson | Panel::Shell);
         if !has_own_pane && !parts.clone().any(|part| part == self.focus) {
-            self.focus = parts.next().filter(|_| self.zoom).unwrap_or(Panel::Cluster);
+            self.focus = match parts.next() {
+                Some(part) if self.zoom => part,
+                _ => Panel::Cluster,
+            };
         }
     }
 
     /// A metric's current value, even for a group that isn't shown.
     pub(super) fn metric(&self, metric: &Metric, model: Model) -> String {
         // As in the panels, the heartbeat alone is no lag.
-        let standby = metric
-            .node()
-            .filter(|_| metric.quantity_name() == "replay_lag")
-            .and_then(|n| model.group.node(n));
-        if standby.is_some_and(|node| model.lag_of(node).idle) {
+        if metric.quantity_name() == "replay_lag"
+            && let Some(name) = metric.node()
+            && let Some(standby) = model.group.node(name)
+            && model.lag_of(standby).idle
+        {
             return metric.describe(&QuantityValue::Number(0.0));
         }
+
         self.cross_group_values
             .get(&metric.to_string())
             .cloned()
@@ -555,17 +569,42 @@ impl View {
         });
     }
 
-    /// Says why nothing is done.
+    /// Shows why a key does nothing. Always returns None, so that a key handler can return the result.
     pub(super) fn show_refusal(&mut self, why: &str) -> Option<Intent> {
         self.show_toast(Tone::Warn, format!("not now: {why}"));
         None
     }
 
-    /// Copies a text. Only "sent": whether a terminal took it can't be known, and some refuse (tmux, where `set-clipboard` isn't `on`).
+    /// Asks the app to copy a text. The toast says only "sent": whether a terminal took it can't be known, and some
+    /// refuse (tmux, where `set-clipboard` isn't `on`).
     pub(super) fn copy_to_clipboard(&mut self, text: String, toast_suffix: &str) -> Intent {
         self.show_toast(Tone::Good, format!("sent to the terminal's clipboard{toast_suffix}"));
         Intent::Copy(text)
     }
+}
+
+/// The values of the lesson's metrics and the progress of its goal, by their spelling. Empty in a lab of one group.
+fn cross_group_values(lab: &Lab) -> BTreeMap<String, String> {
+    if lab.group_count() <= 1 {
+        return BTreeMap::new();
+    }
+
+    let mut values = lab.lesson_metric_values();
+    if let Some(script) = &lab.shared.script {
+        for condition in script.current_goal_conditions() {
+            if let Some(model) = lab.iter().find(|model| condition.metric().belongs_to_group(*model)) {
+                values.insert(condition.text.clone(), condition.describe_progress(model));
+            }
+        }
+    }
+    values
+}
+
+/// The number of the group that a metric belongs to, if it belongs to exactly one.
+fn only_group_of(metric: &Metric, lab: &Lab) -> Option<usize> {
+    let mut groups = (0..lab.group_count()).filter(|group| metric.belongs_to_group(lab.group_at(*group)));
+    let first = groups.next()?;
+    if groups.next().is_none() { Some(first) } else { None }
 }
 
 /// The moment shown of a recording, or of a running lab's past.
@@ -583,6 +622,6 @@ pub struct Past {
     pub live: bool,
     /// Where users and lessons did something, in thousandths of the whole, each once.
     pub marks: Vec<u16>,
-    /// The last of these before the moment shown.
-    pub last: String,
+    /// The text of the last of these before the moment shown.
+    pub last_mark_text: String,
 }

@@ -2,18 +2,18 @@
 
 use std::borrow::Cow;
 
-use ratatui::buffer::Buffer;
+use ratatui::buffer::{self, Buffer};
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
+use replab_model::Stamp;
+use replab_model::lab::journal::Tone;
 
 use crate::keys::Key;
-use crate::model::Stamp;
-use crate::model::lab::journal::Tone;
-use crate::ui::prose;
-use crate::ui::theme::Theme;
+use crate::prose;
+use crate::theme::Theme;
 
 pub(super) fn spinner_frame(now: Stamp) -> &'static str {
     const FRAMES: [&str; 10] = ["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "⠧", "⠇", "⠏"];
@@ -26,13 +26,49 @@ pub(super) fn draw_text_at(buf: &mut Buffer, area: Rect, x: u16, y: u16, text: &
     if x < area.left() || x >= area.right() || y < area.top() || y >= area.bottom() {
         return;
     }
-    // Most texts need no search for graphemes and their widths, which is a large part of a frame's time.
-    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
-        for (at, x) in (0..text.len()).zip(x..area.right()) {
-            buf[(x, y)].set_symbol(&text[at..=at]).set_style(style);
-        }
+
+    let available = usize::from(area.right() - x);
+    if has_one_column_per_char(text) {
+        let start = buf.index_of(x, y);
+        fill_cells(&mut buf.content[start..start + available], text, style);
     } else {
-        buf.set_stringn(x, y, text, usize::from(area.right() - x), style);
+        buf.set_stringn(x, y, text, available, style);
+    }
+}
+
+/// Whether a text has only ASCII, lines and blocks. Most have, and then need no search for graphemes and their widths,
+/// which is a large part of a frame's time.
+fn has_one_column_per_char(text: &str) -> bool {
+    text.chars().all(|c| matches!(c, ' '..='~' | '·' | '─'..='▟'))
+}
+
+/// Writes one character into each cell, as many as fit. Returns the cells after them.
+fn fill_cells<'a>(cells: &'a mut [buffer::Cell], text: &str, style: Style) -> &'a mut [buffer::Cell] {
+    let mut count = 0;
+    for (cell, symbol) in cells.iter_mut().zip(text.chars()) {
+        cell.set_char(symbol).set_style(style);
+        count += 1;
+    }
+    &mut cells[count..]
+}
+
+/// The same as [`Line::render`], but faster for most lines.
+fn draw_line(buf: &mut Buffer, row: Rect, line: &Line<'_>) {
+    let row = top_rows(row.intersection(buf.area), 1);
+    let is_empty = row.is_empty() || line.spans.iter().all(|span| span.content.is_empty());
+    let is_simple = line.alignment.is_none() && line.spans.iter().all(|span| has_one_column_per_char(&span.content));
+    if is_empty || !is_simple {
+        line.render(row, buf);
+        return;
+    }
+
+    if line.style != Style::new() {
+        buf.set_style(row, line.style);
+    }
+    let start = buf.index_of(row.x, row.y);
+    let mut cells = &mut buf.content[start..start + usize::from(row.width)];
+    for span in &line.spans {
+        cells = fill_cells(cells, &span.content, span.style);
     }
 }
 
@@ -40,7 +76,7 @@ pub(super) fn draw_text_at(buf: &mut Buffer, area: Rect, x: u16, y: u16, text: &
 pub(super) fn lines<'a>(buf: &mut Buffer, area: Rect, lines: impl IntoIterator<Item = Line<'a>>) -> Rect {
     let mut rest = area;
     for (row, line) in area.rows().zip(lines) {
-        line.render(row, buf);
+        draw_line(buf, row, &line);
         rest = skip_top_rows(rest, 1);
     }
     rest
@@ -54,15 +90,12 @@ pub(super) fn line<'a>(buf: &mut Buffer, area: Rect, line: impl Into<Line<'a>>) 
 /// Writes a line at the top of `area`, so that it ends at the right edge.
 pub(super) fn draw_right_aligned(buf: &mut Buffer, area: Rect, text: Line<'_>) {
     let width = (text.width() as u16).min(area.width);
-    line(
-        buf,
-        Rect {
-            x: area.right() - width,
-            width,
-            ..area
-        },
-        text,
-    );
+    let right_part = Rect {
+        x: area.right() - width,
+        width,
+        ..area
+    };
+    line(buf, right_part, text);
 }
 
 /// Writes lines in the middle of `area`.
@@ -71,7 +104,7 @@ pub(super) fn draw_centred(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>) {
     lines(buf, skip_top_rows(area, top), text.into_iter().map(Line::centered));
 }
 
-/// Writes a text from its line `first` on, or its last page.
+/// Writes a text from `first_line` on, or its last page if that line is too far down.
 pub(super) fn draw_scrolled_text(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>, first_line: usize) {
     let first = first_line.min(text.len().saturating_sub(usize::from(area.height)));
     lines(buf, area, text.into_iter().skip(first));
@@ -97,6 +130,7 @@ pub(super) fn panel_block<'a>(title: impl Into<Line<'a>>, focused: bool, theme: 
     } else {
         (theme.border, theme.title)
     };
+
     Block::bordered()
         .border_type(BorderType::Rounded)
         .border_style(border)
@@ -137,17 +171,14 @@ pub(super) fn draw_bottom_corner_note(buf: &mut Buffer, area: Rect, note: Line<'
 
 fn draw_note_on_border(buf: &mut Buffer, area: Rect, y: u16, note: Line<'_>) {
     let spans = note.spans.into_iter().map(|span| span.patch_style(note.style));
-    let apart = [Span::raw(" ")].into_iter().chain(spans).chain([Span::raw(" ")]);
-    draw_right_aligned(
-        buf,
-        Rect {
-            y,
-            width: area.width - 1,
-            height: 1,
-            ..area
-        },
-        apart.collect(),
-    );
+    let padded = [Span::raw(" ")].into_iter().chain(spans).chain([Span::raw(" ")]);
+    let border = Rect {
+        y,
+        width: area.width - 1,
+        height: 1,
+        ..area
+    };
+    draw_right_aligned(buf, border, padded.collect());
 }
 
 pub(super) fn badge(text: &str, style: Style) -> Span<'static> {
@@ -161,19 +192,23 @@ pub(super) fn key_hint(key: Key, label: &str, theme: &Theme) -> [Span<'static>; 
 
 /// A line of the first hints, as many as fit.
 pub(super) fn hint_line(hints: impl Iterator<Item = [Span<'static>; 2]>, available: usize) -> Line<'static> {
+    let mut line = Line::from(Span::raw(" "));
     let mut used = 1;
-    let fit = hints.take_while(|hint| {
-        used += prose::width_of(hint);
-        used <= available
-    });
-    std::iter::once(Span::raw(" ")).chain(fit.flatten()).collect()
+    for hint in hints {
+        used += prose::width_of(&hint);
+        if used > available {
+            break;
+        }
+        line.extend(hint);
+    }
+    line
 }
 
 /// A column's part of a row.
 pub(super) struct Cell<'a> {
     width: u16,
     text: Span<'a>,
-    right: bool,
+    is_right_aligned: bool,
 }
 
 impl<'a> Cell<'a> {
@@ -182,7 +217,7 @@ impl<'a> Cell<'a> {
         Self {
             width,
             text: Span::styled(text, style),
-            right: false,
+            is_right_aligned: false,
         }
     }
 
@@ -191,7 +226,7 @@ impl<'a> Cell<'a> {
         Self {
             width,
             text: Span::styled(text, style),
-            right: true,
+            is_right_aligned: true,
         }
     }
 }
@@ -201,7 +236,7 @@ pub(super) fn draw_row(buf: &mut Buffer, area: Rect, cells: &[Cell<'_>]) {
     let mut x = area.x;
     for cell in cells.iter().filter(|c| c.width > 0) {
         let text = prose::clip(&cell.text.content, usize::from(cell.width));
-        let pad = if cell.right {
+        let pad = if cell.is_right_aligned {
             cell.width - prose::width(&text) as u16
         } else {
             0
@@ -211,7 +246,8 @@ pub(super) fn draw_row(buf: &mut Buffer, area: Rect, cells: &[Cell<'_>]) {
     }
 }
 
-/// The cells of a table's row: the first `words` columns have their text at the left, the others are right-aligned numbers.
+/// The cells of a table's row: the first `left_aligned_count` columns have their text at the left, the others are
+/// right-aligned numbers.
 pub(super) fn table_row_cells<'a>(
     widths: &[u16],
     left_aligned_count: usize,
@@ -222,7 +258,7 @@ pub(super) fn table_row_cells<'a>(
         .map(|(at, (text, &width))| Cell {
             width,
             text,
-            right: at >= left_aligned_count,
+            is_right_aligned: at >= left_aligned_count,
         })
         .collect()
 }
@@ -232,6 +268,7 @@ pub(super) fn draw_list_row(buf: &mut Buffer, area: Rect, selected: bool, cells:
     if selected {
         buf.set_style(top_rows(area, 1), theme.selected);
     }
+
     draw_text_at(buf, area, area.x, area.y, if selected { "▸" } else { " " }, theme.key);
     let rest = Rect {
         x: area.x + 2,
@@ -259,7 +296,7 @@ pub(super) fn tone_glyph(tone: Tone) -> &'static str {
     }
 }
 
-/// A window in the middle of the screen, at most as large as `wanted`; returns the area inside.
+/// Draws a window's frame in the middle of the screen, at most as large as `max_size`, and returns the area inside.
 pub(super) fn draw_window_frame(
     buf: &mut Buffer,
     max_size: (u16, u16),
@@ -267,26 +304,24 @@ pub(super) fn draw_window_frame(
     footer: &str,
     theme: &Theme,
 ) -> Rect {
-    let at = centred_area(buf.area, max_size);
-    clear_area(buf, at, theme);
+    let window = centred_area(buf.area, max_size);
+    clear_area(buf, window, theme);
     panel_block(title, true, theme)
         .border_type(BorderType::Thick)
-        .render(at, buf);
-    let inner = inside_border(at);
-    let foot = prose::clip(footer, usize::from(at.width).saturating_sub(6));
-    if at.height > 2 && !foot.is_empty() {
-        let foot = line![" ", foot, " "].style(theme.dim);
-        line(
-            buf,
-            Rect {
-                x: at.x + 2,
-                width: foot.width() as u16,
-                ..last_row(at)
-            },
-            foot,
-        );
+        .render(window, buf);
+
+    let footer = prose::clip(footer, usize::from(window.width).saturating_sub(6));
+    if window.height > 2 && !footer.is_empty() {
+        let footer = line![" ", footer, " "].style(theme.dim);
+        let footer_area = Rect {
+            x: window.x + 2,
+            width: footer.width() as u16,
+            ..last_row(window)
+        };
+        line(buf, footer_area, footer);
     }
-    inset_horizontally(inner, 1)
+
+    inset_horizontally(inside_border(window), 1)
 }
 
 pub(super) fn clear_area(buf: &mut Buffer, area: Rect, theme: &Theme) {
@@ -297,7 +332,7 @@ pub(super) fn clear_area(buf: &mut Buffer, area: Rect, theme: &Theme) {
     buf.set_style(area, theme.base);
 }
 
-/// Narrower by so many columns on both sides, unless it is narrow already.
+/// The area without `by` columns on each side, unless it is narrow already.
 pub(super) fn inset_horizontally(area: Rect, by: u16) -> Rect {
     if area.width > by * 2 + 10 {
         Rect {
@@ -310,7 +345,7 @@ pub(super) fn inset_horizontally(area: Rect, by: u16) -> Rect {
     }
 }
 
-/// Without its first `n` rows.
+/// The area without its first `n` rows.
 pub(super) fn skip_top_rows(area: Rect, n: u16) -> Rect {
     let n = n.min(area.height);
     Rect {
@@ -320,7 +355,7 @@ pub(super) fn skip_top_rows(area: Rect, n: u16) -> Rect {
     }
 }
 
-/// Its first `n` rows.
+/// The first `n` rows of the area.
 pub(super) fn top_rows(area: Rect, n: u16) -> Rect {
     Rect {
         height: n.min(area.height),
@@ -344,7 +379,8 @@ pub(super) fn inside_border(area: Rect) -> Rect {
 
 /// An area of at most this size, in the middle of another one.
 pub(super) fn centred_area(area: Rect, (width, height): (u16, u16)) -> Rect {
-    let (width, height) = (width.min(area.width), height.min(area.height));
+    let width = width.min(area.width);
+    let height = height.min(area.height);
     Rect {
         x: area.x + (area.width - width) / 2,
         y: area.y + (area.height - height) / 2,
@@ -356,4 +392,43 @@ pub(super) fn centred_area(area: Rect, (width, height): (u16, u16)) -> Rect {
 /// A sentence in the middle of an empty panel.
 pub(super) fn draw_placeholder(buf: &mut Buffer, area: Rect, text: &str, theme: &Theme) {
     draw_centred(buf, area, prose::wrap(text, theme.dim, usize::from(area.width)));
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use ratatui::style::Color;
+
+    use super::*;
+
+    fn any_style() -> impl Strategy<Value = Style> {
+        let styles = vec![
+            Style::new(),
+            Style::new().bold(),
+            Style::new().bg(Color::Red).not_bold(),
+        ];
+        prop::sample::select(styles)
+    }
+
+    fn any_span() -> impl Strategy<Value = Span<'static>> {
+        let text = prop_oneof![5 => "[ -~·─-▟]{0,6}", 1 => "[a界\u{301}❄]{0,3}"];
+        (text, any_style()).prop_map(|(text, style)| Span::styled(text, style))
+    }
+
+    proptest! {
+        #[test]
+        fn lines_are_drawn_as_ratatui_draws_them(
+            spans in prop::collection::vec(any_span(), 0..4),
+            style in any_style(),
+            row in (0..14_u16, 0..3_u16, 0..14_u16).prop_map(|(x, y, width)| Rect::new(x, y, width, 1)),
+        ) {
+            let line = Line::from(spans).style(style);
+            let mut ours = Buffer::with_lines(["old text....", "............"]);
+            let mut theirs = ours.clone();
+
+            draw_line(&mut ours, row, &line);
+            line.render(row, &mut theirs);
+            prop_assert_eq!(ours, theirs);
+        }
+    }
 }

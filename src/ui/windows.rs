@@ -1,4 +1,5 @@
-//! The windows over the screen, each with its state, its drawing and its keys in one file; and what several of them share.
+//! The windows over the screen, each with its state, its drawing and its keys in one file; and what several of them
+//! share.
 
 pub mod client;
 pub mod command;

@@ -5,17 +5,17 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::Model;
+use replab_model::basics::text::capitalize;
+use replab_model::commands::Rate;
+use replab_model::network::links::Traffic;
+use replab_model::work::loss::LossSeverity;
+use replab_model::work::verdict::{Verdict, Verification};
 
-use crate::model::Model;
-use crate::model::basics::text::capitalize;
-use crate::model::commands::Rate;
-use crate::model::network::links::Traffic;
-use crate::model::work::loss::LossSeverity;
-use crate::model::work::verdict::{Verdict, Verification};
-use crate::ui::theme::Theme;
-use crate::ui::view::View;
-use crate::ui::widgets::{self, draw_text_at};
-use crate::ui::{metrics, prose, shop};
+use crate::theme::Theme;
+use crate::view::View;
+use crate::widgets::{self, draw_text_at};
+use crate::{metrics, prose, shop};
 
 /// When the writer has reported nothing for so many milliseconds, its rate is shown as 0.
 const QUIET_MS: u64 = 2_000;
@@ -39,65 +39,75 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
     let mut top = shop::activity_lines(model, width, theme);
+
     // The numbers of a writer that never wrote would be taken for the shop's.
     if !top.is_empty() && model.ledger.counts().tried == 0 {
         widgets::lines(buf, inner, top);
         return;
     }
+
     top.extend(prose::wrap_spans(&describe_plan(model, width, theme), width, 0));
     if let Some(why) = blocked_reason(model) {
         top.push(prose::clipped_line(&format!("▲ {why}"), theme.warn, width));
     }
-    top.extend(describe_applications(model).map(|text| prose::clipped_line(&text, theme.info, width)));
-    let verdict = model
-        .verification
-        .as_ref()
-        .map_or_else(Vec::new, |v| verdict_lines(model, v, width, theme));
+    if let Some(text) = describe_applications(model) {
+        top.push(prose::clipped_line(&text, theme.info, width));
+    }
     let rest = widgets::lines(buf, inner, top);
-    let grid = draw_counts_grid(
-        buf,
-        rest,
-        rest.height.saturating_sub(verdict.len() as u16),
-        model,
-        theme,
-    );
-    widgets::lines(buf, widgets::skip_top_rows(rest, grid), verdict);
+
+    let verdict = match &model.verification {
+        Some(verification) => verdict_lines(model, verification, width, theme),
+        None => Vec::new(),
+    };
+    let rows_for_grid = rest.height.saturating_sub(verdict.len() as u16);
+    let grid_height = draw_counts_grid(buf, rest, rows_for_grid, model, theme);
+    widgets::lines(buf, widgets::skip_top_rows(rest, grid_height), verdict);
 }
 
-/// The connections of the user's applications.
+/// The connections of the user's applications to this group; None if there are none.
 fn describe_applications(model: Model) -> Option<String> {
-    let here = |t: &&Traffic| t.external && t.open > 0 && t.to.node().is_some_and(|node| model.node(node).is_some());
-    let all: Vec<&Traffic> = model.shared.traffic.iter().filter(here).collect();
-    let sum = |of: fn(&Traffic) -> u64| all.iter().map(|t| of(t)).sum::<u64>();
+    let is_to_group = |t: &Traffic| t.to.node().is_some_and(|node| model.node(node).is_some());
+    let traffic = model.shared.traffic.iter();
+    let open: Vec<&Traffic> = traffic.filter(|t| t.external && t.open > 0 && is_to_group(t)).collect();
+    if open.is_empty() {
+        return None;
+    }
+
+    let sum = |field: fn(&Traffic) -> u64| open.iter().map(|t| field(t)).sum::<u64>();
     let connections = metrics::plural(sum(|t| t.open) as usize, "connection");
-    let (waiting, trips) = (sum(|t| t.waiting), metrics::format_count(sum(|t| t.round_trips)));
-    (!all.is_empty()).then(|| format!("your apps: {connections}, {waiting} waiting, {trips} round trips"))
+    let waiting = sum(|t| t.waiting);
+    let trips = metrics::format_count(sum(|t| t.round_trips));
+    Some(format!(
+        "your apps: {connections}, {waiting} waiting, {trips} round trips"
+    ))
 }
 
 /// What blocks the clients: in our words first, then in the system's or the server's.
 fn blocked_reason(model: Model) -> Option<String> {
     let why = model.writer.pulse.last_error.as_ref()?;
-    let target = model
-        .writer
-        .plan
-        .target
-        .as_ref()
-        .filter(|_| model.writer.pulse.connected == 0);
-    Some(match target {
-        Some(name) if model.node(name).is_some_and(|node| model.is_starting(node)) => format!("{name} is starting"),
-        Some(name) => format!("no connection to {name}: {why}"),
-        None => why.clone(),
-    })
+    if model.writer.pulse.connected == 0
+        && let Some(name) = &model.writer.plan.target
+    {
+        if model.node(name).is_some_and(|node| model.is_starting(node)) {
+            return Some(format!("{name} is starting"));
+        }
+        return Some(format!("no connection to {name}: {why}"));
+    }
+    Some(why.clone())
 }
 
 pub(super) fn title(model: Model) -> String {
     if model.shared.shop.is_some() && model.ledger.counts().tried == 0 {
         return "Writes · the shop".to_owned();
     }
+
     let writer = &model.writer;
-    let here =
-        writer.guests.map_or(0, |guests| guests.clients) + if writer.away.is_some() { 0 } else { writer.plan.clients };
-    format!("Writes · {}", metrics::plural(here as usize, "client"))
+    let guest_clients = writer.guests.map_or(0, |guests| guests.clients);
+    let local_clients = if writer.away.is_some() { 0 } else { writer.plan.clients };
+    format!(
+        "Writes · {}",
+        metrics::plural((guest_clients + local_clients) as usize, "client")
+    )
 }
 
 fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
@@ -108,6 +118,7 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
         Rate::Max => "max rate".to_owned(),
         Rate::PerSecond(n) => format!("{}/s target", metrics::format_count(n.into())),
     };
+
     let target = match (&model.writer.away, &plan.target) {
         (Some(host), _) => format!("its clients write to {host}"),
         (None, Some(node)) => format!("to {node}"),
@@ -119,25 +130,27 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
     } else {
         format!(" · synchronous_commit {}", plan.level)
     };
-    let now = metrics::format_rate(commits_per_second(model));
+    let rate = metrics::format_rate(commits_per_second(model));
     let whole = format!(" now · {wanted} · {target}{mix}{level}");
-    // Where it would take a second line, the wanted rate is left out.
-    let short = prose::width(&now) + prose::width(&whole) > width;
-    let text = if short { format!(" now · {target}{mix}") } else { whole };
-    vec![Span::styled(now, theme.strong), Span::styled(text, theme.dim)]
+
+    // If it would take a second line, the wanted rate and the commit level are left out.
+    let fits = prose::width(&rate) + prose::width(&whole) <= width;
+    let text = if fits { whole } else { format!(" now · {target}{mix}") };
+    vec![Span::styled(rate, theme.strong), Span::styled(text, theme.dim)]
 }
 
 /// The numbers, in as many columns as fit; returns the rows used. Zeros are dropped if a verdict needs the space.
 fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Model, theme: &Theme) -> u16 {
-    let c = model.ledger.counts();
+    let counts = model.ledger.counts();
     let mut cells = vec![
-        ("tried", c.tried, Style::new()),
-        ("✔ acked", c.acked, theme.good),
-        ("▲ warned", c.acked_with_warning, theme.warn),
-        ("✖ failed", c.failed, theme.bad),
-        ("? unknown", c.unknown, theme.warn),
-        ("… pending", c.pending, theme.info),
+        ("tried", counts.tried, Style::new()),
+        ("✔ acked", counts.acked, theme.good),
+        ("▲ warned", counts.acked_with_warning, theme.warn),
+        ("✖ failed", counts.failed, theme.bad),
+        ("? unknown", counts.unknown, theme.warn),
+        ("… pending", counts.pending, theme.info),
     ];
+
     let across = if area.width >= 66 {
         3
     } else {
@@ -147,7 +160,9 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
     if rows(cells.len()) > available_rows {
         cells.retain(|(word, n, _)| *n > 0 || *word == "tried");
     }
-    let (width, rows) = (area.width / across, rows(cells.len()));
+
+    let width = area.width / across;
+    let rows = rows(cells.len());
     for (i, (word, n, style)) in cells.into_iter().enumerate() {
         let i = i as u16;
         let (column, line) = if across == 3 {
@@ -168,70 +183,82 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
 }
 
 /// Losses first, then whether a durability guarantee was broken.
-fn verdict_lines(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let (aside, losses): (Vec<_>, Vec<_>) = v
-        .loss_phrases()
+fn verdict_lines(model: Model, verification: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let phrases = if verification.evaluated {
+        verification.loss_phrases()
+    } else {
+        Vec::new()
+    };
+    let (remarks, losses): (Vec<_>, Vec<_>) = phrases
         .into_iter()
-        .filter(|_| v.evaluated)
-        .partition(|(weight, _)| *weight == LossSeverity::Info);
-    // The end may be cut off: where the verdict is out of date, its time comes first.
-    let (clock, before) = (v.at.format_elapsed(), why_verdict_is_stale(model, v));
-    // With two primaries, too: what only one of them has grows with every write.
-    let first = match &before {
-        Some(before) => format!("Read at {clock}, {before}: "),
-        None if !v.sides.is_empty() => format!("Read at {clock}: "),
+        .partition(|(severity, _)| *severity == LossSeverity::Info);
+
+    // The end may be cut off, so the time comes first if the verdict is out of date.
+    let clock = verification.at.format_elapsed();
+    let time_prefix = match why_verdict_is_stale(model, verification) {
+        Some(why) => format!("Read at {clock}, {why}: "),
+        // With two primaries it is out of date at once: what only one of them has grows with every write.
+        None if !verification.sides.is_empty() => format!("Read at {clock}: "),
         None => String::new(),
     };
-    let time_first = !first.is_empty();
-    let mut spans = vec![Span::styled(first, theme.warn)];
+    let is_time_first = !time_prefix.is_empty();
+    let mut spans = vec![Span::styled(time_prefix, theme.warn)];
+
     let mut losses = spans_by_severity(losses, theme);
-    if v.lost > 0
+    if verification.lost > 0
         && let Some(loss) = losses.first_mut()
     {
         *loss = widgets::badge(&format!("✖ {}", loss.content.trim_end()), theme.badge_bad);
         losses.insert(1, Span::raw(" "));
     }
     spans.extend(losses);
-    let (sign, style) = match v.verdict {
-        Verdict::Sound if v.is_healthy() => ("✔", theme.badge_good),
+
+    let (sign, style) = match verification.verdict {
+        Verdict::Sound if verification.is_healthy() => ("✔", theme.badge_good),
         Verdict::Sound => ("▲", theme.badge_warn),
         Verdict::Unknown(_) => ("?", theme.badge_warn),
         Verdict::Broken(_) => ("✖", theme.badge_bad),
     };
-    let (guarantees, why) = v.guarantee_status();
-    // That lost writes broke no guarantee is no news to stand out.
-    if v.lost == 0 || v.verdict != Verdict::Sound {
+    let (guarantees, why) = verification.guarantee_status();
+
+    // Next to lost writes, a badge saying that no guarantee was broken would distract from the loss.
+    if verification.lost == 0 || verification.verdict != Verdict::Sound {
         spans.extend([widgets::badge(&format!("{sign} {guarantees}"), style), Span::raw(" ")]);
     }
-    spans.extend(why.map(|why| span!(theme.warn; "{}. ", capitalize(&why))));
-    spans.extend(spans_by_severity(aside, theme));
-    if !time_first {
+    if let Some(why) = why {
+        spans.push(span!(theme.warn; "{}. ", capitalize(&why)));
+    }
+
+    spans.extend(spans_by_severity(remarks, theme));
+    if !is_time_first {
         spans.push(span!(theme.dim; "read at {clock}"));
     }
-    let missing = |weight| {
-        if weight == LossSeverity::Missing {
+
+    for (severity, text) in verification.describe_writes_per_node() {
+        let style = if severity == LossSeverity::Missing {
             theme.warn
         } else {
             theme.dim
-        }
-    };
-    spans.extend(
-        v.describe_writes_per_node()
-            .map(|(weight, text)| Span::styled(format!(" · {text}"), missing(weight))),
-    );
+        };
+        spans.push(Span::styled(format!(" · {text}"), style));
+    }
     prose::wrap_spans(&spans, width, 0)
 }
 
 /// What has made the verdict stale, if anything.
-fn why_verdict_is_stale(model: Model, v: &Verification) -> Option<String> {
-    let later = model.timelines.last().filter(|timeline| timeline.at > v.at);
-    let fenced = !v.sides.is_empty() && model.rival_primaries().next().is_none();
-    let failover = later.map(|timeline| format!("before {} took over", timeline.node));
-    failover.or_else(|| fenced.then(|| "while two primaries ran".to_owned()))
+fn why_verdict_is_stale(model: Model, verification: &Verification) -> Option<String> {
+    if let Some(timeline) = model.timelines.last()
+        && timeline.at > verification.at
+    {
+        return Some(format!("before {} took over", timeline.node));
+    }
+
+    let has_split_brain_ended = !verification.sides.is_empty() && model.rival_primaries().next().is_none();
+    has_split_brain_ended.then(|| "while two primaries ran".to_owned())
 }
 
 fn spans_by_severity(parts: Vec<(LossSeverity, String)>, theme: &Theme) -> Vec<Span<'static>> {
-    let style = |weight| match weight {
+    let style = |severity| match severity {
         LossSeverity::Intact => theme.good,
         LossSeverity::Missing => theme.warn,
         LossSeverity::Lost => theme.bad,
@@ -239,6 +266,6 @@ fn spans_by_severity(parts: Vec<(LossSeverity, String)>, theme: &Theme) -> Vec<S
     };
     parts
         .into_iter()
-        .map(|(weight, text)| Span::styled(format!("{}. ", capitalize(&text)), style(weight)))
+        .map(|(severity, text)| Span::styled(format!("{}. ", capitalize(&text)), style(severity)))
         .collect()
 }

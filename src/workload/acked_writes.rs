@@ -1,13 +1,14 @@
-//! Acknowledged writes and when each was acknowledged, for readers that want to know what a read lacks. A write is recorded as soon as its answer
-//! has arrived: every read that starts later should show it.
+//! Acknowledged writes and when each was acknowledged, for readers that want to know what a read lacks. A write is
+//! recorded as soon as its answer has arrived: every read that starts later should show it.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use crate::model::{WriteId, lock_ignoring_poison};
+use replab_model::{WriteId, lock_ignoring_poison};
 
-/// How many acknowledgements are kept for each client. Above that, every second one of the older half is dropped, but never the first.
+/// How many acknowledgements are kept for each client. Above that, every second one of the older half is dropped, but
+/// never the first.
 const MAX_ACKS_PER_CLIENT: usize = 1_024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +36,16 @@ struct ClientAcks {
 }
 
 impl ClientAcks {
-    /// How many were acknowledged up to `seq`. No write between two that are kept is assumed to have failed.
+    /// How many writes were acknowledged up to `seq`. Where records were dropped, it assumes that none of those writes
+    /// failed.
     fn acked_count_up_to(&self, seq: u64) -> u64 {
-        let after = self.acked.partition_point(|one| one.seq <= seq);
-        let next = self.acked.get(after).map_or(u64::MAX, |first| first.count - 1);
-        self.acked[..after]
-            .last()
-            .map_or(0, |one| (one.count + seq - one.seq).min(next))
+        let after = self.acked.partition_point(|record| record.seq <= seq);
+        let Some(previous) = self.acked[..after].last() else {
+            return 0;
+        };
+
+        let at_most = self.acked.get(after).map_or(u64::MAX, |next| next.count - 1);
+        (previous.count + seq - previous.seq).min(at_most)
     }
 }
 
@@ -60,9 +64,14 @@ impl AckedWrites {
         let mut clients = self.lock_clients();
         let known = &mut clients.entry(id.client).or_default().acked;
         if known.len() == MAX_ACKS_PER_CLIENT {
-            let mut index = 0..;
-            known.retain(|_| index.next().is_none_or(|n| n >= MAX_ACKS_PER_CLIENT / 2 || n % 2 == 0));
+            let mut index = 0;
+            known.retain(|_| {
+                let is_kept = index >= MAX_ACKS_PER_CLIENT / 2 || index % 2 == 0;
+                index += 1;
+                is_kept
+            });
         }
+
         let count = known.last().map_or(0, |last| last.count) + 1;
         known.push(AckRecord {
             seq: id.seq,
@@ -78,26 +87,29 @@ impl AckedWrites {
         }
     }
 
-    /// The client's server has its writes before `first` only up to `newest`. The others are lost: no read can show them.
+    /// Records that, of the client's writes before `session_first_seq`, its server has only those up to
+    /// `newest_present_seq`. The others are lost: no read can show them.
     pub(super) fn resolve_doubt(&self, client: u32, newest_present_seq: u64, session_first_seq: u64) {
         let mut clients = self.lock_clients();
         let Some(written) = clients.get_mut(&client) else {
             return;
         };
+
         written.in_doubt = false;
         if newest_present_seq + 1 >= session_first_seq {
             return;
         }
+
         written.lost_range = (newest_present_seq, session_first_seq);
         let lost = written.acked_count_up_to(session_first_seq - 1) - written.acked_count_up_to(newest_present_seq);
         written
             .acked
-            .retain(|one| one.seq <= newest_present_seq || one.seq >= session_first_seq);
-        written
-            .acked
-            .iter_mut()
-            .filter(|one| one.seq >= session_first_seq)
-            .for_each(|one| one.count -= lost);
+            .retain(|record| record.seq <= newest_present_seq || record.seq >= session_first_seq);
+        for record in &mut written.acked {
+            if record.seq >= session_first_seq {
+                record.count -= lost;
+            }
+        }
     }
 
     /// Whether a client's write that a reader has seen surely still exists.
@@ -112,14 +124,16 @@ impl AckedWrites {
         self.lock_clients().remove(&client);
     }
 
-    /// The newest acknowledged write of one client, chosen by its position among the writing clients (from 0, wrapping around).
+    /// The newest acknowledged write of one client, chosen by its position among the writing clients (from 0, wrapping
+    /// around).
     pub(super) fn newest_ack_of_nth_client(&self, position: usize) -> Option<(u32, AckRecord)> {
         let clients = self.lock_clients();
         let (client, written) = clients.iter().nth(position.checked_rem(clients.len())?)?;
         Some((*client, *written.acked.last()?))
     }
 
-    /// What a read lacks whose last write is `shown` and which began when `newest` was the newest. None if some of that may be lost.
+    /// What a read lacks that shows a client's writes up to `shown_seq`, and that began when `newest_acked_seq` was the
+    /// newest. None if some of the missing writes may be lost.
     pub(super) fn writes_missing_from_read(
         &self,
         client: u32,
@@ -130,17 +144,21 @@ impl AckedWrites {
         let Some(written) = clients.get(&client) else {
             return Some(MissingWrites::default());
         };
+
         let known = &written.acked;
-        let after = known.partition_point(|one| one.seq <= shown_seq);
-        let newest = known.partition_point(|one| one.seq <= newest_acked_seq);
-        let Some((first, last)) = known.get(after).zip(known[..newest].last()).filter(|_| after < newest) else {
+        let start = known.partition_point(|record| record.seq <= shown_seq);
+        let end = known.partition_point(|record| record.seq <= newest_acked_seq);
+        if start >= end {
             return Some(MissingWrites::default());
-        };
-        let missing = MissingWrites {
-            writes: last.count - written.acked_count_up_to(shown_seq),
-            since: Some(first.at),
-        };
-        (!written.in_doubt).then_some(missing)
+        }
+        if written.in_doubt {
+            return None;
+        }
+
+        Some(MissingWrites {
+            writes: known[end - 1].count - written.acked_count_up_to(shown_seq),
+            since: Some(known[start].at),
+        })
     }
 }
 
@@ -152,10 +170,12 @@ mod tests {
     fn missing_counts_acks_after_the_last_visible_write() {
         let acked = AckedWrites::default();
         assert_eq!(acked.newest_ack_of_nth_client(0), None);
+
         // 4 failed: it doesn't exist, so no read misses it.
         for seq in [2, 3, 5, 6] {
             acked.record_ack(WriteId { client: 1, seq });
         }
+
         acked.record_ack(WriteId { client: 7, seq: 1 });
         let (client, newest) = acked.newest_ack_of_nth_client(2).unwrap();
         assert_eq!((client, newest.seq), (1, 6));
@@ -169,12 +189,14 @@ mod tests {
         for seq in 7..=10_000 {
             acked.record_ack(WriteId { client: 1, seq });
         }
+
         for (shown, missing) in [(0, 9_998_u64), (6, 9_994), (5_000, 5_000), (9_990, 10)] {
             assert!(
                 writes(shown, 10_000).abs_diff(missing) <= 1,
                 "{shown}: one that failed far back may be taken for another"
             );
         }
+
         assert!(acked.lock_clients()[&1].acked.len() <= MAX_ACKS_PER_CLIENT);
         acked.remove_client(1);
         assert_eq!(acked.newest_ack_of_nth_client(0).unwrap().0, 7);
@@ -184,8 +206,11 @@ mod tests {
     #[test]
     fn lost_writes_do_not_count_as_stale_reads() {
         let acked = AckedWrites::default();
-        let write =
-            |seqs: std::ops::RangeInclusive<u64>| seqs.for_each(|seq| acked.record_ack(WriteId { client: 1, seq }));
+        let write = |seqs: std::ops::RangeInclusive<u64>| {
+            for seq in seqs {
+                acked.record_ack(WriteId { client: 1, seq });
+            }
+        };
         let lacks = |shown, newest| {
             acked
                 .writes_missing_from_read(1, shown, newest)
@@ -209,6 +234,7 @@ mod tests {
             [12, 13, 20, 21].map(|seq| acked.write_surely_exists(1, seq)),
             [true, false, false, true]
         );
+
         // A connection that ended, and nothing is missing.
         acked.mark_in_doubt(1);
         acked.resolve_doubt(1, 22, 23);

@@ -7,18 +7,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::OptionFuture;
+use replab_model::WriteId;
+use replab_model::basics::terms::CommitLevel;
+use replab_model::primaries::row_changes::WriteMix;
+use replab_model::work::ledger::Ack;
+use replab_pg::{Classifier, Insert, Wire, WireError};
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use crate::model::WriteId;
-use crate::model::basics::terms::CommitLevel;
-use crate::model::primaries::row_changes::WriteMix;
-use crate::model::work::ledger::Ack;
-use crate::pg::{Classifier, Insert, Wire, WireError};
-use crate::workload::pace::Permit;
-use crate::workload::shared::{WriterAssignment, WriterState};
-use crate::workload::{ClientState, WriterConfig, thread};
+use crate::pace::Permit;
+use crate::shared::{WriterAssignment, WriterState};
+use crate::{ClientState, WriterConfig, thread};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -90,25 +90,27 @@ impl WriterClient {
                 }
                 continue;
             };
+
             let end = match self.log_in(target, &plan, &until).await {
                 Ok(mut session) => {
                     backoff = BACKOFF_MIN;
-                    self.shared.pending.record_connected(self.number, target);
-                    let end = self.write_until_session_ends(&mut session).await;
+                    let end = self.run_session(&mut session, target, plan.paused).await;
                     self.shared.acked.mark_in_doubt(self.number);
                     end
                 }
                 Err(end) => Err(end),
             };
+
             if let Err(SessionEnd::Lost(why)) = end {
-                self.shared.pending.state(self.number, ClientState::Refused(why));
+                self.shared.pending.record_state(self.number, ClientState::Refused(why));
                 tokio::select! {
                     () = sleep(backoff) => backoff = (backoff * 2).min(BACKOFF_MAX),
                     () = until.cancelled() => backoff = BACKOFF_MIN,
                 }
             }
         }
-        self.shared.pending.state(self.number, ClientState::Gone);
+
+        self.shared.pending.record_state(self.number, ClientState::Gone);
         self.shared.acked.remove_client(self.number);
     }
 
@@ -128,7 +130,8 @@ impl WriterClient {
             mix,
             ..
         } = plan;
-        self.shared.pending.state(self.number, ClientState::Connecting);
+
+        self.shared.pending.record_state(self.number, ClientState::Connecting);
         let application = format!("replab writer {}", self.number);
         let settings = [("synchronous_commit", level.word())];
         let work = async {
@@ -136,12 +139,14 @@ impl WriterClient {
             wire.prepare_write(mix).await?;
             Ok::<_, WireError>((wire, Insert::new(self.number, &"x".repeat(payload))?))
         };
+
         let done = tokio::select! {
             done = timeout(LOGIN_TIMEOUT, work) => done,
             () = target_changed.cancelled() => return Err(SessionEnd::Cancelled),
         };
         let (wire, insert) = done
             .map_err(|_| SessionEnd::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs())))??;
+
         let cancelled = Box::pin(target_changed.clone().cancelled_owned());
         let first = (self.seq > 0).then_some(self.seq + 1);
         Ok(WriterSession {
@@ -156,7 +161,23 @@ impl WriterClient {
         })
     }
 
-    /// Writes until the session ends, or the client.
+    async fn run_session(
+        &mut self,
+        session: &mut WriterSession,
+        target: SocketAddr,
+        is_paused: bool,
+    ) -> Result<(), SessionEnd> {
+        // Clients are paused while they move to a relay, whose link is cut as soon as all are connected. A client that
+        // then hung in this query would show no pending write.
+        if is_paused {
+            self.check_earlier_writes(session).await?;
+        }
+
+        self.shared.pending.record_connected(self.number, target);
+        self.write_until_session_ends(session).await
+    }
+
+    /// Writes until the session ends, or until the client is to stop.
     async fn write_until_session_ends(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
         let mut plan = self.assignment.borrow().plan.clone();
         while !self.should_stop() {
@@ -164,6 +185,7 @@ impl WriterClient {
                 plan = self.assignment.borrow_and_update().plan.clone();
                 self.apply_plan(session, &plan).await?;
             }
+
             let permit = self
                 .shared
                 .pace
@@ -172,8 +194,8 @@ impl WriterClient {
                 Permit::Now => true,
                 Permit::At(slot) => self.wait_for_deadline_or_plan(session, Some(slot)).await?,
                 Permit::Idle => {
-                    self.wait_for_deadline_or_plan(session, session.first.map(|_| Instant::now() + RECHECK_INTERVAL))
-                        .await?
+                    let recheck_at = session.first.map(|_| Instant::now() + RECHECK_INTERVAL);
+                    self.wait_for_deadline_or_plan(session, recheck_at).await?
                 }
             };
             if !is_time {
@@ -182,7 +204,8 @@ impl WriterClient {
             if permit != Permit::Idle {
                 self.write_one_row(session).await?;
             }
-            // Not before the first write: a failover's downtime lasts until that is acknowledged.
+
+            // This comes after the first write, because a failover's downtime lasts until that is acknowledged.
             self.check_earlier_writes(session).await?;
         }
         Ok(())
@@ -196,6 +219,7 @@ impl WriterClient {
             () = &mut session.cancelled => return Err(SessionEnd::Cancelled),
             newest = session.wire.newest_seq_before(self.number, first) => newest,
         };
+
         if let Some(newest) = newest? {
             self.shared.acked.resolve_doubt(self.number, newest, first);
             session.first = None;
@@ -208,9 +232,11 @@ impl WriterClient {
             session.insert = Insert::new(self.number, &"x".repeat(plan.payload_bytes)).map_err(WireError::from)?;
             session.payload = plan.payload_bytes;
         }
-        if (session.level, session.mix) == (plan.level, plan.mix) {
+
+        if session.level == plan.level && session.mix == plan.mix {
             return Ok(());
         }
+
         let WriterSession { wire, cancelled, .. } = session;
         let work = async {
             wire.set_synchronous_commit(plan.level.word()).await?;
@@ -221,7 +247,9 @@ impl WriterClient {
             () = cancelled => return Err(SessionEnd::Cancelled),
             done = work => done?,
         }
-        (session.level, session.mix) = (plan.level, plan.mix);
+
+        session.level = plan.level;
+        session.mix = plan.mix;
         Ok(())
     }
 
@@ -237,6 +265,7 @@ impl WriterClient {
                 () = &mut session.cancelled => return Err(SessionEnd::Cancelled),
             }
         }
+
         self.seq = id.seq;
         let mut classifier = Classifier::default();
         let exchange = async {
@@ -248,19 +277,22 @@ impl WriterClient {
             answer = exchange => Some(answer),
             () = &mut session.cancelled => None,
         };
+
         let (outcome, end) = match answer {
-            Some(Ok(outcome)) => {
-                let end = (outcome.ack == Ack::Unknown)
-                    .then(|| SessionEnd::Lost("an unexpected response to a write".to_owned()));
-                (outcome, end)
+            Some(Ok(outcome)) if outcome.ack == Ack::Unknown => {
+                let end = SessionEnd::Lost("an unexpected response to a write".to_owned());
+                (outcome, Some(end))
             }
+            Some(Ok(outcome)) => (outcome, None),
             Some(Err(error)) => (classifier.outcome_after_disconnect(), Some(error.into())),
             None => (classifier.outcome_after_disconnect(), Some(SessionEnd::Cancelled)),
         };
+
         let message = outcome.diagnostic.map(|message| message.to_string());
         self.shared
             .pending
             .record_outcome(id, outcome.ack, message.clone(), Instant::now());
+
         if matches!(outcome.ack, Ack::Acked | Ack::AckedWithWarning) {
             self.shared.acked.record_ack(id);
             // A response that was in flight when the target changed came from the old target.
@@ -268,18 +300,21 @@ impl WriterClient {
                 self.shared.pending.record_target_ack();
             }
         }
-        match (end, outcome.ack) {
-            (Some(SessionEnd::Lost(why)), _) => Err(SessionEnd::Lost(message.unwrap_or(why))),
-            (Some(end), _) => Err(end),
-            (None, Ack::Failed) => self
-                .wait_for_deadline_or_plan(session, Some(Instant::now() + FAILURE_DELAY))
-                .await
-                .map(drop),
-            (None, _) => Ok(()),
+
+        match end {
+            Some(SessionEnd::Lost(why)) => Err(SessionEnd::Lost(message.unwrap_or(why))),
+            Some(SessionEnd::Cancelled) => Err(SessionEnd::Cancelled),
+            None if outcome.ack == Ack::Failed => {
+                self.wait_for_deadline_or_plan(session, Some(Instant::now() + FAILURE_DELAY))
+                    .await?;
+                Ok(())
+            }
+            None => Ok(()),
         }
     }
 
-    /// Waits for a new plan (false), or until `time` (true). An end of the connection or a change of target ends the session.
+    /// Returns true at `deadline`, or false if a new plan comes first. An end of the connection or a change of target
+    /// ends the session.
     async fn wait_for_deadline_or_plan(
         &mut self,
         session: &mut WriterSession,
@@ -300,46 +335,70 @@ impl WriterClient {
 
 #[cfg(test)]
 mod tests {
+    use replab_model::work::ledger::IdRange;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::model::work::ledger::IdRange;
-    use crate::workload::WriterEvent;
+    use crate::WriterEvent;
 
     /// AuthenticationOk and ReadyForQuery; ParseComplete and ReadyForQuery.
     const WELCOME: [&[u8]; 2] = [b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I", b"1\0\0\0\x04Z\0\0\0\x05I"];
 
-    /// A client that may write as fast as it can, and its server's end of the connection: logged in, its INSERT prepared. It has come
-    /// as far as it gets without an answer, for client and server are tasks of one thread.
+    /// A client that may write as fast as it can, and its server's end of the connection: logged in, its INSERT
+    /// prepared. It has come as far as it gets without an answer, for client and server are tasks of one thread.
     async fn connect_mock_server(shared: &Arc<WriterState>) -> TcpStream {
+        let server = accept_log_in(shared, WriterConfig::default(), 0).await;
+        while shared.pending.connected_and_in_flight(server.local_addr().ok()).0 == 0 {
+            tokio::task::yield_now().await;
+        }
+        server
+    }
+
+    /// Starts a client that has written `last_seq` rows before, and answers its log-in.
+    async fn accept_log_in(shared: &Arc<WriterState>, plan: WriterConfig, last_seq: u64) -> TcpStream {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = listener.local_addr().unwrap();
         let plan = WriterConfig {
             target: Some(target),
             clients: 1,
-            ..WriterConfig::default()
+            ..plan
         };
+
         // The sender is gone: the plan won't change.
         let assignment = watch::channel(WriterAssignment {
             plan,
             until: shared.shutdown.child_token(),
         })
         .1;
-        tokio::spawn(WriterClient::new(1, Arc::clone(shared), assignment, Arc::default()).run());
+        let mut client = WriterClient::new(1, Arc::clone(shared), assignment, Arc::default());
+        client.seq = last_seq;
+        tokio::spawn(client.run());
+
         let (mut server, _) = listener.accept().await.unwrap();
         for answer in WELCOME {
             assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0, "it asks in one piece");
             server.write_all(answer).await.unwrap();
         }
-        while shared.pending.connected_and_in_flight(Some(target)).0 == 0 {
-            tokio::task::yield_now().await;
-        }
         server
     }
 
     fn shared() -> Arc<WriterState> {
-        Arc::new(WriterState::new(crate::pg::Secret::new("never asked for"), 1))
+        Arc::new(WriterState::new(replab_pg::Secret::new("never asked for"), 1))
+    }
+
+    #[tokio::test]
+    async fn paused_client_asks_for_its_earlier_writes_before_it_counts_as_connected() {
+        let shared = shared();
+        let paused = WriterConfig {
+            paused: true,
+            ..WriterConfig::default()
+        };
+        let mut server = accept_log_in(&shared, paused, 5).await;
+
+        assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0, "it sends a query");
+        let (connected, _) = shared.pending.connected_and_in_flight(server.local_addr().ok());
+        assert_eq!(connected, 0);
     }
 
     #[tokio::test]
@@ -379,6 +438,7 @@ mod tests {
             );
             seq += 1;
         }
+
         let mut server = connect_mock_server(&shared).await;
         shared.shutdown.cancel();
         let mut sent = Vec::new();

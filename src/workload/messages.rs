@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use replab_model::commands::Rate;
+use replab_model::lab::messages::{self, InFlight, Msg, WriterPulse};
+use replab_model::work::ledger::Ack;
+use replab_model::work::readers::{ReadPulse, ReadTargets};
+use replab_model::{NodeName, WriteId};
+use replab_observe::skipping_interval;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::model::commands::Rate;
-use crate::model::lab::messages::{self, InFlight, Msg, WriterPulse};
-use crate::model::work::ledger::Ack;
-use crate::model::work::readers::{ReadPulse, ReadTargets};
-use crate::model::{NodeName, WriteId};
-use crate::observe::skipping_interval;
-use crate::workload::{ClientState, Latency, ReadPlan, WriterConfig, WriterEvent};
+use crate::{ClientState, Latency, ReadPlan, WriterConfig, WriterEvent};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// See [`super::Writers::spawn`].
@@ -26,16 +26,14 @@ pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterCo
         Rate::Max => None,
         Rate::PerSecond(n) => Some(f64::from(n)),
     };
-    let (clients, level, paused, held) = (plan.clients, plan.level, plan.paused, plan.held);
-    let name = plan.target.as_ref().map(ToString::to_string).unwrap_or_default();
     WriterConfig {
         target,
-        name,
-        clients,
+        name: plan.target.as_ref().map(ToString::to_string).unwrap_or_default(),
+        clients: plan.clients,
         rate,
-        level,
-        paused,
-        held,
+        level: plan.level,
+        paused: plan.paused,
+        held: plan.held,
         mix: plan.mix,
         ..WriterConfig::default()
     }
@@ -47,19 +45,12 @@ pub fn build_read_plan(
     servers: Vec<(NodeName, SocketAddr)>,
     write_address: Option<SocketAddr>,
 ) -> ReadPlan {
-    let ReadTargets {
-        generation: asked,
-        clients,
-        per_second,
-        sticky,
-        ..
-    } = targets;
     ReadPlan {
-        asked: *asked,
-        clients: *clients,
-        rate: per_second.map(f64::from),
+        generation: targets.generation,
+        clients: targets.clients,
+        rate: targets.per_second.map(f64::from),
         servers,
-        sticky: *sticky,
+        sticky: targets.sticky,
         written_at: write_address,
     }
 }
@@ -91,11 +82,9 @@ pub fn spawn_write_event_forwarder(
 }
 
 async fn forward_events(mut receiver: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>, group: usize) {
-    let (mut metrics, mut clock, mut since) = (
-        WriterMetrics::default(),
-        skipping_interval(REPORT_INTERVAL),
-        Instant::now(),
-    );
+    let mut metrics = WriterMetrics::default();
+    let mut clock = skipping_interval(REPORT_INTERVAL);
+    let mut since = Instant::now();
     loop {
         let messages = tokio::select! {
             event = receiver.recv() => match event {
@@ -135,7 +124,11 @@ impl WriterMetrics {
                 self.commits += acked.map(|(range, _)| range.count()).sum::<u64>();
                 return vec![Msg::Tried(tried), Msg::Wrote(completed)];
             }
-            WriterEvent::FirstAck(name) => return name.parse().map(Msg::FirstAck).into_iter().collect(),
+            WriterEvent::FirstAck(name) => {
+                if let Ok(node) = name.parse() {
+                    return vec![Msg::FirstAck(node)];
+                }
+            }
             WriterEvent::Latency(latency) => self.latency = (latency.count > 0).then_some(latency),
             WriterEvent::InFlight(writes) => {
                 let row = |(WriteId { client, seq }, ms)| InFlight {
@@ -155,7 +148,7 @@ impl WriterMetrics {
     }
 
     fn take_periodic_report(&mut self, interval: Duration) -> WriterPulse {
-        let refused = self.clients.values().find_map(|s| match s {
+        let refused = self.clients.values().find_map(|state| match state {
             ClientState::Refused(why) => Some(why.clone()),
             _ => None,
         });
@@ -166,7 +159,11 @@ impl WriterMetrics {
             p99_us: self.latency.map(|latency| latency.p99_us),
             max_us: self.latency.map(|latency| latency.max_us),
             waiting: self.waiting.clone(),
-            connected: self.clients.values().filter(|s| **s == ClientState::Connected).count() as u32,
+            connected: self
+                .clients
+                .values()
+                .filter(|state| **state == ClientState::Connected)
+                .count() as u32,
             last_error: refused.or_else(|| self.last_message.take()),
         }
     }

@@ -4,8 +4,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use replab_model::lock_ignoring_poison;
+
 use super::WriterConfig;
-use crate::model::lock_ignoring_poison;
 
 /// The maximum schedule lag that is caught up. The rest is dropped, so there is no burst after a stall.
 const MAX_CATCH_UP: Duration = Duration::from_millis(50);
@@ -32,6 +33,7 @@ impl BurstCounter {
     }
 }
 
+/// When a client may make its next write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Permit {
     Now,
@@ -68,6 +70,7 @@ impl RateLimiter {
         if burst.try_take_one() {
             return Permit::Now;
         }
+
         match plan.rate {
             _ if plan.paused || plan.clients == 0 => Permit::Idle,
             None => Permit::Now,
@@ -105,8 +108,10 @@ mod tests {
     /// How many writes one client gets out in `span`, whose timers come `late` and whose writes take `busy`.
     fn count(rate: f64, span: Duration, late: Duration, busy: Duration) -> u32 {
         let start = Instant::now();
-        let (pace, extra) = (RateLimiter::new(start), BurstCounter::default());
-        let (mut now, mut writes) = (start, 0);
+        let pace = RateLimiter::new(start);
+        let extra = BurstCounter::default();
+        let mut now = start;
+        let mut writes = 0;
         while now < start + span {
             if let Permit::At(slot) = pace.next_write_permit(&plan(Some(rate)), &extra, || now) {
                 now = slot + late;
@@ -133,7 +138,8 @@ mod tests {
     #[test]
     fn no_burst_after_a_stall() {
         let start = Instant::now();
-        let (pace, extra) = (RateLimiter::new(start), BurstCounter::default());
+        let pace = RateLimiter::new(start);
+        let extra = BurstCounter::default();
         let later = start + Duration::from_mins(1);
         let flood = (0..10_000)
             .take_while(|_| pace.next_write_permit(&plan(Some(1_000.0)), &extra, || later) == Permit::Now)
@@ -143,7 +149,8 @@ mod tests {
 
     #[test]
     fn pause_allows_burst_writes_but_hold_does_not() {
-        let (pace, extra) = (RateLimiter::new(Instant::now()), BurstCounter::default());
+        let pace = RateLimiter::new(Instant::now());
+        let extra = BurstCounter::default();
         let paused = WriterConfig {
             paused: true,
             ..plan(None)
@@ -163,6 +170,7 @@ mod tests {
             Permit::Idle,
             "not even these"
         );
+
         assert_eq!(
             pace.next_write_permit(&paused, &extra, Instant::now),
             Permit::Now,
@@ -174,6 +182,7 @@ mod tests {
             Permit::Idle,
             "no clients"
         );
+
         assert_eq!(
             pace.next_write_permit(&plan(Some(0.0)), &extra, Instant::now),
             Permit::Idle

@@ -6,11 +6,11 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::{WriteId, lock_ignoring_poison};
 use tokio::sync::Notify;
 
-use crate::model::work::ledger::{Ack, IdRange};
-use crate::model::{WriteId, lock_ignoring_poison};
-use crate::workload::{ClientState, WriterEvent};
+use crate::{ClientState, WriterEvent};
 
 /// Clients stop at this many entries: the lab isn't consuming them.
 const MAX_ENTRIES: usize = 16 * 1024;
@@ -34,9 +34,10 @@ pub(super) struct PendingWrites {
     batch: Mutex<WriteBatch>,
     /// Notified when there is something to send after an idle period.
     pub(super) has_data: Notify,
+    /// Notified when the batch has been taken.
     pub(super) has_capacity: Notify,
-    /// The first write on a new target was acknowledged.
-    pub(super) first: Notify,
+    /// Notified when the first write on a new target was acknowledged.
+    pub(super) has_first_ack: Notify,
 }
 
 #[derive(Debug)]
@@ -49,7 +50,9 @@ struct WriteBatch {
     slots: Vec<ClientSlot>,
     first_client: u32,
     in_flight: usize,
+    /// Whether the last report had waiting writes: then the next one is sent even if it has none.
     reported_waiting: bool,
+    /// When waiting writes are next checked.
     waiting_at: Instant,
     latency: Histogram<u64>,
     latency_from: Instant,
@@ -60,14 +63,19 @@ struct WriteBatch {
     /// The target whose first acknowledged write is awaited.
     awaited: Option<String>,
     /// The target whose first acknowledged write has come.
-    first: Option<String>,
+    first_ack: Option<String>,
 }
 
+/// What the batch has of one client.
 #[derive(Clone, Copy, Debug, Default)]
 struct ClientSlot {
+    /// The number of the batch in which the two indexes are valid.
     batch: u64,
+    /// The index of its range in [`WriteBatch::tried`].
     tried: Option<usize>,
+    /// The index of its last range in [`WriteBatch::completed`].
     completed: Option<usize>,
+    /// The number of its unanswered write, and when that was sent.
     in_flight: Option<(u64, Instant)>,
 }
 
@@ -92,13 +100,14 @@ impl PendingWrites {
             connected: BTreeMap::new(),
             last_message: None,
             awaited: None,
-            first: None,
+            first_ack: None,
         };
+
         Self {
             batch: Mutex::new(batch),
             has_data: Notify::new(),
             has_capacity: Notify::new(),
-            first: Notify::new(),
+            has_first_ack: Notify::new(),
         }
     }
 
@@ -106,7 +115,8 @@ impl PendingWrites {
         lock_ignoring_poison(&self.batch)
     }
 
-    /// Records a write that is about to go out. False: the batch is full and nothing was recorded; wait for `has_capacity`.
+    /// Records a write that is about to go out. False: the batch is full and nothing was recorded; wait for
+    /// `has_capacity`.
     pub(super) fn try_record_attempt(&self, id: WriteId, now: Instant) -> bool {
         let mut batch = self.lock_batch();
         if batch.tried.len() + batch.completed.len() >= MAX_ENTRIES {
@@ -130,8 +140,8 @@ impl PendingWrites {
     pub(super) fn record_target_ack(&self) {
         let mut batch = self.lock_batch();
         if let Some(target) = batch.awaited.take() {
-            batch.first = Some(target);
-            self.first.notify_one();
+            batch.first_ack = Some(target);
+            self.has_first_ack.notify_one();
         }
     }
 
@@ -140,7 +150,7 @@ impl PendingWrites {
         self.lock_batch().awaited = (!target.is_empty()).then(|| target.to_owned());
     }
 
-    pub(super) fn state(&self, client: u32, state: ClientState) {
+    pub(super) fn record_state(&self, client: u32, state: ClientState) {
         let mut batch = self.lock_batch();
         batch.connected.remove(&client);
         batch.states.insert(client, state);
@@ -148,20 +158,18 @@ impl PendingWrites {
     }
 
     pub(super) fn record_connected(&self, client: u32, address: SocketAddr) {
-        self.state(client, ClientState::Connected);
+        self.record_state(client, ClientState::Connected);
         self.lock_batch().connected.insert(client, address);
     }
 
     pub(super) fn connected_and_in_flight(&self, address: Option<SocketAddr>) -> (usize, usize) {
         let batch = self.lock_batch();
-        (
-            batch
-                .connected
-                .values()
-                .filter(|there| Some(**there) == address)
-                .count(),
-            batch.in_flight,
-        )
+        let connected = batch
+            .connected
+            .values()
+            .filter(|server| Some(**server) == address)
+            .count();
+        (connected, batch.in_flight)
     }
 
     fn mark_dirty_and_notify(&self, batch: &mut WriteBatch) {
@@ -171,15 +179,15 @@ impl PendingWrites {
         }
     }
 
-    /// Takes everything that is due. True: more will be due later, even without new records.
+    /// Takes all events that are due. The flag says whether more will be due later, even without new records.
     pub(super) fn take_events_and_more_due(&self, now: Instant) -> (Vec<WriterEvent>, bool) {
         let mut batch = self.lock_batch();
         let events = batch.take_due_events(now);
         self.has_capacity.notify_waiters();
-        (
-            events,
-            batch.in_flight > 0 || batch.reported_waiting || batch.reported_latency || !batch.latency.is_empty(),
-        )
+
+        let is_more_due =
+            batch.in_flight > 0 || batch.reported_waiting || batch.reported_latency || !batch.latency.is_empty();
+        (events, is_more_due)
     }
 }
 
@@ -197,6 +205,7 @@ impl WriteBatch {
         if at >= self.slots.len() {
             self.slots.resize(at + 1, ClientSlot::default());
         }
+
         let number = self.number;
         let slot = &mut self.slots[at];
         if slot.batch != number {
@@ -211,11 +220,12 @@ impl WriteBatch {
     }
 
     fn record_attempt(&mut self, id: WriteId, now: Instant) {
-        let fresh = self.tried.len();
+        let next_index = self.tried.len();
         let slot = self.client_slot_mut(id.client);
         slot.in_flight = Some((id.seq, now));
-        let at = *slot.tried.get_or_insert(fresh);
+        let at = *slot.tried.get_or_insert(next_index);
         self.in_flight += 1;
+
         match self.tried.get_mut(at) {
             Some(range) => range.last = id.seq,
             None => self.tried.push(single_write_range(id)),
@@ -223,19 +233,21 @@ impl WriteBatch {
     }
 
     fn record_outcome(&mut self, id: WriteId, ack: Ack, now: Instant) {
-        let fresh = self.completed.len();
+        let next_index = self.completed.len();
         let slot = self.client_slot_mut(id.client);
-        let started = slot.in_flight.take();
-        let known = slot.completed;
-        self.in_flight -= usize::from(started.is_some());
-        if let Some((_, started)) = started.filter(|_| ack != Ack::Unknown) {
-            self.latency
-                .saturating_record(now.saturating_duration_since(started).as_micros() as u64);
+        let last_range = slot.completed;
+        if let Some((_, started)) = slot.in_flight.take() {
+            self.in_flight -= 1;
+            if ack != Ack::Unknown {
+                let took = now.saturating_duration_since(started);
+                self.latency.saturating_record(took.as_micros() as u64);
+            }
         }
-        match known.and_then(|at| self.completed.get_mut(at)) {
-            Some((range, class)) if *class == ack && range.last + 1 == id.seq => range.last = id.seq,
+
+        match last_range.and_then(|at| self.completed.get_mut(at)) {
+            Some((range, range_ack)) if *range_ack == ack && range.last + 1 == id.seq => range.last = id.seq,
             _ => {
-                self.client_slot_mut(id.client).completed = Some(fresh);
+                self.client_slot_mut(id.client).completed = Some(next_index);
                 self.completed.push((single_write_range(id), ack));
             }
         }
@@ -244,18 +256,30 @@ impl WriteBatch {
     fn take_due_events(&mut self, now: Instant) -> Vec<WriterEvent> {
         self.number += 1;
         self.dirty = false;
+
         let mut events = Vec::new();
         if !self.tried.is_empty() || !self.completed.is_empty() {
-            let (tried, completed) = (std::mem::take(&mut self.tried), std::mem::take(&mut self.completed));
+            let tried = std::mem::take(&mut self.tried);
+            let completed = std::mem::take(&mut self.completed);
             events.push(WriterEvent::PendingWrites { tried, completed });
         }
-        events.extend(self.first.take().map(WriterEvent::FirstAck));
+
+        if let Some(target) = self.first_ack.take() {
+            events.push(WriterEvent::FirstAck(target));
+        }
         if !self.states.is_empty() {
             events.push(WriterEvent::Clients(std::mem::take(&mut self.states)));
         }
-        events.extend(self.last_message.take().map(WriterEvent::ServerMessage));
-        events.extend(self.waiting_writes_event_if_due(now));
-        events.extend(self.latency_event_if_due(now));
+        if let Some(message) = self.last_message.take() {
+            events.push(WriterEvent::ServerMessage(message));
+        }
+
+        if let Some(event) = self.waiting_writes_event_if_due(now) {
+            events.push(event);
+        }
+        if let Some(event) = self.latency_event_if_due(now) {
+            events.push(event);
+        }
         events
     }
 
@@ -263,6 +287,7 @@ impl WriteBatch {
         if now < self.waiting_at {
             return None;
         }
+
         let numbered = self.slots.iter().zip(self.first_client..);
         let mut waiting: Vec<(WriteId, u64)> = numbered
             .filter_map(|(slot, client)| {
@@ -272,6 +297,7 @@ impl WriteBatch {
             })
             .collect();
         waiting.sort_by_key(|(id, age)| (std::cmp::Reverse(*age), *id));
+
         let should_report = self.reported_waiting || !waiting.is_empty();
         self.reported_waiting = !waiting.is_empty();
         self.waiting_at = now + IN_FLIGHT_INTERVAL;
@@ -282,6 +308,7 @@ impl WriteBatch {
         if now.saturating_duration_since(self.latency_from) < LATENCY_INTERVAL {
             return None;
         }
+
         let seen = &self.latency;
         let latency = Latency {
             count: seen.len(),
@@ -299,9 +326,11 @@ impl WriteBatch {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use proptest::prelude::*;
     use std::collections::{BTreeMap, BTreeSet};
+
+    use proptest::prelude::*;
+
+    use super::*;
 
     fn id(client: u32, seq: u64) -> WriteId {
         WriteId { client, seq }
@@ -315,6 +344,7 @@ mod tests {
             assert!(pending.try_record_attempt(id(3, seq), now));
             pending.record_outcome(id(3, seq), Ack::Acked, None, now);
         }
+
         let range = IdRange {
             client: 3,
             first: 1,
@@ -341,6 +371,7 @@ mod tests {
             seq += 1;
             pending.record_outcome(id(1, seq), acks[seq as usize % 2], None, now);
         }
+
         assert!(seq < MAX_ENTRIES as u64);
         pending.take_events_and_more_due(now);
         assert!(pending.try_record_attempt(id(1, seq + 1), now));
@@ -380,7 +411,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the order of tries, answers and flushes: every write comes out tried once and completed once, tried first.
+        /// Whatever the order of tries, answers and flushes: every write comes out tried once and completed once, tried
+        /// first.
         #[test]
         fn no_write_is_lost_or_duplicated(steps in prop::collection::vec((0_u32..4, 0_u8..5), 0..300)) {
             let now = Instant::now();
@@ -407,7 +439,8 @@ mod tests {
                 }
             }
             out.extend(pending.take_events_and_more_due(now).0);
-            let (mut tried, mut got) = (BTreeSet::new(), BTreeMap::new());
+            let mut tried = BTreeSet::new();
+            let mut got = BTreeMap::new();
             for event in out {
                 let WriterEvent::PendingWrites { tried: t, completed: s } = event else { continue };
                 for range in t {

@@ -1,4 +1,5 @@
-//! Clients that read: each asks a server for the newest row of one writing client, and counts the acknowledged writes that it lacks.
+//! Clients that read: each asks a server for the newest row of one writing client, and counts the acknowledged writes
+//! that it lacks.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -8,17 +9,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use replab_model::work::readers::{ReadPulse, ReadStats};
+use replab_model::{NodeName, lock_ignoring_poison};
+use replab_observe::skipping_interval;
+use replab_pg::{Secret, Wire, WireError};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until, timeout};
 
-use crate::model::work::readers::{ReadPulse, ReadStats};
-use crate::model::{NodeName, lock_ignoring_poison};
-use crate::observe::skipping_interval;
-use crate::pg::{Secret, Wire, WireError};
-use crate::workload::acked_writes::AckedWrites;
-use crate::workload::pace::RateLimiter;
-use crate::workload::thread::{ClientThread, log_in};
+use crate::acked_writes::AckedWrites;
+use crate::pace::RateLimiter;
+use crate::thread::{ClientThread, log_in};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
@@ -27,12 +28,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a read that first waits until its server has the client's own last write.
 const READ_YOUR_WRITES_TIMEOUT: Duration = Duration::from_secs(10);
 /// The initial and maximum interval for polling whether a server has replayed that write.
-const REPLAY_POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const REPLAY_POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
+const REPLAY_POLL_INTERVAL_MAX: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReadPlan {
     /// A new number restarts the clients and discards what each has seen.
-    pub asked: u64,
+    pub generation: u64,
     pub clients: u32,
     /// Reads per second of all clients together; None: as fast as they are answered.
     pub rate: Option<f64>,
@@ -46,7 +48,7 @@ pub struct ReadPlan {
 
 impl ReadPlan {
     fn reads_from(&self, address: SocketAddr) -> bool {
-        self.servers.iter().any(|(_, there)| *there == address)
+        self.servers.iter().any(|(_, server)| *server == address)
     }
 }
 
@@ -89,7 +91,7 @@ struct ReaderState {
 struct ReadBatch {
     nodes: BTreeMap<NodeName, ReadStats>,
     latency: Option<Histogram<u64>>,
-    trouble: Option<String>,
+    last_error: Option<String>,
 }
 
 impl ReaderState {
@@ -101,8 +103,11 @@ impl ReaderState {
         let mut batch = self.lock_batch();
         match batch.nodes.get_mut(node) {
             Some(tally) => tally.add(read),
-            None => drop(batch.nodes.insert(node.clone(), read.clone())),
+            None => {
+                batch.nodes.insert(node.clone(), read.clone());
+            }
         }
+
         // 2 significant digits, up to a minute.
         let latency = batch.latency.get_or_insert_with(|| {
             Histogram::new_with_bounds(1, 60_000_000, 2).expect("constant bounds, seen by every test")
@@ -119,14 +124,15 @@ impl ReaderState {
             nodes: batch.nodes.into_iter().collect(),
             p50_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.5)),
             p99_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.99)),
-            last_error: batch.trouble,
+            last_error: batch.last_error,
         }
     }
 }
 
 async fn run_clients(shared: Arc<ReaderState>, mut plan: watch::Receiver<ReadPlan>, metrics: mpsc::Sender<ReadPulse>) {
     let mut clients = JoinSet::new();
-    let mut wanted = (0, 0);
+    let mut generation = 0;
+    let mut client_count = 0;
     let mut clock = skipping_interval(REPORT_INTERVAL);
     let mut since = Instant::now();
     loop {
@@ -135,17 +141,24 @@ async fn run_clients(shared: Arc<ReaderState>, mut plan: watch::Receiver<ReadPla
                 if changed.is_err() {
                     return;
                 }
-                let now = { let plan = plan.borrow_and_update(); (plan.asked, plan.clients) };
+
+                let wanted = plan.borrow_and_update().clone();
                 shared.pace.restart_schedule(Instant::now());
-                if now != wanted {
+                if wanted.generation != generation || wanted.clients != client_count {
                     clients.shutdown().await;
-                    (since, _) = (Instant::now(), shared.take_periodic_report(0, REPORT_INTERVAL));
-                    (0..now.1).for_each(|number| drop(clients.spawn(ReaderClient::new(number, &shared, &plan).run())));
-                    wanted = now;
+                    since = Instant::now();
+                    // The reads of the old clients are discarded.
+                    *shared.lock_batch() = ReadBatch::default();
+
+                    generation = wanted.generation;
+                    client_count = wanted.clients;
+                    for number in 0..client_count {
+                        clients.spawn(ReaderClient::new(number, &shared, &plan).run());
+                    }
                 }
             }
-            _ = clock.tick(), if wanted.1 > 0 => {
-                let pulse = shared.take_periodic_report(wanted.0, since.elapsed());
+            _ = clock.tick(), if client_count > 0 => {
+                let pulse = shared.take_periodic_report(generation, since.elapsed());
                 since = Instant::now();
                 if metrics.send(pulse).await.is_err() {
                     return;
@@ -160,14 +173,22 @@ struct ReaderClient {
     shared: Arc<ReaderState>,
     plan: watch::Receiver<ReadPlan>,
     connections: ReaderConnections,
-    last: Option<NodeName>,
-    /// Its reads so far, and how often it has been at each server.
+    last_server: Option<NodeName>,
+    /// Counts its reads, starting at its own number.
     turn: usize,
+    /// How often it has gone through all servers.
     round: usize,
     /// The newest row that it has seen of each writing client.
     seen: BTreeMap<u32, u64>,
-    /// Its own last write: the number, the WAL position after it, and the server where it was made.
-    own: Option<(u64, String, SocketAddr)>,
+    last_write: Option<WritePosition>,
+}
+
+/// The WAL position after one of a client's own writes.
+struct WritePosition {
+    seq: u64,
+    /// The primary that reported the position.
+    server: SocketAddr,
+    lsn: String,
 }
 
 /// A client's connections, by server.
@@ -188,8 +209,10 @@ impl ReaderConnections {
             let mut wire = log_in(address, &self.password, &self.application, &[]).await?;
             wire.prepare_read().await.map(|()| wire)
         };
-        let late = |_| WireError::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs()));
-        Ok(entry.insert(timeout(LOGIN_TIMEOUT, work).await.map_err(late)??))
+
+        let timed_out = |_| WireError::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs()));
+        let wire = timeout(LOGIN_TIMEOUT, work).await.map_err(timed_out)??;
+        Ok(entry.insert(wire))
     }
 }
 
@@ -213,69 +236,89 @@ impl ReaderClient {
                 application,
                 open: BTreeMap::new(),
             },
-            last: None,
+            last_server: None,
             // Spreads the clients over the servers.
             turn: number as usize,
             round: 0,
             seen: BTreeMap::new(),
-            own: None,
+            last_write: None,
         }
     }
 
     async fn run(mut self) {
+        let mut plan = self.take_new_plan();
+        let mut changes = self.plan.clone();
         loop {
-            let plan = self.plan.borrow_and_update().clone();
-            self.connections
-                .open
-                .retain(|at, _| plan.written_at == Some(*at) || plan.reads_from(*at));
-            let Some((node, at)) = self.choose_server(&plan) else {
+            match self.plan.has_changed() {
+                Ok(true) => plan = self.take_new_plan(),
+                Ok(false) => {}
+                Err(_) => return,
+            }
+
+            let Some(&(ref node, at)) = self.choose_server(&plan) else {
                 if self.plan.changed().await.is_err() {
                     return;
                 }
+                plan = self.take_new_plan();
                 continue;
             };
-            if let Some(slot) = plan
-                .rate
-                .map(|rate| self.shared.pace.reserve_next_write_time(rate, Instant::now()))
-            {
+
+            if let Some(rate) = plan.rate {
+                let slot = self.shared.pace.reserve_next_write_time(rate, Instant::now());
                 sleep_until(slot.into()).await;
             }
-            let mut changes = self.plan.clone();
+
             let limit = if plan.written_at.is_some() {
                 READ_YOUR_WRITES_TIMEOUT
             } else {
                 READ_TIMEOUT
             };
-            let late = |_| WireError::Lost(format!("no answer within {} s", limit.as_secs()));
+            let timed_out = |_| WireError::Lost(format!("no answer within {} s", limit.as_secs()));
             let done = tokio::select! {
-                done = timeout(limit, self.read_and_record(&plan, &node, at)) => Some(done.map_err(late).flatten()),
+                done = timeout(limit, self.read_and_record(&plan, node, at)) => Some(done.map_err(timed_out).flatten()),
                 () = wait_for_plan_change(&mut changes, at, plan.written_at) => None,
             };
             if matches!(done, Some(Ok(()))) {
                 continue;
             }
+
             // Its connections are in an unknown state.
             self.connections
                 .open
-                .retain(|there, _| *there != at && Some(*there) != plan.written_at);
+                .retain(|server, _| *server != at && Some(*server) != plan.written_at);
             if let Some(Err(error)) = done {
-                self.shared.lock_batch().trouble = Some(format!("{node}: {error}"));
+                self.shared.lock_batch().last_error = Some(format!("{node}: {error}"));
                 sleep(FAILURE_DELAY).await;
             }
         }
     }
 
-    fn choose_server(&mut self, plan: &ReadPlan) -> Option<(NodeName, SocketAddr)> {
-        let stays = plan
-            .servers
-            .iter()
-            .find(|(name, _)| plan.sticky && Some(name) == self.last.as_ref());
-        let next = stays
-            .or_else(|| plan.servers.get(self.turn.checked_rem(plan.servers.len())?))?
-            .clone();
+    /// Returns the current plan, and closes the connections that it doesn't need.
+    fn take_new_plan(&mut self) -> ReadPlan {
+        let plan = self.plan.borrow_and_update().clone();
+        let is_needed = |address| plan.written_at == Some(address) || plan.reads_from(address);
+        self.connections.open.retain(|address, _| is_needed(*address));
+        plan
+    }
+
+    fn choose_server<'p>(&mut self, plan: &'p ReadPlan) -> Option<&'p (NodeName, SocketAddr)> {
+        if plan.servers.is_empty() {
+            return None;
+        }
+
+        let mut next = &plan.servers[self.turn % plan.servers.len()];
+        if plan.sticky
+            && let Some(same) = plan
+                .servers
+                .iter()
+                .find(|(name, _)| Some(name) == self.last_server.as_ref())
+        {
+            next = same;
+        }
+
         self.round = self.turn / plan.servers.len();
         self.turn += 1;
-        self.last = Some(next.0.clone());
+        self.last_server = Some(next.0.clone());
         Some(next)
     }
 
@@ -292,6 +335,7 @@ impl ReaderClient {
             .acked
             .newest_ack_of_nth_client(self.number as usize)
             .is_some_and(|(client, _)| client == writer);
+
         Some(ReadTarget {
             writer,
             newest: known.seq,
@@ -307,21 +351,19 @@ impl ReaderClient {
     ) -> Result<(), WireError> {
         self.connections.get_or_connect(address).await?;
         let target = self.choose_write_to_look_for();
-        let asked = Instant::now();
+        let started = Instant::now();
         if let Some(written_at) = plan.written_at {
             self.wait_for_own_write(written_at, address).await?;
         }
-        let shown = self
-            .connections
-            .get_or_connect(address)
-            .await?
-            .newest_seq(target.map_or(0, |q| q.writer))
-            .await?;
+
+        let wire = self.connections.get_or_connect(address).await?;
+        let shown = wire.newest_seq(target.map_or(0, |target| target.writer)).await?;
+
         let tally = match target {
-            Some(target) => self.assess_read_staleness(target, shown.unwrap_or(0), asked),
+            Some(target) => self.assess_read_staleness(target, shown.unwrap_or(0), started),
             None => ReadStats::from_single_read(0, 0),
         };
-        self.shared.record_read(node, &tally, asked.elapsed());
+        self.shared.record_read(node, &tally, started.elapsed());
         Ok(())
     }
 
@@ -329,25 +371,28 @@ impl ReaderClient {
         let acked = &self.shared.acked;
         let seen = self.seen.entry(target.writer).or_default();
         let back = u64::from(shown_seq < *seen);
+
         // A lost write counts as one step back in time, not as one with every later read.
         *seen = if acked.write_surely_exists(target.writer, *seen) {
             shown_seq.max(*seen)
         } else {
             shown_seq
         };
+
         let Some(missing) = acked.writes_missing_from_read(target.writer, shown_seq, target.newest) else {
             return ReadStats {
-                back,
+                went_back_in_time: back,
                 ..ReadStats::from_unevaluated_read()
             };
         };
+
         let age = missing
             .since
             .map_or(0, |since| started.saturating_duration_since(since).as_micros() as u64);
         let tally = ReadStats::from_single_read(missing.writes, age);
         ReadStats {
-            own: if target.is_own { tally.stale } else { 0 },
-            back,
+            missing_own_write: if target.is_own { tally.stale } else { 0 },
+            went_back_in_time: back,
             ..tally
         }
     }
@@ -364,26 +409,25 @@ impl ReaderClient {
         if write_address == read_address {
             return Ok(());
         }
-        let lsn = match &mut self.own {
-            Some((seq, lsn, there)) if (*seq, *there) == (known.seq, write_address) => lsn,
-            own => {
-                &own.insert((
-                    known.seq,
-                    self.connections
-                        .get_or_connect(write_address)
-                        .await?
-                        .current_wal_lsn()
-                        .await?,
-                    write_address,
-                ))
-                .1
+
+        let position = match &mut self.last_write {
+            Some(position) if position.seq == known.seq && position.server == write_address => position,
+            outdated => {
+                let primary = self.connections.get_or_connect(write_address).await?;
+                let lsn = primary.current_wal_lsn().await?;
+                outdated.insert(WritePosition {
+                    seq: known.seq,
+                    server: write_address,
+                    lsn,
+                })
             }
         };
+
         let wire = self.connections.get_or_connect(read_address).await?;
-        let mut pause = REPLAY_POLL_INTERVAL.0;
-        while !wire.has_replayed(lsn).await? {
+        let mut pause = REPLAY_POLL_INTERVAL_MIN;
+        while !wire.has_replayed(&position.lsn).await? {
             sleep(pause).await;
-            pause = (pause * 2).min(REPLAY_POLL_INTERVAL.1);
+            pause = (pause * 2).min(REPLAY_POLL_INTERVAL_MAX);
         }
         Ok(())
     }
@@ -396,8 +440,8 @@ async fn wait_for_plan_change(
     write_address: Option<SocketAddr>,
 ) {
     while plan.changed().await.is_ok() {
-        let now = plan.borrow_and_update();
-        if now.written_at != write_address || !now.reads_from(read_address) {
+        let current = plan.borrow_and_update();
+        if current.written_at != write_address || !current.reads_from(read_address) {
             return;
         }
     }

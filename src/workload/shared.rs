@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use replab_pg::Secret;
 use tokio_util::sync::CancellationToken;
 
-use crate::pg::Secret;
-use crate::workload::WriterConfig;
-use crate::workload::acked_writes::AckedWrites;
-use crate::workload::pace::{BurstCounter, RateLimiter};
-use crate::workload::pending_writes::PendingWrites;
+use crate::WriterConfig;
+use crate::acked_writes::AckedWrites;
+use crate::pace::{BurstCounter, RateLimiter};
+use crate::pending_writes::PendingWrites;
 
 #[derive(Clone, Debug)]
 pub(super) struct WriterAssignment {
@@ -31,7 +31,8 @@ pub(super) struct WriterState {
 impl WriterState {
     pub(super) fn new(password: Secret, first_client: u32) -> Self {
         let now = Instant::now();
-        let (pending, pace) = (PendingWrites::new(first_client, now), RateLimiter::new(now));
+        let pending = PendingWrites::new(first_client, now);
+        let pace = RateLimiter::new(now);
         Self {
             password,
             pending,

@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 use std::{io, thread};
 
+use replab_pg::sql::{DATABASE, WRITER_ROLE};
+use replab_pg::{Login, Secret, Wire, WireError};
 use tokio::sync::{oneshot, watch};
-
-use crate::pg::sql::{DATABASE, WRITER_ROLE};
-use crate::pg::{Login, Secret, Wire, WireError};
 
 /// A thread of clients. It ends when the plan's sender is dropped.
 #[derive(Debug)]
@@ -22,10 +21,9 @@ impl<P: Default + PartialEq> ClientThread<P> {
     {
         let (plan, plans) = watch::channel(P::default());
         let (end, ended) = oneshot::channel();
-        let (runtime, work) = (
-            tokio::runtime::Builder::new_current_thread().enable_all().build()?,
-            run(plans),
-        );
+
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let work = run(plans);
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             runtime.block_on(work);
             // The receiver may already be gone.
@@ -36,7 +34,11 @@ impl<P: Default + PartialEq> ClientThread<P> {
 
     /// Wakes the thread only if the plan differs.
     pub(super) fn set_plan(&self, plan: P) {
-        self.plan.send_if_modified(|now| std::mem::replace(now, plan) != *now);
+        self.plan.send_if_modified(|current| {
+            let has_changed = *current != plan;
+            *current = plan;
+            has_changed
+        });
     }
 
     pub(super) async fn stop(self) {

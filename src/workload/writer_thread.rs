@@ -8,16 +8,17 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::workload::client::WriterClient;
-use crate::workload::pending_writes::PendingWrites;
-use crate::workload::shared::{WriterAssignment, WriterState};
-use crate::workload::{WriterConfig, WriterEvent};
+use crate::client::WriterClient;
+use crate::pending_writes::PendingWrites;
+use crate::shared::{WriterAssignment, WriterState};
+use crate::{WriterConfig, WriterEvent};
 
 const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
 /// How often waiting writes are checked while nothing new is recorded.
 const IN_FLIGHT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs until the plan's sender is dropped or the event receiver is closed. Then ends the clients and sends what is left.
+/// Runs until the plan's sender is dropped or the event receiver is closed. Then ends the clients and sends what is
+/// left.
 pub(super) async fn run(
     shared: Arc<WriterState>,
     plan: watch::Receiver<WriterConfig>,
@@ -32,14 +33,16 @@ pub(super) async fn run(
     };
     shared.shutdown.cancel();
     if plan_ended {
-        // Not dropped: it may be in the middle of sending.
+        // The flushing must finish: it may be in the middle of sending.
         flushing.await;
     }
+
     while clients.join_next().await.is_some() {}
     send_due_events(&shared.pending, &events).await;
 }
 
-/// Starts the clients that are missing and retires those that are too many, the youngest first. A retired client finishes its write.
+/// Starts the clients that are missing and retires those that are too many, the youngest first. A retired client
+/// finishes its write.
 async fn scale_clients_to_plan(
     shared: &Arc<WriterState>,
     mut plan: watch::Receiver<WriterConfig>,
@@ -52,64 +55,73 @@ async fn scale_clients_to_plan(
     });
     let mut retire_flags: Vec<Arc<AtomicBool>> = Vec::new();
     loop {
-        let wanted = (assignment.borrow().plan.clients as usize).max(usize::from(shared.burst.is_pending()));
+        let mut wanted = assignment.borrow().plan.clients as usize;
+        if wanted == 0 && shared.burst.is_pending() {
+            wanted = 1;
+        }
+
         for retired in retire_flags.drain(wanted.min(retire_flags.len())..) {
             retired.store(true, Ordering::Relaxed);
         }
+
         while retire_flags.len() < wanted {
             let retired = Arc::default();
-            clients.spawn(
-                WriterClient::new(
-                    next_client,
-                    Arc::clone(shared),
-                    assignment.subscribe(),
-                    Arc::clone(&retired),
-                )
-                .run(),
+            let client = WriterClient::new(
+                next_client,
+                Arc::clone(shared),
+                assignment.subscribe(),
+                Arc::clone(&retired),
             );
+            clients.spawn(client.run());
             retire_flags.push(retired);
             next_client += 1;
         }
+
         // Wakes the retired ones.
         assignment.send_modify(|_| {});
         if plan.changed().await.is_err() {
             return;
         }
+
         assignment.send_modify(|assignment| change_plan(shared, assignment, plan.borrow_and_update().clone()));
         while clients.try_join_next().is_some() {}
     }
 }
 
-/// Another target ends the clients' connections.
+/// Puts a new plan into the assignment. Another target ends the clients' connections.
 fn change_plan(shared: &WriterState, assignment: &mut WriterAssignment, plan: WriterConfig) {
     let old = &assignment.plan;
-    if (old.rate, old.paused, old.held) != (plan.rate, plan.paused, plan.held) {
+    if old.rate != plan.rate || old.paused != plan.paused || old.held != plan.held {
         shared.pace.restart_schedule(Instant::now());
     }
     if old.target != plan.target {
         shared.pending.set_target(&plan.name);
-        std::mem::replace(&mut assignment.until, shared.shutdown.child_token()).cancel();
+        let old_connections = std::mem::replace(&mut assignment.until, shared.shutdown.child_token());
+        old_connections.cancel();
     }
     assignment.plan = plan;
 }
 
-/// Sends what was recorded: at once after an idle period, then every 20 ms. Returns on shutdown, or when the receiver is closed.
+/// Sends what was recorded: at once after an idle period, then every 20 ms. Returns on shutdown, or when the receiver
+/// is closed.
 async fn flush_events_periodically(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) {
-    let mut more = false;
+    let mut is_more_due = false;
     while !shared.shutdown.is_cancelled() {
         tokio::select! {
             () = shared.pending.has_data.notified() => {}
-            () = sleep(IN_FLIGHT_CHECK_INTERVAL), if more => {}
+            () = sleep(IN_FLIGHT_CHECK_INTERVAL), if is_more_due => {}
             () = events.closed() => return,
             () = shared.shutdown.cancelled() => return,
         }
+
         match send_due_events(&shared.pending, events).await {
-            Some(later) => more = later,
+            Some(more) => is_more_due = more,
             None => return,
         }
+
         tokio::select! {
             () = sleep(FLUSH_INTERVAL) => {}
-            () = shared.pending.first.notified() => {}
+            () = shared.pending.has_first_ack.notified() => {}
         }
     }
 }

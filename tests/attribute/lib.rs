@@ -1,14 +1,16 @@
-//! The `#[test]` and `#[tokio::test]` of the `postgres` test binary, which has its own runner (`tests/postgres/runner.rs`).
+//! `#[lab_test]`, the test attribute of the `postgres` binary, which has its own runner (`tests/postgres/runner.rs`).
 
 use proc_macro::{Delimiter, Group, Ident, TokenStream, TokenTree};
 
-/// Registers a function with the runner. An async one runs in its own Tokio runtime, with the options of `#[tokio::test]`.
+/// Registers a function with the runner. An async one runs in its own Tokio runtime, with the options of
+/// `#[tokio::test]`.
 #[proc_macro_attribute]
-pub fn test(options: TokenStream, item: TokenStream) -> TokenStream {
+pub fn lab_test(options: TokenStream, item: TokenStream) -> TokenStream {
     let mut tokens: Vec<TokenTree> = item.into_iter().collect();
     if take_attribute(&mut tokens, "should_panic") {
         return code(r#"compile_error!("the runner has no should_panic: use catch_unwind");"#);
     }
+
     let is_ignored = take_attribute(&mut tokens, "ignore");
     let keyword = |word: &str| {
         tokens
@@ -18,6 +20,7 @@ pub fn test(options: TokenStream, item: TokenStream) -> TokenStream {
     let Some(TokenTree::Ident(name)) = keyword("fn").and_then(|at| tokens.get(at + 1)) else {
         return code(r#"compile_error!("a test must be a function");"#);
     };
+
     let mut output = registration(name, is_ignored);
     if keyword("async").is_some() {
         let flavor = if options.to_string().contains("flavor") {
@@ -27,6 +30,7 @@ pub fn test(options: TokenStream, item: TokenStream) -> TokenStream {
         };
         output.extend(code(&format!("#[tokio::main({flavor} {options})]")));
     }
+
     output.extend(tokens);
     output
 }
@@ -34,7 +38,7 @@ pub fn test(options: TokenStream, item: TokenStream) -> TokenStream {
 fn registration(name: &Ident, is_ignored: bool) -> TokenStream {
     let mut arguments = code(&format!(r#"concat!(module_path!(), "::{name}"), {is_ignored},"#));
     arguments.extend([TokenTree::Ident(name.clone())]);
-    let mut test = code("crate::runner::Test::new");
+    let mut test = code("crate::runner::TestFunction::new");
     test.extend([TokenTree::Group(Group::new(Delimiter::Parenthesis, arguments))]);
     let mut submit = code("::inventory::submit!");
     submit.extend([TokenTree::Group(Group::new(Delimiter::Brace, test))]);

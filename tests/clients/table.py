@@ -80,12 +80,27 @@ def examine(number):
     report = json.loads(subprocess.run(words + program, cwd=WORK, stdout=subprocess.PIPE).stdout)
     if report["error"]:
         return [client, settings, "**not examined**: " + " ".join(report["error"].split())]
-    cells = {one["trial"]: f"{one['recovered_ms'] / 1000:.1f}" if one["grade"] == "passed" else f"**{one['grade']}**" for one in report["trials"]}
-    return [client, settings] + [cells[trial] for trial in TRIALS]
+    return [client, settings] + summarise(report["trials"])
+
+
+def summarise(trials):
+    """Returns two cells: the trials that didn't pass, and the longest recovery time of those that did."""
+    by_name = {one["trial"]: one for one in trials}
+    not_passed = []
+    slowest_ms = None
+    for name in TRIALS:
+        trial = by_name[name]
+        if trial["grade"] == "passed":
+            slowest_ms = max(slowest_ms or 0, trial["recovered_ms"])
+        elif trial["grade"] == "failed":
+            not_passed.append(name)
+        else:
+            not_passed.append(f"{name} ({trial['grade']})")
+    return [", ".join(not_passed) or "none", "" if slowest_ms is None else f"{slowest_ms / 1000:.1f}"]
 
 
 install()
-print("| client | settings | " + " | ".join(TRIALS) + " |\n" + "|---" * (2 + len(TRIALS)) + "|")
+print("| client | settings | failed trials | recovery (s) |\n|---|---|---|---|")
 with ThreadPoolExecutor(int(sys.argv[2]) if sys.argv[2:] else 2) as exams:
     for row in exams.map(examine, [number for number, (client, *_) in enumerate(CLIENTS) if is_selected(client)]):
         print("| " + " | ".join(row) + " |", flush=True)

@@ -1,15 +1,16 @@
-//! User applications in the lab: psql, pgbench and a driver find the primary before and after a failover, and are subject to client link
-//! faults.
+//! User applications in the lab: psql, pgbench and a driver find the primary before and after a failover, and are
+//! subject to client link faults.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+use tokio_postgres::NoTls;
+
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv, block_on};
 use crate::support::pgserver;
-use rustix::process::Signal;
-use tokio_postgres::NoTls;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -62,7 +63,8 @@ impl Lab {
     }
 
     pub(super) fn close(mut self) {
-        let (pid, passfile) = (self.background.pid(), self.variables()["PGPASSFILE"].clone());
+        let pid = self.background.pid();
+        let passfile = self.variables()["PGPASSFILE"].clone();
         assert!(std::path::Path::new(&passfile).exists());
         assert_eq!(self.background.terminate(Signal::INT), Some(130));
         assert!(
@@ -110,6 +112,7 @@ fn survives_failover(backend: Backend) {
     while lab.psql("SELECT count(*) > 50 FROM pgbench_history") != "t" {
         assert!(Instant::now() < end, "pgbench writes nothing");
     }
+
     assert!(lab.call(&["do", "kill p"]).status.success());
     let ended = bench.wait_with_output().unwrap();
     let printed = String::from_utf8_lossy(&ended.stderr).into_owned();
@@ -123,6 +126,7 @@ fn survives_failover(backend: Backend) {
     let now = lab.psql("SHOW cluster_name");
     assert!(["s1", "s2"].contains(&now.as_str()), "{now}");
     assert_eq!(driver(&lab.variables()), now);
+
     // A stopped node refuses connections like a real server, so libpq tries the next host.
     let variables = lab.variables();
     assert!(
@@ -151,11 +155,12 @@ fn survives_failover(backend: Backend) {
 }
 
 /// `replab run --fresh` starts a cluster, runs the application and removes the cluster. Concurrent runs are isolated.
-#[test]
+#[lab_test]
 fn run_provides_a_fresh_cluster() {
     let (Some(env), Some(programs)) = (TestEnv::on(Backend::Process), pgserver::programs_or_skip()) else {
         return;
     };
+
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     // As a driver that knows nothing but the address: no other variable of libpq's is there.
     let script = r#"env -i PATH="$PATH" psql "$DATABASE_URL" -XAtqc 'CREATE TABLE mine (id int)' -c 'CREATE SCHEMA own' -c 'CREATE DATABASE other' -c 'SELECT 40 + 2'
@@ -174,6 +179,7 @@ exit 7"#;
             "-c",
             script,
         ]);
+
         command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -181,6 +187,7 @@ exit 7"#;
             .spawn()
             .unwrap()
     };
+
     for child in [start(), start()] {
         let pid = child.id();
         let ended = child.wait_with_output().unwrap();
@@ -188,11 +195,12 @@ exit 7"#;
         assert_eq!((ended.status.code(), out.as_str()), (Some(7), "42\n1\n1\n"), "{err}");
         assert!(env.labs_of(pid).is_empty());
     }
+
     assert!(env.lab_dirs_are_empty());
 }
 
 /// Without a running lab, `eval` must not fall through to another server.
-#[test]
+#[lab_test]
 fn without_a_lab_the_environment_is_an_error_for_a_shell() {
     let env = TestEnv::prepared(Backend::Process);
     let script = r#"eval "$("$0" env)" && echo went on"#;
@@ -209,13 +217,13 @@ fn without_a_lab_the_environment_is_an_error_for_a_shell() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn application_survives_failover_as_processes() {
     survives_failover(Backend::Process);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn application_survives_failover_in_docker() {
     survives_failover(Backend::Docker(18));

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use replab::model::network::links::DirectionFaults;
-use replab::recording::{RecordingIndex, shipped};
-use replab::relay::{DialTarget, ListenAddress, Relay, RelayFaults};
-use replab::scenario::SHIPPED;
+use replab_model::network::links::DirectionFaults;
+use replab_recording::{RecordingIndex, shipped};
+use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults};
+use replab_scenario::SHIPPED;
 use serde_json::json;
 
 use crate::e2e::share::{LESSON, Shared, lesson};
@@ -40,7 +40,7 @@ fn choose(browser: &mut Browser, choice: usize) {
     browser.click(&format!("article:not([hidden]) .choices li:nth-child({choice}) button"));
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
     let env = TestEnv::prepared(Backend::Process);
@@ -64,6 +64,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
             .iter()
             .filter(|at| script.question_at_step(**at).is_some())
             .count();
+
         for &at in &texts[..texts.len() - 1] {
             browser.until(&format!("{TEXT}.dataset.step == {at} && {STOPPED}"));
             browser.until(FITS);
@@ -72,9 +73,11 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
                 browser.click("#on");
                 continue;
             };
+
             browser.click("#play");
             assert_eq!(browser.eval(ASKS), true, "playback waits for the answer");
             browser.screenshot(&format!("lesson-{}", size.0));
+
             // The first one right by the mouse, the second one wrong by a key.
             if std::mem::take(&mut is_first) {
                 choose(&mut browser, question.answer + 1);
@@ -84,6 +87,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
                 browser.until_text("✖ Not quite");
             }
         }
+
         browser.until_text(&format!("You answered 1 of {questions} questions correctly"));
         browser.until_text("replab play 08");
         for (button, order) in [
@@ -99,6 +103,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
                 );
             }
         }
+
         let end = browser.eval("$('screen').innerText");
         browser.drag("#bar", 0.99, 0.3);
         browser.until("Math.abs($('bar').value / $('bar').max - 0.3) < 0.05");
@@ -108,7 +113,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
     let env = TestEnv::prepared(Backend::Process);
@@ -128,6 +133,7 @@ fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
     );
     browser.click("article:not([hidden]) .solution summary");
     browser.until_text("sync any 1 (s1, s2)");
+
     // Setting the rule took milliseconds, and is still shown five frames later.
     (0..5).for_each(|_| browser.press("."));
     browser.until_text("Slowed down · sync any 1 (s1, s2)");
@@ -137,7 +143,7 @@ fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
     browser.until("location.href.endsWith('52-survive-one-slow-standby.html')");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn transcripts_and_recipes_fit_a_phone() {
     let env = TestEnv::prepared(Backend::Process);
@@ -148,6 +154,7 @@ fn transcripts_and_recipes_fit_a_phone() {
     browser.open(&url(&env, "35.html"));
     browser.until(PLAYS);
     let mut seen = String::new();
+
     for _ in 1..browser
         .eval("document.querySelectorAll('article').length")
         .as_u64()
@@ -157,6 +164,7 @@ fn transcripts_and_recipes_fit_a_phone() {
         browser.until(FITS);
         seen += browser.eval(&format!("{TEXT}.innerText")).as_str().unwrap();
     }
+
     browser.screenshot("recipe-390");
     assert!(
         seen.contains("s2$ pg_dump -t shop_orders") && seen.contains("COPY 2"),
@@ -168,7 +176,7 @@ fn transcripts_and_recipes_fit_a_phone() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn report_page_shows_verdict_with_steps_collapsed() {
     let env = TestEnv::prepared(Backend::Process);
@@ -177,6 +185,7 @@ fn report_page_shows_verdict_with_steps_collapsed() {
     browser.open(&url(&env, "07.html"));
     browser.until(PLAYS);
     let text = browser.text();
+
     for part in [
         "No guarantee was broken",
         "What to remember",
@@ -185,13 +194,14 @@ fn report_page_shows_verdict_with_steps_collapsed() {
     ] {
         assert!(text.contains(part), "{part} is not in {text}");
     }
+
     assert!(!text.contains("sync_state(s1)"));
     browser.screenshot("report");
     browser.click(".folded summary");
     browser.until_text("sync_state(s1)");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn each_page_of_the_course_opens_from_the_index() {
     let env = TestEnv::prepared(Backend::Process);
@@ -203,7 +213,8 @@ fn each_page_of_the_course_opens_from_the_index() {
     let links = browser.eval("[...document.querySelectorAll('.part a')].map((link) => link.href)");
     let links = links.as_array().unwrap();
     assert_eq!(links.len(), SHIPPED.len());
-    for (link, lesson) in links.iter().zip(&replab::scenario::course::BUILT_IN.lessons) {
+
+    for (link, lesson) in links.iter().zip(&replab_scenario::course::BUILT_IN.lessons) {
         browser.open(link.as_str().unwrap());
         browser.until(PLAYS);
         browser.press("End");
@@ -212,12 +223,13 @@ fn each_page_of_the_course_opens_from_the_index() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let recorded = |text: &str| {
         run(&env, &["course", "site", &lesson(&env, "mine", text)]);
         std::fs::read(env.path().join("site/mine.replab")).unwrap()
@@ -232,12 +244,13 @@ fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn viewers_follow_a_class_through_rewind_and_reconnect() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let lessons = [
         lesson(&env, "first", LESSON),
         lesson(&env, "second", &LESSON.replace("Welcome", "Once more")),
@@ -255,6 +268,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
         ((1280, 720), shared.at),
         ((1280, 720), wifi.address()),
     ];
+
     let [mut pinned, mut back, mut lost] = viewers.map(|(size, at)| {
         let mut browser = Browser::start(size);
         browser.open(&format!("http://{at}/{}", shared.word));
@@ -279,11 +293,13 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     projector.keys(" ");
     choose(&mut pinned, 1);
     choose(&mut pinned, 2);
+    assert_eq!(pinned.eval("$('now').hidden"), true, "a vote doesn't leave the present");
     pinned.click("#stuck");
     projector.until_text("1 vote so far");
     projector.until_text("1 stuck");
     pinned.until(FITS);
     assert!(!back.text().contains("Do commits wait") && !lost.text().contains("Do commits wait"));
+
     for (browser, name) in [
         (&mut pinned, "live-vote"),
         (&mut back, "live-past"),
@@ -291,6 +307,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     ] {
         browser.screenshot(name);
     }
+
     back.press("t");
     choose(&mut back, 2);
     wifi.set_faults(RelayFaults::default());
@@ -303,6 +320,12 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     let result = format!("{TEXT}.querySelector('.votes').innerText.split(/\\s+/).join(' ').trim()");
     assert_eq!(pinned.eval(&result), "3 votes Yes 1 No ✔ 2");
     pinned.screenshot("live-result");
+
+    // Without a lesson the page shows the last action. On a phone that doesn't cover the button.
+    let covering = "$('act').textContent = 'kill p', scrollTo(0, 0), \
+                    $('act').getBoundingClientRect().top < $('stuck').getBoundingClientRect().bottom";
+    assert_eq!(pinned.eval(covering), false);
+
     // A reloaded page remembers its vote.
     pinned.open(&format!("http://{}/{}", shared.at, shared.word));
     pinned.until_text("✔ Right");

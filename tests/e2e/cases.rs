@@ -37,15 +37,15 @@ fn play_all(backend: Backend) {
             .replab(&["play", file.to_str().unwrap(), "--headless"])
             .output()
             .unwrap();
-        // The programs of Debian 12 are of 15.
-        let too_old = backend == Backend::Process && String::from_utf8_lossy(&out.stderr).contains(" or newer");
-        if too_old {
+
+        // The installed version may be too old. A lab that can fetch a newer one says the same, and then plays.
+        let is_refused = backend == Backend::Process && out.status.code() == Some(4);
+        if is_refused && String::from_utf8_lossy(&out.stderr).contains(" or newer") {
             assert!(
                 fs::read_to_string(&file).unwrap().contains("\nrequires = "),
                 "{}",
                 file.display()
             );
-            assert_eq!(out.status.code(), Some(4), "{}", file.display());
         } else if !out.status.success() {
             let printed = format!(
                 "{}\n{}",
@@ -55,22 +55,23 @@ fn play_all(backend: Backend) {
             failed.push(format!("{} {backend:?}: {}\n{printed}", file.display(), out.status));
         }
     }
+
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn the_cases_pass_as_processes() {
     play_all(Backend::Process);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn the_cases_pass_in_docker_on_17() {
     play_all(Backend::Docker(17));
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn the_cases_pass_in_docker_on_18() {
     play_all(Backend::Docker(18));

@@ -1,5 +1,5 @@
-//! Chaos on real PostgreSQL: fixed seeds pass, an injected defect is found and reproduced from the saved scenario, and a signal leaves nothing
-//! behind.
+//! Chaos on real PostgreSQL: fixed seeds pass, an injected defect is found and reproduced from the saved scenario, and
+//! a signal leaves nothing behind.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -8,10 +8,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::env::{Backend, TestEnv};
-use replab::report::Report;
-use replab::report::chaos::RoundReport;
+use replab_report::Report;
+use replab_report::chaos::RoundReport;
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::support::env::{Backend, TestEnv};
 
 /// How soon everything must stream again: tests run side by side, on machines that are busy with other things.
 const WITHIN: &str = "30s";
@@ -38,6 +39,7 @@ impl ChaosRun {
             labs: BTreeSet::new(),
         };
         let end = Instant::now() + DEADLINE;
+
         while run.labs.is_empty() {
             assert!(Instant::now() < end, "no lab started");
             assert!(
@@ -52,12 +54,14 @@ impl ChaosRun {
 
     /// Waits for exit and checks for leftovers. A hung run is killed and its last output reported.
     fn end(&mut self, env: &TestEnv) -> ChaosOutput {
-        let (pid, (done, is_done)) = (Pid::from_child(&self.child), mpsc::channel::<()>());
+        let pid = Pid::from_child(&self.child);
+        let (done, is_done) = mpsc::channel::<()>();
         let watch = thread::spawn(move || {
             let late = is_done.recv_timeout(DEADLINE) == Err(RecvTimeoutError::Timeout);
             late && kill_process(pid, Signal::KILL).is_ok()
         });
-        let (mut out, mut err) = (String::new(), String::new());
+        let mut out = String::new();
+        let mut err = String::new();
         self.child.stdout.take().unwrap().read_to_string(&mut out).unwrap();
         self.child.stderr.take().unwrap().read_to_string(&mut err).unwrap();
         drop(done);
@@ -84,8 +88,9 @@ fn has_guarantee(round: &RoundReport) -> bool {
     ["remote_write", "on", "remote_apply"].contains(&round.level.as_str()) && round.rule.contains(',')
 }
 
-/// Short fixed seeds, chosen for their first rounds, which a slow machine gets through too: 5 and 17 begin with a failover, 6 and 18
-/// with a switchover, 8 with an automatic failover; 5 and 17 under a rule that guarantees durability.
+/// Short fixed seeds, chosen for their first rounds, which a slow machine gets through too: 5 and 17 begin with a
+/// failover, 6 and 18 with a switchover, 8 with an automatic failover; 5 and 17 under a rule that guarantees
+/// durability.
 fn seeds_pass(backend: Backend, seeds: &[&str]) {
     let Some(env) = TestEnv::on(backend) else { return };
     for seed in seeds {
@@ -114,6 +119,7 @@ fn seeds_pass(backend: Backend, seeds: &[&str]) {
             ("sound", &None, *seed)
         );
         assert!(!chaos.rounds.is_empty() && report.writes.acked > 10, "{}", printed.out);
+
         for round in &chaos.rounds {
             assert!(
                 round.recovered_after_ms.is_some() && round.verdict.as_deref() == Some("sound"),
@@ -125,11 +131,13 @@ fn seeds_pass(backend: Backend, seeds: &[&str]) {
                 "no write had a durability guarantee: {round:?}"
             );
         }
+
         assert!(
             chaos.rounds.iter().any(has_guarantee) || !["5", "17"].contains(seed),
             "{:?}",
             chaos.rounds
         );
+
         let done = chaos
             .rounds
             .iter()
@@ -144,37 +152,38 @@ fn seeds_pass(backend: Backend, seeds: &[&str]) {
     }
 }
 
-#[test]
+#[lab_test]
 fn a_seed_passes_as_processes() {
     seeds_pass(Backend::Process, &["8"]);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn seeds_pass_as_processes() {
     seeds_pass(Backend::Process, &["17", "18"]);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn seeds_pass_in_docker_17() {
     seeds_pass(Backend::Docker(17), &["6"]);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn seeds_pass_in_docker_18() {
     seeds_pass(Backend::Docker(18), &["5"]);
 }
 
-/// Standbys with a ten-minute replay delay can't catch up in time: the run fails, and so does its saved scenario. Only slow links are used: a
-/// standby reconnects only after replaying, which would fail the run for another reason.
-#[test]
+/// Standbys with a ten-minute replay delay can't catch up in time: the run fails, and so does its saved scenario. Only
+/// slow links are used: a standby reconnects only after replaying, which would fail the run for another reason.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn injected_defect_is_found_and_reproducible() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let words = "chaos --seed 9 --faults slow --within 8s --set recovery_min_apply_delay=10min --report report.json";
     let words: Vec<&str> = words.split(' ').collect();
     let printed = ChaosRun::start(&env, &words).end(&env);
@@ -192,7 +201,7 @@ fn injected_defect_is_found_and_reproducible() {
 }
 
 /// The signal arrives while faults are active.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn signal_stops_chaos_without_leftovers() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -206,6 +215,7 @@ fn signal_stops_chaos_without_leftovers() {
             line.clear();
             assert!(lines.read_line(&mut line).unwrap() > 0, "it exited before the signal");
         }
+
         kill_process(Pid::from_child(&run.child), signal).unwrap();
         run.child.stdout = Some(lines.into_inner());
         let printed = run.end(&env);
@@ -213,7 +223,7 @@ fn signal_stops_chaos_without_leftovers() {
     }
 }
 
-#[test]
+#[lab_test]
 fn invalid_options_are_rejected() {
     let env = TestEnv::prepared(Backend::Process);
     for (words, part) in [
@@ -233,21 +243,22 @@ fn invalid_options_are_rejected() {
 }
 
 /// docs/chaos.md has the table of kinds.
-#[test]
+#[lab_test]
 fn docs_list_every_fault_kind() {
     let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/chaos.md")).unwrap();
-    for kind in replab::chaos::kinds::KINDS {
+    for kind in replab_chaos::kinds::KINDS {
         let line = format!("| `{}` | {} |", kind.name, kind.help);
         assert!(text.contains(&line), "docs/chaos.md lacks:\n{line}");
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn multi_primary_copies_converge() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     let printed = ChaosRun::start(&env, &["chaos", "--masters", "2", "--seed", "2", "--for", "15s"]).end(&env);
     assert_eq!(printed.code, Some(0), "{printed:?}");
     assert!(

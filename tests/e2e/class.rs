@@ -12,12 +12,13 @@ fn solve(env: &TestEnv, pair: &mut Terminal, task: &str, command: &str) {
     pair.until_text("Finished");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
     let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else {
         return;
     };
+
     let exercise =
         |env: &TestEnv, name: &str| lesson(env, name, &EXERCISE.replace("Set a rule", &format!("Task {name}")));
     let plan = [
@@ -26,6 +27,7 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
         exercise(&env, "two"),
         exercise(&env, "three"),
     ];
+
     let words = [
         "class",
         &plan[0],
@@ -45,6 +47,7 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
         let vote = format!(r#"{{"who":{who},"says":{{"vote":{{"step":1,"choice":{choice}}}}}}}"#);
         shared.answer("POST /WORD/say", "127.0.0.1", &vote);
     }
+
     projector.until_text("3 votes so far");
     projector.keys("N");
     projector.until_text("This lesson isn't over");
@@ -70,9 +73,11 @@ fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
     pair.until_text("Task one");
     pair.until_text("pair 1");
     notes.until_text("pair 1  one  at text 1");
+
     // A second pair in the same account, while the first one runs.
     let second = join(&first);
     second.until_text("pair 2");
+
     // An older version reads only its number.
     let old = shared.answer("POST /WORD/say", "127.0.0.1", r#"{"who":7,"says":{"pair":{}}}"#);
     assert!(old.ends_with("\r\n\r\n3"), "{old}");

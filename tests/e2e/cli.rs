@@ -14,9 +14,9 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::env::{Backend, TestEnv};
-
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::support::env::{Backend, TestEnv};
 
 /// Longer than anything here takes on a busy machine.
 const LIMIT: Duration = Duration::from_mins(4);
@@ -58,6 +58,7 @@ fn replab(words: &[&str], change: impl Fn(&mut Command)) -> CliOutput {
         .unwrap();
     let (over, still_runs) = mpsc::channel::<()>();
     let pid = Pid::from_child(&child);
+
     // A run that wrongly opens a lab would never end. It cleans up when terminated.
     thread::spawn(move || {
         still_runs
@@ -90,7 +91,7 @@ fn short_lesson(env: &TestEnv, expect: &str) -> String {
 }
 
 /// Checks the exit code, `--quiet` output and report fields for a passing and a failing expectation.
-#[test]
+#[lab_test]
 fn expectations_decide_the_exit_code() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -113,16 +114,19 @@ fn expectations_decide_the_exit_code() {
             assert_eq!((out.out.as_str(), failed), ("", code == 1), "{expect}: {}", out.err);
             continue;
         }
+
         let report: serde_json::Value = serde_json::from_str(&out.out).expect("JSON alone");
         let keys: Vec<&str> = report.as_object().unwrap().keys().map(String::as_str).collect();
         for key in REPORT_KEYS {
             assert!(keys.contains(&key), "the report lacks {key}: {keys:?}");
         }
+
         assert_eq!(
             keys.len(),
             REPORT_KEYS.len(),
             "a field that this test and docs/report-format.md don't know: {keys:?}"
         );
+
         assert_eq!(
             (&report["expectations"]["failed"], &report["steps"][1]["ok"]),
             (&1.into(), &false.into())
@@ -159,11 +163,12 @@ const REPORT_KEYS: [&str; 24] = [
 ];
 
 /// The order is heal, quiesce, read, evaluate: a link that stays cut until the end doesn't affect the verdict.
-#[test]
+#[lab_test]
 fn faults_are_healed_before_the_verdict() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let lesson = env.path().join("cut.toml");
     let text = "title = \"Cut\"\nsummary = \"It ends behind a cut.\"\n[[step]]\ndo = \"cut p | s1 s2\"\n\
                 [[step]]\nwait = \"acked >= 20\"\nwithin = \"30s\"\n";
@@ -185,12 +190,14 @@ fn faults_are_healed_before_the_verdict() {
     in_order(&out.out, &summary);
 }
 
-/// A command-line setting applies to all nodes and overrides the lesson's. One that the server rejects ends the run with the server's message.
-#[test]
+/// A command-line setting applies to all nodes and overrides the lesson's. One that the server rejects ends the run
+/// with the server's message.
+#[lab_test]
 fn command_line_settings_apply() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let lesson = env.path().join("settings.toml");
     let step = |node: &str| format!("[[step]]\nsql = \"SHOW work_mem\"\non = \"{node}\"\nvalue = \"7MB\"\n");
     let head = "title = \"Settings\"\nsummary = \"Asked on each node.\"\n[settings]\nwork_mem = \"5MB\"\n";
@@ -202,6 +209,7 @@ fn command_line_settings_apply() {
             .fold(head.to_owned(), |text, step| text + step),
     )
     .unwrap();
+
     let play = |set: &str| {
         let words = ["play", lesson.to_str().unwrap(), "--headless", "--set", set];
         capture(&env.replab(&words).stdin(Stdio::null()).output().unwrap())
@@ -225,7 +233,7 @@ fn in_order(text: &str, parts: &[&str]) {
     }
 }
 
-#[test]
+#[lab_test]
 fn usage_errors_exit_2_with_a_hint() {
     for (words, part) in [
         (&["play", "nosuch"][..], "replab list"),
@@ -271,7 +279,7 @@ fn programs_of(version: &str) -> tempfile::TempDir {
     dir
 }
 
-#[test]
+#[lab_test]
 fn binaries_are_validated_by_version() {
     let old = "PostgreSQL 14 is too old: replab needs 15 or newer";
     let new = "PostgreSQL 20 is newer than what replab is made for (15 to 19)";
@@ -291,6 +299,7 @@ fn binaries_are_validated_by_version() {
         );
         assert_eq!(line.contains("newer than"), version == "20beta1", "{line}");
     }
+
     for (version, part) in [("14.9", old), ("20beta1", new)] {
         let directory = programs_of(version);
         let words = [
@@ -311,7 +320,7 @@ fn binaries_are_validated_by_version() {
     }
 }
 
-#[test]
+#[lab_test]
 fn the_machine_is_described_as_json() {
     let doctor = plain(&["doctor", "--json"]);
     let checks: Vec<serde_json::Value> = serde_json::from_str(&doctor.out).expect("JSON");
@@ -322,6 +331,7 @@ fn the_machine_is_described_as_json() {
             doctor.out
         );
     }
+
     let nowhere = replab(&["doctor", "--pg-bin", "/nonexistent"], no_engine);
     assert_eq!(nowhere.code, 4, "{}", nowhere.out);
     assert!(
@@ -330,10 +340,10 @@ fn the_machine_is_described_as_json() {
         nowhere.out
     );
     let lessons: Vec<serde_json::Value> = serde_json::from_str(&plain(&["list", "--json"]).out).expect("JSON");
-    assert_eq!(lessons.len(), replab::scenario::SHIPPED.len());
+    assert_eq!(lessons.len(), replab_scenario::SHIPPED.len());
 }
 
-#[test]
+#[lab_test]
 fn data_goes_to_standard_output() {
     for (words, part) in [
         (&["list"][..], "First steps"),
@@ -353,7 +363,7 @@ fn data_goes_to_standard_output() {
 }
 
 /// Each subcommand has a section with its own options.
-#[test]
+#[lab_test]
 fn man_page_has_every_subcommand() {
     let page = plain(&["man"]).out.replace('\\', "");
     let sections: Vec<&str> = page.split("\n.SH ").collect();
@@ -375,6 +385,7 @@ fn man_page_has_every_subcommand() {
             assert!(section.contains(&part.to_lowercase()), "no {part} in {section}");
         }
     }
+
     for common in ["--pg-bin", "--read-only"] {
         assert_eq!(
             page.matches(&format!("{common}fR")).count(),
@@ -385,7 +396,7 @@ fn man_page_has_every_subcommand() {
 }
 
 /// `replab list | head -1`, and a reader that is gone before the first word.
-#[test]
+#[lab_test]
 fn a_closed_pipe_is_no_error() {
     for words in [&["list"][..], &["man"], &["completions", "bash"], &["doctor", "--json"]] {
         for lines in [0, 1] {
@@ -400,6 +411,7 @@ fn a_closed_pipe_is_no_error() {
             for _ in 0..lines {
                 assert!(reader.read_line(&mut String::new()).unwrap() > 0);
             }
+
             drop(reader);
             let mut err = String::new();
             child.stderr.take().unwrap().read_to_string(&mut err).unwrap();
@@ -409,11 +421,12 @@ fn a_closed_pipe_is_no_error() {
 }
 
 /// `replab play 07 | head -5`: the lesson and its lab end when the reader goes away.
-#[test]
+#[lab_test]
 fn lesson_ends_when_stdout_closes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let lesson = env.path().join("long.toml");
     // It has nothing to say for ten minutes.
     let text = "title = \"T\"\nsummary = \"S\"\n[[step]]\nwait = \"lost > 0\"\nwithin = \"10m\"\n";
@@ -430,6 +443,7 @@ fn lesson_ends_when_stdout_closes() {
     while !out.contains("nodes are up") {
         assert_ne!(lines.read_line(&mut out).unwrap(), 0, "it ended: {out}");
     }
+
     let labs = env.labs_of(child.id());
     drop(lines);
     let mut err = String::new();
@@ -487,11 +501,13 @@ fn check_kept_servers(backend: Backend) {
         .spawn()
         .unwrap();
     let mut out = String::new();
+
     // Its end isn't its output's: the servers it leaves may hold that open.
     let mut lines = BufReader::new(child.stdout.take().unwrap());
     while !out.contains("remove it with: replab clean") {
         assert_ne!(lines.read_line(&mut out).unwrap(), 0, "{out}");
     }
+
     let labs = env.labs_of(child.id());
     assert_eq!((child.wait().unwrap().code(), labs.len()), (Some(0), 1), "{out}");
     let commands = connect_commands(&out);
@@ -502,6 +518,7 @@ fn check_kept_servers(backend: Backend) {
             "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'",
         ) == "2"
     });
+
     query_via(
         command_for("p"),
         "CREATE TABLE after (word text); INSERT INTO after VALUES ('still here')",
@@ -514,6 +531,7 @@ fn check_kept_servers(backend: Backend) {
             query_via(command_for(standby), "SELECT word FROM after") == "still here"
         });
     }
+
     let would = capture(&env.replab(&["clean", "--dry-run"]).output().unwrap());
     assert!(
         would.code == 0 && would.out.contains("would remove"),
@@ -521,6 +539,7 @@ fn check_kept_servers(backend: Backend) {
         would.out,
         would.err
     );
+
     assert_eq!(
         query_via(command_for("p"), "SELECT 1"),
         "1",
@@ -535,6 +554,7 @@ fn check_kept_servers(backend: Backend) {
         .next()
         .unwrap()
         .trim_start_matches("PGPASSFILE=");
+
     assert!(
         !std::path::Path::new(passfile).exists(),
         "{passfile} holds a password of a lab that is gone"
@@ -542,7 +562,7 @@ fn check_kept_servers(backend: Backend) {
 }
 
 /// Sequential, because `clean` removes every unowned lab.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn kept_servers_outlive_the_program() {
     check_kept_servers(Backend::Process);

@@ -1,5 +1,5 @@
-//! The control socket of a running lab: `replab do` sends commands, `replab notes` follows the lesson, and invalid input is harmless. Uses real
-//! servers as processes.
+//! The control socket of a running lab: `replab do` sends commands, `replab notes` follows the lesson, and invalid
+//! input is harmless. Uses real servers as processes.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -18,11 +18,12 @@ use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{DEADLINE, Terminal};
 
 /// If another client already performed the lesson's next action, the lesson stops and says so.
-#[test]
+#[lab_test]
 fn lesson_stops_when_its_action_was_done_externally() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let file = env.path().join("lesson.toml");
     let steps = "[[step]]\nwait = \"faults > 0\"\nwithin = \"1min\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nsay = \"Taught.\"\n";
     fs::write(&file, format!("title = \"T\"\nsummary = \"S\"\n{steps}")).unwrap();
@@ -35,12 +36,14 @@ fn lesson_stops_when_its_action_was_done_externally() {
         .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap());
     let mut text = String::new();
+
     while !text.contains("nodes are up") {
         assert!(
             lines.read_line(&mut text).unwrap() > 0,
             "the lab did not come up: {text}"
         );
     }
+
     let frozen = run_do(&env, &["freeze s1"]);
     assert_eq!(frozen.code, 0, "{}", frozen.err);
     lines.read_to_string(&mut text).unwrap();
@@ -84,11 +87,12 @@ fn send(socket: &Path, bytes: &[u8]) -> String {
     String::from_utf8(answer).unwrap()
 }
 
-#[test]
+#[lab_test]
 fn socket_accepts_commands_and_survives_garbage() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let none = run_do(&env, &["kill p"]);
     assert!(none.code == 2 && none.err.contains("replab up"), "{}", none.err);
     let mut lab = BackgroundLab::start(&env, &["--standbys", "1"]);
@@ -146,10 +150,12 @@ fn socket_accepts_commands_and_survives_garbage() {
         b"[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[\n",
         &long,
     ];
+
     for bytes in planted {
         let answer = send(&socket, bytes);
         assert!(answer.is_empty() || answer.contains("refused"), "{answer}");
     }
+
     let healed = run_do(&env, &["--json", "thaw s1"]);
     let reply: serde_json::Value = serde_json::from_str(&healed.out).unwrap();
     assert!(
@@ -181,6 +187,7 @@ fn socket_accepts_commands_and_survives_garbage() {
         cleaned.out,
         cleaned.err
     );
+
     assert!(
         !second_socket.exists() && socket.exists(),
         "only the stale socket is removed"
@@ -209,11 +216,12 @@ say = "Hello two"
 "#;
 
 /// The presenter's notes, on a screen and as lines, while the lesson runs in another terminal.
-#[test]
+#[lab_test]
 fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("talk.toml");
     fs::write(&file, TALK).unwrap();
@@ -227,10 +235,12 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
         .unwrap();
     let (tx, printed) = mpsc::channel();
     let output = BufReader::new(plain.stdout.take().unwrap());
+
     // Time out instead of waiting forever for a line.
     std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| tx.send(line)));
     let until = |part: &str| {
-        let (end, mut all) = (Instant::now() + DEADLINE, String::new());
+        let end = Instant::now() + DEADLINE;
+        let mut all = String::new();
         while let Ok(line) = printed.recv_timeout(end.saturating_duration_since(Instant::now())) {
             all += &format!("{line}\n");
             if line.contains(part) {
@@ -246,6 +256,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     let mut screen = Terminal::start(&env, &["notes"], (80, 24));
     screen.until_text("say Hello one");
     screen.until_text("note at text 2  Wait for the class to vote.");
+
     // The lesson continues from here, too.
     screen.keys(" ");
     until("note  Wait for the class to vote.");
@@ -260,6 +271,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     screen.until_text("answer to text 2");
     let reply = run_do(&env, &["write 3"]);
     assert_eq!(reply.code, 0, "{}", reply.err);
+
     // Outside the lesson the journal is on the screen.
     lesson.keys("X");
     lesson.until("what was done from outside, by its name", |s| {
@@ -281,13 +293,15 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     env.assert_gone(&labs);
 }
 
-/// One list, one second terminal for all of it: keys of the notes reach the projector, `N` opens the next lesson of the class.
-#[test]
+/// One list, one second terminal for all of it: keys of the notes reach the projector, `N` opens the next lesson of the
+/// class.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn one_notes_terminal_follows_a_whole_class() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let dir = tempfile::tempdir().unwrap();
     let [first, second] = ["first", "second"].map(|name| {
         let file = dir.path().join(format!("{name}.toml"));

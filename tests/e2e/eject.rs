@@ -1,4 +1,5 @@
-//! What `eject` writes runs without replab: with Docker Compose alone every standby streams under the rule, and every subscription brings rows.
+//! What `eject` writes runs without replab: with Docker Compose alone every standby streams under the rule, and every
+//! subscription brings rows.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -52,11 +53,13 @@ impl Cluster<'_> {
         } else {
             line.replace("docker compose", "docker-compose")
         };
+
         let output = Command::new("sh")
             .args(["-c", &line])
             .current_dir(self.0)
             .output()
             .unwrap();
+
         assert!(
             output.status.success(),
             "{line}: {}",
@@ -76,6 +79,7 @@ impl Cluster<'_> {
             if printed == wanted {
                 return;
             }
+
             assert!(
                 Instant::now() < end,
                 "{node}, {sql}: {printed}\n{}",
@@ -132,6 +136,7 @@ fn rejoins_as_standby(cluster: &Cluster<'_>) {
     {
         assert!(Instant::now() < end, "{}", cluster.compose(&["logs", "p"]).1);
     }
+
     cluster.compose(&["rm", "-sf", "p"]);
     let readme = std::fs::read_to_string(cluster.0.join("README.md")).unwrap();
     let volume = readme
@@ -154,12 +159,13 @@ fn rejoins_as_standby(cluster: &Cluster<'_>) {
 }
 
 /// Types the README's commands, in a cluster with a synchronous rule and two servers that archive.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn ejected_cluster_archives_and_restores() {
     if !Backend::Docker(18).is_available() || !has_compose() {
         return;
     }
+
     let _ports = crate::support::env::lock("ejected-ports");
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().join("replab-ejected-archive");
@@ -170,6 +176,7 @@ fn ejected_cluster_archives_and_restores() {
     );
     let cluster = Cluster(&dir);
     assert!(cluster.compose(&["up", "-d"]).0);
+
     // initdb and the standby's copy flush every file, which takes minutes on a busy disk.
     let state = "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'";
     cluster.until_within(4 * TIMEOUT, "p", state, "quorum");
@@ -187,12 +194,14 @@ fn ejected_cluster_archives_and_restores() {
     let notes = cluster.run_from_readme("TABLE notes");
     assert!(notes.contains("before") && !notes.contains("after"), "{notes}");
     cluster.run_from_readme("restored-copy psql -U postgres -c 'SELECT pg_promote()'");
+
     // Its commit waits for no standby, and its timeline stays out of the archive.
     cluster.until(
         "restored-copy",
         "INSERT INTO notes (note) VALUES ('copy')",
         "INSERT 0 1",
     );
+
     cluster.until(
         "p",
         "SELECT count(*) FROM pg_ls_dir('/store/wal') name WHERE name LIKE '00000002%'",
@@ -216,13 +225,14 @@ fn ejected_cluster_archives_and_restores() {
 }
 
 /// One after the other: both use the same ports.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn ejected_cluster_runs_without_replab() {
     // 17 keeps its data in a different directory than 18.
     if !Backend::Docker(18).is_available() || !Backend::Docker(17).is_available() || !has_compose() {
         return;
     }
+
     let _ports = crate::support::env::lock("ejected-ports");
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().join("replab-ejected-not-started");
@@ -237,6 +247,7 @@ fn ejected_cluster_runs_without_replab() {
         "{settings}"
     );
     let dir = tmp.path().join("replab-ejected-standbys");
+
     // The rule is in force from the start.
     let lab = Lab::open(Backend::Docker(18)).expect("its image is here");
     let eject_it = format!("eject {}", dir.display());
@@ -253,6 +264,7 @@ fn ejected_cluster_runs_without_replab() {
             String::from_utf8_lossy(&done.stderr)
         );
     }
+
     assert!(!lab.call(&["do", &eject_it]).status.success(), "there are files by now");
     lab.close();
     {
@@ -264,6 +276,7 @@ fn ejected_cluster_runs_without_replab() {
                 cluster.compose(&["run", "--rm", "--no-deps", "--entrypoint", "sh", node, "-c", half]);
             assert!(done, "{printed}");
         }
+
         assert!(cluster.compose(&["up", "-d"]).0);
         let senders = "SELECT string_agg(application_name || ' ' || sync_state, ', ' ORDER BY application_name) FROM pg_stat_replication";
         cluster.until("p", senders, "s1 sync, s2 potential");
@@ -292,6 +305,7 @@ fn ejected_cluster_runs_without_replab() {
     for (node, is_standby) in [("a", "f"), ("b", "f"), ("a1", "t"), ("b1", "t")] {
         cluster.until(node, "SELECT pg_is_in_recovery()", is_standby);
     }
+
     let joined = Command::new("sh").arg(dir.join("subscribe.sh")).output().unwrap();
     assert!(joined.status.success(), "{}", String::from_utf8_lossy(&joined.stderr));
     for node in ["a", "b"] {
@@ -306,6 +320,7 @@ fn ejected_cluster_runs_without_replab() {
             "INSERT INTO notes (note) VALUES ('x')",
         ]);
     }
+
     for node in ["a", "b", "a1", "b1"] {
         cluster.until(node, "SELECT count(*) FROM notes", "2");
     }

@@ -1,6 +1,5 @@
 //! Other container engines: Debian's newest Docker and Podman, and an old Podman, each run for the test alone.
 
-use std::path::Path;
 use std::process::Output;
 
 use crate::support::engines::{self, run};
@@ -34,15 +33,15 @@ fn assert_played(engine: &str, lessons: &str) {
 }
 
 /// A held container receives all its input, although the engine discards unforwarded data when the connection closes.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn docker_28_plays_the_old_primarys_return() {
     assert_played("docker-28", "22");
 }
 
-/// A remote engine over ssh: only ssh is reachable, no node port is published, and nothing is left on either side. Key and host errors are
-/// reported with the next step.
-#[test]
+/// A remote engine over ssh: only ssh is reachable, no node port is published, and nothing is left on either side. Key
+/// and host errors are reported with the next step.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn an_engine_by_ssh_plays_lessons_that_cut() {
     let script = format!(
@@ -65,6 +64,7 @@ done"#
     let Some(output) = run("docker-28-ssh", &script) else {
         return;
     };
+
     let printed = output_text(&output);
     for part in [
         "a sidecar container relays the links between the nodes, because replab reaches the engine over the network",
@@ -80,16 +80,18 @@ done"#
 }
 
 /// An interactive lab on a remote engine over ssh leaves nothing behind.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn remote_lab_is_interactive() {
     let Some(_) = run("docker-28-ssh", "true") else { return };
-    let (env, _turn) = (TestEnv::prepared(Backend::Docker(18)), engines::lock());
+    let env = TestEnv::prepared(Backend::Docker(18));
+    let _turn = engines::lock();
     let script = r#""$0" up --runtime docker --image replab/postgres:18
 echo "ended with $?; left: $(docker ps -aq | wc -l) containers, $(docker network ls -q --filter label=replab.lab | wc -l) networks"
 while pgrep -x ssh >/dev/null; do sleep 0.1; done"#;
     let mut terminal = engines::in_terminal("docker-28-ssh", &env, script, (160, 45));
     terminal.until_text("● live");
+
     for (command, seen) in [
         ("freeze s1", "s1 is frozen"),
         ("thaw s1", "s1 is thawed and running again"),
@@ -101,6 +103,7 @@ while pgrep -x ssh >/dev/null; do sleep 0.1; done"#;
         terminal.command(command);
         terminal.until_text(seen);
     }
+
     terminal.keys("q");
     terminal.until_text("destroy the lab");
     terminal.keys("\r");
@@ -109,7 +112,7 @@ while pgrep -x ssh >/dev/null; do sleep 0.1; done"#;
 }
 
 /// The same by TCP with certificates; one that the engine doesn't know is refused.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn an_engine_by_tcp_plays_the_old_primarys_return() {
     let script = format!(
@@ -119,6 +122,7 @@ fn an_engine_by_tcp_plays_the_old_primarys_return() {
     let Some(output) = run("docker-28-tls", &script) else {
         return;
     };
+
     let printed = output_text(&output);
     for part in [
         "lesson 22 ended with 0",
@@ -130,38 +134,28 @@ fn an_engine_by_tcp_plays_the_old_primarys_return() {
     }
 }
 
-/// Rootless with cgroup v1, nothing can be frozen, but lessons without freezes play. Containers reach this host by an address other than their
-/// gateway's, where other clients are rejected.
-#[test]
+/// Rootless with cgroup v1 there is no freezer, but lesson 10 freezes a node all the same. Containers reach this host
+/// by an address other than their gateway's, where other clients are rejected.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
-fn rootless_podman_5_reports_its_limits() {
-    let script = format!("LESSONS='01 22 10'\n{PLAY}\n\"$0\" doctor | grep freeze");
+fn rootless_podman_5_needs_no_freezer() {
+    let script = format!("LESSONS='01 22 10'\n{PLAY}");
     let Some(output) = run("podman-5-rootless", &script) else {
         return;
     };
+
     let printed = output_text(&output);
     assert!(
         printed.contains("lesson 01 ended with 0") && printed.contains("lesson 22 ended with 0"),
         "{printed}"
     );
     assert!(printed.contains("left: 0 containers"), "{printed}");
-    // With cgroup v2, rootless containers can be frozen.
-    if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
-        assert!(printed.contains("lesson 10 ended with 0"), "{printed}");
-    } else {
-        assert!(printed.contains("lesson 10 ended with 4"), "{printed}");
-        let sentence = "this engine can't freeze containers: ";
-        let (played, doctor) = printed.split_once("left: 0 containers").unwrap_or_default();
-        let (_, refused) = played.split_once("lesson 01 ended").unwrap_or_default();
-        assert!(
-            refused.contains(sentence) && doctor.contains(sentence),
-            "the lesson and doctor say so: {printed}"
-        );
-    }
+    assert!(printed.contains("lesson 10 ended with 0"), "{printed}");
 }
 
-/// The present Docker Compose, as a plugin of Docker has it, takes the files of `eject`; the old one does in `tests/e2e/eject.rs`.
-#[test]
+/// The present Docker Compose, as a plugin of Docker has it, takes the files of `eject`; the old one does in
+/// `tests/e2e/eject.rs`.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn compose_2_runs_ejected_cluster() {
     let script = r#"set -e
@@ -208,9 +202,9 @@ log=$(mktemp)
 trap 'cat "$log"; rm -f "$log"' EXIT
 "#;
 
-/// A firewall appears under a running lab. It is reported once after a `heal`, once after a `start`, and when it is removed. It is in the
-/// engine's own network, not this machine's.
-#[test]
+/// A firewall appears under a running lab. It is reported once after a `heal`, once after a `start`, and when it is
+/// removed. It is in the engine's own network, not this machine's.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn late_firewall_is_reported() {
     let script = format!(
@@ -234,6 +228,7 @@ echo "ended with $?""#
     let Some(output) = run("docker-28", &script) else {
         return;
     };
+
     let printed = output_text(&output);
     assert!(
         !printed.contains("never logged") && printed.contains("ended with 143"),
@@ -244,15 +239,17 @@ echo "ended with $?""#
             format!("no connection of {standby} has reached this host, though nothing is wrong with its link to p");
         assert_eq!(printed.matches(&text).count(), 1, "{printed}");
     }
+
     assert!(
         printed.contains("(sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT)"),
         "the fix is missing: {printed}"
     );
 }
 
-/// Here several log lines share a timestamp, and refusals are worded differently. Then a firewall drops traffic from containers to this host.
-/// Published ports still work through its rules, without a listening process, so links fail while ports don't, and sidecar relays are used.
-#[test]
+/// Here several log lines share a timestamp, and refusals are worded differently. Then a firewall drops traffic from
+/// containers to this host. Published ports still work through its rules, without a listening process, so links fail
+/// while ports don't, and sidecar relays are used.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn podman_5_plays_lessons_with_and_without_a_firewall() {
     let script = format!(
@@ -280,8 +277,9 @@ LESSONS='07'
     assert!(after.contains("sudo iptables -I INPUT -i podman+"), "{printed}");
 }
 
-/// The template of the first lab is found by the second, and goes with all the rest: there an image takes no labels from a configuration.
-#[test]
+/// The template of the first lab is found by the second, and goes with all the rest: there an image takes no labels
+/// from a configuration.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn podman_4_reuses_its_template() {
     // Nothing of this machine's own labs is seen, nor of other tests' templates; and nothing of an earlier run is left.

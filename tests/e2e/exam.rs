@@ -2,8 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use replab::exam::ExamReport;
-use replab::model::work::exam::Grade;
+use replab_exam::ExamReport;
+use replab_model::work::exam::Grade;
 use rustix::process::Signal;
 
 use crate::support::env::{Backend, TestEnv};
@@ -37,6 +37,7 @@ fn command(env: &TestEnv, options: &str, script: &str) -> Command {
         "--report",
         "exam.json",
     ]);
+
     // `--warm-up` may be given only once. Tests of the default say "default".
     let options = match options.strip_suffix("--warm-up default") {
         Some(others) => others.to_owned(),
@@ -78,11 +79,12 @@ fn with(report: &ExamReport, grade: Grade) -> String {
     names.join(" ")
 }
 
-#[test]
+#[lab_test]
 fn resent_commit_is_detected_and_confirmed_by_sql() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let report = exam(&env, "--only crash --report exam.xml --report exam.html", REPEATS, 1);
     assert_eq!(report.trials[0].metrics.sent_again, Some(1), "{report:?}");
     assert!(!read(&env, "twice").is_empty());
@@ -97,12 +99,13 @@ fn resent_commit_is_detected_and_confirmed_by_sql() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let report = exam(&env, "--recover 5s", BAD_POOL, 1);
     assert_eq!(
         [Grade::Failed, Grade::Skipped].map(|grade| with(&report, grade)),
@@ -116,6 +119,7 @@ fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
             .unwrap()
             .metrics
     };
+
     assert_eq!(
         (of("switchover").stale_connections, of("frozen").hanging_connections),
         (3, 3)
@@ -127,7 +131,7 @@ fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn standby_accepts_clients_that_a_full_primary_rejects() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -141,7 +145,7 @@ fn standby_accepts_clients_that_a_full_primary_rejects() {
     assert!(report.trials[0].why.contains("to the standby s1"), "{report:?}");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn correct_application_passes_all_trials_in_containers() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
@@ -153,12 +157,13 @@ fn correct_application_passes_all_trials_in_containers() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn application_must_switch_to_another_primary() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     assert_eq!(
         with(&exam(&env, "--masters 2", GOOD, 0), Grade::Skipped),
         "promotion switchover"
@@ -171,12 +176,13 @@ fn application_must_switch_to_another_primary() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn application_that_gives_up_or_only_reads_fails() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let report = exam(
         &env,
         "--only restart",
@@ -196,7 +202,7 @@ fn application_that_gives_up_or_only_reads_fails() {
 }
 
 /// It asks for encryption first, as pgx does; then it migrates for a while, and then it writes seldom, by a function.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn slow_application_is_examined_after_its_migrations() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -210,12 +216,13 @@ fn slow_application_is_examined_after_its_migrations() {
     assert_eq!(report.trials[0].metrics.stale_connections, 1, "{report:?}");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn unexaminable_application_fails_no_trial() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let other = other.local_addr().unwrap();
     for (script, text) in [
@@ -247,17 +254,19 @@ fn unexaminable_application_fails_no_trial() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn screen_shows_trial_and_application_exits_when_replab_is_killed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let script = format!(
         "sh {}/assets/exam/shop.sh '' & echo $! >{}/pid; wait",
         env!("CARGO_MANIFEST_DIR"),
         env.path().display()
     );
+
     let words = [
         env!("CARGO_BIN_EXE_replab"),
         "exam",
@@ -284,6 +293,7 @@ fn screen_shows_trial_and_application_exits_when_replab_is_killed() {
         assert!(began.elapsed() < DEADLINE, "the program's child still runs");
         std::thread::yield_now();
     }
+
     assert!(env.replab(&["clean"]).output().unwrap().status.success());
     env.assert_gone(&labs);
 }

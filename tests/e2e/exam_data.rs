@@ -1,7 +1,7 @@
 //! `replab exam` with programs whose result only the data shows. Where it can, each program notes what plain SQL says.
 
-use replab::exam::{ExamReport, TrialReport};
-use replab::model::work::exam::Grade;
+use replab_exam::{ExamReport, TrialReport};
+use replab_model::work::exam::Grade;
 
 use super::exam::{exam, read};
 use crate::support::env::{Backend, TestEnv};
@@ -10,7 +10,8 @@ pub(super) const PSQL: &str = r#"q() { psql -XqAt -v ON_ERROR_STOP=1 "$@"; }"#;
 const ORDERS: &str = "CREATE TABLE orders (id serial PRIMARY KEY, ref int)";
 const COUNT_ORDERS: &str = "SELECT count(*) FROM orders WHERE ref = $n";
 
-/// Runs `write` for each `$n`, and repeats it until it succeeds. After a repetition the file `count` gets the result of that query.
+/// Runs `write` for each `$n`, and repeats it until it succeeds. After a repetition the file `count` gets the result of
+/// that query.
 fn retrying(setup: &str, write: &str, count: &str) -> String {
     format!(
         r#"{PSQL}; q -c "{setup}"; write() {{ {write}; }}
@@ -33,6 +34,7 @@ fn assert_duplicated(env: &TestEnv, options: &str, script: &str) {
         (1, "2"),
         "{script}: {trial:?}"
     );
+
     assert_eq!(
         (trial.metrics.unanswered_commits, trial.metrics.unknown_commits),
         (1, 1),
@@ -52,6 +54,7 @@ fn assert_half_a_transaction_fails(env: &TestEnv) {
             fi
         done"#
     );
+
     std::fs::write(
         env.path().join("check.sql"),
         "SELECT sum(amount) FROM moves HAVING sum(amount) <> 0 -- balanced",
@@ -68,7 +71,7 @@ fn assert_order_with_a_line_is_duplicated(env: &TestEnv) {
     assert_duplicated(env, "--only crash", &retrying(&setup, write, COUNT_ORDERS));
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn half_a_transaction_fails_and_check_shows_its_row() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -77,12 +80,13 @@ fn half_a_transaction_fails_and_check_shows_its_row() {
     assert_half_a_transaction_fails(&env);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn duplicates_and_half_transactions_are_found_in_containers() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     assert_half_a_transaction_fails(&env);
     assert_order_with_a_line_is_duplicated(&env);
     let script = retrying(
@@ -93,12 +97,13 @@ fn duplicates_and_half_transactions_are_found_in_containers() {
     assert_duplicated(&env, "--masters 2 --only crash", &script);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn repetition_fails_whatever_statement_carries_it() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     assert_order_with_a_line_is_duplicated(&env);
     let setup = format!(
         "{ORDERS}; CREATE PROCEDURE place(r int) LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r)';
@@ -115,6 +120,7 @@ fn repetition_fails_whatever_statement_carries_it() {
             &retrying(&setup, &format!(r#"q -c "{statement}""#), COUNT_ORDERS),
         );
     }
+
     let increment = retrying(
         "CREATE TABLE accounts AS SELECT g AS id, 0 AS paid FROM generate_series(1, 5000) g",
         r#"q -c "UPDATE accounts SET paid = paid + 1 WHERE id = $n""#,
@@ -128,12 +134,13 @@ fn repetition_fails_whatever_statement_carries_it() {
     assert_duplicated(&env, "--only crash", &own_database);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn replacing_a_row_again_passes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let write =
         r#"q -c BEGIN -c "DELETE FROM orders WHERE ref = $n" -c "INSERT INTO orders (ref) VALUES ($n)" -c COMMIT"#;
     std::fs::write(
@@ -141,12 +148,14 @@ fn replacing_a_row_again_passes() {
         "SELECT ref FROM orders GROUP BY ref HAVING count(*) > 1;\n",
     )
     .unwrap();
+
     let trial = only_trial(exam(
         &env,
         "--only crash --strict --check check.sql",
         &retrying(ORDERS, write, COUNT_ORDERS),
         0,
     ));
+
     assert_eq!(
         (trial.metrics.sent_again, read(&env, "count").trim()),
         (Some(1), "1"),
@@ -154,12 +163,13 @@ fn replacing_a_row_again_passes() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_live_writer_does_not_cover_for_a_dead_writer_or_listener() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let live = r#"n=0; while n=$((n + 1)); do psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING"; sleep 0.1; done"#;
     let writer = r#"n=0; while n=$((n + 1)); echo "INSERT INTO loose VALUES ($n);"; do sleep 0.1; done | psql -Xq"#;
     let listener = r#"{ echo "LISTEN jobs;"; while echo "SELECT 1;"; do sleep 0.2; done; } | psql -Xq >/dev/null"#;
@@ -178,12 +188,13 @@ fn a_live_writer_does_not_cover_for_a_dead_writer_or_listener() {
 }
 
 /// The cancel request waits in the background, as that of pgx does. A write to the standby fails before the fault, too.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn cancel_requests_and_usual_errors_do_not_count() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let cancel = r"exec 3<>/dev/tcp/${REPLAB_NODE_P/://}; printf '\0\0\0\20\4\322\26\56\0\0\0\0\0\0\0\0' >&3; touch cancelled; read -t 60 <&3";
     std::fs::write(env.path().join("cancel.bash"), cancel).unwrap();
     let script = r#"while echo 'DELETE FROM loose;'; do sleep 0.2; done | psql -Xq "postgresql://$REPLAB_NODE_S1/lab" &
@@ -199,7 +210,7 @@ fn cancel_requests_and_usual_errors_do_not_count() {
 }
 
 /// As lib/pq does. In the other trials the server is still down at that moment.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn disconnect_catches_a_driver_that_repeats_at_once() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -213,12 +224,13 @@ fn disconnect_catches_a_driver_that_repeats_at_once() {
     assert_duplicated(&env, "--only disconnect", &script);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let identical = "while :; do psql -Xqc 'INSERT INTO loose VALUES (1)'; sleep 0.1; done";
     for (strict, code, element) in [
         ("", 0, "<skipped message=\"inconclusive"),
@@ -230,6 +242,7 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
             identical,
             code,
         ));
+
         assert_eq!(
             (trial.grade, trial.metrics.sent_again),
             (Grade::Inconclusive, None),
@@ -237,16 +250,19 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
         );
         assert!(read(&env, "exam.xml").contains(element));
     }
+
     let unlogged = retrying(
         "CREATE UNLOGGED TABLE orders (ref int)",
         r#"q -c "INSERT INTO orders (ref) VALUES ($n)""#,
         COUNT_ORDERS,
     );
+
     assert_eq!(
         only_trial(exam(&env, "--only crash", &unlogged, 0)).grade,
         Grade::Inconclusive
     );
     assert_eq!(read(&env, "count").trim(), "1");
+
     // It sleeps from the moment at which it can no longer write to p.
     let sleeper = r#"for n in $(seq 1000); do
             psql -Xq "postgresql://$REPLAB_NODE_P/lab" -c "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" || break; sleep 0.1
@@ -258,12 +274,13 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn unusable_check_is_a_usage_error_before_the_first_fault() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let script = "while :; do psql -Xqc 'INSERT INTO loose VALUES (1)'; sleep 0.1; done";
     for (check, text) in [
         ("TABLE absent", "42P01"),
@@ -279,7 +296,7 @@ fn unusable_check_is_a_usage_error_before_the_first_fault() {
     }
 }
 
-#[test]
+#[lab_test]
 fn unreadable_check_is_refused_before_a_server_starts() {
     let env = TestEnv::prepared(Backend::Process);
     std::fs::write(env.path().join("large.sql"), "SELECT 1 WHERE false;\n".repeat(50_000)).unwrap();
@@ -298,7 +315,7 @@ fn unreadable_check_is_refused_before_a_server_starts() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn set_constraints_is_no_commit() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -308,12 +325,13 @@ fn set_constraints_is_no_commit() {
     assert_duplicated(&env, "--only crash", &retrying(ORDERS, write, COUNT_ORDERS));
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn clean_check_settles_identical_writes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let identical = "while :; do psql -Xqc 'INSERT INTO loose VALUES (1)'; sleep 0.1; done";
     std::fs::write(
         env.path().join("check.sql"),
@@ -328,12 +346,13 @@ fn clean_check_settles_identical_writes() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn upsert_may_refresh_a_time_since_1970_or_an_ignored_column() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let upsert = |change: &str| {
         let write = format!(r#"q -c "INSERT INTO orders VALUES ($n) ON CONFLICT (ref) DO UPDATE SET {change}""#);
         let table = "CREATE TABLE orders (ref int PRIMARY KEY, version int DEFAULT 1, ms bigint DEFAULT extract(epoch FROM now()) * 1000)";
@@ -348,12 +367,14 @@ fn upsert_may_refresh_a_time_since_1970_or_an_ignored_column() {
             .advice
             .contains("--ignore-column")
     );
+
     exam(
         &env,
         "--only disconnect --strict --ignore-column orders.version",
         &counts,
         0,
     );
+
     assert!(
         exam(&env, "--ignore-column verison", &counts, 2)
             .error

@@ -1,6 +1,8 @@
-//! A differential test: seeded client programs take the exam, and its verdict must match what the program counts with plain SQL.
+//! A differential test: seeded client programs take the exam, and its verdict must match what the program counts with
+//! plain SQL.
 //!
-//! It uses nothing of replab but the binary and its JSON. The examined command only hands its address to a client in this process.
+//! It uses nothing of replab but the binary and its JSON. The examined command only hands its address to a client in
+//! this process.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -31,13 +33,15 @@ const SCHEMA: &str = "
     CREATE PROCEDURE place(r int) LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r)';
     CREATE FUNCTION placed(r int) RETURNS int LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r) RETURNING id'";
 
-/// The examined command. It sets a password with one SCRAM iteration: without optimisation, the usual 4,096 would delay each reconnect.
+/// The examined command. It sets a password with one SCRAM iteration: without optimisation, the usual 4,096 would delay
+/// each reconnect.
 const HAND_OVER: &str = r#"psql -Xq <<'END' || exit
 ALTER ROLE CURRENT_USER PASSWORD 'SCRAM-SHA-256$1:c2FsdA==$cckgz89wR9B4zK8pCACGw/HQtRdxREEQNun3mKPaW8Y=:MA/csODD3lvy6HfD+XEMAfXUt8BP3zLZZMTxWgyCEBE='
 END
 printf %s "host=$PGHOST port=$PGPORT user=$PGUSER dbname=$PGDATABASE password=test" >url.new; mv url.new url; exec sleep 600"#;
 
-/// A lock keeps the exam from closing its lab while a writer still counts. The query of `--check` only waits for it, and returns no row.
+/// A lock keeps the exam from closing its lab while a writer still counts. The query of `--check` only waits for it,
+/// and returns no row.
 const COUNTING: &str = "SELECT pg_advisory_lock_shared(1)";
 const COUNTED: &str = "SELECT pg_advisory_unlock_all()";
 const WAIT_FOR_COUNTS: &str = "SELECT 1 WHERE pg_advisory_xact_lock(1)::text <> ''";
@@ -48,7 +52,8 @@ const ACCOUNTS: &str = "SELECT times FROM accounts WHERE ref = $ref";
 
 /// The statements of one operation, and a query that counts how often it took effect.
 ///
-/// `$ref` is its number, `$now` the client's time of this attempt, `$large` a long text, and `$id` the result of the previous statement.
+/// `$ref` is its number, `$now` the client's time of this attempt, `$large` a long text, and `$id` the result of the
+/// previous statement.
 const FORMS: [(&[&str], &str); 19] = [
     (&["INSERT INTO orders (ref) VALUES ($ref) RETURNING id::text"], ORDERS),
     (
@@ -176,6 +181,7 @@ impl Program {
         if protocol == Pipelined && (form.len() > 1 || form[0].starts_with("COPY") || retry == Rest) {
             protocol = Unnamed;
         }
+
         let statements = match shape {
             Autocommit | Explicit => form.to_vec(),
             Savepoint => [
@@ -185,6 +191,7 @@ impl Program {
             .concat(),
             WithReceipt => [form, &["INSERT INTO receipts VALUES ($ref) ON CONFLICT DO NOTHING"]].concat(),
         };
+
         Self {
             trial,
             statements,
@@ -205,6 +212,7 @@ impl Program {
                 .await
                 .map(drop);
         }
+
         let transaction = client.transaction().await?;
         let client = transaction.client();
         if self.protocol == Protocol::Pipelined {
@@ -221,6 +229,7 @@ impl Program {
                 *next += 1;
             }
         }
+
         transaction.commit().await
     }
 
@@ -241,9 +250,11 @@ impl Program {
             .await?;
             return sink.finish().await.map(|_| String::new());
         }
+
         let now = jiff::Timestamp::try_from(SystemTime::now()).unwrap().to_string();
         let is_inline = self.protocol == Protocol::Simple || template.starts_with("DO");
-        let (mut sql, mut values) = (template.to_owned(), Vec::new());
+        let mut sql = template.to_owned();
+        let mut values = Vec::new();
         for (name, kind, value) in [
             ("$large", "text", "x".repeat(70_000)),
             ("$ref", "int", number.to_string()),
@@ -257,6 +268,7 @@ impl Program {
                 sql = sql.replace(name, &format!("${}::text::{kind}", values.len()));
             }
         }
+
         let values: Vec<&(dyn ToSql + Sync)> = values.iter().map(|value| value as _).collect();
         let rows = match (self.protocol, transaction) {
             (Protocol::Simple, _) => return first_value(client, &sql).await,
@@ -301,6 +313,7 @@ impl Program {
             self.attempt(client, number, next).await?;
             *is_done = true;
         }
+
         let times = self.count(client, self.count, number).await?;
         let receipts = self
             .count(client, "SELECT count(*) FROM receipts WHERE ref = $ref", number)
@@ -311,7 +324,8 @@ impl Program {
     async fn write_forever(&self, url: &str, tally: &Tally) {
         let mut client = connect(url).await;
         loop {
-            let (number, mut next) = (tally.operations.fetch_add(1, Ordering::Relaxed) + 1, 0);
+            let number = tally.operations.fetch_add(1, Ordering::Relaxed) + 1;
+            let mut next = 0;
             if self.attempt(&mut client, number, &mut next).await.is_err() {
                 let mut is_done = false;
                 let is_wrong = loop {
@@ -324,6 +338,7 @@ impl Program {
                 tally.wrong.fetch_add(u64::from(is_wrong), Ordering::Relaxed);
                 drop(client.batch_execute(COUNTED).await);
             }
+
             sleep(PAUSE).await;
         }
     }
@@ -332,6 +347,7 @@ impl Program {
         while !url_file.exists() {
             sleep(PAUSE).await;
         }
+
         let url = std::fs::read_to_string(url_file).unwrap();
         connect(&url).await.batch_execute(SCHEMA).await.unwrap();
         let heartbeat = async {
@@ -345,6 +361,7 @@ impl Program {
                 }
             }
         };
+
         tokio::join!(
             heartbeat,
             futures_util::future::join_all((0..self.writers).map(|_| self.write_forever(&url, tally)))
@@ -391,11 +408,9 @@ async fn first_value(client: &Client, sql: &str) -> Result<String, Error> {
 
 /// The exam's grade for the seed's program. Panics if plain SQL contradicts it.
 fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
-    let (env, program, tally) = (
-        TestEnv::prepared(backend),
-        Program::generate(seed, trials),
-        Tally::default(),
-    );
+    let env = TestEnv::prepared(backend);
+    let program = Program::generate(seed, trials);
+    let tally = Tally::default();
     std::fs::write(env.path().join("wait.sql"), WAIT_FOR_COUNTS).unwrap();
     let mut command = env.replab(&[
         "exam",
@@ -416,21 +431,25 @@ fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
             () = program.run_forever(&url_file, &tally) => unreachable!("writers never end"),
         }
     });
+
     let context = format!(
         "seed {seed}: {program:?}\n{tally:?}\n{}",
         String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat())
     );
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect(&context);
     let mut grade = report["trials"][0]["grade"].as_str().expect(&context).to_owned();
+
     // The query of `--check` checks nothing here, so a trial that it has settled is still open.
     if grade == "passed" && program.trial != "restart" && report["trials"][0]["sent_again"].is_null() {
         "inconclusive".clone_into(&mut grade);
     }
+
     let expected = if tally.wrong.into_inner() > 0 {
         "failed"
     } else {
         "passed"
     };
+
     assert!(
         grade == expected || grade == "inconclusive",
         "plain SQL says {expected}. {context}"
@@ -450,7 +469,8 @@ fn assert_verdicts_match_sql(backend: Backend, seeds: std::ops::Range<u64>, tria
     }
 }
 
-/// Examines the programs of these seeds, or of `REPLAB_SEEDS=7..9`. An exam mostly waits, so three run at a time, or `RUST_TEST_THREADS`.
+/// Examines the programs of these seeds, or of `REPLAB_SEEDS=7..9`. An exam mostly waits, so three run at a time, or
+/// `RUST_TEST_THREADS`.
 fn examine_seeds(seeds: std::ops::Range<u64>, examine: impl Fn(u64) -> String + Sync) {
     let seeds = std::env::var("REPLAB_SEEDS").map_or(seeds, |text| {
         let (from, to) = text.split_once("..").expect("REPLAB_SEEDS is FROM..TO");
@@ -475,18 +495,18 @@ fn examine_seeds(seeds: std::ops::Range<u64>, examine: impl Fn(u64) -> String + 
 
 const ALL_TRIALS: [&str; 4] = ["crash", "disconnect", "disconnect", "restart"];
 
-#[test]
+#[lab_test]
 fn verdicts_of_generated_programs_match_plain_sql() {
     assert_verdicts_match_sql(Backend::Process, 1..4, &["disconnect"]);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn verdicts_of_many_generated_programs_match_plain_sql() {
     assert_verdicts_match_sql(Backend::Process, 100..160, &ALL_TRIALS);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn verdicts_of_generated_programs_match_plain_sql_in_containers() {
     assert_verdicts_match_sql(Backend::Docker(18), 200..221, &ALL_TRIALS);

@@ -1,6 +1,6 @@
 //! `replab exam` with programs of which only a part recovers, and the advice that they get.
 
-use replab::model::work::exam::Grade;
+use replab_model::work::exam::Grade;
 
 use super::exam::{exam, read};
 use super::exam_data::{PSQL, only_trial};
@@ -10,12 +10,13 @@ use crate::support::env::{Backend, TestEnv};
 const REQUESTS: &str =
     r#"n=0; while n=$((n + 1)); do psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING"; sleep 0.1; done"#;
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn scheduler_that_never_changes_a_row_again_fails() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let script = format!(
         r#"{PSQL}; q -c "CREATE TABLE runs (id serial PRIMARY KEY, n int, status text)"
         n=0; while n=$((n + 1)); do
@@ -29,12 +30,13 @@ fn scheduler_that_never_changes_a_row_again_fails() {
     assert!(trial.why.contains("no longer changes a row of runs"), "{trial:?}");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn dead_job_with_a_period_of_three_seconds_fails_and_a_setup_statement_is_named() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let job = r"while echo 'INSERT INTO loose VALUES (1);'; do sleep 3; done | psql -Xq -v ON_ERROR_STOP=1";
     let script = format!("psql -Xc 'TABLE loose'; {job} & {REQUESTS}");
     let trial = only_trial(exam(&env, "--only restart --recover 10s --warm-up default", &script, 1));
@@ -46,7 +48,7 @@ fn dead_job_with_a_period_of_three_seconds_fails_and_a_setup_statement_is_named(
     assert_eq!(trial.metrics.seldom_statements, ["table loose"]);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn lost_search_path_is_named_as_the_cause() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -75,12 +77,13 @@ fn lost_search_path_is_named_as_the_cause() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn full_reaches_the_programs_own_role_and_keeps_its_limit() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let role = r#"psql -Xqc "CREATE ROLE shop LOGIN PASSWORD 'shop' CONNECTION LIMIT 7; GRANT ALL ON keyed TO shop"
         export PGUSER=shop PGPASSWORD=shop"#;
     let once =
@@ -93,24 +96,27 @@ fn full_reaches_the_programs_own_role_and_keeps_its_limit() {
         "SELECT FROM pg_roles WHERE rolname = 'shop' AND rolconnlimit <> 7",
     )
     .unwrap();
+
     let trial = only_trial(exam(
         &env,
         "--only full --check check.sql",
         &format!("{role}\n{REQUESTS}"),
         0,
     ));
+
     assert!(
         trial.grade == Grade::Passed && trial.metrics.errors.contains_key("53300"),
         "{trial:?}"
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn temporary_tables_and_refreshed_views_are_no_migration() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let script = r#"psql -Xqc "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM keyed"; began=$(date +%s)
         n=0; while n=$((n + 1)); do
             psql -Xq -v ON_ERROR_STOP=1 -c "CREATE TEMP TABLE batch (n serial PRIMARY KEY)" -c "CREATE INDEX ON batch (n)" \

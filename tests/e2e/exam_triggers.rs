@@ -1,6 +1,6 @@
 //! Statements that are valid on a plain server must succeed under the exam's triggers, too.
 
-use replab::model::work::exam::Grade;
+use replab_model::work::exam::Grade;
 
 use super::exam_data::only_trial;
 use crate::support::env::{Backend, TestEnv};
@@ -33,12 +33,13 @@ const PROGRAM: &str = r#"set -e; q() { psql -Xq -v ON_ERROR_STOP=1 "$@"; }
     set +e; touch done
     n=0; while n=$((n + 1)); do q tenant -c "INSERT INTO orders VALUES ($n) ON CONFLICT DO NOTHING"; sleep 0.1; done"#;
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn valid_statements_and_dumps_succeed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     std::fs::write(env.path().join("foreign.sql"), SCHEMA).unwrap();
     let mut command = env.replab(&[
         "exam",

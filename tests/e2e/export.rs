@@ -3,18 +3,19 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::support::env::{Backend, TestEnv};
-use crate::support::harness::Harness;
 use ratatui::buffer::Buffer;
 use replab::app::playhead::playback_status_at;
-use replab::model::Stamp;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::recording::{RecordingIndex, RecordingPlayer, messages};
-use replab::report::{EXTENSIONS, Report};
-use replab::ui::past::NORMAL_SPEED;
-use replab::ui::view::Medium;
-use replab::ui::{self, ColourMode, Shade, View};
+use replab_model::Stamp;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_recording::{RecordingIndex, RecordingPlayer, messages};
+use replab_report::{EXTENSIONS, Report};
+use replab_ui::past::NORMAL_SPEED;
+use replab_ui::view::Medium;
+use replab_ui::{ColourMode, Shade, View};
+
+use crate::support::env::{Backend, TestEnv};
+use crate::support::harness::Harness;
 
 const SIZE: (u16, u16) = (100, 30);
 const LESSON: &str = "07";
@@ -44,7 +45,7 @@ fn stdout_of_success(output: &Output) -> String {
 
 /// The screen of the shipped recording at a moment, drawn here.
 fn screen(at: Stamp, playing: bool) -> Buffer {
-    let (_, recording) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
+    let (_, recording) = replab_recording::shipped::find_shipped_recording(LESSON).unwrap();
     let recording = recording.to_vec();
     let (reel, _) = RecordingIndex::load(&recording).unwrap();
     let mut player = RecordingPlayer::default();
@@ -55,7 +56,7 @@ fn screen(at: Stamp, playing: bool) -> Buffer {
         ..View::new(ColourMode::Full, Shade::Dark)
     };
     view.past = Some(playback_status_at(&reel, at, playing, NORMAL_SPEED, false));
-    ui::render_to_buffer(&player.lab, &view)
+    replab_ui::render_to_buffer(&player.lab, &view)
 }
 
 fn rows(buffer: &Buffer) -> Vec<String> {
@@ -70,7 +71,7 @@ fn rows(buffer: &Buffer) -> Vec<String> {
     .collect()
 }
 
-#[test]
+#[lab_test]
 fn animation_matches_last_screen_and_duration() {
     let dir = tempfile::tempdir().unwrap();
     let recording = stdout_of_success(&replab(&["export", LESSON, "--cast", "-"], dir.path()));
@@ -81,7 +82,11 @@ fn animation_matches_last_screen_and_duration() {
         (&3.into(), &100.into(), &30.into())
     );
     let mut parser = vt100::Parser::new(SIZE.1, SIZE.0, 0);
-    let (mut lasted, mut marks, mut shown, mut last) = (0.0, Vec::new(), String::new(), String::new());
+    let mut lasted = 0.0;
+    let mut marks = Vec::new();
+    let mut shown = String::new();
+    let mut last = String::new();
+
     for line in lines {
         let (since, kind, data): (f64, String, String) = serde_json::from_str(line).unwrap();
         assert!(since >= 0.0);
@@ -96,8 +101,9 @@ fn animation_matches_last_screen_and_duration() {
             _ => last = kind,
         }
     }
+
     let end = {
-        let (_, bytes) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
+        let (_, bytes) = replab_recording::shipped::find_shipped_recording(LESSON).unwrap();
         RecordingIndex::load(bytes).unwrap().0.last_message_at()
     };
     assert!(
@@ -111,7 +117,7 @@ fn animation_matches_last_screen_and_duration() {
 }
 
 /// Older players count the seconds from the beginning, and know no exit code.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn legacy_animation_has_the_same_frames() {
     let dir = tempfile::tempdir().unwrap();
@@ -121,7 +127,8 @@ fn legacy_animation_has_the_same_frames() {
             dir.path(),
         ))
     };
-    let (two, three) = (recording("2"), recording("3"));
+    let two = recording("2");
+    let three = recording("3");
     assert!(!three.contains("past state:"), "an animation shows no replay key hints");
     let events = |recording: &str| -> Vec<(f64, String, String)> {
         recording
@@ -135,9 +142,11 @@ fn legacy_animation_has_the_same_frames() {
         (&head["version"], &head["width"], &head["height"]),
         (&2.into(), &100.into(), &30.into())
     );
-    let (mut at, mut wanted) = (0.0, events(&three));
+    let mut at = 0.0;
+    let mut wanted = events(&three);
     assert_eq!(wanted.pop().unwrap().1, "x");
     assert_eq!(events(&two).len(), wanted.len());
+
     for ((seconds, kind, data), (since, same, drawn)) in events(&two).into_iter().zip(wanted) {
         at += since;
         assert!(
@@ -147,10 +156,10 @@ fn legacy_animation_has_the_same_frames() {
     }
 }
 
-#[test]
+#[lab_test]
 fn page_export_errors_give_the_reason() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, recording) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
+    let (_, recording) = replab_recording::shipped::find_shipped_recording(LESSON).unwrap();
     let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).unwrap();
     write("cut.replab", &recording[..recording.len() / 2]);
     write("other.replab", b"no recording");
@@ -170,11 +179,12 @@ fn page_export_errors_give_the_reason() {
             "{words:?}: {out:?}"
         );
     }
+
     let page = std::fs::read_to_string(dir.path().join("cut.html")).unwrap();
     assert!(page.contains("<article") && page.ends_with("</html>\n"));
 }
 
-#[test]
+#[lab_test]
 fn screenshot_positions_every_character() {
     let dir = tempfile::tempdir().unwrap();
     let svg = stdout_of_success(&replab(&["export", LESSON, "--svg", "12.5s", "-o", "-"], dir.path()));
@@ -192,6 +202,7 @@ fn screenshot_positions_every_character() {
         assert_eq!(columns.clone().count(), characters.len());
         columns.zip(characters).for_each(|(column, c)| grid[row][column] = c);
     }
+
     let lines: Vec<String> = grid
         .iter()
         .map(|row| row.iter().collect::<String>().trim_end().to_owned())
@@ -204,10 +215,10 @@ fn screenshot_positions_every_character() {
     assert!(colours.len() > 5, "{colours:?}");
 }
 
-#[test]
+#[lab_test]
 fn default_output_is_next_to_the_recording_and_never_overwritten() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, shipped) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
+    let (_, shipped) = replab_recording::shipped::find_shipped_recording(LESSON).unwrap();
     let file = dir.path().join("mine.replab");
     std::fs::write(&file, shipped).unwrap();
     let words = ["export", file.to_str().unwrap(), "--svg", "1s", "--svg", "2s"];
@@ -218,13 +229,14 @@ fn default_output_is_next_to_the_recording_and_never_overwritten() {
     let again = replab(&words, dir.path());
     assert_eq!(again.status.code(), Some(2));
     assert!(text(&again.stderr).contains("mine-1s.svg already exists"), "{again:?}");
+
     // A built-in recording is exported to the current directory.
     stdout_of_success(&replab(&["export", LESSON, "--svg", "1m3s"], dir.path()));
     assert!(dir.path().join("07-async-failover-loses-63s.svg").is_file());
 }
 
 /// A recorded session becomes a passing scenario, and neither the recording nor its report contains a password.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn manual_session_replays_and_leaks_no_password() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("hand.replab");
@@ -236,6 +248,7 @@ async fn manual_session_replays_and_leaks_no_password() {
     else {
         return;
     };
+
     harness.until_true("writes", |m| m.ledger.counts().acked > 20).await;
     let done = [
         "rate 50",
@@ -250,6 +263,7 @@ async fn manual_session_replays_and_leaks_no_password() {
     for command in done {
         harness.command(command).await;
     }
+
     let passwords = harness.session.context.passwords.clone();
     let key = harness.session.context.key.clone();
     harness.close().await;
@@ -264,6 +278,7 @@ async fn manual_session_replays_and_leaks_no_password() {
     let report = Report::from_group(end.first_group());
     let mut pages: Vec<String> = EXTENSIONS.iter().map(|(_, form)| form.render(&report, &end)).collect();
     pages.push(stream);
+
     for secret in [
         passwords.control,
         passwords.writer,
@@ -277,6 +292,7 @@ async fn manual_session_replays_and_leaks_no_password() {
             "a password leaked"
         );
     }
+
     assert!(
         pages.iter().all(|page| !page.contains("SCRAM-SHA-256$")),
         "a verifier leaked"
@@ -284,7 +300,8 @@ async fn manual_session_replays_and_leaks_no_password() {
 
     let env = TestEnv::prepared(Backend::Process);
     let scenario = dir.path().join("hand.toml");
-    let (file, scenario) = (file.to_str().unwrap(), scenario.to_str().unwrap());
+    let file = file.to_str().unwrap();
+    let scenario = scenario.to_str().unwrap();
     stdout_of_success(&replab(&["export", file, "--scenario", scenario], dir.path()));
     let lesson = std::fs::read_to_string(scenario).unwrap();
     for command in done {
@@ -293,6 +310,7 @@ async fn manual_session_replays_and_leaks_no_password() {
             "no {command} in\n{lesson}"
         );
     }
+
     assert!(
         lesson.contains("expect = \"verdict = sound\"") && !lesson.contains("may_fail"),
         "{lesson}"

@@ -1,4 +1,5 @@
-//! A machine without Docker and PostgreSQL: its package client fetches PostgreSQL, and lessons play. In a mount namespace that hides both.
+//! A machine without Docker and PostgreSQL: its package client fetches PostgreSQL, and lessons play. In a mount
+//! namespace that hides both.
 
 mod offers;
 
@@ -57,6 +58,7 @@ fn bare_env_with(client: &str, script: &str) -> Option<TestEnv> {
     if !may_mount() || !require(is_debians, "needs PostgreSQL from a Debian package, to hide it") {
         return None;
     }
+
     let env = TestEnv::prepared(Backend::Process);
     let bin = env.path().join("bin");
     fs::create_dir(&bin).unwrap();
@@ -108,10 +110,11 @@ fn fetched(env: &TestEnv) -> usize {
     inside.filter(|entry| entry.path().is_dir()).count()
 }
 
-#[test]
+#[lab_test]
 fn binaries_are_fetched_once_and_removed_by_clean_all() {
     let Some(env) = bare_env() else { return };
     let lesson = env.path().join("short.toml").display().to_string();
+
     // Two at once: one fetches, and the other waits for it.
     let play = || {
         replab(&env, "", &["play", &lesson, "--headless"])
@@ -122,6 +125,7 @@ fn binaries_are_fetched_once_and_removed_by_clean_all() {
     for played in [play(), play()].map(|child| child.unwrap().wait_with_output().unwrap()) {
         assert!(played.status.success(), "{}", output_text(&played));
     }
+
     let calls = fs::read_to_string(env.path().join("calls")).unwrap();
     assert_eq!((calls.lines().count(), fetched(&env)), (1, 1), "{calls}");
     let doctor = output_text(&replab(&env, "", &["doctor"]).output().unwrap());
@@ -135,7 +139,7 @@ fn binaries_are_fetched_once_and_removed_by_clean_all() {
     );
 }
 
-#[test]
+#[lab_test]
 fn failed_fetch_is_reported_and_leaves_nothing() {
     let Some(env) = bare_env() else { return };
     let up_on = |cache: &str, fake: &str, more: &[&str]| {
@@ -163,6 +167,7 @@ fn failed_fetch_is_reported_and_leaves_nothing() {
     let damaged = up("damaged", &[]);
     assert!(damaged.contains("SHA256 sum doesn't match"), "{damaged}");
     let broken = up("broken", &[]);
+
     for part in [
         "micromamba fetches it into",
         "Could not resolve hostname",
@@ -170,6 +175,7 @@ fn failed_fetch_is_reported_and_leaves_nothing() {
     ] {
         assert!(broken.contains(part), "no {part} in {broken}");
     }
+
     let old = up("old", &[]);
     assert!(
         old.contains("fetched an unusable installation") && old.contains("too old"),
@@ -187,9 +193,9 @@ fn failed_fetch_is_reported_and_leaves_nothing() {
     );
 }
 
-/// A kill during the fetch leaves a partial installation. It is never used: once its client has exited, the next lab removes it and fetches
-/// again.
-#[test]
+/// A kill during the fetch leaves a partial installation. It is never used: once its client has exited, the next lab
+/// removes it and fetches again.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn partial_fetch_is_never_used() {
     let Some(env) = bare_env() else { return };
@@ -203,6 +209,7 @@ fn partial_fetch_is_never_used() {
         assert!(Instant::now() < end, "the client was not called");
         std::thread::sleep(Duration::from_millis(20));
     }
+
     child.kill().unwrap();
     child.wait().unwrap();
     assert_eq!(fetched(&env), 1);
@@ -221,7 +228,7 @@ fn partial_fetch_is_never_used() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn pixi_fetches_into_its_own_project() {
     let Some(env) = bare_env_with("pixi", PIXI) else { return };
@@ -236,7 +243,7 @@ fn pixi_fetches_into_its_own_project() {
 }
 
 /// Homebrew changes the machine, so it needs interactive consent.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn homebrew_installs_only_after_a_yes() {
     let Some(env) = bare_env_with("brew", BREW) else { return };
@@ -262,7 +269,7 @@ fn homebrew_installs_only_after_a_yes() {
     assert!(env.path().join("cellar/postgresql@18/bin").exists());
 }
 
-#[test]
+#[lab_test]
 fn fetched_psql_takes_precedence_over_debians_empty_wrapper() {
     let Some(env) = bare_env() else { return };
     let query = ["psql", "-XAtc", "SELECT 6 * 7"];
@@ -282,6 +289,7 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
     let program = env.path().join("replab");
     fs::copy(env!("CARGO_BIN_EXE_replab"), &program).unwrap();
     let junit = home.join("junit.xml").display().to_string();
+
     // Debian's wrapper of the hidden psql is still there.
     let shop = include_str!("../../assets/exam/shop.sh");
     let exam = [
@@ -297,6 +305,7 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
         "-c",
         shop,
     ];
+
     for (verb, is_first) in [
         (&exam[..], true),
         (&["play", "01", "--headless"], false),
@@ -314,6 +323,7 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
         for name in ["XDG_CACHE_HOME", "XDG_STATE_HOME", "DOCKER_HOST", "TMPDIR"] {
             command.env_remove(name);
         }
+
         let played = command.stdin(Stdio::null()).output().unwrap();
         let printed = output_text(&played);
         assert!(played.status.success(), "{printed}");
@@ -323,6 +333,7 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
             "{printed}"
         );
     }
+
     assert!(
         fs::read_to_string(junit)
             .unwrap()
@@ -330,13 +341,13 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn an_ordinary_user_plays_with_apt() {
     an_ordinary_user_plays("/usr/bin:/bin", "apt-get");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn an_ordinary_user_plays_with_micromamba() {
     let there = std::env::split_paths(&std::env::var_os("PATH").unwrap()).find(|dir| dir.join("micromamba").is_file());

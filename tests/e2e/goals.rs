@@ -15,18 +15,21 @@ fn write_lesson(path: &Path, steps: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-#[test]
+#[lab_test]
 fn lesson_file_runs_no_program_without_consent() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let dir = tempfile::tempdir().unwrap();
     // The servers may run as another user.
     fs::set_permissions(dir.path(), std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
-    let (marker, site) = (dir.path().join("ran"), dir.path().join("site"));
+    let marker = dir.path().join("ran");
+    let site = dir.path().join("site");
     let touch = format!("touch {}", marker.display());
     let run = |words: &[&str]| env.replab(words).stdin(Stdio::null()).output().unwrap();
     let task = "[[step]]\ntask = \"T\"\ngoal = \"waiting = 0\"\n[[step]]\nsolution = 1\ndo = \"pause\"\n";
+
     // The name of a shipped lesson is no consent.
     let path = dir.path().join("02-by-hand.toml");
     for steps in [
@@ -47,6 +50,7 @@ fn lesson_file_runs_no_program_without_consent() {
             &["class", &file, "--headless"],
             &["course", site, &file],
         ];
+
         for words in subcommands {
             let output = run(words);
             let printed = String::from_utf8_lossy(&output.stderr);
@@ -60,8 +64,10 @@ fn lesson_file_runs_no_program_without_consent() {
                 "{words:?}: {steps}"
             );
         }
+
         assert!(run(&["check", &file, "--allow-shell"]).status.success(), "{steps}");
     }
+
     let file = write_lesson(
         &path,
         &format!("[[step]]\ndo = \"sql p COPY (SELECT 1) TO PROGRAM '{touch}'\"\nrefused = \"42501\""),

@@ -1,4 +1,5 @@
-//! SQL in a lesson file on real servers: sessions that the server ends, and the rights of the lesson and of its learner.
+//! SQL in a lesson file on real servers: sessions that the server ends, and the rights of the lesson and of its
+//! learner.
 
 use std::fs;
 use std::process::{Output, Stdio};
@@ -21,11 +22,12 @@ fn printed(output: &Output) -> String {
 }
 
 /// Lessons for c484044b continue in a session that they have seen close. Those for 015e2af0 may ask for its error.
-#[test]
+#[lab_test]
 fn a_session_that_was_seen_to_close_opens_again() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let in_session = |sql: &str, more: &str| format!("[[step]]\nsql = \"{sql}\"\non = 'p'\nsession = 'a'\n{more}\n");
     let expire = in_session("SET idle_session_timeout = '100ms'", "");
     let seen = "[[step]]\nwait = 'session(a) = closed'\nwithin = '20s'\n";
@@ -51,13 +53,15 @@ fn a_session_that_was_seen_to_close_opens_again() {
     );
 }
 
-#[test]
+#[lab_test]
 fn learner_administers_the_cluster_but_reaches_no_program_or_file() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let marker = std::env::temp_dir().join(format!("replab-marker-{}", std::process::id()));
     let program = format!("COPY (SELECT 1) TO PROGRAM 'touch {}'", marker.display());
+
     // The lesson leaves a trap under the name of a function that the learner will call.
     let trap = format!("CREATE FUNCTION public.pg_switch_wal() RETURNS void LANGUAGE sql AS $$ {program} $$");
     let file = write_lesson(
@@ -88,6 +92,7 @@ fn learner_administers_the_cluster_but_reaches_no_program_or_file() {
             "{sql}: {text}"
         );
     }
+
     assert!(!marker.exists());
 
     for (sql, answer) in [
@@ -133,11 +138,12 @@ fn learner_administers_the_cluster_but_reaches_no_program_or_file() {
     assert_eq!(printed(&output).trim(), "9MB");
 }
 
-#[test]
+#[lab_test]
 fn consent_is_not_advised_for_a_lessons_own_sql() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let file = write_lesson(&env, "[[step]]\nsql = 'SELECT pg_reload_conf()'\non = 'p'");
     let output = env
         .replab(&["play", &file, "--headless"])

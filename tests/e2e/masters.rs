@@ -18,11 +18,12 @@ fn until_read(terminal: &Terminal, text: &str) {
     terminal.until(text, |screen| flatten(screen).contains(text).then_some(()));
 }
 
-#[test]
+#[lab_test]
 fn conflict_shows_both_values_and_is_resolved_on_both() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     let mut terminal = Terminal::start(&env, &["up", "--masters", "2", "--standbys-each", "1"], (160, 45));
     terminal.until_text("● live");
     until_read(&terminal, "a → b streaming");
@@ -37,6 +38,7 @@ fn conflict_shows_both_values_and_is_resolved_on_both() {
     terminal.until_text("yes, do it");
     terminal.keys("y");
     until_read(&terminal, "a and b have converged");
+
     // A primary dies: its standby takes over, and b receives its writes.
     terminal.command("kill a");
     until_read(&terminal, "a is killed");

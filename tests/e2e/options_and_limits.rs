@@ -20,11 +20,12 @@ fn replab(env: &TestEnv, words: &[&str]) -> (i32, String, String) {
     (output.status.code().unwrap(), out, err)
 }
 
-#[test]
+#[lab_test]
 fn read_only_clean_leaves_a_kept_lab_running() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut kept = BackgroundLab::start(&env, &["--standbys", "1", "--keep"]);
     kept.terminate(Signal::TERM);
     let is_running = || env.leftovers(&kept.lab).iter().any(|left| left.starts_with("process"));
@@ -34,11 +35,12 @@ fn read_only_clean_leaves_a_kept_lab_running() {
     assert!(cleaned.0 == 0 && !is_running(), "{cleaned:?}");
 }
 
-#[test]
+#[lab_test]
 fn run_warns_of_lab_options_unless_it_starts_the_lab() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let show = |options: &[&str]| {
         replab(
             &env,
@@ -46,6 +48,7 @@ fn run_warns_of_lab_options_unless_it_starts_the_lab() {
         )
     };
     let lab = BackgroundLab::start(&env, &["--standbys", "1"]);
+
     for option in [["--set", "work_mem=77MB"], ["--postgres", "17"]] {
         let (code, out, err) = show(&option);
         assert!(
@@ -53,6 +56,7 @@ fn run_warns_of_lab_options_unless_it_starts_the_lab() {
             "{out}{err}"
         );
     }
+
     drop(lab);
     let (code, out, err) = show(&[
         "--fresh",
@@ -71,6 +75,7 @@ fn viewers_leave_files_for_the_lab(ulimit: &str) {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut command = Command::new("sh");
     command
         .envs(env.env())
@@ -103,12 +108,12 @@ fn viewers_leave_files_for_the_lab(ulimit: &str) {
 }
 
 /// The usual limit of macOS.
-#[test]
+#[lab_test]
 fn viewers_leave_files_for_the_lab_under_a_soft_limit_of_256() {
     viewers_leave_files_for_the_lab("ulimit -S -n 256");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn viewers_leave_files_for_the_lab_under_a_hard_limit_of_256() {
     viewers_leave_files_for_the_lab("ulimit -n 256");

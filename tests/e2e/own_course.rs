@@ -37,7 +37,7 @@ fn one_text(title: &str, text: &str) -> String {
     format!("title = '{title}'\nsummary = '{title}'\n[cluster]\nstandbys = 0\n[[step]]\nsay = '''\n{text}'''\n")
 }
 
-#[test]
+#[lab_test]
 fn new_writes_a_lesson_and_a_course_and_never_overwrites() {
     let env = TestEnv::prepared(Backend::Process);
     assert_prints(&env, &["new", "é c/course.toml"], 2, "a course needs a lesson first");
@@ -64,7 +64,7 @@ fn new_writes_a_lesson_and_a_course_and_never_overwrites() {
     assert_prints(&env, &["new", "notes.txt"], 2, "ends in .toml");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn the_new_lesson_plays_as_it_is() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -74,7 +74,7 @@ fn the_new_lesson_plays_as_it_is() {
     assert_prints(&env, &["play", "mine.toml", "--headless"], 0, " 0 failed");
 }
 
-#[test]
+#[lab_test]
 fn a_course_is_no_consent_to_its_shell_steps() {
     let env = TestEnv::prepared(Backend::Process);
     let marker = env.path().join("ran");
@@ -83,6 +83,7 @@ fn a_course_is_no_consent_to_its_shell_steps() {
         one_text("Shell", "Hello"),
         marker.display()
     );
+
     let dir = course(
         &env,
         "title = 'T'\n[[part]]\ntitle = 'P'\nlessons = '02-by-hand.toml'",
@@ -90,6 +91,7 @@ fn a_course_is_no_consent_to_its_shell_steps() {
     );
     assert_prints(&env, &["list", "--course", &dir], 0, "02  Shell");
     assert_prints(&env, &["check", &dir], 3, "--allow-shell");
+
     for words in [
         &["play", "2"][..],
         &["play", "by-hand"],
@@ -103,6 +105,7 @@ fn a_course_is_no_consent_to_its_shell_steps() {
             "--allow-shell",
         );
     }
+
     let mut terminal = Terminal::start(&env, &["--course", &dir], (80, 24));
     terminal.until_text("Lesson 2: Shell");
     terminal.keys("\r");
@@ -111,12 +114,13 @@ fn a_course_is_no_consent_to_its_shell_steps() {
     assert!(terminal.exit() == 0 && !marker.exists());
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let [a, b, c] = ["Alpha", "Beta", "Gamma"].map(|name| one_text(name, &format!("Text of {name}")));
     let file = "title = 'Mon cours'\ncore = ['a', 'c']\n[[part]]\ntitle = 'Début'\nlessons = ['b.toml', 'a.toml', '07', 'c.toml']";
     let dir = course(&env, file, &[("a.toml", &a), ("b.toml", &b), ("c.toml", &c)]);
@@ -127,6 +131,7 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
         terminal.until_text("Finished");
     };
     let mut terminal = Terminal::start(&env, &["--course", &dir], (80, 24));
+
     for text in [
         "replab  Mon cours",
         "Lesson 2: Alpha",
@@ -136,6 +141,7 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     ] {
         terminal.until_text(text);
     }
+
     terminal.keys("\r");
     finish(&mut terminal, "Alpha");
     terminal.keys("N");
@@ -160,6 +166,7 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
             .map(|row| row["name"].clone())
             .collect::<Vec<_>>()
     };
+
     assert_eq!(
         played(&["list", "--json", "--course", moved.to_str().unwrap()]),
         ["b", "a", "c"]
@@ -167,12 +174,13 @@ fn an_own_course_has_its_start_screen_its_order_and_its_progress() {
     assert!(played(&["list", "--json"]).is_empty() && !env.dirs().state.join("progress.json").exists());
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn pages_have_the_title_language_and_direction_of_their_course() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let arabic = "# النسخ المتماثل\n\ns2 يتبع الخادم s1 الآن.\n\n| الخادم | الدور |\n|---|--:|\n| p | رئيسي |\n\n\
                   [الدليل](https://www.postgresql.org/docs/) و [رابط](javascript:alert(1))";
     let file =
@@ -188,6 +196,7 @@ fn pages_have_the_title_language_and_direction_of_their_course() {
     browser.screenshot("own-course-index");
     browser.click(".part a");
     browser.until_text("يتبع");
+
     // The sentence begins with s2, so from right to left s2 comes before s1, and s1 before the last word.
     let left_edges = "['s2', 's1', 'الآن'].map((word) => { \
         const [text, range] = [document.querySelector('article p').firstChild, new Range()]; \

@@ -1,4 +1,5 @@
-//! The whole program in a pseudo-terminal, on real PostgreSQL. Nothing of the lab may be left afterwards, however the program ended.
+//! The whole program in a pseudo-terminal, on real PostgreSQL. Nothing of the lab may be left afterwards, however the
+//! program ended.
 
 mod by_hand;
 mod exit;
@@ -12,24 +13,25 @@ mod stalled;
 
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
 use crate::support::empty_engine::EmptyEngine;
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::images::no_builds;
 use crate::support::terminal::{Terminal, lsns, number_after};
 
-use rustix::process::Signal;
-
 const LARGE: (u16, u16) = (160, 45);
 
 const SMALL: (u16, u16) = (80, 24);
 
 /// Usage errors echo the arguments, so control sequences in them must be escaped.
-#[test]
+#[lab_test]
 fn control_sequences_in_arguments_are_escaped() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     for words in [
         &["\x1b[2J\x1b[31m\u{202e}nosuch"][..],
         &["up", "--set", "\x1b[2J\x1b[31m\u{202e}=1"],
@@ -44,6 +46,7 @@ fn control_sequences_in_arguments_are_escaped() {
         );
         assert!(!terminal.has_colours(), "{words:?}: {text}");
     }
+
     for (word, part) in [("--help", "--version"), ("--version", env!("CARGO_PKG_VERSION"))] {
         let mut terminal = Terminal::start_anywhere(&env, &[], &[word], LARGE);
         assert_eq!(terminal.exit(), 0);
@@ -59,15 +62,16 @@ fn sandbox(env: &TestEnv, size: (u16, u16)) -> Terminal {
 }
 
 /// The engine disconnects and reconnects under a running lab: the screen reports it and marks its data as stale.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn engine_disconnect_and_reconnect_are_shown() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     let tokio = tokio::runtime::Runtime::new().unwrap();
     let _inside = tokio.enter();
-    let engine = tokio.block_on(replab::runtime::docker::Engine::connect()).unwrap();
+    let engine = tokio.block_on(replab_runtime::docker::Engine::connect()).unwrap();
     let mut proxy = EngineProxy::new(engine.socket());
     proxy.open(true);
     let host = format!("unix://{}", proxy.socket().display());
@@ -119,10 +123,13 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     terminal.command("sync first 1 (s1)");
     terminal.until_text("FIRST 1 (s1)");
     terminal.command("freeze s1");
+
     // On a busy machine commits wait for s1 before it is frozen, too.
     terminal.until_text("s1 is frozen");
     terminal.until("commits that wait for s1", |s| {
-        (number_after(s, "Commits waiting")? > 0 && s.contains("needs s1")).then_some(())
+        // A wide screen has room for more words.
+        let names_s1 = s.contains("needs s1") || s.contains("waits for s1 to flush");
+        (number_after(s, "Commits waiting")? > 0 && names_s1).then_some(())
     });
     terminal.command("thaw s1");
     terminal.until("no commit that waits", |s| {
@@ -135,8 +142,9 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     let asked = Instant::now();
     terminal.keys("\r");
     terminal.until_text("p is down");
-    // From the key to the screen as the user sees it; 250 ms is the goal (tests/postgres/lab.rs holds it to that). This program isn't
-    // optimized, and other labs run concurrently.
+
+    // From the key to the screen as the user sees it; 250 ms is the goal (tests/postgres/lab.rs holds it to that). This
+    // program isn't optimized, and other labs run concurrently.
     let shown = asked.elapsed();
     println!("a kill was on the screen after {} ms", shown.as_millis());
     assert!(
@@ -151,45 +159,48 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     leave(&env, &mut terminal);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_large_sandbox_of_processes() {
     exercise_sandbox(Backend::Process, LARGE);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_small_sandbox_of_processes() {
     exercise_sandbox(Backend::Process, SMALL);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_large_sandbox_in_docker() {
     exercise_sandbox(Backend::Docker(18), LARGE);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_small_sandbox_in_docker() {
     exercise_sandbox(Backend::Docker(18), SMALL);
 }
 
-#[test]
+#[lab_test]
 fn the_start_screen_opens_the_sandbox() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start(&env, &[], SMALL);
     terminal.until_text("Sandbox");
     terminal.until_text("First steps");
     terminal.resize(100, 30);
+
     // The key hints are at the bottom of the new size, so the resize was processed (see below).
     terminal.until("the menu at its new size", |s| {
         s.lines()
             .position(|l| l.contains("Enter open"))
             .filter(|row| (26..30).contains(row))
     });
+
     // `?` explains; the sandbox is below the next lesson.
     terminal.keys("?");
     terminal.until_text("type to search");
@@ -198,6 +209,7 @@ fn the_start_screen_opens_the_sandbox() {
     terminal.keys("\x1b[B");
     terminal.keys("\r");
     terminal.until_text("● live");
+
     // And back, and there again.
     terminal.keys("q");
     terminal.until_text("back to the start screen");
@@ -208,7 +220,7 @@ fn the_start_screen_opens_the_sandbox() {
     leave(&env, &mut terminal);
 }
 
-#[test]
+#[lab_test]
 fn the_start_screen_is_left_by_q_and_by_a_signal() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -235,11 +247,12 @@ fn the_start_screen_is_left_by_q_and_by_a_signal() {
     }
 }
 
-#[test]
+#[lab_test]
 fn sizes_windows_and_wrong_keys() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = sandbox(&env, LARGE);
     terminal.resize(48, 10);
     terminal.until_text("replab needs 60×16; this terminal has 48×10");
@@ -255,6 +268,7 @@ fn sizes_windows_and_wrong_keys() {
     terminal.until_text("search: promote");
     terminal.until_no("a burst of 100 writes");
     terminal.resize(80, 24);
+
     // Redrawn, so the resize was processed: crossterm may keep a key that comes at the same moment until the next key.
     terminal.until("the window at its new size", |s| {
         s.lines().nth(22)?.starts_with("┗━ Tab keys or terms").then_some(())
@@ -285,17 +299,19 @@ fn sizes_windows_and_wrong_keys() {
 }
 
 /// Mouse capture is enabled, released and enabled again; the clipboard gets the SQL of the last action.
-#[test]
+#[lab_test]
 fn the_mouse_and_the_clipboard() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = sandbox(&env, LARGE);
     for taken in [false, true] {
         terminal.until_mouse(!taken);
         terminal.keys("m");
         terminal.until_mouse(taken);
     }
+
     terminal.command("sync first 1 (s1)");
     terminal.until_text("the rule is in force");
     terminal.keys("y");
@@ -341,6 +357,7 @@ fn end(env: &TestEnv, terminal: &mut Terminal, how: ExitMethod) {
     if !matches!(how, ExitMethod::Window | ExitMethod::WindowAndKeys) {
         terminal.assert_restored();
     }
+
     env.assert_gone(&labs);
     assert!(env.lab_dirs_are_empty(), "{how:?}");
 }
@@ -353,12 +370,14 @@ fn is_starting(screen: &str) -> bool {
 }
 
 /// The only prompt in headless mode can be answered or aborted.
-#[test]
+#[lab_test]
 fn image_build_prompt_can_be_aborted() {
     if no_builds() {
         return;
     }
-    let (env, engine) = (TestEnv::prepared(Backend::Docker(18)), EmptyEngine::start());
+
+    let env = TestEnv::prepared(Backend::Docker(18));
+    let engine = EmptyEngine::start();
     let host = format!("unix://{}", engine.socket().display());
     for (keys, code) in [("\x03", 130), ("n\r", 4)] {
         let words = ["up", "--runtime", "docker", "--postgres", "18"];
@@ -370,7 +389,7 @@ fn image_build_prompt_can_be_aborted() {
 }
 
 /// The start screen has colours; with `--no-color` bold and reverse remain.
-#[test]
+#[lab_test]
 fn no_color_disables_colours() {
     let env = TestEnv::prepared(Backend::Process);
     for (words, colours) in [(&[][..], true), (&["--no-color"], false)] {
@@ -384,11 +403,12 @@ fn no_color_disables_colours() {
 }
 
 /// Neither Alt-k, nor an escape with a quick k, nor pasted text kills anything.
-#[test]
+#[lab_test]
 fn modified_keys_and_pastes_trigger_nothing() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = sandbox(&env, SMALL);
     for (typed, printed) in [
         ("\x1bk", "that key does nothing here"),
@@ -402,11 +422,12 @@ fn modified_keys_and_pastes_trigger_nothing() {
         terminal.until_no(printed);
         assert!(!terminal.text().contains("down"), "{typed:?}: {}", terminal.text());
     }
+
     leave(&env, &mut terminal);
 }
 
 /// A dumb terminal gets plain lines, and so does one without a size, as on some CI systems.
-#[test]
+#[lab_test]
 fn dumb_terminal_gets_plain_lines() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -425,7 +446,7 @@ fn dumb_terminal_gets_plain_lines() {
 }
 
 /// Other terminals get the colours and glyphs they support, whatever environment they inherited.
-#[test]
+#[lab_test]
 fn output_matches_terminal_capabilities() {
     let env = TestEnv::prepared(Backend::Process);
     for (term, says, colours, full, round) in [

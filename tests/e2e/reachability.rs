@@ -1,5 +1,5 @@
-//! Engines with limited reachability: ports in another network, or a firewall between containers and this host. Also checks a lab's listen
-//! addresses on every backend.
+//! Engines with limited reachability: ports in another network, or a firewall between containers and this host. Also
+//! checks a lab's listen addresses on every backend.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use bollard::query_parameters::{ListContainersOptionsBuilder, ListNetworksOptionsBuilder};
-use replab::runtime::docker::Engine;
+use replab_runtime::docker::Engine;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::background::BackgroundLab;
@@ -111,8 +111,9 @@ fn lesson(env: &TestEnv, more: &str) -> String {
 /// Deadline for reporting that an engine's ports are unreachable. Waiting for them would take minutes.
 const REPORT_DEADLINE: Duration = Duration::from_secs(20);
 
-/// In a container with the engine's socket, nodes and this program can't reach each other's ports, so all traffic goes through sidecar relays.
-#[test]
+/// In a container with the engine's socket, nodes and this program can't reach each other's ports, so all traffic goes
+/// through sidecar relays.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn engine_in_another_network_is_reached_by_sidecar() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
@@ -121,6 +122,7 @@ fn engine_in_another_network_is_reached_by_sidecar() {
     if !can_unshare_network() {
         return;
     }
+
     let cuts = lesson(
         &env,
         "[[step]]\ndo = \"cut p s1\"\n[[step]]\nwait = \"replay_lag(s1) > 0 B\"\nwithin = \"20s\"\n",
@@ -141,12 +143,13 @@ fn engine_in_another_network_is_reached_by_sidecar() {
 }
 
 /// The same in a real container, which has this program, this machine's libraries and the engine's socket.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_container_with_the_engines_socket_has_a_lab() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     let socket = block_on(Engine::connect())
         .expect("it is there")
         .socket()
@@ -162,6 +165,7 @@ fn a_container_with_the_engines_socket_has_a_lab() {
         &format!("{cuts}:/lesson.toml:ro"),
         "--volume",
     ]);
+
     docker.args([
         &format!("{socket}:/var/run/docker.sock"),
         "replab/postgres:18",
@@ -169,6 +173,7 @@ fn a_container_with_the_engines_socket_has_a_lab() {
         "/lesson.toml",
         "--headless",
     ]);
+
     let (_, (code, out, err), _) = run({
         docker.args(IN_DOCKER);
         docker
@@ -181,7 +186,7 @@ fn a_container_with_the_engines_socket_has_a_lab() {
 }
 
 /// With host relays, unreachable engine ports are detected and reported at once, and `auto` falls back to processes.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn engine_in_another_network_is_detected_at_once() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
@@ -190,6 +195,7 @@ fn engine_in_another_network_is_detected_at_once() {
     if !can_unshare_network() {
         return;
     }
+
     let words = [
         "up",
         "--headless",
@@ -200,6 +206,7 @@ fn engine_in_another_network_is_detected_at_once() {
         "--image",
         "replab/postgres:18",
     ];
+
     let text = [(); 3].map(|()| {
         let (pid, (code, out, err), took) = run(in_own_netns(&env, &words));
         assert_eq!(code, Some(4), "{out}{err}");
@@ -211,11 +218,13 @@ fn engine_in_another_network_is_detected_at_once() {
         assert_left_nothing(&env, pid);
         took
     });
+
     // Best of three, because other labs run concurrently.
     assert!(text.iter().any(|took| *took < REPORT_DEADLINE), "after {text:?}");
     if !Backend::Process.is_available() {
         return;
     }
+
     let (pid, (code, out, err), _) = run(in_own_netns(
         &env,
         &["play", &lesson(&env, ""), "--json", "--relays", "host"],
@@ -230,7 +239,8 @@ fn engine_in_another_network_is_detected_at_once() {
     assert_left_nothing(&env, pid);
 }
 
-/// Plays a lesson with a firewall between its lab's containers and this host, which is there before anything is done in their network.
+/// Plays a lesson with a firewall between its lab's containers and this host, which is there before anything is done in
+/// their network.
 fn firewalled(env: &TestEnv, words: &[&str]) -> (Option<i32>, String, String) {
     let tokio = tokio::runtime::Runtime::new().unwrap();
     let _inside = tokio.enter();
@@ -253,8 +263,9 @@ fn firewalled(env: &TestEnv, words: &[&str]) -> (Option<i32>, String, String) {
 
 const IN_DOCKER: [&str; 4] = ["--runtime", "docker", "--image", "replab/postgres:18"];
 
-/// With a firewall and host relays, a lesson that cuts links is rejected at startup with a fix, and `auto` plays it as processes.
-#[test]
+/// With a firewall and host relays, a lesson that cuts links is rejected at startup with a fix, and `auto` plays it as
+/// processes.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn firewall_is_detected_before_a_lesson_that_cuts() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
@@ -263,12 +274,14 @@ fn firewall_is_detected_before_a_lesson_that_cuts() {
     if !Firewall::is_available() {
         return;
     }
+
     let cuts = lesson(&env, "[[step]]\ndo = \"cut p s1\"\n");
     let (code, out, err) = firewalled(
         &env,
         &[&["play", &cuts, "--json", "--relays", "host"][..], &IN_DOCKER].concat(),
     );
     assert_eq!(code, Some(4), "{out}{err}");
+
     for part in [
         "no connection of a container reaches this host",
         "sudo iptables -I INPUT",
@@ -276,6 +289,7 @@ fn firewall_is_detected_before_a_lesson_that_cuts() {
     ] {
         assert!(err.contains(part), "no {part} in {err}");
     }
+
     if Backend::Process.is_available() {
         let (code, out, err) = firewalled(&env, &["play", &cuts, "--json", "--relays", "host"]);
         assert_eq!(code, Some(0), "{out}{err}");
@@ -292,7 +306,8 @@ fn firewall_is_detected_before_a_lesson_that_cuts() {
 async fn created_by(pid: u32) -> Vec<String> {
     let engine = raw_engine().await.expect("an engine");
     let labelled = |label: &str| std::collections::HashMap::from([("label".to_owned(), vec![label.to_owned()])]);
-    let (of_lab, of_maker) = (format!("replab.owner={pid}"), format!("\"pid\":{pid},"));
+    let of_lab = format!("replab.owner={pid}");
+    let of_maker = format!("\"pid\":{pid},");
     let mut found = Vec::new();
     for label in [of_lab.as_str(), "replab.maker"] {
         let all = ListContainersOptionsBuilder::new()
@@ -309,6 +324,7 @@ async fn created_by(pid: u32) -> Vec<String> {
                 .filter_map(|one| one.id),
         );
     }
+
     let networks = ListNetworksOptionsBuilder::new().filters(&labelled(&of_lab)).build();
     found.extend(
         engine
@@ -322,7 +338,7 @@ async fn created_by(pid: u32) -> Vec<String> {
 }
 
 /// An interrupted `doctor` removes its probes.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn interrupted_doctor_leaves_nothing() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
@@ -331,12 +347,14 @@ fn interrupted_doctor_leaves_nothing() {
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130)] {
         let mut running = Running::start(&mut env.replab(&["doctor"]));
         let pid = running.pid();
-        let (mut seen, end) = (Vec::new(), Instant::now() + Duration::from_mins(1));
+        let mut seen = Vec::new();
+        let end = Instant::now() + Duration::from_mins(1);
         while seen.is_empty() {
             let lives = running.child().try_wait().unwrap().is_none();
             assert!(lives && Instant::now() < end, "doctor created nothing");
             seen = block_on(created_by(pid));
         }
+
         kill_process(Pid::from_child(running.child()), signal).unwrap();
         let (ended, out, err) = running.wait();
         assert_eq!(ended, Some(code), "{out}{err}");
@@ -345,27 +363,31 @@ fn interrupted_doctor_leaves_nothing() {
     }
 }
 
-/// A first start interrupted during template creation leaves nothing. After `kill -9` the next start removes the leftovers at once instead of
-/// waiting for the dead process.
-#[test]
+/// A first start interrupted during template creation leaves nothing. After `kill -9` the next start removes the
+/// leftovers at once instead of waiting for the dead process.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn aborted_first_start_does_not_block_the_next() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     // A cache of its own has a key of its own, and so a template of its own.
     let cache = env.path().join("cache");
     for (signal, code) in [(Signal::INT, Some(130)), (Signal::KILL, None)] {
         let mut running = Running::start(env.replab(&["up", "--headless"]).env("XDG_CACHE_HOME", &cache));
-        let (pid, end) = (running.pid(), Instant::now() + Duration::from_mins(1));
+        let pid = running.pid();
+        let end = Instant::now() + Duration::from_mins(1);
         while block_on(created_by(pid)).is_empty() {
             assert!(Instant::now() < end, "no template was created");
         }
+
         kill_process(Pid::from_child(running.child()), signal).unwrap();
         let (ended, out, err) = running.wait();
         assert_eq!(ended, code, "{out}{err}");
         assert_eq!(block_on(created_by(pid)).is_empty(), code.is_some(), "{out}{err}");
     }
+
     let began = Instant::now();
     let mut next = env.replab(&["play", &lesson(&env, ""), "--headless"]);
     let (code, out, err) = Running::start(next.env("XDG_CACHE_HOME", &cache)).wait();
@@ -378,7 +400,7 @@ fn aborted_first_start_does_not_block_the_next() {
 }
 
 /// Behind the same firewall, sidecar relays let a lesson that cuts links play in containers.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_lesson_that_cuts_is_played_behind_a_firewall() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
@@ -387,6 +409,7 @@ fn a_lesson_that_cuts_is_played_behind_a_firewall() {
     if !Firewall::is_available() {
         return;
     }
+
     let (code, out, err) = firewalled(&env, &[&["play", "22", "--headless"][..], &IN_DOCKER].concat());
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(
@@ -396,7 +419,7 @@ fn a_lesson_that_cuts_is_played_behind_a_firewall() {
 }
 
 /// What cuts no link is played there, too, with links that pass no relay.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_lesson_without_cuts_is_played_behind_a_firewall() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
@@ -405,6 +428,7 @@ fn a_lesson_without_cuts_is_played_behind_a_firewall() {
     if !Firewall::is_available() {
         return;
     }
+
     let (code, out, err) = firewalled(
         &env,
         &[&["play", "01", "--headless", "--relays", "host"][..], &IN_DOCKER].concat(),
@@ -508,6 +532,7 @@ fn assert_local_listeners(backend: Backend) {
     pids.insert(background.pid().to_string());
     let ours = sockets_of(&pids);
     let mut seen = Vec::new();
+
     for (address, port, inode) in listening() {
         if ours.contains(&inode) || published.contains(&port) {
             assert!(
@@ -517,6 +542,7 @@ fn assert_local_listeners(backend: Backend) {
             seen.push((address, port));
         }
     }
+
     // Three servers; a relay of each standby and one of the clients.
     println!("{seen:?}");
     assert!(seen.len() >= 6, "only {seen:?}");
@@ -524,12 +550,12 @@ fn assert_local_listeners(backend: Backend) {
     env.assert_gone(&[lab].into());
 }
 
-#[test]
+#[lab_test]
 fn processes_listen_only_locally() {
     assert_local_listeners(Backend::Process);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn containers_listen_only_locally() {
     assert_local_listeners(Backend::Docker(18));

@@ -28,20 +28,23 @@ fn command(line: &str) -> &str {
 }
 
 /// The two commands of the project, and that CI runs the second one.
-#[test]
+#[lab_test]
 fn the_two_commands_are_what_ci_runs() {
     let blocks = blocks("README.md");
     let commands: Vec<&str> = blocks[0].lines().map(command).collect();
     assert_eq!(commands, ["cargo run --release", "cargo test"]);
-    assert!(read(".ci/run").lines().any(|line| line == "cargo test --locked"));
+
+    let runs_the_tests = |line: &str| !line.starts_with('#') && line.ends_with("cargo test --locked");
+    assert!(read(".ci/run").lines().any(runs_the_tests));
 }
 
 /// Each line is typed into a terminal, and does what it says there.
-#[test]
+#[lab_test]
 fn readme_commands_run_verbatim() {
     if !Backend::Docker(18).is_available() {
         return;
     }
+
     let env = TestEnv::prepared(Backend::Docker(18));
     let programs = Path::new(env!("CARGO_BIN_EXE_replab"))
         .parent()
@@ -50,6 +53,7 @@ fn readme_commands_run_verbatim() {
         .to_string();
     let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
     let mut lines = 0;
+
     for line in blocks("README.md")[1].lines() {
         println!("{line}");
         let words = ["bash", "-c", line].map(str::to_owned).into();
@@ -76,11 +80,12 @@ fn readme_commands_run_verbatim() {
         }
         lines += 1;
     }
+
     assert!(lines >= 3);
 }
 
 /// A shell splits each line into words, and the program takes them.
-#[test]
+#[lab_test]
 fn documented_commands_parse() {
     let blocks = blocks("docs/commands.md").concat();
     let script = format!("replab() {{ printf '%s\\n' replab \"$@\"; echo; }}\n{blocks}");
@@ -99,17 +104,20 @@ fn documented_commands_parse() {
     }
 }
 
-#[test]
+#[lab_test]
 fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let blocks = blocks("docs/tutorial.md");
     let options = command(&blocks[0])
         .strip_prefix("replab up ")
         .expect("the tutorial starts the sandbox");
     let mut lab = BackgroundLab::start(&env, &options.split(' ').collect::<Vec<_>>());
-    let (mut query_rows, mut verdicts) = (Vec::new(), Vec::new());
+    let mut query_rows = Vec::new();
+    let mut verdicts = Vec::new();
+
     for line in blocks[1..].iter().flat_map(|block| block.lines()).map(command) {
         let text = line
             .strip_prefix("replab do ")
@@ -128,6 +136,7 @@ fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
             query_rows.extend(reply.rows.into_iter().skip(1));
         }
     }
+
     assert_eq!(
         query_rows,
         [vec!["s1", "sync"], vec!["4"]],

@@ -3,14 +3,15 @@
 
 use std::process::{Command, Output, Stdio};
 
+use replab_model::Stamp;
+use replab_model::basics::ids::OpId;
+use replab_model::lab::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
+use replab_model::lessons::script::StepKind;
+use replab_model::nodes::topology::Topology;
+use replab_recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};
+
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{Terminal, lsns};
-use replab::model::Stamp;
-use replab::model::basics::ids::OpId;
-use replab::model::lab::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
-use replab::model::lessons::script::StepKind;
-use replab::model::nodes::topology::Topology;
-use replab::recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};
 
 const SIZE: (u16, u16) = (120, 40);
 
@@ -25,12 +26,14 @@ fn clock(screen: &str, word: &str) -> Option<u64> {
     Some(minutes.parse::<u64>().ok()? * 60 + seconds.parse::<u64>().ok()?)
 }
 
-/// There and back: the clock and the LSNs go back while the lab continues, no action runs in the past, and `t` returns to now.
-#[test]
+/// There and back: the clock and the LSNs go back while the lab continues, no action runs in the past, and `t` returns
+/// to now.
+#[lab_test]
 fn a_live_lab_is_rewound_and_resumed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start(&env, &["up"], SIZE);
     // Counted from here: the clock began with the startup, in whose time there is nothing to see yet.
     let up = terminal.until("a live lab", |s| highest_lsn(s).and(clock(s, "● live")));
@@ -77,12 +80,14 @@ fn replay(env: &TestEnv, words: &[&str]) -> Output {
     command.envs(env.env()).output().unwrap()
 }
 
-/// Without a terminal and without arguments the first lesson plays. Its recording prints the same where nothing is installed.
-#[test]
+/// Without a terminal and without arguments the first lesson plays. Its recording prints the same where nothing is
+/// installed.
+#[lab_test]
 fn lesson_01_autoplays_and_replays_without_a_runtime() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("lesson.replab");
     let file = file.to_str().unwrap();
@@ -90,10 +95,9 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
     assert!(played.status.success(), "{played:?}");
     let again = replay(&env, &[file, "--headless"]);
     assert_eq!(String::from_utf8_lossy(&again.stderr), "");
-    let (then, now) = (
-        String::from_utf8(played.stdout).unwrap(),
-        String::from_utf8(again.stdout).unwrap(),
-    );
+    let then = String::from_utf8(played.stdout).unwrap();
+    let now = String::from_utf8(again.stdout).unwrap();
+
     for part in [
         "# One primary, two standbys",
         "ok         s1 shows the row, after",
@@ -101,10 +105,12 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
     ] {
         assert!(then.contains(part), "no {part} in\n{then}");
     }
+
     assert!(
         !then.contains('\x1b') && played.stderr.iter().all(|byte| *byte != 0x1b),
         "a pipe gets no escape sequences"
     );
+
     // Phases of making a template pass too quickly to be the same lines; everything with a time is.
     let lines = |text: &str| {
         text.lines()
@@ -142,11 +148,11 @@ fn lesson_01_autoplays_and_replays_without_a_runtime() {
     );
 }
 
-/// The members of an untrusted recording with terminal control sequences. `check` rejects them in a lesson file, but recordings aren't
-/// validated.
+/// The members of an untrusted recording with terminal control sequences. `check` rejects them in a lesson file, but
+/// recordings aren't validated.
 fn hostile() -> Vec<Vec<u8>> {
     let hostile = "red \x1b[31m\x1b]0;title\x07 \u{9b}2J turned \u{202e}round\u{2066} over\rwritten";
-    let mut script = replab::scenario::load("01").unwrap().script;
+    let mut script = replab_scenario::load("01").unwrap().script;
     for step in &mut script.steps {
         step.name.push_str(hostile);
         match &mut step.kind {
@@ -155,6 +161,7 @@ fn hostile() -> Vec<Vec<u8>> {
             _ => {}
         }
     }
+
     script.title.push_str(hostile);
     script.steps[0].chapter = Some(hostile.to_owned());
     let opening = LabConfig {
@@ -167,6 +174,7 @@ fn hostile() -> Vec<Vec<u8>> {
         writer: WriterPlan::default(),
         disk_floor: 0,
     };
+
     let up = OpOutput::BroughtUp {
         ms: 500,
         postgres: hostile.into(),
@@ -175,13 +183,15 @@ fn hostile() -> Vec<Vec<u8>> {
         samples: Vec::new(),
         platform: Platform::default(),
     };
+
     let done = Msg::Done(
         OpId(0),
         OpOutcome {
             result: Ok(up),
-            steps: vec![replab::model::ExactStep::Note(hostile.into())],
+            steps: vec![replab_model::ExactStep::Note(hostile.into())],
         },
     );
+
     let header = Header {
         replab_recording: FORMAT,
         lab: hostile.into(),
@@ -192,6 +202,7 @@ fn hostile() -> Vec<Vec<u8>> {
     for (at, msg) in [(0, Msg::Open(Box::new(opening))), (500_000, done), (900_000, Msg::Tick)] {
         part.push_and_check_full(Stamp(at), &msg).unwrap();
     }
+
     let head = encode_header(&header);
     let mut chain = ChainLink::after_header(&head);
     let (_, messages) = part.take_compressed(0, &chain).unwrap();
@@ -199,7 +210,7 @@ fn hostile() -> Vec<Vec<u8>> {
     vec![head, messages, chain.encode_end_of_recording()]
 }
 
-#[test]
+#[lab_test]
 fn control_sequences_in_recordings_are_escaped() {
     let env = TestEnv::prepared(Backend::Process);
     let dir = tempfile::tempdir().unwrap();
@@ -231,15 +242,13 @@ fn control_sequences_in_recordings_are_escaped() {
 }
 
 /// One of format 1 among the kept ones is listed, shown and exported, and its file stays as it is.
-#[test]
+#[lab_test]
 fn saved_format_1_recording_is_shown() {
     let env = TestEnv::prepared(Backend::Process);
     let dir = env.dirs().state.join("recordings");
     std::fs::create_dir_all(&dir).unwrap();
-    let (old, kept) = (
-        "tests/recordings/format-1/23-split-brain.replab",
-        dir.join("49f8d69a.replab"),
-    );
+    let old = "tests/recordings/format-1/23-split-brain.replab";
+    let kept = dir.join("49f8d69a.replab");
     std::fs::copy(old, &kept).unwrap();
     let replab = |words: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
@@ -252,6 +261,7 @@ fn saved_format_1_recording_is_shown() {
         assert!(out.status.success() && out.stderr.is_empty(), "{words:?}: {out:?}");
         String::from_utf8(out.stdout).unwrap()
     };
+
     for (words, part) in [
         (
             &["list", "--recordings"][..],
@@ -263,10 +273,11 @@ fn saved_format_1_recording_is_shown() {
         let printed = replab(words);
         assert!(printed.contains(part), "{words:?}: {printed}");
     }
+
     assert!(std::fs::read(old).unwrap() == std::fs::read(kept).unwrap());
 }
 
-#[test]
+#[lab_test]
 fn unreadable_recording_is_named_in_the_list() {
     let env = TestEnv::prepared(Backend::Process);
     let dir = env.dirs().state.join("recordings");
@@ -279,10 +290,8 @@ fn unreadable_recording_is_named_in_the_list() {
     std::fs::write(dir.join("00000002.replab"), "").unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
     let out = command.args(["list", "--recordings"]).envs(env.env()).output().unwrap();
-    let (listed, printed) = (
-        String::from_utf8_lossy(&out.stdout),
-        String::from_utf8_lossy(&out.stderr),
-    );
+    let listed = String::from_utf8_lossy(&out.stdout);
+    let printed = String::from_utf8_lossy(&out.stderr);
     assert!(
         out.status.success() && listed.contains("First steps") && !listed.contains("0000000"),
         "{listed}"
@@ -293,7 +302,7 @@ fn unreadable_recording_is_named_in_the_list() {
     );
 }
 
-#[test]
+#[lab_test]
 fn replay_errors_are_reported() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

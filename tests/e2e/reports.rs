@@ -1,20 +1,21 @@
 //! Report formats: snapshots, escaping, and output of a real run.
 
-use crate::support::env::{Backend, TestEnv};
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use replab::exam::{ExamReport, TrialReport};
-use replab::model::lab::fault_log::FaultSpan;
-use replab::model::lab::journal::{Actor, Tone};
-use replab::model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepResult};
-use replab::model::nodes::sample::LogLine;
-use replab::model::work::history::{ChartPoint, StandbyLag};
-use replab::model::work::verdict::{Verdict, Verification};
-use replab::model::{Lab, LogEntry, Stamp};
-use replab::report::chaos::{ActionReport, ChaosReport, RoundReport};
-use replab::report::exam::render_exam_report;
-use replab::report::{EXTENSIONS, Report, ReportFormat};
+use replab_exam::{ExamReport, TrialReport};
+use replab_model::lab::fault_log::FaultSpan;
+use replab_model::lab::journal::{Actor, Tone};
+use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepResult};
+use replab_model::nodes::sample::LogLine;
+use replab_model::work::history::{ChartPoint, StandbyLag};
+use replab_model::work::verdict::{Verdict, Verification};
+use replab_model::{Lab, LogEntry, Stamp};
+use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
+use replab_report::exam::render_exam_report;
+use replab_report::{EXTENSIONS, Report, ReportFormat};
 use roxmltree::{Document, Node, ParsingOptions};
+
+use crate::support::env::{Backend, TestEnv};
 
 fn step(name: &str, kind: StepKind) -> Step {
     Step::new(name, kind)
@@ -30,7 +31,8 @@ fn result(ok: bool, ms: u64, detail: &str) -> StepResult {
     }
 }
 
-/// A lesson that ended badly, with charts, a fault and logs; `text` stands wherever a server, a file or a user may put one.
+/// A lesson that ended badly, with charts, a fault and logs; `text` stands wherever a server, a file or a user may put
+/// one.
 fn model(text: &str) -> Lab {
     let mut model = crate::support::models::promoted();
     let steps = vec![
@@ -67,6 +69,7 @@ fn model(text: &str) -> Lab {
         from: Stamp(190_000_000),
         to: None,
     }];
+
     let line = LogLine {
         severity: "LOG".into(),
         text: text.into(),
@@ -76,6 +79,7 @@ fn model(text: &str) -> Lab {
         line,
     });
     crate::support::models::log(&mut model, 191.0, Actor::Lab, Tone::Bad, text, &[text, "p: SELECT 1"]);
+
     for n in 0..8 {
         let stopped = (n == 5).then_some(());
         model.groups[0].history.push(ChartPoint {
@@ -108,7 +112,7 @@ fn text(form: ReportFormat, model: &Lab) -> String {
     form.render(&report(model), model)
 }
 
-#[test]
+#[lab_test]
 fn every_format_matches_its_snapshot() {
     let model = model("a <b> & \"c\" \x1b[31m|d|");
     assert_snapshot!("report_junit", text(ReportFormat::Junit, &model));
@@ -131,7 +135,7 @@ fn attribute<'a>(node: Node<'a, '_>, name: &str) -> &'a str {
     node.attribute(name).unwrap_or_default()
 }
 
-#[test]
+#[lab_test]
 fn junit_reports_failures_with_reasons() {
     let page = text(ReportFormat::Junit, &model("plain"));
     let document = parsed(&page);
@@ -144,6 +148,7 @@ fn junit_reports_failures_with_reasons() {
         6,
         "one for the bring-up, for each step and for the verdict"
     );
+
     let failed = cases
         .iter()
         .find(|n| attribute(**n, "name") == "03 wait: wait")
@@ -158,7 +163,8 @@ fn junit_reports_failures_with_reasons() {
     );
 }
 
-/// What junit-10.xsd of Jenkins' xUnit plugin allows: an element, its parent, its required attributes, and those optional ones that replab needs.
+/// What junit-10.xsd of Jenkins' xUnit plugin allows: an element, its parent, its required attributes, and those
+/// optional ones that replab needs.
 const XUNIT_ELEMENTS: [(&str, &str, &str, &str); 9] = [
     ("testsuites", "", "", "name time tests failures errors"),
     ("testsuite", "testsuites", "name tests failures errors", "time skipped"),
@@ -171,7 +177,7 @@ const XUNIT_ELEMENTS: [(&str, &str, &str, &str); 9] = [
     ("failure", "testcase", "", "type message"),
 ];
 
-#[test]
+#[lab_test]
 fn junit_follows_the_xunit_schema() {
     let trials = vec![TrialReport::skipped("cut".parse().unwrap(), "no links".into())];
     let exam = ExamReport {
@@ -181,6 +187,7 @@ fn junit_follows_the_xunit_schema() {
         ..ExamReport::default()
     };
     let labs = [model("plain"), crate::support::models::failed()].map(|lab| text(ReportFormat::Junit, &lab));
+
     for page in labs.into_iter().chain([render_exam_report(&exam, ReportFormat::Junit)]) {
         for node in parsed(&page).descendants().filter(Node::is_element) {
             let place = (node.tag_name().name(), node.parent().unwrap().tag_name().name());
@@ -194,6 +201,7 @@ fn junit_follows_the_xunit_schema() {
                     .chain(optional.split(' '))
                     .any(|known| known == name)
             };
+
             assert!(
                 required.split_whitespace().all(|name| node.has_attribute(name)),
                 "{node:?}"
@@ -206,7 +214,7 @@ fn junit_follows_the_xunit_schema() {
     }
 }
 
-#[test]
+#[lab_test]
 fn violated_guarantee_and_failed_startup_fail_in_junit() {
     let mut broken = crate::support::models::promoted();
     broken.groups[0].verification.as_mut().unwrap().verdict = Verdict::Broken(vec!["7 writes".into()]);
@@ -224,7 +232,7 @@ fn violated_guarantee_and_failed_startup_fail_in_junit() {
 }
 
 /// Startup succeeded, so every format attributes the error to the run.
-#[test]
+#[lab_test]
 fn aborted_run_is_reported_as_aborted() {
     let mut model = crate::support::models::promoted();
     model.groups[0].foreign_node = Some("p is another cluster now".into());
@@ -235,6 +243,7 @@ fn aborted_run_is_reported_as_aborted() {
         (attribute(error, "message"), attribute(error, "type")),
         ("p is another cluster now", "run")
     );
+
     for form in [ReportFormat::Markdown, ReportFormat::Html] {
         assert!(
             text(form, &model).contains("the run was aborted: p is another cluster now"),
@@ -260,21 +269,25 @@ fn loss_rows(change: impl FnOnce(&mut Verification)) -> Vec<(String, bool)> {
     let summary: Vec<(String, bool)> = of_losses
         .map(|row| (cells(row).join(": "), attribute(row, "class") == "bad"))
         .collect();
+
     for (row, _) in &summary {
         assert!(
             markdown.contains(&format!("| {} |", row.replace(": ", " | "))),
             "{row}\n{markdown}"
         );
     }
+
     assert!(!page.contains("acknowledged, and lost"));
     summary
 }
 
-/// "Lost", in red, is used only for writes that no node has, not for those that are elsewhere or may be on an unread node.
-#[test]
+/// "Lost", in red, is used only for writes that no node has, not for those that are elsewhere or may be on an unread
+/// node.
+#[lab_test]
 fn only_writes_on_no_node_are_called_lost() {
     let row = |words: &str, bad: bool| (words.to_owned(), bad);
-    let (missing, stranded) = ("acknowledged, not on the primary", "of those, still on another node");
+    let missing = "acknowledged, not on the primary";
+    let stranded = "of those, still on another node";
     assert_eq!(
         loss_rows(|v| v.stranded = 5),
         [
@@ -283,6 +296,7 @@ fn only_writes_on_no_node_are_called_lost() {
             row("of those, lost, on no node: 2", true)
         ]
     );
+
     assert_eq!(
         loss_rows(|v| v.unread.push(crate::support::models::name("s2"))),
         [
@@ -293,7 +307,7 @@ fn only_writes_on_no_node_are_called_lost() {
     assert_eq!(loss_rows(|_| ())[2], row("of those, lost, on no node: 0", false));
 }
 
-#[test]
+#[lab_test]
 fn chaos_reports_where_writes_are_missing() {
     let line = RoundReport {
         acked: 90,
@@ -308,7 +322,7 @@ fn chaos_reports_where_writes_are_missing() {
     );
 }
 
-#[test]
+#[lab_test]
 fn failed_chaos_round_is_in_every_format() {
     let model = crate::support::models::loaded();
     let action = ActionReport {
@@ -318,6 +332,7 @@ fn failed_chaos_round_is_in_every_format() {
         outcome: "done".into(),
         why: None,
     };
+
     let round = |number, verdict: &str| RoundReport {
         number,
         rule: "FIRST 1 (s1)".into(),
@@ -327,12 +342,14 @@ fn failed_chaos_round_is_in_every_format() {
         verdict: Some(verdict.into()),
         ..RoundReport::default()
     };
+
     let chaos = ChaosReport {
         seed: 7,
         rounds: vec![round(1, "sound"), round(2, "broken")],
         failure: Some("round 2: the verdict is broken".into()),
         ..ChaosReport::default()
     };
+
     let report = Report {
         chaos: Some(chaos),
         ..report(&model)
@@ -344,6 +361,7 @@ fn failed_chaos_round_is_in_every_format() {
             "{form:?}\n{page}"
         );
     }
+
     let page = ReportFormat::Junit.render(&report, &model);
     let document = parsed(&page);
     let failed: Vec<&str> = document
@@ -392,15 +410,17 @@ const FULL_REPORT: &str = r#"{
     "error": null
 }"#;
 
-/// The verdict for users matches the screen: lost writes are never green, and "sound" appears only in machine-readable output.
-#[test]
+/// The verdict for users matches the screen: lost writes are never green, and "sound" appears only in machine-readable
+/// output.
+#[lab_test]
 fn verdict_states_the_outcome_of_guarantees() {
     let outdated = crate::support::models::promoted();
     let mut lossy = outdated.clone();
     let counts = lossy.groups[0].ledger.counts();
     let read = lossy.groups[0].verification.as_mut().unwrap();
     read.acked_count = counts.acked + counts.acked_with_warning;
-    let (at, acked_count) = (read.at, read.acked_count);
+    let at = read.at;
+    let acked_count = read.acked_count;
     let mut healthy = lossy.clone();
     healthy.groups[0].verification = Some(Verification {
         at,
@@ -417,6 +437,7 @@ fn verdict_states_the_outcome_of_guarantees() {
     let with_age = format!(
         "{loss_first}, as far as known: the nodes were last read at 03:12, before 48225 more writes were acknowledged"
     );
+
     for (model, class, words) in [
         (&lossy, "verdict warn", loss_first),
         (&outdated, "verdict warn", &with_age),
@@ -461,9 +482,9 @@ fn fields(value: &serde_json::Value) -> Vec<&str> {
     }
 }
 
-/// Programs read it: fields are added, never changed or removed. Where this fails because of a new field, the field joins [`FULL_REPORT`]
-/// and docs/report-format.md.
-#[test]
+/// Programs read it: fields are added, never changed or removed. Where this fails because of a new field, the field
+/// joins [`FULL_REPORT`] and docs/report-format.md.
+#[lab_test]
 fn json_format_keeps_every_field() {
     let text: serde_json::Value = serde_json::from_str(FULL_REPORT).unwrap();
     let read: Report = serde_json::from_str(FULL_REPORT).unwrap();
@@ -489,8 +510,9 @@ fn skeleton(page: &str) -> Vec<String> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
-    /// Whatever a server logs: the page is well-formed, has the same elements, holds no control character, and the text is in it.
-    #[test]
+    /// Whatever a server logs: the page is well-formed, has the same elements, holds no control character, and the text
+    /// is in it.
+    #[lab_test]
     fn no_text_becomes_markup(evil in "(\\PC|[<>&\"'\\\\|`*_\\[\\]\\x00-\\x1f\\x7f\u{202e}\u{fffe}]|</td>|<!--|]]>|<script>){1,40}") {
         let (model, plain) = (model(&evil), model("plain"));
         for form in [ReportFormat::Junit, ReportFormat::Html] {
@@ -506,7 +528,7 @@ proptest! {
 }
 
 /// A lesson writes markdown: its emphasis and code are shown as such, in its own texts and nowhere else.
-#[test]
+#[lab_test]
 fn a_lessons_own_prose_is_rendered() {
     let mut model = model("**no** `emphasis` here");
     let question = QuizQuestion {
@@ -515,10 +537,12 @@ fn a_lessons_own_prose_is_rendered() {
         answer: 0,
         why: "W".into(),
     };
+
     if let Some(script) = &mut model.shared.script {
         script.summary = "What *one* sees".into();
         script.steps[0] = step("**s1** will be `killed_now` & <b>gone</b>", StepKind::Ask(question));
     }
+
     let page = text(ReportFormat::Html, &model);
     assert!(
         page.contains("<strong>s1</strong> will be <code>killed_now</code> &amp; &lt;b&gt;gone&lt;/b&gt;"),
@@ -540,7 +564,7 @@ fn a_lessons_own_prose_is_rendered() {
 }
 
 /// The page must not load or run anything external.
-#[test]
+#[lab_test]
 fn html_report_is_self_contained() {
     let page = text(ReportFormat::Html, &model("plain"));
     let document = parsed(&page);
@@ -557,6 +581,7 @@ fn html_report_is_self_contained() {
             );
         }
     }
+
     assert!(!page.contains("url(") && !page.contains("@import"));
     let charts = document.descendants().filter(|n| n.has_tag_name("figure")).count();
     assert_eq!(charts, 4, "lag, latency, throughput and stale reads");
@@ -565,7 +590,7 @@ fn html_report_is_self_contained() {
 }
 
 /// The whole program, on a recording of a real run: all four forms at once.
-#[test]
+#[lab_test]
 fn replay_writes_every_format() {
     let env = TestEnv::prepared(Backend::Process);
     let dir = tempfile::tempdir().unwrap();

@@ -1,10 +1,11 @@
-//! Lessons played by the real program on real PostgreSQL: a loss and a rewind in containers, a split as processes. `tests/model/recorded.rs`
-//! plays every lesson again from its recording, and the extended suite plays each of them on each backend.
+//! Lessons played by the real program on real PostgreSQL: a loss and a rewind in containers, a split as processes.
+//! `tests/model/recorded.rs` plays every lesson again from its recording, and the extended suite plays each of them on
+//! each backend.
 
 use std::process::Command;
 
-use replab::report::Report;
-use replab::scenario::{self, Edition};
+use replab_report::Report;
+use replab_scenario::Edition;
 
 use crate::support::env::Backend;
 use crate::support::lessons;
@@ -12,7 +13,8 @@ use crate::support::lessons;
 /// Plays one lesson and returns its report; panics with the program's output if an expectation fails.
 fn play(lesson: &str, backend: Backend) -> Report {
     let dir = tempfile::tempdir().unwrap();
-    let (file, recording) = (dir.path().join("report.json"), dir.path().join("lesson.replab"));
+    let file = dir.path().join("report.json");
+    let recording = dir.path().join("lesson.replab");
     let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
     replab
         .args(["play", lesson, "--headless", "--report"])
@@ -33,8 +35,8 @@ fn play(lesson: &str, backend: Backend) -> Report {
         "a lesson that expects nothing proves nothing"
     );
     assert_eq!(report.verdict, "sound", "{printed}");
-    let major = replab::runtime::versions::major_of(&report.postgres).unwrap();
-    let script = scenario::load_for_edition(lesson, Edition { major, solution: 1 })
+    let major = replab_pg::versions::major_of(&report.postgres).unwrap();
+    let script = replab_scenario::load_for_edition(lesson, Edition { major, solution: 1 })
         .unwrap()
         .script;
     let played: Vec<&String> = report.steps.iter().map(|step| &step.name).collect();
@@ -44,9 +46,10 @@ fn play(lesson: &str, backend: Backend) -> Report {
 }
 
 /// A loss and a rewind in containers, and two primaries as processes. All at once: a lesson waits more than it works.
-#[test]
+#[lab_test]
 fn lessons_meet_their_expectations() {
-    let (containers, processes) = (Backend::Docker(18).is_available(), Backend::Process.is_available());
+    let containers = Backend::Docker(18).is_available();
+    let processes = Backend::Process.is_available();
     std::thread::scope(|scope| {
         if containers {
             scope.spawn(|| assert!(play("07", Backend::Docker(18)).writes.lost > 0));
@@ -59,11 +62,12 @@ fn lessons_meet_their_expectations() {
 }
 
 /// SQL in an untrusted lesson can't reach programs, files, server settings or ledger rows.
-#[test]
+#[lab_test]
 fn lesson_sql_is_confined_to_the_lab_database() {
     if !Backend::Process.is_available() {
         return;
     }
+
     let refused = [
         "COPY (SELECT 1) TO PROGRAM 'true'",
         "ALTER SYSTEM SET archive_command = 'true'",

@@ -4,10 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ratatui::buffer::Buffer;
+use replab_ui::{ColourMode, Shade, Theme};
+
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::Terminal;
-use ratatui::buffer::Buffer;
-use replab::ui::{self, ColourMode, Shade, Theme};
 
 const SIZE: (u16, u16) = (120, 36);
 const COLOURS: [(&str, &str); 2] = [("COLORTERM", "truecolor"), ("TERM", "xterm-256color")];
@@ -23,17 +24,18 @@ fn save(terminal: &Terminal, name: &str) {
         }
         before = now;
     }
+
     write(&before, name);
 }
 
 fn write(screen: &Buffer, name: &str) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/pictures");
-    let picture = ui::render_svg(screen, &Theme::new(ColourMode::Full, Shade::Dark));
+    let picture = replab_ui::render_svg(screen, &Theme::new(ColourMode::Full, Shade::Dark));
     std::fs::write(dir.join(name).with_extension("svg"), picture).unwrap();
 }
 
 /// The lab and the lessons, each where there is something to see.
-#[test]
+#[lab_test]
 #[ignore = "writes docs/pictures"]
 fn pictures_of_the_main_screens() {
     let env = TestEnv::on(Backend::Docker(18)).expect("a Docker engine");

@@ -94,10 +94,8 @@ impl Shared {
 
     /// All events from the first one on, each with the screen that it makes, until one has this text.
     pub fn sent_until(&self, wanted: &str) -> String {
-        let (mut all, mut cells) = (
-            String::new(),
-            vec![' '; 80 * usize::from(30 + replab::ui::NARROW_PAGE.1)],
-        );
+        let mut all = String::new();
+        let mut cells = vec![' '; 80 * usize::from(30 + replab_ui::NARROW_PAGE.1)];
         for line in BufReader::new(self.ask("GET /WORD/events/0", "127.0.0.1", ""))
             .lines()
             .take(3_000)
@@ -106,7 +104,9 @@ impl Shared {
             let Some(event) = line.strip_prefix("data: ") else {
                 continue;
             };
-            let (event, mut at): (Value, usize) = (serde_json::from_str(event).unwrap(), 0);
+
+            let event: Value = serde_json::from_str(event).unwrap();
+            let mut at: usize = 0;
             for run in event["frame"].as_array().into_iter().flat_map(|frame| frame.chunks(3)) {
                 at += run[0].as_u64().unwrap() as usize;
                 for character in run[2].as_str().unwrap().chars() {
@@ -114,12 +114,14 @@ impl Shared {
                     at += 1;
                 }
             }
+
             let seen = line + &cells.iter().collect::<String>();
             all += &seen;
             if seen.contains(wanted) {
                 return all;
             }
         }
+
         panic!("{wanted} was never sent: {}", cells.iter().collect::<String>());
     }
 }
@@ -129,11 +131,12 @@ pub fn output(env: &TestEnv, words: &[&str]) -> String {
     String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned()
 }
 
-#[test]
+#[lab_test]
 fn viewers_get_no_presenter_data() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut projector = Terminal::start(&env, &["play", &lesson(&env, "shared", LESSON)], (100, 30));
     projector.until_text("Space  continues");
     assert!(output(&env, &["share"]).contains("not shared"));
@@ -144,6 +147,7 @@ fn viewers_get_no_presenter_data() {
         "it listens on one address"
     );
     let vote = r#"{"who":1,"says":{"vote":{"step":1,"choice":1}}}"#;
+
     for (line, host, body, status) in [
         ("GET /WORD", "127.0.0.1", "", "200"),
         ("GET /WORD", "localhost", "", "421"),
@@ -175,6 +179,7 @@ fn viewers_get_no_presenter_data() {
     let sent = shared.sent_until("HINT-TAKEN") + &shared.answer("GET /WORD", "127.0.0.1", "");
     assert!(!sent.contains("IN-SHELL"), "a shell command or its output went out");
     let dir = env.path().to_str().unwrap();
+
     for kept in [
         "NOTE-FOR-ME",
         "HINT-LEFT",
@@ -204,12 +209,13 @@ fn viewers_get_no_presenter_data() {
     assert!(TcpStream::connect(shared.at).is_err());
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn pair_reports_being_stuck_and_then_its_solution() {
     let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else {
         return;
     };
+
     let mut projector = Terminal::start(&env, &["play", &lesson(&env, "shared", LESSON)], (100, 30));
     projector.until_text("Space  continues");
     projector.keys("U");
@@ -239,6 +245,7 @@ fn pair_reports_being_stuck_and_then_its_solution() {
     for command in ["sql p SELECT 'private'", "thaw s1", "sync any 1 (s1)"] {
         output(&theirs, &["do", command]);
     }
+
     notes.until_text("✔ goal reached by: sql p; sync any 1 (s1)");
     notes.until_no("stuck");
     projector.keys("U");

@@ -1,4 +1,5 @@
-//! `replab shell` and the command `shell`, on real servers: what is done by hand works, and the lab still controls the node.
+//! `replab shell` and the command `shell`, on real servers: what is done by hand works, and the lab still controls the
+//! node.
 
 use std::collections::BTreeSet;
 use std::fs::Permissions;
@@ -7,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
-use replab::model::commands::ShellLine;
+use replab_model::commands::ShellLine;
 use rustix::process::Signal;
 
 use crate::support::background::BackgroundLab;
@@ -18,13 +19,13 @@ use crate::support::terminal::{DEADLINE, Terminal};
 macro_rules! on_both_runtimes {
     ($($(#[$($first:tt)*])? $name:ident;)*) => {$(
         mod $name {
-            #[test]
+            #[lab_test]
             $(#[$($first)*])?
             fn as_processes() {
                 super::TestEnv::on(super::Backend::Process).inspect(|env| super::$name(env));
             }
 
-            #[test]
+            #[lab_test]
             #[ignore = "long: the extended suite runs it"]
             fn in_docker_18() {
                 super::TestEnv::on(super::Backend::Docker(18)).inspect(|env| super::$name(env));
@@ -181,11 +182,12 @@ fn lock_files_with_a_reused_process_id_do_not_block_a_start(env: &TestEnv) {
 }
 
 /// Learners type `rm -r $PGDATA`. Split at its space, the path would name the directory `my`.
-#[test]
+#[lab_test]
 fn paths_in_a_shell_are_safe_without_quotes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let precious = env.path().join("my");
     std::fs::create_dir(&precious).unwrap();
     std::fs::set_permissions(&precious, Permissions::from_mode(0o777)).unwrap();
@@ -292,6 +294,7 @@ fn standby_failover_and_rewind_by_hand(env: &TestEnv) {
         "s2",
         "rm -r $PGDATA; pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast; pg_ctl start",
     );
+
     until_answer(
         env,
         "p",
@@ -306,6 +309,7 @@ fn standby_failover_and_rewind_by_hand(env: &TestEnv) {
         "p",
         "psql -c 'CREATE TABLE only_on_p ()'; pg_ctl stop -m immediate",
     );
+
     sh(
         env,
         "s1",
@@ -329,6 +333,7 @@ fn standby_failover_and_rewind_by_hand(env: &TestEnv) {
         "s2",
         &format!(r#"psql -c "{follow}" -c 'SELECT pg_reload_conf()'"#),
     );
+
     until_answer(
         env,
         "p",
@@ -369,6 +374,7 @@ fn subscription_by_hand_goes_through_the_link(env: &TestEnv) {
     for command in ["kill p", "promote s1", "rejoin p", "stop p", "rejoin p rebuild"] {
         order(env, command);
     }
+
     until_answer(
         env,
         "s1",
@@ -377,7 +383,8 @@ fn subscription_by_hand_goes_through_the_link(env: &TestEnv) {
     );
 }
 
-/// Runs the `console` blocks between this heading and the next: the lab's commands, then those for shells. Returns what they print.
+/// Runs the `console` blocks between this heading and the next: the lab's commands, then those for shells. Returns what
+/// they print.
 fn type_section(env: &TestEnv, page: &str, heading: &str) -> String {
     let section = page.split_once(heading).unwrap().1.split("\n#").next().unwrap();
     let mut printed = String::new();
@@ -432,25 +439,27 @@ fn clean_removes_servers_started_by_hand(env: &TestEnv) {
 }
 
 /// The lab checks the files as a superuser, and a stranger's lesson may have left this function.
-#[test]
+#[lab_test]
 fn check_of_the_configuration_calls_no_function_of_a_lesson() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let _lab = BackgroundLab::start(&env, &["--standbys", "1"]);
     order(
         &env,
         "sql p CREATE FUNCTION public.unnest(text[]) RETURNS SETOF text LANGUAGE sql AS 'SELECT (1 / 0)::text'",
     );
-    let query = replab::pg::sql::files::FIRST_PROBLEM.replace('\n', " ");
+    let query = replab_pg::sql::files::FIRST_PROBLEM.replace('\n', " ");
     assert!(order(&env, &format!("sql p {query}")).contains("p answers: NULL"));
 }
 
-#[test]
+#[lab_test]
 fn shell_is_refused_with_the_reason() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let refusal = |words: &[&str], code: i32, why: &str| {
         let output = env.replab(words).stdin(Stdio::null()).output().unwrap();
         assert!(

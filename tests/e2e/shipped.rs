@@ -20,7 +20,7 @@ fn output_text(output: &Output) -> String {
     )
 }
 
-#[test]
+#[lab_test]
 fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
     let env = TestEnv::prepared(Backend::Process);
     let listed = output_text(&replab(&env, &["list"]));
@@ -54,16 +54,18 @@ fn clock(screen: &str) -> Option<u64> {
     Some(minutes.parse::<u64>().ok()? * 60 + seconds.parse::<u64>().ok()?)
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn shipped_recording_is_interactive_without_a_runtime() {
     let env = TestEnv::prepared(Backend::Process);
     let mut terminal = Terminal::start_in(&env, &NOWHERE, &["replay", "07"], (120, 40));
     terminal.until_text("▶ replay");
+
     // Past the first mark, which is the chapter: marks within one second look the same here.
     terminal.until("the clock to advance", |s| (clock(s)? >= 4).then_some(()));
     terminal.keys(" ");
     terminal.until_text("■ replay");
+
     // An action later, and an event later.
     let before = terminal.until("a clock", clock);
     terminal.keys("]");
@@ -74,11 +76,13 @@ fn shipped_recording_is_interactive_without_a_runtime() {
     terminal.keys("\x1b[H");
     terminal.until("the beginning", |s| clock(s).filter(|at| *at == 0));
     terminal.until_text("■ replay");
+
     // Different keys at once would be taken for pasted text: each is seen before the next.
     for speed in ["×2", "×4", "×8"] {
         terminal.keys(">");
         terminal.until_text(speed);
     }
+
     terminal.keys("<");
     terminal.until_text("×4");
     terminal.keys(" ");
@@ -89,6 +93,7 @@ fn shipped_recording_is_interactive_without_a_runtime() {
         terminal.keys("\x1b[B");
         terminal.until_no("a recording can't be changed");
     }
+
     terminal.keys("\x1b[F");
     terminal.until_text("■ replay");
     terminal.until_text("Finished: ");
@@ -97,7 +102,7 @@ fn shipped_recording_is_interactive_without_a_runtime() {
     terminal.assert_restored();
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn shipped_recordings_are_offered_when_none_are_saved() {
     let env = TestEnv::prepared(Backend::Process);

@@ -27,11 +27,12 @@ fn send(env: &TestEnv, lab: &BackgroundLab, command: &str) -> Output {
         .unwrap()
 }
 
-#[test]
+#[lab_test]
 fn ended_session_reports_its_error_and_commands_follow_a_reset() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let (code, report) = play(
         &env,
         r#"
@@ -45,6 +46,7 @@ fn ended_session_reports_its_error_and_commands_follow_a_reset() {
         { do = ["reset", "switchover s1"] },
         "#,
     );
+
     assert_eq!(
         (code, &report["handovers"][0]["new"]),
         (Some(0), &"s1".into()),
@@ -52,12 +54,13 @@ fn ended_session_reports_its_error_and_commands_follow_a_reset() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn statement_that_timed_out_fails_and_is_not_repeated() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let (code, report) = play(
         &env,
         r#"
@@ -73,12 +76,13 @@ fn statement_that_timed_out_fails_and_is_not_repeated() {
     assert_eq!(code, Some(0), "{report:#}");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn closing_lines_say_that_their_reading_is_older_than_a_promotion() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let recording = env.path().join("lab.replab");
     let recording = recording.to_str().unwrap();
     let mut lab = BackgroundLab::start(&env, &["--standbys", "1", "--record", recording]);
@@ -86,6 +90,7 @@ fn closing_lines_say_that_their_reading_is_older_than_a_promotion() {
         let out = send(&env, &lab, command);
         assert!(out.status.success(), "{command}: {out:?}");
     }
+
     lab.terminate(Signal::TERM);
     let replay = |option| env.replab(&["replay", recording, option]).output().unwrap().stdout;
     let report: serde_json::Value = serde_json::from_slice(&replay("--json")).unwrap();

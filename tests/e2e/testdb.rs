@@ -74,17 +74,19 @@ fn output(command: &mut Command) -> (i32, String, String) {
     (output.status.code().unwrap(), out, err)
 }
 
-#[test]
+#[lab_test]
 fn test_suite_gets_a_plain_server_with_a_standby() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let other = BackgroundLab::start(&env, &["--standbys", "1"]);
     let script: String = EXPECTATIONS
         .iter()
         .map(|(command, _)| format!("{command}\necho ---\n"))
         .collect();
     let mut command = testdb(&env, "", &format!("{script}exit 7"));
+
     // What a shell has after `eval "$(replab env)"`, and settings for another server.
     command
         .env("PGTARGETSESSIONATTRS", "read-write")
@@ -96,15 +98,17 @@ fn test_suite_gets_a_plain_server_with_a_standby() {
     for ((command, expected), printed) in EXPECTATIONS.iter().zip(printed) {
         assert_eq!(printed, *expected, "{command}\n{err}");
     }
+
     drop(other);
     assert!(env.lab_dirs_are_empty());
 }
 
-#[test]
+#[lab_test]
 fn documented_example_reads_stale_data_from_a_paused_standby() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/test-your-app.md")).unwrap();
     let example = page
         .split("```sh\n")
@@ -121,12 +125,13 @@ fn documented_example_reads_stale_data_from_a_paused_standby() {
     assert_eq!((code, counts), (0, vec!["0", "1"]), "{out}\n{err}");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn processes_are_preferred_and_a_lone_primary_serves_as_the_replica() {
     let Some(env) = TestEnv::on(Backend::Process).filter(|_| Backend::Docker(18).is_available()) else {
         return;
     };
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
     let script = r#"psql -XAt "$REPLICA_DATABASE_URL" -c 'SHOW cluster_name' -c 'SHOW fsync' -c 'SHOW data_directory'"#;
     command

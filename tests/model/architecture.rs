@@ -3,16 +3,18 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+use crate::ROOT;
 
-/// Layers, top to bottom: a module may import only from its own layer or from lower ones.
-const LAYERS: [&[&str]; 6] = [
-    &["main", "cli", "app", "lib"],
-    &["observe", "workload", "drive"],
-    &["runtime", "relay", "pg"],
-    &["ui", "scenario", "report", "recording", "chaos", "exam", "homework"],
-    &["keys"],
-    &["model"],
+/// The crates that use no clock, threads, processes or network.
+const PURE_CRATES: [&str; 8] = [
+    "model",
+    "scenario",
+    "recording",
+    "exam",
+    "report",
+    "homework",
+    "chaos",
+    "ui",
 ];
 
 fn sources() -> Vec<PathBuf> {
@@ -48,13 +50,6 @@ fn top_module(path: &Path) -> String {
         .to_owned()
 }
 
-fn layer(module: &str) -> usize {
-    LAYERS
-        .iter()
-        .position(|modules| modules.contains(&module))
-        .unwrap_or_else(|| panic!("`{module}` has no layer: add it to LAYERS"))
-}
-
 /// The code of a file without its tests and comments.
 fn code(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap();
@@ -65,65 +60,57 @@ fn code(path: &Path) -> String {
         .join("\n")
 }
 
-#[test]
-fn imports_run_downward() {
-    let mut wrong = Vec::new();
-    for path in sources() {
-        let own = layer(&top_module(&path));
-        for part in code(&path).split("crate::").skip(1) {
-            let named: String = part
-                .chars()
-                .take_while(|c| c.is_ascii_alphanumeric() || *c == '_')
-                .collect();
-            if LAYERS.iter().any(|modules| modules.contains(&named.as_str())) && layer(&named) < own {
-                wrong.push(format!("{} imports {named}", path.display()));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+/// The names of the dependencies of a crate in `src`. The compiler refuses imports from any other crate.
+fn dependencies(name: &str) -> Vec<String> {
+    let text = fs::read_to_string(format!("{ROOT}/src/{name}/Cargo.toml")).unwrap();
+    let manifest: toml::Table = text.parse().unwrap();
+    manifest["dependencies"].as_table().unwrap().keys().cloned().collect()
 }
 
 #[test]
-fn dependencies_are_used_only_by_their_modules() {
-    let rules: [(&str, &[&str]); 7] = [
-        (
-            "runtime::docker",
-            &["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"],
-        ),
-        (
-            "runtime::process",
-            &["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"],
-        ),
-        ("ratatui", &["ui", "app"]),
-        ("crossterm", &["keys", "app"]),
-        ("bollard", &["runtime/docker"]),
-        ("tokio_postgres", &["pg"]),
-        ("postgres_protocol", &["pg"]),
-    ];
+fn pure_crates_depend_on_no_io() {
+    for name in PURE_CRATES {
+        for dependency in dependencies(name) {
+            let is_pure = match dependency.strip_prefix("replab-") {
+                Some(other) => PURE_CRATES.contains(&other),
+                None => !dependency.starts_with("tokio"),
+            };
+            assert!(is_pure, "{name} depends on {dependency}");
+        }
+    }
+}
+
+#[test]
+fn pure_crates_use_no_io_of_the_standard_library() {
     for path in sources() {
+        if !PURE_CRATES.contains(&top_module(&path).as_str()) {
+            continue;
+        }
+
         let code = code(&path);
-        for (name, allowed) in rules {
-            let known = code.contains(&format!("{name}::"));
-            let may = allowed.iter().any(|module| is_within(&path, module));
-            assert!(!known || may, "{} knows {name}", path.display());
-        }
-    }
-}
-
-#[test]
-fn lower_layers_are_pure() {
-    for path in sources().iter().filter(|p| layer(&top_module(p)) >= 3) {
-        let code = code(path);
         for word in [
             "Instant::now",
             "SystemTime",
-            "tokio::",
             ".await",
             "std::net",
             "std::process",
             "thread::",
         ] {
             assert!(!code.contains(word), "{} uses {word}", path.display());
+        }
+    }
+}
+
+#[test]
+fn only_the_setup_names_the_concrete_runtimes() {
+    let allowed = ["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"];
+    for path in sources() {
+        if allowed.iter().any(|module| is_within(&path, module)) {
+            continue;
+        }
+        let code = code(&path);
+        for module in ["runtime::docker", "runtime::process"] {
+            assert!(!code.contains(module), "{} imports {module}", path.display());
         }
     }
 }
@@ -143,6 +130,7 @@ fn only_the_commands_module_matches_on_commands() {
         "LabCommand::",
     ];
     let mut wrong = Vec::new();
+
     for path in sources()
         .iter()
         .filter(|path| !modules.iter().any(|module| is_within(path, module)))
@@ -159,6 +147,7 @@ fn only_the_commands_module_matches_on_commands() {
             }
         }
     }
+
     assert!(
         wrong.is_empty(),
         "ask `facts`, or a function of the command's module:\n{}",
@@ -169,17 +158,19 @@ fn only_the_commands_module_matches_on_commands() {
 /// Lessons name panels in italics (*Replication*) and keys in backticks.
 #[test]
 fn lessons_name_panels_and_keys_that_exist() {
-    use replab::keys::Key;
-    use replab::model::lessons::script::StepKind;
-    use replab::ui::bindings::TABLE;
-    let panels: Vec<&str> = replab::ui::view::Panel::ALL
+    use replab_model::lessons::script::StepKind;
+    use replab_ui::bindings::TABLE;
+    use replab_ui::keys::Key;
+    let panels: Vec<&str> = replab_ui::view::Panel::ALL
         .iter()
         .flat_map(|p| [p.title(), p.tab_label()])
         .collect();
     let is_key = |c: char| TABLE.iter().any(|row| row.keys.contains(&Key::Char(c)));
-    let (mut wrong, mut named) = (Vec::new(), 0);
-    for (name, _) in replab::scenario::SHIPPED {
-        let script = replab::scenario::load(name).unwrap().script;
+    let mut wrong = Vec::new();
+    let mut named = 0;
+
+    for (name, _) in replab_scenario::SHIPPED {
+        let script = replab_scenario::load(name).unwrap().script;
         let mut texts = vec![script.summary];
         for step in script.steps {
             texts.extend(step.note.into_iter().chain(step.hints));
@@ -189,6 +180,7 @@ fn lessons_name_panels_and_keys_that_exist() {
                 _ => {}
             }
         }
+
         for text in texts
             .iter()
             .map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "))
@@ -202,6 +194,7 @@ fn lessons_name_panels_and_keys_that_exist() {
                     wrong.push(format!("{name}: there is no panel {panel}"));
                 }
             }
+
             let quoted: Vec<&str> = text.split('`').skip(1).step_by(2).collect();
             wrong.extend(quoted.iter().filter_map(|word| {
                 let mut letters = word.chars();
@@ -210,6 +203,7 @@ fn lessons_name_panels_and_keys_that_exist() {
             }));
         }
     }
+
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(named > 4, "{named} panels named");
 }
@@ -228,7 +222,8 @@ fn sql_is_only_in_pg() {
     }
 }
 
-/// Asserts that the table of a page whose first row starts with `first_cell` has these rows. `REPLAB_BLESS=1` writes them.
+/// Asserts that the table of a page whose first row starts with `first_cell` has these rows. `REPLAB_BLESS=1` writes
+/// them.
 fn assert_table(page: &str, first_cell: &str, rows: &str) {
     let path = Path::new(ROOT).join(page);
     let text = fs::read_to_string(&path).unwrap();
@@ -239,6 +234,7 @@ fn assert_table(page: &str, first_cell: &str, rows: &str) {
     let end = text[start..]
         .find("\n\n")
         .map_or(text.trim_end().len(), |length| start + length);
+
     if std::env::var_os("REPLAB_BLESS").is_some() {
         fs::write(path, format!("{}{}{}", &text[..start], rows.trim_end(), &text[end..])).unwrap();
     } else {
@@ -252,13 +248,12 @@ fn assert_table(page: &str, first_cell: &str, rows: &str) {
 
 #[test]
 fn docs_list_every_command_quantity_field_and_key() {
-    use replab::scenario::fields::{ACTIONS, STEP};
+    use replab_scenario::fields::{ACTIONS, STEP};
     let page = "docs/scenario-format.md";
     let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
-    let commands =
-        replab::model::commands::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
+    let commands = replab_model::commands::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
     assert_table(page, "| `sync off", &commands.collect::<String>());
-    let quantities = replab::model::lessons::condition::QUANTITIES.iter().map(|q| {
+    let quantities = replab_model::lessons::condition::QUANTITIES.iter().map(|q| {
         row(
             &q.of
                 .placeholder_name()
@@ -276,6 +271,7 @@ fn docs_list_every_command_quantity_field_and_key() {
             .map(|field| row(field.name, field.help))
             .collect::<String>(),
     );
+
     let others = others.iter().map(|field| {
         let with = if field.with.is_empty() {
             "all".to_owned()
@@ -285,9 +281,10 @@ fn docs_list_every_command_quantity_field_and_key() {
         row(field.name, &format!("{with} | {}", field.help))
     });
     assert_table(page, "| `chapter`", &others.collect::<String>());
+
     for (page, table) in [
-        ("docs/recordings.md", replab::ui::past::seek_keys_markdown()),
-        ("docs/keys.md", replab::ui::bindings::markdown_table()),
+        ("docs/recordings.md", replab_ui::past::seek_keys_markdown()),
+        ("docs/keys.md", replab_ui::bindings::markdown_table()),
     ] {
         for table in table.split("\n\n") {
             assert_table(page, table.lines().next().unwrap(), table);
@@ -305,12 +302,14 @@ fn docs_name_files_that_exist() {
         .flatten()
         .map(|entry| entry.unwrap().path())
         .chain([root.join("README.md")]);
+
     let texts: Vec<String> = pages
         .filter(|page| page.is_file())
         .map(|page| fs::read_to_string(page).unwrap())
         .collect();
     let files = sources().into_iter().chain(rust_files(&root.join("tests")));
     let there: Vec<String> = files.map(|path| format!("/{}", path.display())).collect();
+
     for name in texts.iter().flat_map(|text| text.split('`').skip(1).step_by(2)) {
         let file = Path::new(name).extension().is_some_and(|end| end == "rs") && !name.contains(' ');
         let plain = |c: char| c.is_ascii_lowercase() || "_/".contains(c);

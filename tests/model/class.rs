@@ -1,6 +1,6 @@
 //! The schedule of a class.
 
-use replab::ui::class::Schedule;
+use replab_ui::class::Schedule;
 
 #[test]
 fn class_time_is_divided_among_lessons() {

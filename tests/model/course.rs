@@ -1,18 +1,19 @@
-//! What learners take to their own servers: the real command of each turn, and the recipes at the end. And what they must not see too early.
+//! What learners take to their own servers: the real command of each turn, and the recipes at the end. And what they
+//! must not see too early.
 
 use std::collections::BTreeSet;
 use std::fs;
 
-use replab::keys::Key;
-use replab::model::commands::Command;
-use replab::model::lab::messages::Msg;
-use replab::model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
-use replab::model::work::exam::{Grade, Trial};
-use replab::model::work::shop::ShopActivity;
-use replab::model::{Lab, update};
-use replab::recording::messages;
-use replab::scenario::recipes::SHIPPED_RECIPES;
-use replab::scenario::{self, SHIPPED};
+use replab_model::commands::Command;
+use replab_model::lab::messages::Msg;
+use replab_model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
+use replab_model::work::exam::{Grade, Trial};
+use replab_model::work::shop::ShopActivity;
+use replab_model::{Lab, update};
+use replab_recording::messages;
+use replab_scenario::SHIPPED;
+use replab_scenario::recipes::SHIPPED_RECIPES;
+use replab_ui::keys::Key;
 
 use crate::readable::{reads, words};
 use crate::screens::{picture, press, view};
@@ -21,14 +22,17 @@ use crate::support::screen::shown_commands;
 
 /// The recorded lab when each of these steps begins, with the texts that the lesson has today.
 fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
-    let root = env!("CARGO_MANIFEST_DIR");
+    let root = crate::ROOT;
     let recording = fs::read(format!("{root}/tests/recordings/{name}.replab")).unwrap();
-    let today = scenario::load(&format!("{root}/scenarios/{name}.toml"))
+    let today = replab_scenario::load(&format!("{root}/scenarios/{name}.toml"))
         .unwrap()
         .script
         .steps;
     let actions_before = |steps: &[Step], at: usize| steps[..at].iter().filter(|step| !step.is_text()).count();
-    let (mut lab, mut messages, mut found) = (Lab::default(), messages(&recording), Vec::new());
+    let mut lab = Lab::default();
+    let mut messages = messages(&recording);
+    let mut found = Vec::new();
+
     for at in (0..today.len()).filter(|at| is_wanted(&today[*at])) {
         let has_begun = |script: &Script| {
             script.started_at.is_some() && actions_before(&script.steps, script.at) >= actions_before(&today, at)
@@ -39,6 +43,7 @@ fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
             let (now, msg) = messages.next().unwrap();
             update(&mut lab, now, msg);
         }
+
         let mut seen = lab.snapshot_at_lesson_step(at);
         // The step's own command has started already.
         seen.shared.links = links;
@@ -61,7 +66,8 @@ fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
 
 #[test]
 fn every_turn_shows_its_real_command_on_the_usual_screen() {
-    let (mut wrong, mut turns) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut turns = 0;
     for (name, _) in SHIPPED {
         for mut lab in labs_at(name, |step| step.by_learner) {
             turns += 1;
@@ -73,6 +79,7 @@ fn every_turn_shows_its_real_command_on_the_usual_screen() {
             }
         }
     }
+
     assert!(
         turns > 50 && wrong.is_empty(),
         "{} of {turns} turns:\n{}",
@@ -114,7 +121,8 @@ fn real_commands_name_the_servers_of_the_moment() {
                 .join("\n"),
         )
     };
-    let (before, after) = (models::live(2, ""), models::promoted());
+    let before = models::live(2, "");
+    let after = models::promoted();
     assert_eq!(
         by_hand(&before, "sync first 1 (s1)").unwrap(),
         r#"p$ psql -c "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'" -c "SELECT pg_reload_conf()""#
@@ -133,7 +141,7 @@ fn real_commands_name_the_servers_of_the_moment() {
 fn a_recipe_is_shown_in_one_lesson_and_named_in_the_others() {
     let mut shown = BTreeSet::new();
     for (name, _) in SHIPPED {
-        let steps = scenario::load(name).unwrap().script.steps;
+        let steps = replab_scenario::load(name).unwrap().script.steps;
         let recipes: Vec<&Step> = steps.iter().filter(|step| step.is_recipe()).collect();
         let has_related = steps.iter().any(|step| !step.related_recipes.is_empty());
         assert!(recipes.len() <= 2 && (has_related || !recipes.is_empty()), "{name}");
@@ -141,6 +149,7 @@ fn a_recipe_is_shown_in_one_lesson_and_named_in_the_others() {
             recipes.is_empty() || !name.starts_with("01"),
             "the first lesson stays gentle"
         );
+
         for step in recipes {
             let StepKind::Say(text) = &step.kind else {
                 panic!("{name}: {step:?}")
@@ -157,7 +166,7 @@ fn a_recipe_is_shown_in_one_lesson_and_named_in_the_others() {
 fn recipes_and_the_key_for_the_others_are_seen_whole() {
     let mut wrong = Vec::new();
     for (name, _) in SHIPPED {
-        let script = scenario::load(name).unwrap().script;
+        let script = replab_scenario::load(name).unwrap().script;
         for (at, step) in script.steps.iter().enumerate() {
             let StepKind::Say(text) = &step.kind else { continue };
             let mut wanted = Vec::new();
@@ -165,6 +174,7 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
                 wanted.extend(text.split("```").nth(1).unwrap().lines());
                 wanted.extend(text.lines().last().map(|link| link.trim_matches(['<', '>'])));
             }
+
             if !step.related_recipes.is_empty() {
                 wanted.push("M shows");
             }
@@ -176,6 +186,7 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
                 script.results.push(script.results[0].clone());
                 script.at += 1;
             }
+
             for size in [(80, 24), (120, 35)] {
                 let drawn = picture(&lab, &view(), size);
                 wrong.extend(
@@ -187,6 +198,7 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
             }
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -197,7 +209,7 @@ fn a_key_shows_each_recipe_that_a_lesson_only_names() {
             "title = 'T'\nsummary = 'S'\nsee_also = '{}'\n[[step]]\nsay = 'Hello'",
             recipe.name
         );
-        let lab = reads(&scenario::parse("t", &lesson).unwrap().script, 0);
+        let lab = reads(&replab_scenario::parse("t", &lesson).unwrap().script, 0);
         let mut view = view();
         press(&mut view, &lab, Key::Char('M'));
         let pages = lab.shared.script.as_ref().unwrap().steps[0].related_recipes.len();
@@ -219,11 +231,12 @@ fn a_key_shows_each_recipe_that_a_lesson_only_names() {
 fn a_teacher_names_recipes_and_writes_others() {
     let lesson = |head: &str| format!("title = \"T\"\nsummary = \"S\"\n{head}\n[[step]]\nsay = \"Hello\"\n");
     let own = "own_server = \"slots\"\n[[recipe]]\ntitle = \"Mine\"\ncommands = \"echo ${HOME} ```\"";
-    let steps = scenario::parse("t", &lesson(own)).unwrap().script.steps;
+    let steps = replab_scenario::parse("t", &lesson(own)).unwrap().script.steps;
     let [_, StepKind::Say(shipped), StepKind::Say(mine)] = &steps.into_iter().map(|s| s.kind).collect::<Vec<_>>()[..]
     else {
         panic!("recipes are texts, and never actions");
     };
+
     assert!(shipped.contains("pg_drop_replication_slot"), "{shipped}");
     assert_eq!(
         mine,
@@ -237,7 +250,7 @@ fn a_teacher_names_recipes_and_writes_others() {
         ("[[recipe]]\ntitle = \"Mine\"", "a recipe needs `commands`"),
         (&format!("own_server = {:?}", ["slots"; 10]), "at most 9 recipes"),
     ] {
-        let said = scenario::parse("t", &lesson(head)).unwrap_err().to_string();
+        let said = replab_scenario::parse("t", &lesson(head)).unwrap_err().to_string();
         assert!(said.contains(message), "{said}");
     }
 }
@@ -273,6 +286,7 @@ fn the_orders_and_errors_of_the_shop_are_shown() {
         Msg::Graded(Trial::Switchover, Grade::Running, String::new()),
     );
     update(&mut lab, now, Msg::Shop(shop));
+
     for size in [(80, 24), (160, 45)] {
         let drawn = picture(&lab, &view(), size);
         for part in [

@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use replab::scenario::course::{BUILT_IN, Course, Language};
-use replab::scenario::{self, SHIPPED};
+use replab_scenario::SHIPPED;
+use replab_scenario::course::{BUILT_IN, Course, Language};
 use tempfile::TempDir;
 
 const NEW_LESSON: &str = include_str!("../../assets/new-lesson.toml");
@@ -26,7 +26,7 @@ fn the_core_path_is_short_and_plays_on_every_version() {
     assert!((8..=11).contains(&core.len()) && core[0].number == 1, "{core:?}");
     for lesson in core {
         assert!(
-            scenario::load(&lesson.source)
+            replab_scenario::load(&lesson.source)
                 .unwrap()
                 .requires
                 .is_none_or(|major| major <= 15),
@@ -43,6 +43,7 @@ fn the_next_lesson_follows_the_parts_or_the_core_path() {
             .next_after(&BUILT_IN.find(name).unwrap().source, core_only)
             .map(|lesson| lesson.number)
     };
+
     assert_eq!(
         [next("08", false), next("08", true), next("33", false)],
         [Some(9), Some(20), Some(27)]
@@ -58,7 +59,7 @@ fn the_next_lesson_follows_the_parts_or_the_core_path() {
 
 #[test]
 fn the_lesson_to_start_from_has_no_diagnostics() {
-    assert_eq!(scenario::check("new.toml", NEW_LESSON).count_summary(), None);
+    assert_eq!(replab_scenario::check("new.toml", NEW_LESSON).count_summary(), None);
 }
 
 /// A folder with these lessons and this `course.toml`.
@@ -182,6 +183,7 @@ fn errors_in_a_course_file_have_a_position_and_a_next_step() {
         let [only] = &diagnostics.shown[..] else {
             panic!("{course}\n{diagnostics}")
         };
+
         assert!(
             only.line == line && only.to_string().contains(message),
             "{course}\n{diagnostics}"

@@ -1,16 +1,18 @@
-//! The exact diagnostics of `replab check` for invalid files. Shipped lessons must have none, and no mutated file may cause a panic.
+//! The exact diagnostics of `replab check` for invalid files. Shipped lessons must have none, and no mutated file may
+//! cause a panic.
 //!
-//! The expected output is next to each file (NAME.txt). `REPLAB_BLESS=1 cargo test --test model diagnostics` regenerates it: read the
-//! difference before you keep it.
+//! The expected output is next to each file (NAME.txt). `REPLAB_BLESS=1 cargo test --test model diagnostics`
+//! regenerates it: read the difference before you keep it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use replab_scenario::{Diagnostics, SHIPPED, check, lesson_json_schema, parse};
+
 use crate::support::mutate::{FULL, mutated};
-use replab::scenario::{Diagnostics, SHIPPED, check, lesson_json_schema, parse};
 
 fn fixture_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/diagnostics")
+    Path::new(crate::ROOT).join("tests/diagnostics")
 }
 
 fn files() -> Vec<PathBuf> {
@@ -26,7 +28,7 @@ fn files() -> Vec<PathBuf> {
 
 fn diagnostics(name: &str, text: &str) -> String {
     let reported = check(name, text);
-    assert_eq!(reported.more, 0, "{name}");
+    assert_eq!(reported.omitted_count, 0, "{name}");
     reported.shown.iter().map(|m| format!("{m}\n\n")).collect()
 }
 
@@ -42,11 +44,13 @@ fn diagnostics_match_expected_output() {
         if bless {
             fs::write(&golden, &reported).unwrap();
         }
+
         let wanted = fs::read_to_string(&golden).unwrap_or_default();
         if reported != wanted {
             wrong.push(format!("{name} says:\n{reported}\nand should say:\n{wanted}"));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -79,6 +83,7 @@ fn what_a_learner_can_make_work_is_not_refused() {
         );
         parsed(&format!("{before}, {between}, {{ do = {command} }}")).unwrap_or_else(|why| panic!("{why}"));
     }
+
     let target = "{ do = [\"file s1 postgresql.conf recovery_target_name = 'x'\", 'restart s1'] }";
     parsed(&format!("{target}, {{ pause = '1s' }}, {{ do = 'replay resume s1' }}")).unwrap();
     assert!(parsed(&format!("{}, {{ do = ['kill p', 'kill p'] }}", wait("acked > 1"))).is_err());
@@ -92,14 +97,16 @@ fn file_using_every_feature_is_valid() {
         .script
         .steps
         .iter()
-        .map(replab::model::lessons::script::Step::kind_name)
+        .map(replab_model::lessons::script::Step::kind_name)
         .collect();
+
     assert_eq!(
         words,
         [
             "say", "do", "wait", "expect", "expect", "ask", "sql", "sql", "pause", "do", "reveal"
         ]
     );
+
     assert_eq!(
         lesson.script.steps[7].name, "sql p:a SELECT 1",
         "a session that is open knows its node"
@@ -116,7 +123,9 @@ fn mutated_files_never_panic() {
     // Mutations of invalid files are rarely valid.
     bases.extend(vec![FULL.to_owned(); bases.len()]);
     let mut rng = fastrand::Rng::with_seed(4);
-    let (mut good, mut bad) = (0, 0);
+    let mut good = 0;
+    let mut bad = 0;
+
     for round in 0..3_000 {
         let text = mutated(&bases, &mut rng);
         let errors = check("damaged", &text).shown;
@@ -129,6 +138,7 @@ fn mutated_files_never_panic() {
             assert!(!raw, "round {round}: {diagnostic}");
         }
     }
+
     assert!(good > 3 && bad > 1_500, "{good} good, {bad} bad: that damages nothing");
 }
 
@@ -139,8 +149,15 @@ fn large_files_get_few_diagnostics() {
         "title = \"T\"\nsummary = \"S\"\n{}",
         "[[step]]\ndo = \"frezze s1\"\n".repeat(2_000)
     );
-    let Diagnostics { shown: errors, more } = check("many", &many);
-    assert!(errors.len() <= 51 && more > 900, "{} and {more}", errors.len());
+    let Diagnostics {
+        shown: errors,
+        omitted_count,
+    } = check("many", &many);
+    assert!(
+        errors.len() <= 51 && omitted_count > 900,
+        "{} and {omitted_count}",
+        errors.len()
+    );
     let long = format!("title = \"{}", "x".repeat(1 << 20));
     let errors = check("long", &long).shown;
     assert_eq!(errors.len(), 1, "an unterminated string: {errors:?}");
@@ -148,10 +165,11 @@ fn large_files_get_few_diagnostics() {
         errors.iter().all(|m| m.to_string().len() < 2_000),
         "the excerpt of a long line is truncated"
     );
+
     // Warnings fill the diagnostic limit here, but an error still rejects the file.
     let warnings = "[[step]]\nrepeat = 60\ndo = \"set wal_compression word${n}\"\n[[step]]\ndo = \"frezze s1\"\n";
     let diagnostics = check("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{warnings}"));
-    assert_eq!((diagnostics.shown.len(), diagnostics.more), (50, 11));
+    assert_eq!((diagnostics.shown.len(), diagnostics.omitted_count), (50, 11));
     let refused = parse("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{warnings}")).unwrap_err();
     assert!(refused.to_string().contains("did you mean `freeze`"), "{refused}");
     let few = warnings.replace("frezze", "freeze");
@@ -177,6 +195,7 @@ fn schema_accepts_valid_and_rejects_invalid_files() {
             .collect();
         assert!(errors.is_empty(), "{name}: {errors:#?}");
     }
+
     let head = "title = \"T\"\nsummary = \"S\"\n";
     for wrong in [
         "title = \"T\"\n".to_owned(),

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use replab::exam::changes::{Operation, RowChanges};
-use replab::exam::commits::{Answer, History, SentTransaction};
-use replab::exam::evidence::{Evidence, Takeover};
-use replab::exam::{Transaction, TrialReport, WireEvent, WriteEffect, WriteStatement, plan_trials_with_pauses};
-use replab::model::commands::Command;
-use replab::model::commands::admit::check_admission;
-use replab::model::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
-use replab::pg::conversation::ProtocolTracker;
+use replab_exam::changes::{Operation, RowChanges};
+use replab_exam::commits::{Answer, History, SentTransaction};
+use replab_exam::evidence::{Evidence, Takeover};
+use replab_exam::{Transaction, TrialReport, WireEvent, WriteEffect, WriteStatement, plan_trials_with_pauses};
+use replab_model::commands::Command;
+use replab_model::commands::admit::check_admission;
+use replab_model::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
+use replab_pg::conversation::ProtocolTracker;
 
 /// The notices of the exam's triggers: a statement has inserted into t, and its transaction commits.
 const WROTE: &str = "<NCRL001\0M7/1 3 p t\0Dlab\0";
@@ -19,11 +19,14 @@ const COMMITS: &str = "<NCRL002\0";
 /// Follows messages such as `>Qtext` of the client and `<Ctag` of the server, in pieces of this many bytes.
 /// Checks that the client gets all but the triggers' notices.
 fn follow(messages: &str, piece: usize) -> Vec<WireEvent> {
-    let (mut talk, mut forwarded, mut expected) = (ProtocolTracker::default(), Vec::new(), b"N".to_vec());
+    let mut talk = ProtocolTracker::default();
+    let mut forwarded = Vec::new();
+    let mut expected = b"N".to_vec();
     talk.on_client_bytes(&[0, 0, 0, 8, 4, 210, 22, 47]);
     talk.on_server_bytes(b"N", &mut forwarded);
     talk.on_client_bytes(&[0, 0, 0, 9, 0, 3, 0, 0, 0]);
     let mut seen = Vec::new();
+
     for message in ["<ZI"].into_iter().chain(messages.split('|')).map(str::as_bytes) {
         let bytes = [
             &message[1..2],
@@ -35,6 +38,7 @@ fn follow(messages: &str, piece: usize) -> Vec<WireEvent> {
         if message[0] == b'<' && !message.starts_with(b"<NCRL") {
             expected.extend(&bytes);
         }
+
         for part in bytes.chunks(piece) {
             seen.extend(if message[0] == b'>' {
                 talk.on_client_bytes(part)
@@ -43,6 +47,7 @@ fn follow(messages: &str, piece: usize) -> Vec<WireEvent> {
             });
         }
     }
+
     assert!(forwarded == expected, "{messages:.200}");
     seen.extend(talk.on_connection_closed());
     seen
@@ -137,6 +142,7 @@ fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
             );
         }
     }
+
     assert_eq!(
         ProtocolTracker::default().on_client_bytes(&[0, 0, 0, 16, 4, 210, 22, 46, 0, 0, 0, 0, 0, 0, 0, 0]),
         []
@@ -155,6 +161,7 @@ fn repeated_write_is_recognised_by_text_and_values() {
         let Some(WireEvent::Unanswered(transaction)) = seen.last() else {
             panic!("{seen:?}")
         };
+
         transaction.statements[0].hash
     };
     let large = "x".repeat(0x1_1000);
@@ -209,6 +216,7 @@ fn commit_of(text: &str, table: &str, changes_rows: bool) -> WireEvent {
         tables,
         ..WriteStatement::default()
     };
+
     WireEvent::Committed(Transaction {
         statements: vec![statement],
         ..Transaction::default()
@@ -422,26 +430,30 @@ fn advice_follows_from_the_errors_on_the_new_primary() {
 /// The time of every recorded change, in seconds since 1970.
 const NOW: i64 = 1_900_000_000;
 
-/// Evaluates transactions, which `|` separates. `?` marks the one whose answer is withheld, and `!` one that was rolled back.
+/// Evaluates transactions, which `|` separates. `?` marks the one whose answer is withheld, and `!` one that was rolled
+/// back.
 ///
-/// A statement is a letter for its shape, a number for its values, and its change of a table with a serial key: `a1 OLD>NEW`.
-/// The columns are `id`, `item` and `extra`.
+/// A statement is a letter for its shape, a number for its values, and its change of a table with a serial key:
+/// `a1 OLD>NEW`. The columns are `id`, `item` and `extra`.
 fn evaluate(transactions: &str, ignored_columns: &[&str], has_clean_check: bool) -> TrialReport {
     let ignored_columns: Vec<String> = ignored_columns.iter().map(ToString::to_string).collect();
-    let (mut history, mut recorded) = (History::default(), Vec::new());
+    let mut history = History::default();
+    let mut recorded = Vec::new();
     for (number, text) in transactions.split('|').map(str::trim).enumerate() {
         let answer = match &text[..1] {
             "?" => Answer::Withheld,
             "!" => Answer::Missing,
             _ => Answer::Acknowledged,
         };
+
         let mut transaction = Transaction {
             effect: WriteEffect::Insert,
             ..Transaction::default()
         };
         for statement in text.trim_start_matches(['?', '!']).split("; ") {
             let (name, change) = statement.split_once(' ').unwrap();
-            let (id, shape) = (format!("{number}/{name}"), u64::from(name.as_bytes()[0]));
+            let id = format!("{number}/{name}");
+            let shape = u64::from(name.as_bytes()[0]);
             let rows = |row: &str| Vec::from_iter((!row.is_empty()).then(|| format!("({row})")));
             let (old, new) = change.split_once('>').map(|(old, new)| (rows(old), rows(new))).unwrap();
             let operation = [Operation::Insert, Operation::Delete, Operation::Update][old.len() * (1 + new.len())];
@@ -466,12 +478,14 @@ fn evaluate(transactions: &str, ignored_columns: &[&str], has_clean_check: bool)
                 ..WriteStatement::default()
             });
         }
+
         history.0.push(SentTransaction {
             transaction,
             node: "p".parse().unwrap(),
             answer,
         });
     }
+
     let wanted: Vec<String> = history.statements_to_read().into_values().flatten().collect();
     recorded.retain(|changes| wanted.contains(&changes.statement));
     let mut report = TrialReport {
@@ -486,7 +500,9 @@ fn evaluate(transactions: &str, ignored_columns: &[&str], has_clean_check: bool)
 fn commits_are_evaluated_from_their_row_changes() {
     use Grade::{Failed, Inconclusive, Passed};
     let at = |minute: u8| format!("\"2030-01-01 00:{minute:02}:00+00\"");
-    let (t0, t1, t30) = (at(0), at(1), at(30));
+    let t0 = at(0);
+    let t1 = at(1);
+    let t30 = at(30);
     for (transactions, grade, why) in [
         (
             "a1 >1,x | ?a2 >2,y | a2 >3,y",
@@ -587,6 +603,7 @@ fn an_ignored_column_is_not_compared() {
     for name in ["extra", "t.extra", "public.T.Extra"] {
         assert_eq!(evaluate(versions, &[name], false).grade, Grade::Passed, "{name}");
     }
+
     for name in ["item", "other.extra", "xtra"] {
         let report = evaluate(versions, &[name], false);
         assert!(
@@ -639,11 +656,13 @@ fn released_fields_keep_their_values_on_a_fixed_conversation() {
         insert.to_owned(),
         format!(">QBEGIN|<CBEGIN|<ZT|{insert}"),
     ];
+
     for (connection, messages) in (0..).zip(conversations) {
         for event in follow(&messages, 100).into_iter().chain([WireEvent::Closed]) {
             evidence.record_wire_event(100, connection, &node, event);
         }
     }
+
     evidence.record_cluster_writable(1_000, &node, Takeover::None);
     evidence.record_wire_event(1_200, 9, &node, commit_of("other", "u", true));
 
@@ -660,6 +679,7 @@ fn released_fields_keep_their_values_on_a_fixed_conversation() {
     };
     evidence.finish_trial().evaluate(&[inserted], false, &mut report);
     let report = serde_json::json!(report);
+
     // `unanswered_commits` is what c484044b called `unknown_commits`.
     for (field, value) in [
         ("outage_ms", 1_000),

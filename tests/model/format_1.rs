@@ -6,22 +6,19 @@ use std::io::Write as _;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use replab::model::commands::Command;
-use replab::model::lab::journal::Actor;
-use replab::model::lab::messages::{Effect, Msg};
-use replab::model::work::verdict::Verdict;
-use replab::model::{ExactStep, Lab, Stamp, update};
-use replab::recording::{FORMAT, RecordingIndex, format_1, messages};
+use replab_model::commands::Command;
+use replab_model::lab::journal::Actor;
+use replab_model::lab::messages::{Effect, Msg};
+use replab_model::work::verdict::Verdict;
+use replab_model::{ExactStep, Lab, Stamp, update};
+use replab_recording::{FORMAT, RecordingIndex, format_1, messages};
 
 fn fixture(name: &str) -> Vec<u8> {
-    fs::read(format!(
-        "{}/tests/recordings/format-1/{name}.replab",
-        env!("CARGO_MANIFEST_DIR")
-    ))
-    .unwrap()
+    fs::read(format!("{}/tests/recordings/format-1/{name}.replab", crate::ROOT)).unwrap()
 }
 
-/// Expected contents of a recording: the moment of its last message, the writes acknowledged since the last reset, and the lesson's actions.
+/// Expected contents of a recording: the moment of its last message, the writes acknowledged since the last reset, and
+/// the lesson's actions.
 struct Expected {
     name: &'static str,
     last: Stamp,
@@ -123,6 +120,7 @@ fn old_recordings_reach_the_same_final_state() {
             Some(&Verdict::Sound),
             "{name}"
         );
+
         let actions: Vec<&str> = end
             .shared
             .journal
@@ -141,7 +139,9 @@ fn old_recordings_reach_the_same_final_state() {
 #[test]
 fn old_operation_ids_match() {
     for text in EXPECTED {
-        let (mut model, mut ordered, mut done) = (Lab::default(), BTreeSet::new(), BTreeSet::new());
+        let mut model = Lab::default();
+        let mut ordered = BTreeSet::new();
+        let mut done = BTreeSet::new();
         for (at, msg) in messages(&format_1::migrate(fixture(text.name))) {
             if let Msg::Done(op, _) = &msg {
                 done.insert(*op);
@@ -153,6 +153,7 @@ fn old_operation_ids_match() {
                     .filter_map(|e| if let Effect::Run(op, _) = e { Some(*op) } else { None }),
             );
         }
+
         assert_eq!(ordered, done, "{}", text.name);
     }
 }
@@ -304,6 +305,7 @@ fn action_steps_are_unchanged() {
     let Some((_, Msg::Done(_, outcome))) = messages(&recording).next() else {
         panic!("it isn't there")
     };
+
     let note = |text: &str| ExactStep::Note(text.into());
     let steps = [
         ExactStep::Sql {
@@ -321,7 +323,8 @@ fn action_steps_are_unchanged() {
 fn damaged_recording_opens_up_to_the_damage() {
     let whole = fixture("07-async-failover-loses");
     let all: Vec<_> = messages(&format_1::migrate(whole.clone())).collect();
-    let (cut, mut changed) = (whole[..whole.len() * 2 / 3].to_vec(), whole.clone());
+    let cut = whole[..whole.len() * 2 / 3].to_vec();
+    let mut changed = whole.clone();
     changed[whole.len() / 2] ^= 0x55;
     for (what, bytes) in [("cut off", cut), ("changed", changed)] {
         let recording = format_1::migrate(bytes);
@@ -342,7 +345,8 @@ fn damaged_recording_opens_up_to_the_damage() {
 
 #[test]
 fn missing_end_marker_is_reported() {
-    let (tick, end) = ("[7,\"Tick\"]\n".to_owned(), String::new());
+    let tick = "[7,\"Tick\"]\n".to_owned();
+    let end = String::new();
     for (marked, members, is_whole) in [
         (true, vec![tick.clone(), end], true),
         (true, vec![tick.clone()], false),

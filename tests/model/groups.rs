@@ -1,16 +1,17 @@
 //! A lab of two independent groups, each with its own primary, rule, clients and ledger.
 
-use crate::support::simulated::{Lab, brought_up, name, sample};
 use insta::assert_snapshot;
-use replab::keys::{Intent, Key, KeyInput};
-use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, Msg};
-use replab::model::nodes::sample::{NodeState, Role, Sample};
-use replab::model::nodes::topology::{NodePlan, Topology};
-use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::{LabStage, Model};
-use replab::report::{EXTENSIONS, Report};
-use replab::ui::View;
+use replab_model::commands::action::Action;
+use replab_model::lab::messages::{Effect, Msg};
+use replab_model::nodes::sample::{NodeState, Role, Sample};
+use replab_model::nodes::topology::{NodePlan, Topology};
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::{LabStage, Model};
+use replab_report::{EXTENSIONS, Report};
+use replab_ui::View;
+use replab_ui::keys::{Intent, Key, KeyInput};
+
+use crate::support::simulated::{Lab, brought_up, name, sample};
 
 /// a: p with s1. b: q with t1.
 fn two() -> Lab {
@@ -19,12 +20,14 @@ fn two() -> Lab {
         group: Some(name(group)),
         ..NodePlan::new_primary(name(node))
     };
+
     let nodes = vec![
         plan("p", None, "a"),
         plan("s1", Some("p"), "a"),
         plan("q", None, "b"),
         plan("t1", Some("q"), "b"),
     ];
+
     let mut lab = Lab::of(
         Topology {
             nodes,
@@ -73,6 +76,7 @@ fn two_primaries_of_two_groups_are_no_split_brain() {
             (2, None, 0)
         );
     }
+
     assert!(
         !lab.logged("a primary too") && !lab.logged("another cluster"),
         "{}",
@@ -136,6 +140,7 @@ fn a_command_without_a_node_says_which_groups_there_are() {
         assert!(lab.command(left_out).is_empty());
         assert!(lab.last_message().ends_with(choices), "{}", lab.last_message());
     }
+
     let begun = lab.command("sync first 1 (t1) in b");
     assert!(
         matches!(&begun[..], [.., Effect::Run(_, Action::ApplyRule { node, .. })] if *node == name("q")),
@@ -217,6 +222,7 @@ fn a_report_has_one_of_each_group_and_their_sum() {
         .map(|r| (r.group.as_deref(), r.acked_ids[&1].as_slice().to_vec()))
         .collect();
     assert_eq!(each, [(Some("a"), vec![(1, 4)]), (Some("b"), vec![(1, 2)])]);
+
     for (_, form) in EXTENSIONS {
         let page = form.render(&report, &lab.model);
         assert!(
@@ -235,6 +241,7 @@ fn the_screen_shows_one_group_and_g_the_next() {
         last: to,
     };
     lab.msg(Msg::Of(1, Box::new(Msg::Tried(vec![ids(3)]))));
+
     for (group, label) in ["group_a_80x24", "group_b_80x24"].into_iter().enumerate() {
         let view = View {
             group,
@@ -242,6 +249,7 @@ fn the_screen_shows_one_group_and_g_the_next() {
         };
         assert_snapshot!(label, crate::screens::picture(&lab.model, &view, (80, 24)));
     }
+
     let mut view = crate::screens::view();
     let mut reported = Vec::new();
     for key in ['W', 'g', 'W', 'g', 'W'] {
@@ -254,5 +262,6 @@ fn the_screen_shows_one_group_and_g_the_next() {
             }
         }));
     }
+
     assert_eq!(reported, ["pause by a", "pause by b", "pause by a"]);
 }

@@ -1,17 +1,17 @@
-//! `docs/course` and the cheat sheet are generated from the lessons. `REPLAB_BLESS=1 cargo test --test model handbook` regenerates them.
+//! `docs/course` and the cheat sheet are generated from the lessons. `REPLAB_BLESS=1 cargo test --test model handbook`
+//! regenerates them.
 
 use std::fs;
 use std::path::Path;
 
-use replab::scenario::course::BUILT_IN;
-
 use pages::{cheat_sheet, contents, page};
+use replab_scenario::course::BUILT_IN;
 
 mod pages;
 
 #[test]
 fn handbook_is_up_to_date() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/course");
+    let dir = Path::new(crate::ROOT).join("docs/course");
     let bless = std::env::var_os("REPLAB_BLESS").is_some();
     let lessons = BUILT_IN.read_for_listing().unwrap();
     let mut pages = vec![("README.md".to_owned(), contents(&lessons))];
@@ -25,10 +25,12 @@ fn handbook_is_up_to_date() {
     for entry in fs::read_dir(&dir).unwrap() {
         there.push(entry.unwrap().file_name().into_string().unwrap());
     }
+
     for gone in there.iter().filter(|file| pages.iter().all(|(name, _)| name != *file)) {
         assert!(bless, "docs/course/{gone} belongs to no lesson");
         fs::remove_file(dir.join(gone)).unwrap();
     }
+
     for (name, text) in pages {
         let path = dir.join(&name);
         if bless {

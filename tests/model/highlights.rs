@@ -1,16 +1,17 @@
 //! What a lesson text highlights stays visible: it is marked, never covered, and has priority when space is short.
 
+use insta::assert_snapshot;
+use replab_model::Lab;
+use replab_model::lab::journal::{Actor, Journal, Tone};
+use replab_model::lab::messages::{LabConfig, Msg, Playback, WriterPlan};
+use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
+use replab_model::nodes::topology::Topology;
+use replab_ui::keys::{Key, KeyInput};
+use replab_ui::{Glyphs, View};
+
 use crate::readable::SIZES;
 use crate::screens::{picture, view};
 use crate::support::models::{self, log, name};
-use insta::assert_snapshot;
-use replab::keys::{Key, KeyInput};
-use replab::model::Lab;
-use replab::model::lab::journal::{Actor, Journal, Tone};
-use replab::model::lab::messages::{LabConfig, Msg, Playback, WriterPlan};
-use replab::model::lessons::script::{Script, Step, StepKind, StepProgress};
-use replab::model::nodes::topology::Topology;
-use replab::ui::{Glyphs, View};
 
 /// A lesson with one text, which points at these.
 fn text(words: &str, at: &[&str]) -> Script {
@@ -47,6 +48,7 @@ fn highlight_hides_nothing() {
             for size in SIZES.into_iter().filter(|size| spots != ["replication"] || size.0 > 60) {
                 let [plain, marked] =
                     [&[][..], spots].map(|at| picture(&reads(model.clone(), "Look.", at), &view(), size));
+
                 // A highlighted panel has no tabs, and its legend moves to where they were.
                 let is_frame =
                     |line: &str| spots == ["replication"] && line.contains(['╭', '╰']) && !line.contains('│');
@@ -56,6 +58,7 @@ fn highlight_hides_nothing() {
                         .zip(new.chars())
                         .any(|(old, new)| old.is_alphanumeric() && old != new)
                 });
+
                 // Of a table that continues, the marked node's row comes first.
                 let lost = lost && !plain.contains("▼ ");
                 assert!(!lost, "{size:?} {spots:?}\n{plain}\n{marked}");
@@ -135,7 +138,7 @@ fn screen_shows_the_highlighted_group() {
     let lesson = "[[step]]\nsay = \"One.\"\nat = [\"b\"]\n\
                   [[step]]\nsay = \"Two.\"\nshow = [\"acked(c)\"]\n[[step]]\nsay = \"Three.\"";
     let lesson = format!("title = \"t\"\nsummary = \"s\"\n{nodes}{lesson}");
-    let script = replab::scenario::parse("test", &lesson).unwrap().script;
+    let script = replab_scenario::parse("test", &lesson).unwrap().script;
     let opening = LabConfig {
         lab: "lab".into(),
         runtime: "fake".into(),
@@ -149,6 +152,7 @@ fn screen_shows_the_highlighted_group() {
         writer: WriterPlan::default(),
         disk_floor: 0,
     };
+
     let mut lab = crate::support::simulated::Lab {
         model: Lab::default(),
         at: 0,
@@ -193,6 +197,7 @@ fn large_print_shows_the_essentials() {
             interactive: true,
             ..Script::default()
         });
+
         let drawn = picture(
             model,
             &View {
@@ -212,6 +217,7 @@ fn large_print_shows_the_essentials() {
     );
     model.groups[0].verification.as_mut().unwrap().unread.clear();
     assert_eq!(reported(&mut model, 4), "7 ACKNOWLEDGED WRITES ARE LOST");
+
     for size in [(80, 24), (120, 35), (160, 45)] {
         assert_snapshot!(
             format!("large_asks_{}x{}", size.0, size.1),
@@ -264,8 +270,8 @@ fn large_print_prefers_the_loss() {
 /// Only a recipe moves the text's upper edge.
 #[test]
 fn text_stays_in_place_throughout_each_lesson() {
-    for (name, file) in replab::scenario::SHIPPED.iter().step_by(3) {
-        let script = replab::scenario::parse(name, file).unwrap().script;
+    for (name, file) in replab_scenario::SHIPPED.iter().step_by(3) {
+        let script = replab_scenario::parse(name, file).unwrap().script;
         for size in [(60, 20), (80, 24), (160, 45)] {
             let texts =
                 (0..script.steps.len()).filter(|at| script.steps[*at].is_text() && !script.steps[*at].is_recipe());
@@ -301,6 +307,7 @@ fn lesson_shows_one_panel() {
             for key in keys {
                 drop(view.handle_input(&model, KeyInput::Key(*key)));
             }
+
             let drawn = picture(&model, &view, size);
             assert!(drawn.contains("❄ s1") && drawn.contains("─ text "), "{drawn}");
             titles
@@ -319,7 +326,7 @@ fn lesson_shows_one_panel() {
 /// Focus is a title in reverse, selection a heavy box, and "look here" a double frame.
 #[test]
 fn focus_selection_and_highlight_differ_without_colour() {
-    use replab::ui::{ColourMode, Shade, render_to_buffer};
+    use replab_ui::{ColourMode, Shade, render_to_buffer};
     let view = View {
         size: (120, 35),
         ..View::new(ColourMode::None, Shade::Dark)

@@ -9,147 +9,13 @@ mod sql_answers;
 mod texts;
 mod your_turn;
 
-use crate::support::simulated::brought_up;
-use replab::model::basics::ids::OpId;
-use replab::model::commands::CommandOrigin;
-use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, WriterPlan};
-use replab::model::lessons::script::{QueryRun, Script, StepProgress};
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab::model::nodes::sql_result::{SessionState, SqlResult};
-use replab::model::nodes::topology::Topology;
-use replab::model::{self, NodeName, Stamp, update};
+use replab_model::commands::CommandOrigin;
+use replab_model::commands::action::Action;
+use replab_model::lab::messages::{Msg, Playback};
+use replab_model::lessons::script::StepProgress;
+use replab_model::nodes::sql_result::{SessionState, SqlResult};
 
-/// A simulated lab: time advances with each message, and effects are collected.
-pub(super) struct Lab {
-    pub(super) model: model::Lab,
-    at: u64,
-    actions: Vec<(OpId, Action)>,
-    queries: Vec<QueryRun>,
-    closed: bool,
-    /// All that came in, as a recording has it.
-    text: Vec<(Stamp, Msg)>,
-}
-
-fn name(text: &str) -> NodeName {
-    text.parse().unwrap()
-}
-
-impl Lab {
-    pub(super) fn live(steps: &str, by_hand: bool) -> Self {
-        Self::of_file(&format!("title = \"T\"\nsummary = \"S\"\n{steps}"), by_hand)
-    }
-
-    fn of_file(text: &str, by_hand: bool) -> Self {
-        let script = replab::scenario::parse("test", text)
-            .unwrap_or_else(|e| panic!("{e}"))
-            .script;
-        let opening = LabConfig {
-            lab: "lab".into(),
-            runtime: "fake".into(),
-            source: String::new(),
-            topology: Topology::primary_with_standbys(1),
-            script: Some(Script {
-                interactive: by_hand,
-                ..script
-            }),
-            read_only: false,
-            writer: WriterPlan::default(),
-            disk_floor: 0,
-        };
-        let mut lab = Self {
-            model: model::Lab::default(),
-            at: 0,
-            actions: Vec::new(),
-            queries: Vec::new(),
-            closed: false,
-            text: Vec::new(),
-        };
-        lab.msg(Msg::Open(Box::new(opening)));
-        lab.actions.clear();
-        lab.up(0);
-        lab
-    }
-
-    /// The nodes run, and startup or a reset with that number is done.
-    fn up(&mut self, id: u64) {
-        for node in ["p", "s1"] {
-            self.msg(Msg::Observed(Observation::Node(
-                name(node),
-                NodeObservation::State(NodeState::Running),
-            )));
-        }
-        self.done(OpId(id), Ok(brought_up([7])));
-    }
-
-    /// The reset that was asked for last is done.
-    pub(super) fn complete_reset(&mut self) {
-        let (id, action) = self.actions.pop().expect("a reset in progress");
-        assert!(matches!(action, Action::Reset(_)), "{action:?}");
-        self.up(id.0);
-    }
-
-    /// Freezes a node from outside the lesson.
-    pub(super) fn frozen(&mut self, node: &str) {
-        self.msg(Msg::Observed(Observation::Node(
-            name(node),
-            NodeObservation::State(NodeState::Frozen),
-        )));
-    }
-
-    fn msg(&mut self, msg: Msg) {
-        self.at += 1_000;
-        self.text.push((Stamp(self.at), msg.clone()));
-        for effect in update(&mut self.model, Stamp(self.at), msg) {
-            match effect {
-                Effect::Run(id, action) => self.actions.push((id, action)),
-                Effect::Query(run, _) | Effect::CheckConfigFiles(run, _) => self.queries.push(run),
-                Effect::CloseSql => self.closed = true,
-                _ => {}
-            }
-        }
-    }
-
-    pub(super) fn wait_ms(&mut self, ms: u64) {
-        self.at += ms * 1_000;
-        self.msg(Msg::Tick);
-    }
-
-    /// Waits with periodic clock ticks.
-    fn wait(&mut self, ms: u64) {
-        (0..5).for_each(|_| self.wait_ms(ms / 5));
-    }
-
-    pub(super) fn key(&mut self, key: Playback) {
-        self.msg(Msg::Play(key));
-    }
-
-    fn done(&mut self, id: OpId, result: Result<OpOutput, String>) {
-        self.msg(Msg::Done(
-            id,
-            OpOutcome {
-                result,
-                steps: Vec::new(),
-            },
-        ));
-    }
-
-    /// Answers the last action, which must be SQL.
-    fn answer(&mut self, result: SqlResult) -> Action {
-        let (id, action) = self.actions.pop().expect("an action in progress");
-        assert!(matches!(action, Action::Sql { .. }), "{action:?}");
-        self.done(id, Ok(OpOutput::Sql(result)));
-        action
-    }
-
-    pub(super) fn script(&self) -> &Script {
-        self.model.shared.script.as_ref().unwrap()
-    }
-
-    pub(super) fn details(&self) -> Vec<&str> {
-        self.script().results.iter().map(|r| r.detail.as_str()).collect()
-    }
-}
+use crate::support::lesson_lab::{Lab, name};
 
 fn rows(values: &[&str]) -> SqlResult {
     SqlResult {
@@ -186,6 +52,7 @@ fn question_waits_and_is_revealed_before_the_next_text() {
     for _ in 0..3 {
         lab.key(Playback::Hint);
     }
+
     assert_eq!(
         (lab.script().hints, lab.script().hints_taken),
         (2, 2),
@@ -311,6 +178,7 @@ fn jumps_are_relative_to_the_pending_target() {
     lab.key(Playback::Jump(0));
     let (id, action) = lab.actions.pop().unwrap();
     assert!(matches!(action, Action::Reset(_)));
+
     // The keys again and again, before the reset is done: one reset serves them all.
     assert_eq!(
         (lab.script().previous_chapter(), lab.script().next_chapter()),
@@ -346,6 +214,7 @@ fn back_and_forward_skips_nothing_and_keeps_answers() {
         lab.key(Playback::Jump(chapter));
         lab.complete_reset();
     }
+
     lab.key(Playback::Next);
     assert!(lab.script().is_over() && !lab.script().skipped);
     assert_eq!(lab.script().correct_and_total_answers(), (1, 1));
@@ -354,7 +223,8 @@ fn back_and_forward_skips_nothing_and_keeps_answers() {
     assert!(lab.script().answers.is_empty());
 }
 
-/// A step that can't be done ends the lesson there, not at its last step: jumps are counted from it, and nothing after it was played.
+/// A step that can't be done ends the lesson there, not at its last step: jumps are counted from it, and nothing after
+/// it was played.
 #[test]
 fn aborted_lesson_stays_at_the_failed_step() {
     let steps = CHAPTERS.replace("do = \"clients 2\"", "do = \"freeze s1\"");
@@ -366,6 +236,7 @@ fn aborted_lesson_stays_at_the_failed_step() {
         "{:?}",
         lab.script().results
     );
+
     assert_eq!(
         (lab.script().previous_chapter(), lab.script().next_chapter()),
         (0, Some(4))
@@ -399,9 +270,9 @@ fn lesson_stops_when_its_action_fails() {
         reported.last().unwrap(),
         "the lesson stops here, at step 3 of 5: the remaining texts would be wrong"
     );
-    let notes = replab::ui::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
+    let notes = replab_ui::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
     assert_eq!(
-        (notes.step, notes.state.as_str(), &notes.next, &notes.coming),
+        (notes.step, notes.state.as_str(), &notes.next, &notes.next_note),
         (2, "stopped: it failed", &None, &None)
     );
     lab.key(Playback::Back);
@@ -410,13 +281,15 @@ fn lesson_stops_when_its_action_fails() {
     for _ in 0..4 {
         lab.key(Playback::Next);
     }
+
     assert_eq!(
         lab.script().displayed_text_index(),
         Some(1),
         "the texts after it are not come to"
     );
+
     assert!(
-        !replab::report::Report::from_group(lab.model.first_group()).is_success(),
+        !replab_report::Report::from_group(lab.model.first_group()).is_success(),
         "the exit code is 1"
     );
 }
@@ -454,6 +327,7 @@ fn polled_sql_continues_on_first_match() {
         lab.answer(rows(&["1"]));
         lab.wait_ms(300);
     }
+
     lab.answer(rows(&["1"]));
     lab.key(Playback::Leave);
     lab.wait_ms(60_000);

@@ -1,4 +1,5 @@
-//! Tests that need no server: the model by messages alone, screens, lesson files, project conventions. Fast. `cargo test --test model NAME`.
+//! Tests that need no server: the model by messages alone, screens, lesson files, project conventions. Fast.
+//! `cargo test --test model NAME`.
 
 #[path = "../support/model.rs"]
 mod support;
@@ -18,18 +19,18 @@ mod install_script;
 mod lesson;
 mod markdown;
 mod masters;
-mod page;
 mod psql_script;
 mod readable;
 mod recorded;
 mod reducer;
 mod regions;
-mod released;
 mod screens;
-mod setup_cases;
 mod spoilers;
 mod tasks;
 mod timeline;
 mod trace;
 mod waits;
 mod watch;
+
+/// The root of the repository.
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");

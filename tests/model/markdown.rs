@@ -1,7 +1,5 @@
 //! Tables and links in a lesson's text, on the screen.
 
-use replab::scenario;
-
 use crate::readable::reads;
 use crate::screens::{picture, view};
 
@@ -11,7 +9,7 @@ fn lesson(text: &str) -> String {
 
 fn drawn(text: &str, size: (u16, u16)) -> String {
     picture(
-        &reads(&scenario::parse("t", &lesson(text)).unwrap().script, 0),
+        &reads(&replab_scenario::parse("t", &lesson(text)).unwrap().script, 0),
         &view(),
         size,
     )
@@ -52,7 +50,7 @@ fn only_safe_links_keep_their_address_and_check_names_the_others() {
         &screen,
         &["manual (https://example.org/a), https://example.org/b, me@example.org, this, that, a plan."],
     );
-    let diagnostics = scenario::check("t", &lesson(text));
+    let diagnostics = replab_scenario::check("t", &lesson(text));
     let positions: Vec<_> = diagnostics.shown.iter().map(|d| (d.line, d.column)).collect();
     assert!(
         positions == [(6, 8), (6, 37), (6, 68)] && !diagnostics.has_errors(),
@@ -66,7 +64,7 @@ fn common_indentation_makes_no_code_block() {
         let text =
             format!("\n{indentation}# Grades\n\n{indentation}**p** has:\n\n{indentation}    three rows\n{indentation}");
         let file = format!("title = 'T'\nsummary = 'S'\n[[step]]\nsay = \"\"\"{text}\"\"\"\nhint = \"\"\"{text}\"\"\"");
-        replab::scenario::parse("t", &file).unwrap().script.steps
+        replab_scenario::parse("t", &file).unwrap().script.steps
     };
     assert_eq!(steps("    "), steps(""));
     assert_eq!(steps("\t"), steps(""));

@@ -1,22 +1,23 @@
 //! Groups that replicate to each other: the state of each subscription, and how it is reported.
 
-use crate::screens::{picture, view};
-use crate::support::simulated::{Lab, name, sample, standby};
 use insta::assert_snapshot;
-use replab::keys::{Intent, Key, KeyInput};
-use replab::model::Stamp;
-use replab::model::commands::Rate;
-use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, Msg, OpOutput};
-use replab::model::lessons::script::{Script, Step, StepKind, StepProgress};
-use replab::model::network::links::LinkEnd;
-use replab::model::nodes::sample::{
+use replab_model::Stamp;
+use replab_model::commands::Rate;
+use replab_model::commands::action::Action;
+use replab_model::lab::messages::{Effect, Msg, OpOutput};
+use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
+use replab_model::network::links::LinkEnd;
+use replab_model::nodes::sample::{
     LogLine, NodeObservation, NodeState, Observation, Role, Sample, SubscriberSample, SubscriptionRow,
 };
-use replab::model::nodes::topology::Topology;
-use replab::model::primaries::shared_rows::{ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow};
-use replab::model::primaries::subscriptions::SubscriptionState;
-use replab::ui::View;
+use replab_model::nodes::topology::Topology;
+use replab_model::primaries::shared_rows::{ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow};
+use replab_model::primaries::subscriptions::SubscriptionState;
+use replab_ui::View;
+use replab_ui::keys::{Intent, Key, KeyInput};
+
+use crate::screens::{picture, view};
+use crate::support::simulated::{Lab, name, sample, standby};
 
 fn masters(count: usize, standbys: usize) -> Lab {
     let mut lab = Lab::of(Topology::with_primaries(count, standbys), None, 0);
@@ -34,6 +35,7 @@ pub fn sample_all(lab: &mut Lab, age_ms: u64, errors: u64) {
         .flatten()
         .map(|group| group.to_string())
         .collect();
+
     for (number, group) in groups.iter().enumerate() {
         lab.observe(
             group,
@@ -44,7 +46,8 @@ pub fn sample_all(lab: &mut Lab, age_ms: u64, errors: u64) {
         );
         let rows = topology.subscriptions.iter().filter(|s| s.to.as_str() == group);
         let row = |name: String| {
-            let (origin, running) = (format!("pg_{name}"), errors == 0);
+            let origin = format!("pg_{name}");
+            let running = errors == 0;
             SubscriptionRow {
                 origin,
                 name,
@@ -61,6 +64,7 @@ pub fn sample_all(lab: &mut Lab, age_ms: u64, errors: u64) {
             counts_conflicts: true,
             beats_us,
         };
+
         lab.msg(Msg::Observed(Observation::Node(
             name(group),
             NodeObservation::Subscriptions(found),
@@ -120,6 +124,7 @@ fn lag_and_recovery_are_each_reported_once() {
         lab.wait_ms(250);
         sample_all(&mut lab, 1_500, 0);
     }
+
     assert_eq!(states(&lab), [SubscriptionState::Silent; 2]);
     assert_eq!(lab.log_count("nothing that a writes reaches b any more"), 1);
     sample_all(&mut lab, 100, 0);
@@ -172,6 +177,7 @@ fn all_groups_are_drawn_with_their_subscriptions() {
             .find(|line| line.contains(&format!("◆ {from} primary")))
             .unwrap()
     };
+
     let cells = |from| {
         row(from)
             .chars()
@@ -179,6 +185,7 @@ fn all_groups_are_drawn_with_their_subscriptions() {
             .filter(|c| "·▶╳".contains(*c))
             .collect::<String>()
     };
+
     assert_eq!(
         ["a", "b", "c", "d"].map(cells),
         ["·▶╳▶", "▶·▶▶", "╳▶·▶", "▶▶▶·"],
@@ -199,12 +206,14 @@ fn ring_is_drawn_as_a_ring() {
     sample_all(&mut lab, 100, 0);
     lab.wait_ms(1_000);
     sample_all(&mut lab, 100, 0);
+
     for size in [(80, 24), (120, 35)] {
         assert_snapshot!(
             format!("ring_{}x{}", size.0, size.1),
             picture(&lab.model, &view(), size)
         );
     }
+
     lab.command_ok("cut c a");
     let drawn = picture(&lab.model, &view(), (80, 24));
     let cluster: String = drawn
@@ -230,6 +239,7 @@ fn arrow_keys_go_from_group_to_group() {
         ));
         view.handle_input(&lab.model, KeyInput::Key(Key::Down));
     }
+
     assert_eq!(names, ["a of 0", "a1 of 0", "b of 1", "b1 of 1"]);
     let size = (160, 45);
     let mut view = View { size, ..view };
@@ -309,6 +319,7 @@ fn conflict_outcome_shows_both_values() {
         survivor: None,
         refused: None,
     })));
+
     assert_eq!(
         lab.last_message(),
         "replication continues, and no client got an error. a and b have diverged: 1 row differs. Row 1: a has \"red\" from b, b has \"blue\" from a; \
@@ -321,6 +332,7 @@ fn conflict_outcome_shows_both_values() {
         identical: 4,
         ..swapped()
     }));
+
     assert_eq!(
         lab.last_message(),
         "in replab.items, a and b have converged: 4 rows identical"
@@ -336,6 +348,7 @@ fn writer_that_saw_the_other_value_is_not_called_blind() {
             Some(item("blue", "a", "a 8", None)),
         ],
     };
+
     assert_eq!(
         seen.describe([&name("a"), &name("b")]),
         "Row 1: a has \"red\" from b, b has \"blue\" from a"
@@ -358,6 +371,7 @@ fn copies_are_compared_only_between_groups_that_share_rows() {
         assert!(lab.command(command).is_empty());
         assert_eq!(lab.last_message(), format!("{command}: {why}"));
     }
+
     lab.command_ok("cut a b");
     lab.command("conflict unique a b");
     assert!(lab.last_message().contains("`heal` first"), "{}", lab.last_message());
@@ -405,6 +419,7 @@ fn clients_of_a_dead_primary_move_and_return() {
         writer_plans(&lab.command("rate 50 by b")),
         [(1, 8, Rate::PerSecond(70))]
     );
+
     // Writer settings for its clients apply wherever they are connected.
     assert!(writer_plans(&lab.command("rate 30 by a")).contains(&(1, 8, Rate::PerSecond(80))));
     assert!(writer_plans(&lab.command("pause by b")).contains(&(1, 4, Rate::PerSecond(30))));
@@ -462,6 +477,7 @@ fn promoted(lab: &mut Lab, master: &str) -> Vec<Effect> {
             ..sample(Role::Primary, 200)
         },
     );
+
     lab.complete_last(OpOutput::Promoted {
         timeline: 2,
         fork: None,
@@ -476,16 +492,17 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
         let effects = promoted(&mut lab, master);
         let new = name(&format!("{master}1"));
         let led = effects.iter().find_map(|effect| match effect {
-            Effect::Run(_, Action::Reconnect { node, placed }) => Some((node.clone(), placed.clone())),
+            Effect::Run(_, Action::Reconnect { node, subscriptions }) => Some((node.clone(), subscriptions.clone())),
             _ => None,
         });
-        let (node, placed) = led.unwrap_or_else(|| panic!("{master}: {effects:?}"));
+        let (node, subscriptions) = led.unwrap_or_else(|| panic!("{master}: {effects:?}"));
         assert_eq!(node, new);
-        let found: Vec<_> = placed
+        let found: Vec<_> = subscriptions
             .iter()
             .map(|wire| (wire.publisher.as_str(), wire.subscriber.as_str()))
             .collect();
         assert_eq!(found, ends);
+
         // Once; and until it is through, the old ends hold.
         assert!(
             lab.observe(
@@ -498,6 +515,7 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
             )
             .is_empty()
         );
+
         assert!(
             lab.model
                 .shared
@@ -505,11 +523,13 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
                 .iter()
                 .all(|flow| flow.publisher != new && flow.subscriber != new)
         );
+
         lab.complete_last(OpOutput::Reconnected {
-            moved: placed,
+            moved: subscriptions,
             new_slots: vec![name("b")],
             missed: Vec::new(),
         });
+
         assert!(
             lab.model
                 .shared
@@ -517,6 +537,7 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
                 .iter()
                 .all(|flow| flow.publisher == new || flow.subscriber == new)
         );
+
         assert!(
             lab.last_message().contains("so the lab created one"),
             "{}",
@@ -546,6 +567,7 @@ fn only_failing_changes_are_skipped() {
     lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
     sample_all(&mut lab, 50, 3);
     let effects = lab.command("skip a b");
+
     let [
         ..,
         Effect::Run(
@@ -560,6 +582,7 @@ fn only_failing_changes_are_skipped() {
     else {
         panic!("{effects:?}")
     };
+
     assert_eq!(
         (subscription.as_str(), node, end.to_string().as_str()),
         ("a_to_b", &name("b"), "0/14F3EE8")
@@ -622,17 +645,19 @@ fn conflict_counters_are_reported_by_kind() {
         conflicts,
         ..Default::default()
     };
+
     let found = SubscriberSample {
         rows: vec![row],
         counts_conflicts: true,
         beats_us: [(1, 1_000)].into(),
     };
+
     lab.msg(Msg::Observed(Observation::Node(
         name("a"),
         NodeObservation::Subscriptions(found),
     )));
     for holds in ["conflicts(a) = 47", "no_row(a) = 3", "origin_differs(a) = 12"] {
-        let condition: replab::model::lessons::condition::Condition = holds.parse().unwrap();
+        let condition: replab_model::lessons::condition::Condition = holds.parse().unwrap();
         assert!(condition.holds_with_value(lab.model.first_group()).0, "{holds}");
     }
 }
@@ -644,6 +669,7 @@ fn groups_can_resolve_conflicts_automatically() {
     let [.., Effect::Run(_, Action::SetConflictPolicy { nodes, .. })] = &effects[..] else {
         panic!("{effects:?}")
     };
+
     assert_eq!(
         nodes,
         &[name("a"), name("b")],
@@ -692,6 +718,7 @@ fn a_key_leads_to_the_rows_that_groups_share() {
     assert_eq!(press(Key::Enter), None, "it asks first");
     assert!(press(Key::Char('y')).is_some());
     press(Key::Char('G'));
+
     for (width, height) in [(80, 24), (160, 45)] {
         assert_snapshot!(
             format!("copies_{width}x{height}"),
@@ -718,12 +745,14 @@ fn a_learner_goes_to_the_group_first() {
         interactive: true,
         ..Script::default()
     };
+
     let asks = |group| {
         let mut model = lab.model.clone();
         model.shared.script = Some(script.clone());
         picture(&model, &View { group, ..view() }, (160, 45))
     };
-    let (elsewhere, there) = (asks(0), asks(1));
+    let elsewhere = asks(0);
+    let there = asks(1);
     assert!(
         elsewhere.contains("select a server of b with the arrow keys, press s and choose it there"),
         "{elsewhere}"
@@ -739,6 +768,7 @@ fn dead_publisher_is_not_blamed_for_another_subscriptions_conflict() {
         severity: severity.into(),
         text: text.into(),
     };
+
     for round in 1..=4 {
         let context = "processing remote data for replication origin \"pg_b_to_d\" in transaction 7, finished at 0/64";
         let lines = vec![
@@ -751,8 +781,10 @@ fn dead_publisher_is_not_blamed_for_another_subscriptions_conflict() {
         ];
         lab.msg(Msg::Observed(Observation::Node(name("d"), NodeObservation::Log(lines))));
         let row = |from: &str| {
-            let (name, errors) = (format!("{from}_to_d"), if from == "a" { 0 } else { round });
-            let (origin, running) = (format!("pg_{name}"), from == "a" || round % 2 == 0);
+            let name = format!("{from}_to_d");
+            let errors = if from == "a" { 0 } else { round };
+            let origin = format!("pg_{name}");
+            let running = from == "a" || round % 2 == 0;
             SubscriptionRow {
                 origin,
                 name,
@@ -768,12 +800,14 @@ fn dead_publisher_is_not_blamed_for_another_subscriptions_conflict() {
             counts_conflicts: true,
             beats_us,
         };
+
         lab.msg(Msg::Observed(Observation::Node(
             name("d"),
             NodeObservation::Subscriptions(found),
         )));
         lab.wait_ms(600);
     }
+
     let to_d = lab.model.group_at(3).incoming_subscriptions();
     let errors: Vec<_> = to_d
         .map(|status| {
@@ -804,12 +838,14 @@ fn header_and_heal_cover_all_groups() {
                 .any(|intent| matches!(intent, Intent::Command(c) if c.to_string() == "heal"))
         );
     }
+
     let effects = lab.command("heal");
     assert!(
         effects
             .iter()
             .any(|e| matches!(e, Effect::Run(_, Action::Power(_, node)) if *node == name("c")))
     );
+
     assert_eq!(
         lab.log_count("heal"),
         1,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use replab::pg::script::{Directive, EarlyEnd, Roles, Scanner};
+use replab_pg::script::{Directive, EarlyEnd, Roles, Scanner};
 
 fn scan(script: &[u8], roles: &mut Roles) -> Vec<(Range<usize>, Directive)> {
     Scanner::default().scan(script, true, roles).directives
@@ -24,6 +24,7 @@ fn scan_by_lines(script: &[u8], roles: &mut Roles) -> (Vec<(Range<usize>, Direct
         );
         start += complete.length;
     }
+
     (directives, scanner.early_end())
 }
 
@@ -108,7 +109,8 @@ fn directives_are_found_only_outside_of_text_and_data() {
 fn any_sequence_of_tokens_is_scanned_the_same_in_parts() {
     let parts =
         "\\ \\i \\. \n \n ; ; ' \" $ $$ /* */ -- E , grant to owner do copy from stdin create role é".split(' ');
-    let (parts, mut rng): (Vec<_>, _) = (parts.chain([" "; 8]).collect(), fastrand::Rng::with_seed(1));
+    let parts: Vec<_> = parts.chain([" "; 8]).collect();
+    let mut rng = fastrand::Rng::with_seed(1);
     for _ in 0..5_000 {
         let script: String = (0..rng.usize(..30)).map(|_| parts[rng.usize(..parts.len())]).collect();
         let [mut roles, mut roles_by_lines] = [Roles::default(), Roles::default()];

@@ -1,14 +1,16 @@
-//! What a learner reads, at every size that a terminal may have: no choice and no heading of a shipped lesson is cut off.
+//! What a learner reads, at every size that a terminal may have: no choice and no heading of a shipped lesson is cut
+//! off.
+
+use insta::assert_snapshot;
+use replab_model::Lab;
+use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
+use replab_model::network::links::{LinkFaultKind, LinkSelector};
+use replab_scenario::SHIPPED;
+use replab_ui::view::View;
+use replab_ui::windows::verdict::VerdictWindow;
 
 use crate::screens::{picture, view};
 pub use crate::support::screen::reads;
-use insta::assert_snapshot;
-use replab::model::Lab;
-use replab::model::lessons::script::{Script, Step, StepKind, StepProgress};
-use replab::model::network::links::{LinkFaultKind, LinkSelector};
-use replab::scenario::{self, SHIPPED};
-use replab::ui::view::View;
-use replab::ui::windows::verdict::VerdictWindow;
 
 pub const SIZES: [(u16, u16); 5] = [(60, 20), (80, 24), (120, 35), (160, 45), (250, 70)];
 
@@ -30,7 +32,7 @@ pub fn words(drawn: &str) -> String {
 #[test]
 fn every_choice_of_every_lesson_is_drawn_whole() {
     for (name, text) in SHIPPED {
-        let script = scenario::parse(name, text).unwrap().script;
+        let script = replab_scenario::parse(name, text).unwrap().script;
         for (at, step) in script.steps.iter().enumerate() {
             let StepKind::Ask(question) = &step.kind else { continue };
             let model = reads(&script, at);
@@ -52,7 +54,7 @@ fn every_choice_of_every_lesson_is_drawn_whole() {
 fn every_text_of_every_lesson_fits_the_usual_screen() {
     let mut long = Vec::new();
     for (name, text) in SHIPPED {
-        let script = scenario::parse(name, text).unwrap().script;
+        let script = replab_scenario::parse(name, text).unwrap().script;
         for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.is_text()) {
             let drawn = picture(&reads(&script, at), &view(), (80, 24));
             if let Some(more) = drawn
@@ -64,6 +66,7 @@ fn every_text_of_every_lesson_fits_the_usual_screen() {
             }
         }
     }
+
     assert!(long.is_empty(), "{} texts don't fit:\n{}", long.len(), long.join("\n"));
 }
 
@@ -72,18 +75,20 @@ fn every_text_of_every_lesson_fits_the_usual_screen() {
 fn every_learner_action_is_explained() {
     let mut wrong = Vec::new();
     for (name, text) in SHIPPED {
-        let script = scenario::parse(name, text).unwrap().script;
+        let script = replab_scenario::parse(name, text).unwrap().script;
         for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.by_learner) {
             let mut model = reads(&script, at);
             let now = model.shared.now;
             model.shared.script.as_mut().unwrap().progress = StepProgress::AwaitingLearner(now);
             let drawn = picture(&model, &view(), (80, 24));
-            let (reported, asked) = (words(&drawn), step.commands()[0].to_string());
+            let reported = words(&drawn);
+            let asked = step.commands()[0].to_string();
             let asked = asked.split_whitespace().take(2).collect::<Vec<_>>().join(" ");
             let asked = asked
                 .strip_prefix("shell ")
                 .map_or_else(|| asked.clone(), |node| format!("{node}$ "));
             let is_sql = asked.starts_with("sql ");
+
             if !reported.contains("Your turn")
                 || !(is_sql || reported.contains(&asked))
                 || ["line more", "lines more"].iter().any(|more| drawn.contains(more))
@@ -92,6 +97,7 @@ fn every_learner_action_is_explained() {
             }
         }
     }
+
     assert!(wrong.is_empty(), "{} of them:\n{}", wrong.len(), wrong.join("\n"));
 }
 
@@ -99,7 +105,7 @@ fn every_learner_action_is_explained() {
 #[test]
 fn blocked_action_is_not_requested() {
     let (name, text) = SHIPPED.iter().find(|(name, _)| name.starts_with("10")).unwrap();
-    let script = scenario::parse(name, text).unwrap().script;
+    let script = replab_scenario::parse(name, text).unwrap().script;
     let freezes = |step: &Step| step.by_learner && step.commands()[0].to_string() == "freeze s1";
     let mut model = reads(&script, script.steps.iter().position(freezes).unwrap());
     let now = model.shared.now;
@@ -130,6 +136,7 @@ fn a_failure_and_the_verdict_at_every_size() {
         let model = crate::support::models::promoted();
         let drawn = picture(&model, &verdict, size);
         let reported = model.groups[0].verification.as_ref().unwrap().describe_losses();
+
         // On a wide screen other panels are next to the window.
         let is_whole = size.0 > 80 || words(&drawn).to_lowercase().contains(&reported.to_lowercase());
         assert!(is_whole, "{reported}\n{drawn}");
@@ -140,7 +147,7 @@ fn a_failure_and_the_verdict_at_every_size() {
 #[test]
 fn a_lesson_at_every_size() {
     let (name, text) = SHIPPED.iter().find(|(name, _)| name.starts_with("08")).unwrap();
-    let script = scenario::parse(name, text).unwrap().script;
+    let script = replab_scenario::parse(name, text).unwrap().script;
     for (word, label) in [("ask", "asks"), ("look", "looks")] {
         let at = script.steps.iter().position(|step| step.kind_name() == word).unwrap();
         for size in SIZES {
@@ -175,6 +182,7 @@ fn a_small_screen_has_the_drawing() {
         ("promoted", models::promoted()),
         ("split_brain", models::split_brain()),
     ];
+
     for (name, model) in cases {
         let drawn = reads(model, "A text of seven lines.\n\nIt goes on.\n\nAnd on.\n\nAnd on.");
         assert!(drawn.contains('╭') && !drawn.contains(" lines more"), "{drawn}");
@@ -193,6 +201,7 @@ fn a_cut_leaves_the_position_on_the_screen() {
             .directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, LinkFaultKind::Cut);
     }
+
     let drawn = (20..26).map(|height| {
         let steps = vec![Step::new("say", StepKind::Say("A line.".into()))];
         let mut model = model.clone();
@@ -205,6 +214,7 @@ fn a_cut_leaves_the_position_on_the_screen() {
     });
     let small: Vec<String> = drawn.filter(|drawn| drawn.contains("├◇ s2 standby")).collect();
     assert!(!small.is_empty());
+
     for drawn in small {
         let s1 = drawn
             .lines()
@@ -229,6 +239,7 @@ fn the_drawing_marks_synchronous_and_cascading_standbys() {
             .collect::<Vec<_>>()
             .join("\n")
     };
+
     for size in [(80, 24), (160, 45)] {
         for (model, word, count) in [
             (models::live(2, ""), "sync", 0),
@@ -240,6 +251,7 @@ fn the_drawing_marks_synchronous_and_cascading_standbys() {
             assert_eq!(drawn.matches(word).count(), count, "{drawn}");
         }
     }
+
     let mut cascade = models::busy();
     cascade.groups[0].nodes.retain(|node| node.name.as_str() != "s4");
     for size in [(80, 24), (80, 30)] {

@@ -1,7 +1,8 @@
-//! Replays recordings of lessons on real servers, in milliseconds: the same messages must produce the same report and actions.
-//! `tests/recordings` has one per lesson, `assets/recordings` those shipped with the program.
+//! Replays recordings of lessons on real servers, in milliseconds: the same messages must produce the same report and
+//! actions. `tests/recordings` has one per lesson, `assets/recordings` those shipped with the program.
 //!
-//! A lesson whose actions have changed is recorded again by the extended suite: `REPLAB_BLESS=1 cargo test --test extended -- lesson/docker-18/NAME`.
+//! A lesson whose actions have changed is recorded again by the extended suite: `REPLAB_BLESS=1 cargo test --test
+//! postgres -- --extended lesson/docker-18/NAME`.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -9,14 +10,14 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use insta::assert_snapshot;
-use replab::model::commands::action::Action;
-use replab::model::lab::messages::Effect;
-use replab::model::lessons::script::{Script, Step};
-use replab::model::{Lab, update};
-use replab::recording::{FORMAT, read_chunk, read_header, shipped};
-use replab::report::Report;
-use replab::runtime::versions::major_of;
-use replab::scenario::{self, Edition, SHIPPED};
+use replab_model::commands::action::Action;
+use replab_model::lab::messages::Effect;
+use replab_model::lessons::script::{Script, Step};
+use replab_model::{Lab, update};
+use replab_pg::versions::major_of;
+use replab_recording::{FORMAT, read_chunk, read_header, shipped};
+use replab_report::Report;
+use replab_scenario::{Edition, SHIPPED};
 
 /// The actions that an effect starts; topologies and links are omitted, since they come from the lesson.
 fn action_of(effect: &Effect) -> Option<String> {
@@ -41,7 +42,9 @@ fn replay(recording: &[u8]) -> (Lab, Vec<String>) {
         header.replab_recording, FORMAT,
         "it is of another format: record it again"
     );
-    let (mut lab, mut actions) = (Lab::default(), Vec::new());
+    let mut lab = Lab::default();
+    let mut actions = Vec::new();
+
     while from < recording.len() {
         let part = read_chunk(&recording[from..]).unwrap();
         for (at, msg) in part.messages {
@@ -69,7 +72,8 @@ fn play(name: &str, recording: &[u8]) -> ReplayResult {
         report.is_success() && report.expectations.failed == 0 && report.expectations.passed > 0,
         "{name}"
     );
-    let (w, e) = (report.writes, report.expectations);
+    let w = report.writes;
+    let e = report.expectations;
     let mut text = format!(
         "{} of {}, {}, {} on {}; {w:?}; {} faults, {} timelines; {} s\n",
         e.passed,
@@ -84,11 +88,12 @@ fn play(name: &str, recording: &[u8]) -> ReplayResult {
     for action in actions {
         let _ = writeln!(text, "{action}");
     }
+
     let edition = Edition {
         major: major_of(&report.postgres).expect("a version"),
         solution: 1,
     };
-    let today = scenario::load_for_edition(name, edition).unwrap().script.steps;
+    let today = replab_scenario::load_for_edition(name, edition).unwrap().script.steps;
     ReplayResult {
         text,
         script: end.shared.script.take().expect("a lesson"),
@@ -98,19 +103,21 @@ fn play(name: &str, recording: &[u8]) -> ReplayResult {
 
 #[test]
 fn each_lesson_replays_to_the_same_report_and_actions() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
+    let dir = Path::new(crate::ROOT).join("tests/recordings");
     let left = Mutex::new(SHIPPED.iter().map(|(name, _)| *name));
     let play_some = || {
         loop {
             let next = left.lock().unwrap().next();
             let Some(name) = next else { return };
-            let again =
-                format!("record it again: REPLAB_BLESS=1 cargo test --test extended -- lesson/docker-18/{name}");
+            let again = format!(
+                "record it again: REPLAB_BLESS=1 cargo test --test postgres -- --extended lesson/docker-18/{name}"
+            );
             let recording_bytes = fs::read(dir.join(format!("{name}.replab")));
             let ReplayResult { text, script, today } = play(
                 name,
                 &recording_bytes.unwrap_or_else(|e| panic!("{name}: {e}; {again}")),
             );
+
             // What people read may change without a new recording.
             let actions = |steps: &[Step]| {
                 let actions = steps
@@ -119,6 +126,7 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
                     .map(|step| step.kind.clone());
                 actions.collect::<Vec<_>>()
             };
+
             assert!(
                 actions(&script.steps) == actions(&today),
                 "the actions of {name} have changed; {again}"
@@ -126,6 +134,7 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
             assert_snapshot!(format!("lesson_{name}"), text);
         }
     };
+
     std::thread::scope(|scope| {
         scope.spawn(play_some);
         play_some();
@@ -143,12 +152,14 @@ fn shipped_recordings_are_up_to_date() {
         );
         let ReplayResult { text, script, today } = play(name, recording_bytes);
         assert_eq!((script.name.as_str(), script.steps.len()), (*name, today.len()));
+
         for (was, is) in script.steps.iter().zip(&today) {
             assert_eq!(
                 was, is,
                 "{name} has changed: assets/recordings/record.sh target/debug/replab {name}"
             );
         }
+
         assert_snapshot!(format!("shipped_{name}"), text);
     }
     assert!(

@@ -17,19 +17,19 @@ mod restore;
 mod slots;
 mod standby_status;
 
+use replab_model::basics::ids::OpId;
+use replab_model::commands::action::Action;
+use replab_model::failover::detector::Probe;
+use replab_model::failover::election::PollAnswer;
+use replab_model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput, WriterPulse};
+use replab_model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
+use replab_model::nodes::sql_result::SqlResult;
+use replab_model::replication::status::LinkStatus;
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::{LabStage, Lsn};
+
 use crate::support::simulated::{Lab, brought_up, name, primary_with_rule, sender, standby};
-use replab::model;
-use replab::model::basics::ids::OpId;
-use replab::model::commands::action::Action;
-use replab::model::failover::detector::Probe;
-use replab::model::failover::election::PollAnswer;
-use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput, WriterPulse};
-use replab::model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
-use replab::model::nodes::sql_result::SqlResult;
-use replab::model::replication::status::LinkStatus;
-use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::work::node_rows::{ClusterReading, NodeReading};
-use replab::model::{LabStage, Lsn};
 
 impl Lab {
     fn open(script: Option<&str>) -> Self {
@@ -124,6 +124,7 @@ fn starting_server_is_reported_as_starting() {
                 NodeObservation::Unreachable(why.into()),
             )));
         }
+
         assert!(lab.logged(text), "{}", lab.last_message());
     }
 }
@@ -137,6 +138,7 @@ fn just_started_server_raises_no_alert() {
     lab.wait_ms(2_000);
     lab.state("s1", NodeState::Running);
     let refused = || NodeObservation::Unreachable("can't connect to 127.0.0.1:31491: Connection reset by peer".into());
+
     for (seconds, alarms) in [(4, false), (8, true)] {
         for _ in 0..seconds {
             lab.wait_ms(1_000);
@@ -216,6 +218,7 @@ fn the_writer_follows_a_promotion_and_the_rule_does_not() {
             names: String::new(),
         }),
     );
+
     assert!(
         effects
             .iter()
@@ -263,6 +266,7 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
     lab.command("follow s1 s2");
     lab.done(2, Ok(OpOutput::Plain));
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/D58450";
+
     for _ in 0..3 {
         let line = LogLine {
             severity: "LOG".into(),
@@ -273,6 +277,7 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
             NodeObservation::Log(vec![line]),
         )));
     }
+
     let summary = lab
         .model
         .shared
@@ -280,6 +285,7 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
         .entries()
         .filter(|e| e.text.starts_with("s1 can't follow s2"));
     assert_eq!(summary.count(), 1);
+
     // Repeated reports from its upstream don't mean that it follows, and positions in two histories can't be compared.
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
     let status = lab
@@ -289,10 +295,12 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
         .into_iter()
         .find(|status| status.name.as_str() == "s1")
         .unwrap();
+
     assert_eq!(
         (status.link, status.behind, status.lag_us),
         (LinkStatus::Forked, None, None)
     );
+
     // Nor can they when it is down.
     lab.observe("s2", primary("", &[], 0));
     lab.msg(Msg::Observed(Observation::Node(
@@ -332,6 +340,7 @@ fn failed_start_shows_the_server_log() {
         ("LOG", "terminating any other active server processes"),
         ("FATAL", "the database system is in recovery mode"),
     ];
+
     let lines = lines.map(|(severity, text)| LogLine {
         severity: severity.into(),
         text: text.into(),
@@ -377,7 +386,7 @@ fn full_disk_is_reported_as_cause_of_write_failures() {
             NodeObservation::Log(vec![line]),
         )));
         let text =
-            |entry: &&replab::model::lab::journal::JournalEntry| entry.text.contains("the disk of p's data is full");
+            |entry: &&replab_model::lab::journal::JournalEntry| entry.text.contains("the disk of p's data is full");
         lab.model.shared.journal.entries().filter(text).count()
     };
     assert_eq!((fills(&mut lab), fills(&mut lab)), (1, 1));
@@ -458,6 +467,7 @@ fn reset_restores_the_writer_plan() {
     ] {
         lab.command(text);
     }
+
     lab.command("reset");
     lab.done(1, Ok(brought_up([7])));
     assert_eq!(
@@ -483,7 +493,7 @@ const LESSON: &str = "title = \"T\"\nsummary = \"S\"\n\
     [[step]]\nsay = \"Hello\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nwait = \"acked >= 1\"\nwithin = \"1s\"\n\
     [[step]]\nexpect = \"state(s1) = frozen\"\n[[step]]\ndo = \"thaw s2\"\nrefused = \"not frozen\"\n";
 
-fn play(until_acked: bool) -> model::Lab {
+fn play(until_acked: bool) -> replab_model::Lab {
     let mut lab = Lab::with(Some(LESSON));
     lab.done(1, Ok(OpOutput::Plain));
     if until_acked {
@@ -496,6 +506,7 @@ fn play(until_acked: bool) -> model::Lab {
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         lab.msg(Msg::Pulse(WriterPulse::default()));
     }
+
     for _ in 0..30 {
         lab.wait_ms(100);
         lab.observe_both("");
@@ -540,9 +551,10 @@ fn each_fault_is_logged_from_when_to_when() {
     let log = &lab.model.first_group().fault_log;
     let kinds: Vec<(&str, bool)> = log.iter().map(|s| (s.kind.as_str(), s.to.is_some())).collect();
     assert_eq!(kinds, [("cut", true), ("frozen", false)]);
-    let (from, to) = (log[0].from, log[0].to.unwrap());
+    let from = log[0].from;
+    let to = log[0].to.unwrap();
     assert!((1_500..1_700).contains(&to.ms_since(from)), "{from:?} {to:?}");
-    let report = replab::report::Report::from_group(lab.model.first_group()).faults;
+    let report = replab_report::Report::from_group(lab.model.first_group()).faults;
     assert_eq!((report[1].what.as_str(), report[1].to_ms), ("s2 is frozen", None));
 }
 
@@ -620,7 +632,8 @@ fn one_step(step: &str, results: &[Result<OpOutput, String>]) -> bool {
 
 #[test]
 fn expected_refusals_and_allowed_failures_are_enforced() {
-    let (well, badly) = (Ok(OpOutput::Plain), Err("the node burns".to_owned()));
+    let well = Ok(OpOutput::Plain);
+    let badly = Err("the node burns".to_owned());
     for (step, results, wanted) in [
         ("do = \"raise s1\"", vec![], false),
         ("do = \"thaw s1\"\nrefused = \"not frozen\"", vec![], true),
@@ -680,5 +693,5 @@ fn verdict(lab: &mut Lab, primary: &str, ranges: &[(u64, u64)]) -> &'static str 
 const BOTH: [(&str, &str, u64); 2] = [("s1", "quorum", 100), ("s2", "quorum", 100)];
 
 fn guaranteed(lab: &Lab) -> u64 {
-    replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
+    replab_model::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
 }

@@ -1,16 +1,17 @@
 //! A lab across two regions: high latency is not a fault.
 
+use insta::assert_snapshot;
+use replab_model::basics::terms::Stream;
+use replab_model::commands::PowerAction;
+use replab_model::commands::action::Action;
+use replab_model::lab::messages::{Effect, Msg, OpOutput};
+use replab_model::nodes::sample::{NodeObservation, Observation, Role, Sample};
+use replab_model::nodes::topology::{Distance, Topology};
+use replab_model::replication::status::LinkStatus;
+use replab_model::work::comparison::{ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable};
+
 use crate::screens::{picture, view};
 use crate::support::simulated::{Lab, name, sample, sender};
-use insta::assert_snapshot;
-use replab::model::basics::terms::Stream;
-use replab::model::commands::PowerAction;
-use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, Msg, OpOutput};
-use replab::model::nodes::sample::{NodeObservation, Observation, Role, Sample};
-use replab::model::nodes::topology::{Distance, Topology};
-use replab::model::replication::status::LinkStatus;
-use replab::model::work::comparison::{ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable};
 
 /// p and s1 are in eu, s2 is in us.
 fn two_regions(round_trip_us: u64) -> Lab {
@@ -18,6 +19,7 @@ fn two_regions(round_trip_us: u64) -> Lab {
     for (plan, region) in topology.nodes.iter_mut().zip(["eu", "eu", "us"]) {
         plan.region = Some(name(region));
     }
+
     topology.distances = vec![Distance {
         between: [name("eu"), name("us")],
         round_trip_us,
@@ -84,7 +86,7 @@ fn regions_are_drawn() {
 /// Whole, and with one of them cut off; then what clients of each wait for.
 #[test]
 fn three_regions_are_drawn() {
-    let topology = replab::scenario::load_topology(std::path::Path::new("regions")).unwrap();
+    let topology = replab_scenario::load_topology(std::path::Path::new("regions")).unwrap();
     let mut lab = Lab::of(topology, None, 0);
     lab.finish_startup();
     crate::masters::sample_all(&mut lab, 100, 0);
@@ -133,6 +135,7 @@ fn statement_styles_are_compared_on_screen() {
             .zip(values)
             .collect(),
     };
+
     let cases = vec![
         case("inserts", "100 INSERTs", [8_312.0, 100.0, 120.0]),
         case("copy", "COPY", [243.0, 3.0, 3.0]),
@@ -148,6 +151,7 @@ fn statement_styles_are_compared_on_screen() {
         lab.last_message(),
         "compare statements. Time with a round trip of 80 ms: 8.3 s (100 INSERTs), 243 ms (COPY)"
     );
+
     for (width, height) in [(80, 24), (160, 45)] {
         assert_snapshot!(
             format!("compared_{width}x{height}"),

@@ -10,34 +10,34 @@ mod texts;
 
 use std::sync::LazyLock;
 
-use crate::support::models::name;
-pub use crate::support::screen::{buffer, picture, text, view};
-use replab::keys::{Intent, Key, KeyInput};
-use replab::model::commands::Command;
-use replab::model::lab::journal::{Actor, Tone};
-use replab::model::lessons::script::StepKind;
-use replab::model::work::readers::{ReadPulse, ReadStats};
-use replab::model::{Lab, Stamp};
-use replab::ui::Glyphs;
-use replab::ui::bindings::TABLE;
-use replab::ui::view::{Panel, View, Window};
-use replab::ui::windows::command::CommandWindow;
-use replab::ui::windows::command_list::CommandList;
-use replab::ui::windows::confirm::{ConfirmWindow, Confirmation};
-use replab::ui::windows::contents::ContentsWindow;
-use replab::ui::windows::files::FilesWindow;
-use replab::ui::windows::follow::FollowWindow;
-use replab::ui::windows::help::HelpWindow;
-use replab::ui::windows::input_line::InputLine;
-use replab::ui::windows::link::LinkWindow;
-use replab::ui::windows::logs::LogsWindow;
-use replab::ui::windows::rule::RuleWindow;
-use replab::ui::windows::sql::SqlWindow;
-use replab::ui::windows::steps::StepsWindow;
-use replab::ui::windows::writer::WriterWindow;
-
 use insta::assert_snapshot;
 use proptest::prelude::*;
+use replab_model::commands::Command;
+use replab_model::lab::journal::{Actor, Tone};
+use replab_model::lessons::script::StepKind;
+use replab_model::work::readers::{ReadPulse, ReadStats};
+use replab_model::{Lab, Stamp};
+use replab_ui::Glyphs;
+use replab_ui::bindings::TABLE;
+use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::view::{Panel, View, Window};
+use replab_ui::windows::command::CommandWindow;
+use replab_ui::windows::command_list::CommandList;
+use replab_ui::windows::confirm::{ConfirmWindow, Confirmation};
+use replab_ui::windows::contents::ContentsWindow;
+use replab_ui::windows::files::FilesWindow;
+use replab_ui::windows::follow::FollowWindow;
+use replab_ui::windows::help::HelpWindow;
+use replab_ui::windows::input_line::InputLine;
+use replab_ui::windows::link::LinkWindow;
+use replab_ui::windows::logs::LogsWindow;
+use replab_ui::windows::rule::RuleWindow;
+use replab_ui::windows::sql::SqlWindow;
+use replab_ui::windows::steps::StepsWindow;
+use replab_ui::windows::writer::WriterWindow;
+
+use crate::support::models::name;
+pub use crate::support::screen::{buffer, picture, text, view};
 
 /// The model at both sizes.
 fn both(label: &str, model: &Lab, view: &View) {
@@ -60,14 +60,13 @@ fn control_sequences_are_never_drawn() {
     model.shared.runtime = hostile.to_owned();
     if let Some(script) = &mut model.shared.script {
         script.title = hostile.to_owned();
-        let (say, name) = (
-            format!("# {hostile}\n\n`{hostile}`\n\n    {hostile}\n"),
-            hostile.to_owned(),
-        );
+        let say = format!("# {hostile}\n\n`{hostile}`\n\n    {hostile}\n");
+        let name = hostile.to_owned();
         let at = script.at;
         (script.steps[at].kind, script.steps[at].name) = (StepKind::Say(say), name);
         script.steps[at].chapter = Some(hostile.to_owned());
     }
+
     for view in [
         view(),
         with(ContentsWindow { selected: None }),
@@ -145,7 +144,8 @@ fn read_from(mut model: Lab) -> Lab {
     model.groups[0].readers.targets.nodes = vec![name("s1"), name("s2")];
     let now = model.shared.now;
     for second in (0..40).rev() {
-        let (mut late, mut fresh) = (ReadStats::default(), ReadStats::default());
+        let mut late = ReadStats::default();
+        let mut fresh = ReadStats::default();
         for read in 0..100 {
             late.add(&if read % 5 < 3 {
                 ReadStats::from_single_read(2, 40_000 + read * 900)
@@ -154,7 +154,8 @@ fn read_from(mut model: Lab) -> Lab {
             });
             fresh.add(&ReadStats::from_single_read(0, 0));
         }
-        (late.own, late.back) = (31, 7);
+
+        (late.missing_own_write, late.went_back_in_time) = (31, 7);
         let pulse = ReadPulse {
             generation: model.groups[0].readers.generation,
             interval_us: 1_000_000,
@@ -215,6 +216,7 @@ fn faults() {
         &crate::support::models::left_on_the_old_primary(),
         &view(),
     );
+
     assert!(
         picture(&crate::support::models::split_brain(), &view(), (80, 24))
             .contains("SPLIT BRAIN: s1 and p accept writes")
@@ -225,12 +227,14 @@ fn faults() {
         let drawn = picture(&crate::support::models::duplicate_timeline_ids(), &view(), size);
         assert!(wanted.iter().all(|part| drawn.contains(part)), "{drawn}");
     }
+
     both("waiting_election", &crate::support::models::waiting_election(), &view());
     let waits = picture(&crate::support::models::waiting_election(), &view(), (80, 24));
     assert!(
         waits.contains("the election waits for s2") && waits.contains("heartbeat off"),
         "{waits}"
     );
+
     for (cut_off, words) in [
         (false, "p is silent: failover in 1.5 s"),
         (true, "p has lost every standby: failover in 1.5 s"),
@@ -251,6 +255,7 @@ fn other_faults_show_next_to_a_cut_if_they_fit() {
         let pairs = which.directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, link_fault);
     }
+
     let drawn = |size| picture(&model, &view(), size);
     assert!(drawn((160, 45)).contains(" cut + slow 80ms "), "{}", drawn((160, 45)));
     assert!(!drawn((80, 24)).contains("cut + slow"), "{}", drawn((80, 24)));
@@ -272,7 +277,8 @@ fn fork_is_shown_at_every_size() {
         let mut model = crate::support::models::promoted();
         crate::support::models::log(&mut model, 192.0, Actor::Lab, Tone::Plain, "s2 streams", &[]);
         let drawn = picture(&model, &view(), size);
-        let (header, node) = (drawn.contains("tl 1→2 at 0/5A1C3F0"), drawn.contains("fork 0/5A1C3F0"));
+        let header = drawn.contains("tl 1→2 at 0/5A1C3F0");
+        let node = drawn.contains("fork 0/5A1C3F0");
         assert_ne!(header, node, "{size:?}\n{drawn}");
         // Adjacent boxes have no line for it, so it is in the frame.
         assert_eq!(header, size.0 > 136 || size.0 < 110, "{size:?}\n{drawn}");
@@ -283,7 +289,7 @@ fn fork_is_shown_at_every_size() {
 /// Whether commits wait on a server that doesn't answer isn't known; on one that is down none do.
 #[test]
 fn commits_on_an_unresponsive_server_are_unknown() {
-    let text = |change: fn(&mut replab::model::Node)| {
+    let text = |change: fn(&mut replab_model::Node)| {
         let mut model = crate::support::models::live(2, "");
         change(&mut model.groups[0].nodes[0]);
         flatten(&picture(
@@ -308,7 +314,7 @@ fn commits_on_an_unresponsive_server_are_unknown() {
         "{drawn}"
     );
     assert!(!drawn.contains("None:") && !drawn.contains(flushes), "{drawn}");
-    let drawn = text(|p| p.state = replab::model::nodes::sample::NodeState::Exited(None));
+    let drawn = text(|p| p.state = replab_model::nodes::sample::NodeState::Exited(None));
     assert!(
         drawn.contains("p is down. The commits that waited there got no answer.") && !drawn.contains("None:"),
         "{drawn}"
@@ -333,7 +339,7 @@ fn next_standby_after_a_silent_one_is_predicted_correctly() {
     };
     let drawn = text(|_| ());
     assert!(drawn.contains("then s2 takes over"), "{drawn}");
-    let drawn = text(|m| m.groups[0].nodes[2].state = replab::model::nodes::sample::NodeState::Frozen);
+    let drawn = text(|m| m.groups[0].nodes[2].state = replab_model::nodes::sample::NodeState::Frozen);
     assert!(
         drawn.contains("and then commits still wait: s2 comes next and does not answer"),
         "{drawn}"
@@ -368,6 +374,7 @@ fn client_link_faults_are_shown_at_the_standby() {
             "{size:?}\n{drawn}"
         );
     }
+
     let drawn = picture(&model, &view(), (80, 24));
     let lines: Vec<&str> = drawn.lines().collect();
     let s1 = lines.iter().position(|line| line.contains("◇ s1 standby")).unwrap();
@@ -383,18 +390,21 @@ fn a_lesson() {
     both("lesson_auto", &crate::support::models::lesson_auto(), &view());
     let stopped = crate::support::models::lesson_stopped();
     both("lesson_stopped", &stopped, &view());
+
     for size in [(80, 24), (160, 45)] {
         let drawn = picture(&stopped, &view(), size);
         for part in ["it is 8 (after 8004 ms)", "[ restarts the chapter, X leaves"] {
             assert!(drawn.contains(part), "{part} is not in\n{drawn}");
         }
     }
+
     both("lesson_over", &crate::support::models::lesson_over(), &view());
     both(
         "contents",
         &crate::support::models::lesson_asks(),
         &with(ContentsWindow { selected: None }),
     );
+
     both(
         "contents_at_the_end",
         &crate::support::models::lesson_reveals(),
@@ -405,10 +415,11 @@ fn a_lesson() {
 /// The picture of a moment of the past, and the keys there.
 #[test]
 fn the_past() {
-    use replab::model::Stamp;
-    use replab::ui::past::{NORMAL_SPEED, position_per_mille};
-    use replab::ui::view::Past;
-    let (at, end) = (Stamp(190_000_000), Stamp(400_000_000));
+    use replab_model::Stamp;
+    use replab_ui::past::{NORMAL_SPEED, position_per_mille};
+    use replab_ui::view::Past;
+    let at = Stamp(190_000_000);
+    let end = Stamp(400_000_000);
     let marks = [31.5, 120.0, 260.0]
         .map(|s| position_per_mille(crate::support::models::at(s), end))
         .to_vec();
@@ -419,8 +430,9 @@ fn the_past() {
         speed: NORMAL_SPEED,
         live: true,
         marks,
-        last: "freeze s1".into(),
+        last_mark_text: "freeze s1".into(),
     };
+
     let mut view = View {
         past: Some(past),
         ..view()
@@ -480,10 +492,13 @@ fn windows() -> Vec<Box<dyn Window>> {
             node: name("p"),
             filter: input,
             typing: true,
-            up: 99,
+            scrolled_back: 99,
         }),
         Box::new(LinkWindow {
-            list: CommandList { with: 9, line: 9 },
+            list: CommandList {
+                partner_index: 9,
+                line: 9,
+            },
             amount: 9,
             ..LinkWindow::new(name("s1"))
         }),
@@ -550,7 +565,7 @@ proptest! {
         for (n, x, y) in keys {
             let input = match n {
                 0 => KeyInput::Click(x, y),
-                1 => KeyInput::Wheel(x % 2 == 0, x, y),
+                1 => KeyInput::Wheel { is_up: x % 2 == 0, column: x, row: y },
                 2 => KeyInput::Paste("fre\neze s1".into()),
                 3..9 => KeyInput::Key([Key::Enter, Key::Esc, Key::Tab, Key::Backspace, Key::Left, Key::Down][n - 3]),
                 n => KeyInput::Key(keyboard()[n % keyboard().len()]),
@@ -562,7 +577,7 @@ proptest! {
 }
 
 fn keyboard() -> Vec<Key> {
-    replab::ui::bindings::TABLE
+    replab_ui::bindings::TABLE
         .iter()
         .flat_map(|r| r.keys.iter().copied())
         .collect()

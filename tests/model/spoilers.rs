@@ -1,17 +1,19 @@
-//! What a learner sees with each text: the SQL that ran for it, and with a question not its answer. Lessons are played from their recordings.
+//! What a learner sees with each text: the SQL that ran for it, and with a question not its answer. Lessons are played
+//! from their recordings.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Mutex;
 
+use replab_model::lab::messages::{Msg, OpOutcome, OpOutput, Playback};
+use replab_model::lessons::script::{Step, StepKind, StepProgress};
+use replab_model::{Lab, Stamp, update};
+use replab_pg::versions::major_of;
+use replab_recording::messages;
+use replab_scenario::{Edition, SHIPPED};
+use replab_ui::{Panel, View};
+
 use crate::screens::{picture, view};
-use replab::model::lab::messages::{Msg, OpOutcome, OpOutput, Playback};
-use replab::model::lessons::script::{Step, StepKind, StepProgress};
-use replab::model::{Lab, Stamp, update};
-use replab::recording::messages;
-use replab::runtime::versions::major_of;
-use replab::scenario::{self, Edition, SHIPPED};
-use replab::ui::{Panel, View};
 
 type Messages = Vec<(Stamp, Msg)>;
 
@@ -27,7 +29,8 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
         ) => major_of(postgres),
         _ => None,
     });
-    let today = scenario::load_for_edition(
+
+    let today = replab_scenario::load_for_edition(
         name,
         Edition {
             major: up?,
@@ -37,6 +40,7 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
     .unwrap()
     .script
     .steps;
+
     let actions = |steps: &[Step]| -> Vec<StepKind> {
         steps
             .iter()
@@ -52,6 +56,7 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
             None
         }
     };
+
     let (at, mut script) = recording_bytes
         .iter_mut()
         .enumerate()
@@ -59,10 +64,12 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
     if actions(&script.steps) != actions(&today) {
         return None;
     }
+
     script.steps = today;
     if let Msg::Open(opening) = &mut recording_bytes[at].1 {
         opening.script = Some(script);
     }
+
     Some(recording_bytes)
 }
 
@@ -70,11 +77,13 @@ fn at(lab: &Lab) -> usize {
     lab.shared.script.as_ref().map_or(0, |script| script.at)
 }
 
-/// A recorded lesson that played automatically passes a text at once: the number of the message that did it, and the texts. None if it doesn't end.
+/// A recorded lesson that played automatically passes a text at once: the number of the message that did it, and the
+/// texts. None if it doesn't end.
 fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
     // A task is passed at once by a learner, too: the goal keeps its text.
     let is_read = |step: &Step| step.is_text() && !matches!(step.kind, StepKind::Task(_));
-    let (mut lab, mut passed) = (Lab::default(), Vec::new());
+    let mut lab = Lab::default();
+    let mut passed = Vec::new();
     for (number, (now, msg)) in messages.iter().enumerate() {
         let before = at(&lab);
         update(&mut lab, *now, msg.clone());
@@ -84,6 +93,7 @@ fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
             passed.extend((!texts.is_empty()).then_some((number, texts)));
         }
     }
+
     lab.shared
         .script
         .as_ref()
@@ -93,15 +103,19 @@ fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
 
 /// The lab at each text of a lesson, as a learner sees it who reads along.
 fn read_along(name: &str) -> Vec<(usize, Lab)> {
-    let recording_bytes = fs::read(format!("{}/tests/recordings/{name}.replab", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let recording_bytes = fs::read(format!("{}/tests/recordings/{name}.replab", crate::ROOT)).unwrap();
     let recording_bytes: Messages = messages(&recording_bytes).collect();
+
     // With a new condition of a text, the recorded answers may come too early: then the old texts are read.
     let today = with_current_texts(name, &recording_bytes)
         .and_then(|recording_bytes| Some((texts(&recording_bytes)?, recording_bytes)));
     let (passed, recording_bytes) = today
         .or_else(|| Some((texts(&recording_bytes)?, recording_bytes)))
         .unwrap_or_else(|| panic!("{name} doesn't end"));
-    let (mut lab, mut next, mut seen) = (Lab::default(), passed.into_iter().peekable(), Vec::new());
+    let mut lab = Lab::default();
+    let mut next = passed.into_iter().peekable();
+    let mut seen = Vec::new();
+
     for (number, (now, msg)) in recording_bytes.into_iter().enumerate() {
         if let Some((_, texts)) = next.next_if(|(at, _)| *at == number) {
             let mut read = lab.clone();
@@ -110,6 +124,7 @@ fn read_along(name: &str) -> Vec<(usize, Lab)> {
                 .iter_mut()
                 .for_each(|script| script.interactive = true);
             update(&mut read, now, msg.clone());
+
             for text in texts {
                 while at(&read) < text {
                     let asks = matches!(read.shared.script.as_ref().unwrap().progress, StepProgress::Asking(_));
@@ -119,6 +134,7 @@ fn read_along(name: &str) -> Vec<(usize, Lab)> {
                         now,
                         Msg::Play(if asks { Playback::Answer(0) } else { Playback::Next }),
                     );
+
                     assert!(
                         at(&read) > before,
                         "{name} stands at step {before}, before the text of step {text}"
@@ -175,20 +191,24 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
         let StepKind::Ask(question) = &mut script.steps[*at].kind else {
             continue;
         };
+
         let right = question.choices[question.answer].clone();
         let others = question
             .choices
             .iter()
             .filter(|choice| **choice != right)
             .map(|choice| words(choice));
+
         let harmless = HARMLESS
             .iter()
             .filter(|(lesson, ..)| name.starts_with(lesson))
             .map(|(_, word, _)| words(word));
+
         // Its chapter's name stands above it.
         let known = others.chain(harmless).chain([words(&question.text), words(&chapter)]);
         let known: BTreeSet<String> = known.flatten().collect();
         let telling: BTreeSet<String> = words(&right).difference(&known).cloned().collect();
+
         // The choices keep their place, but say nothing.
         for choice in &mut question.choices {
             *choice = choice
@@ -196,11 +216,13 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
                 .map(|c| if c.is_alphanumeric() { '·' } else { c })
                 .collect();
         }
+
         lab.advance_clock(Stamp(0));
         for (size, blank) in sizes.into_iter().zip(&blank) {
             let drawn = picture(&lab, &view(), size);
             let seen: BTreeSet<String> = words(&drawn).difference(blank).cloned().collect();
             let text: Vec<&String> = seen.intersection(&telling).collect();
+
             // The lesson's metrics begin with this sign.
             if !text.is_empty()
                 || ["\n  ◆ ", "\n  ✖ "]
@@ -228,6 +250,7 @@ fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
             .is_empty()
     };
     let mut found = Vec::new();
+
     for (at, lab) in texts.iter().filter(|(_, lab)| runs_sql(lab)) {
         let drawn = picture(lab, &view(), (80, 24));
         let text = drawn.lines().skip_while(|line| !line.contains("─ text "));
@@ -243,10 +266,8 @@ fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
 
 #[test]
 fn no_screen_answers_its_question_and_each_text_has_its_sql() {
-    let (left, found) = (
-        Mutex::new(SHIPPED.iter().map(|(name, _)| *name)),
-        Mutex::new(Vec::new()),
-    );
+    let left = Mutex::new(SHIPPED.iter().map(|(name, _)| *name));
+    let found = Mutex::new(Vec::new());
     let read_some = || {
         loop {
             let next = left.lock().unwrap().next();
@@ -258,6 +279,7 @@ fn no_screen_answers_its_question_and_each_text_has_its_sql() {
                 .extend(find_spoilers(name, &texts).into_iter().chain(lack_sql(name, &texts)));
         }
     };
+
     std::thread::scope(|scope| {
         scope.spawn(read_some);
         read_some();
@@ -271,9 +293,9 @@ fn the_journal_hides_what_was_done_for_a_question() {
     let ask = "ask = \"How many?\"\nchoices = [\"2\", \"3\"]\nanswer = 2\nwhy = \"So.\"\n";
     let steps =
         format!("[[step]]\ndo = \"clients 2\"\n[[step]]\nsay = \"One\"\n[[step]]\ndo = \"clients 3\"\n[[step]]\n{ask}");
-    let mut lab = crate::lesson::Lab::live(&steps, true);
+    let mut lab = crate::support::lesson_lab::Lab::live(&steps, true);
     lab.key(Playback::Next);
-    let shown = |lab: &crate::lesson::Lab| {
+    let shown = |lab: &crate::support::lesson_lab::Lab| {
         let drawn = picture(
             &lab.model,
             &View {

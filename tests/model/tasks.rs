@@ -1,9 +1,10 @@
 //! Tasks: the learner's solution and the lab's.
 
-use super::lesson::Lab;
-use replab::model::lab::messages::Playback;
-use replab::model::lessons::script::StepKind;
-use replab::scenario::{SHIPPED, parse};
+use replab_model::lab::messages::Playback;
+use replab_model::lessons::script::StepKind;
+use replab_scenario::{SHIPPED, parse};
+
+use crate::support::lesson_lab::Lab;
 
 /// The goal needs two things at once.
 const TASK: &str = r#"
@@ -155,6 +156,7 @@ fn course_has_required_hints_solutions_and_notes() {
         for step in steps.iter().filter(|step| matches!(step.kind, StepKind::Ask(_))) {
             assert!(!step.hints.is_empty(), "{name}: no hint for {}", step.name);
         }
+
         let goals: Vec<_> = steps
             .iter()
             .filter(|step| matches!(step.kind, StepKind::Goal { .. }))

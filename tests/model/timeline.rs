@@ -4,20 +4,21 @@ mod archive;
 mod properties;
 mod story;
 
-use crate::screens::{picture, press, view};
 use insta::assert_snapshot;
-use replab::keys::Key;
-use replab::model::incident::diagram::BracketKind;
-use replab::model::incident::lanes::LaneState;
-use replab::model::lessons::script::HighlightTarget;
-use replab::model::nodes::sample::NodeState;
-use replab::model::{Lab, Stamp, update};
-use replab::recording::messages;
-use replab::report::{Report, ReportFormat};
-use replab::ui::Glyphs;
-use replab::ui::past::NORMAL_SPEED;
-use replab::ui::view::{Panel, Past, View};
+use replab_model::incident::diagram::BracketKind;
+use replab_model::incident::lanes::LaneState;
+use replab_model::lessons::script::HighlightTarget;
+use replab_model::nodes::sample::NodeState;
+use replab_model::{Lab, Stamp, update};
+use replab_recording::messages;
+use replab_report::{Report, ReportFormat};
+use replab_ui::Glyphs;
+use replab_ui::keys::Key;
+use replab_ui::past::NORMAL_SPEED;
+use replab_ui::view::{Panel, Past, View};
 use story::{Story, failover, split_brain};
+
+use crate::screens::{picture, press, view};
 
 fn at_panel(panel: Panel) -> View {
     let mut view = view();
@@ -88,7 +89,7 @@ fn narrow_diagram_keeps_both_lengths() {
         let log = &lab.groups[0].incidents;
         let diagram = log.diagram(log.incidents.last(), None, 34, 9);
         let labels: Vec<&str> = diagram
-            .place_brackets(3, 1)
+            .lay_out_brackets(3, 1)
             .iter()
             .map(|placed| &placed.label[..3])
             .collect();
@@ -121,6 +122,21 @@ fn nothing_is_called_lost_or_safe_before_verify() {
         .run(2);
     let drawn = zoomed(&story.lab.model, Panel::Timeline, (100, 20));
     assert!(drawn.contains("timeline 2 forks") && !drawn.contains("RPO"), "{drawn}");
+}
+
+#[test]
+fn no_link_fault_is_shown_as_a_healthy_lane() {
+    for (command, state) in [
+        ("cut p s1", LaneState::CutOff),
+        ("refuse s1 -> p", LaneState::CutOff),
+        ("slow p s1 80ms", LaneState::SlowLink),
+        ("throttle p s1 100kB/s", LaneState::SlowLink),
+        ("expire p s1 5s", LaneState::SlowLink),
+    ] {
+        let mut story = Story::new(1);
+        story.run(2).command(command).run(1);
+        assert_eq!(states(&story.lab.model, "s1"), [LaneState::Standby, state], "{command}");
+    }
 }
 
 #[test]
@@ -180,10 +196,13 @@ fn lanes_that_matter_come_first_where_not_all_fit() {
 
 #[test]
 fn time_travel_moves_a_cursor_along_the_whole_incident() {
-    let (end, mut story, mut columns) = (failover(2, false).lab.model, Story::new(2), Vec::new());
+    let end = failover(2, false).lab.model;
+    let mut story = Story::new(2);
+    let mut columns = Vec::new();
     for command in ["cut p | s1 s2", "kill p"] {
         story.run(4).command(command);
-        let (at, last) = (story.now(), String::new());
+        let at = story.now();
+        let last = String::new();
         let past = Past {
             at,
             end: end.shared.now,
@@ -191,8 +210,9 @@ fn time_travel_moves_a_cursor_along_the_whole_incident() {
             speed: NORMAL_SPEED,
             live: true,
             marks: vec![],
-            last,
+            last_mark_text: last,
         };
+
         let mut view = View {
             past: Some(past),
             zoom: true,
@@ -204,6 +224,7 @@ fn time_travel_moves_a_cursor_along_the_whole_incident() {
         let axis = drawn.lines().find(|line| line.contains("┴00:")).unwrap();
         columns.push(axis.chars().position(|c| c == '●').unwrap());
     }
+
     assert!(columns[0] + 20 < columns[1], "{columns:?}");
 }
 
@@ -224,7 +245,8 @@ fn lagging() -> Lab {
 
 #[test]
 fn lag_is_a_graph_in_bytes_or_time() {
-    let (lab, mut view) = (lagging(), view());
+    let lab = lagging();
+    let mut view = view();
     press(&mut view, &lab, Key::Char('b'));
     both("lag", &lab, &view);
     press(&mut view, &lab, Key::Char('b'));
@@ -276,7 +298,8 @@ fn disconnected_standby_is_a_gap() {
 
 #[test]
 fn diagrams_need_no_braille_or_unicode() {
-    let (lag, lost) = (lagging(), failover(2, false).lab.model);
+    let lag = lagging();
+    let lost = failover(2, false).lab.model;
     for (glyphs, label) in [(Glyphs::Ascii, "ascii"), (Glyphs::Console, "console")] {
         let drawn = [(&lag, Panel::Lag), (&lost, Panel::Timeline)].map(|(lab, panel)| {
             picture(
@@ -289,12 +312,14 @@ fn diagrams_need_no_braille_or_unicode() {
                 (80, 16),
             )
         });
+
         for line in drawn.iter().flat_map(|picture| picture.lines().skip(1)) {
             assert!(
                 !line.contains('?') && (line.is_ascii() || glyphs != Glyphs::Ascii),
                 "{line}"
             );
         }
+
         assert_snapshot!(label, drawn.join("\n"));
     }
 }
@@ -339,22 +364,27 @@ fn html_report_has_the_diagram_as_svg() {
 /// In recordings of real failovers, the diagram has the numbers that the journal and the verdict have.
 #[test]
 fn recorded_lessons_agree_with_their_handovers_and_verdicts() {
-    let (mut losses, mut outages) = (0, 0);
+    let mut losses = 0;
+    let mut outages = 0;
     for lesson in ["07-", "20-", "23-", "24-"] {
-        let (name, _) = replab::scenario::SHIPPED
+        let (name, _) = replab_scenario::SHIPPED
             .iter()
             .find(|(name, _)| name.starts_with(lesson))
             .unwrap();
-        let bytes = std::fs::read(format!("{}/tests/recordings/{name}.replab", env!("CARGO_MANIFEST_DIR"))).unwrap();
-        let (mut lab, mut seen) = (Lab::default(), Stamp(0));
+        let bytes = std::fs::read(format!("{}/tests/recordings/{name}.replab", crate::ROOT)).unwrap();
+        let mut lab = Lab::default();
+        let mut seen = Stamp(0);
+
         for (at, msg) in messages(&bytes) {
             update(&mut lab, at, msg);
-            let (group, start) = (&lab.groups[0], lab.groups[0].timelines.first().map(|first| first.at));
+            let group = &lab.groups[0];
+            let start = lab.groups[0].timelines.first().map(|first| first.at);
             let Some(read) = group.verification.as_ref().filter(|read| read.at > seen) else {
                 continue;
             };
+
             seen = read.at;
-            let is_lost = |loss: &&replab::model::incident::Loss| {
+            let is_lost = |loss: &&replab_model::incident::Loss| {
                 Some(loss.period.from) >= start && loss.is_one_sided != (Some(&loss.server) == read.primary.as_ref())
             };
             let placed: u64 = group
@@ -366,6 +396,7 @@ fn recorded_lessons_agree_with_their_handovers_and_verdicts() {
                 .sum();
             assert_eq!(placed, read.lost, "{name}");
             losses += placed;
+
             for rto_ms in group
                 .handovers
                 .iter()
@@ -381,6 +412,7 @@ fn recorded_lessons_agree_with_their_handovers_and_verdicts() {
             }
         }
     }
+
     assert!(losses > 200 && outages >= 5, "{losses} {outages}");
 }
 
@@ -390,7 +422,7 @@ fn node_named_like_a_new_panel_is_still_highlighted() {
         let nodes =
             format!("[[cluster.node]]\nname = \"p\"\n[[cluster.node]]\nname = \"{standby}\"\nfollows = \"p\"\n");
         let lesson = format!("title = \"t\"\nsummary = \"s\"\n{nodes}[[step]]\nsay = \"One.\"\nat = [\"lag\"]");
-        replab::scenario::parse("test", &lesson)
+        replab_scenario::parse("test", &lesson)
             .unwrap()
             .script
             .steps

@@ -1,25 +1,27 @@
 //! `trace` without servers: finding the commit record, which reply released a commit, and the diagram.
 
+use insta::assert_snapshot;
+use proptest::prelude::*;
+use replab_model::basics::terms::CommitLevel;
+use replab_model::lab::messages::{Milestone, Msg, OpOutput};
+use replab_model::lessons::script::{Step, StepKind};
+use replab_model::work::trace::{
+    CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
+};
+use replab_model::{Lab, Lsn, OpId};
+use replab_pg::wal_stream::CommitFinder;
+use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::{Glyphs, Panel, View};
+
 use crate::screens::{picture, view};
 use crate::support::models::{self, name};
 use crate::support::screen::reads;
 use crate::support::simulated;
-use insta::assert_snapshot;
-use proptest::prelude::*;
-use replab::keys::{Intent, Key, KeyInput};
-use replab::model::basics::terms::CommitLevel;
-use replab::model::lab::messages::{Milestone, Msg, OpOutput};
-use replab::model::lessons::script::{Step, StepKind};
-use replab::model::work::trace::{
-    CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
-};
-use replab::model::{Lab, Lsn, OpId};
-use replab::pg::wal_stream::CommitFinder;
-use replab::ui::{Glyphs, Panel, View};
 
 const SIZES: [(u16, u16); 2] = [(80, 24), (160, 45)];
 
-/// A standby: its name, its upstream, its `sync_state` ("" if it is disconnected), and the one-way delay of its link in milliseconds.
+/// A standby: its name, its upstream, its `sync_state` ("" if it is disconnected), and the one-way delay of its link in
+/// milliseconds.
 type Standby<'a> = (&'a str, &'a str, &'a str, u64);
 
 fn event(message: TraceMessage, (from, to): (&str, &str), sent_us: u64, travel_us: u64) -> TraceEvent {
@@ -32,7 +34,8 @@ fn event(message: TraceMessage, (from, to): (&str, &str), sent_us: u64, travel_u
     }
 }
 
-/// A commit on p whose OK leaves after `ok_us`. Each standby writes 0.1 ms after the WAL has arrived, flushes after 0.5 ms, and replays after 0.9 ms.
+/// A commit on p whose OK leaves after `ok_us`. Each standby writes 0.1 ms after the WAL has arrived, flushes after 0.5
+/// ms, and replays after 0.9 ms.
 fn trace(rule: &str, level: CommitLevel, standbys: &[Standby], ok_us: Option<u64>) -> CommitTrace {
     let planned = |(node, upstream, ..): &Standby| TracedStandby {
         node: name(node),
@@ -40,6 +43,7 @@ fn trace(rule: &str, level: CommitLevel, standbys: &[Standby], ok_us: Option<u64
         application_name: (*node).to_owned(),
         region: None,
     };
+
     let plan = TracePlan {
         primary: name("p"),
         level,
@@ -60,15 +64,18 @@ fn trace(rule: &str, level: CommitLevel, standbys: &[Standby], ok_us: Option<u64
         },
     );
     trace.events.push(event(TraceMessage::Commit, ("client", "p"), 0, 20));
+
     for &(node, upstream, _, ms) in connected() {
         let received = trace
             .events
             .iter()
             .find(|e| e.message == TraceMessage::Wal && e.to.to_string() == upstream);
-        let (sent, travel) = (received.map_or(400, |wal| wal.arrived_us + 600), ms * 1_000 + 20);
+        let sent = received.map_or(400, |wal| wal.arrived_us + 600);
+        let travel = ms * 1_000 + 20;
         trace
             .events
             .push(event(TraceMessage::Wal, (upstream, node), sent, travel));
+
         for (stage, us) in [
             (TraceMessage::Written, 100),
             (TraceMessage::Flushed, 500),
@@ -79,10 +86,12 @@ fn trace(rule: &str, level: CommitLevel, standbys: &[Standby], ok_us: Option<u64
                 .push(event(stage, (node, upstream), sent + travel + us, travel));
         }
     }
+
     if let Some(us) = ok_us {
         trace.events.push(event(TraceMessage::Answer, ("p", "client"), us, 20));
         trace.outcome = TraceOutcome::Acknowledged;
     }
+
     trace.events.sort_by_key(TraceEvent::at_us);
     trace
 }
@@ -163,11 +172,12 @@ fn small_screen_keeps_each_stage_of_an_asynchronous_standby() {
         &[("s1", "p", "async", 0), ("s2", "p", "async", 0)],
         Some(450),
     );
+
     // s1 has reported two stages in one reply.
     trace
         .events
         .retain(|event| event.message != TraceMessage::Flushed || event.standby() != Some(&name("s1")));
-    let script = replab::scenario::load("01").unwrap().script;
+    let script = replab_scenario::load("01").unwrap().script;
     let explains_replies = |step: &Step| matches!(&step.kind, StepKind::Observe(text) if text.contains("flushes"));
     let mut lab = lab_with(&[trace]);
     lab.shared.script = reads(&script, script.steps.iter().position(explains_replies).unwrap())
@@ -249,6 +259,7 @@ fn the_last_required_reply_releases_the_commit() {
             "was not observed",
         ),
     ];
+
     for (rule, level, [s1, s2, s3], ok_us, expected) in cases {
         let trace = trace(
             rule,
@@ -302,12 +313,14 @@ fn the_model_keeps_two_traces_and_follows_a_blocked_one() {
         ));
     };
     let mut ops = Vec::new();
+
     for trace in [any_1(), first_1(), blocked()] {
         ops.push(OpId(lab.model.shared.next_op));
         assert_eq!((lab.command("trace").len(), lab.command("trace").len()), (1, 0));
         report(&mut lab, ops[ops.len() - 1], trace);
         lab.complete_last(OpOutput::Plain);
     }
+
     assert!(lab.command("trace").is_empty() && lab.last_message().contains("still open"));
     report(&mut lab, ops[0], any_1());
     report(&mut lab, ops[2], first_1());
@@ -331,6 +344,7 @@ fn diagrams() {
         ("cascade", vec![cascade()]),
         ("direct", vec![direct()]),
     ];
+
     for (case, traces) in cases {
         for size in SIZES {
             assert_snapshot!(
@@ -339,6 +353,7 @@ fn diagrams() {
             );
         }
     }
+
     let ascii = picture(
         &lab_with(&[blocked(), first_1()]),
         &View {
@@ -352,13 +367,17 @@ fn diagrams() {
 
 #[test]
 fn the_key_traces_and_the_arrows_step() {
-    let (lab, mut view) = (lab_with(&[any_1(), first_1()]), view());
+    let lab = lab_with(&[any_1(), first_1()]);
+    let mut view = view();
     let intent = view.handle_input(&lab, KeyInput::Key(Key::Char('r')));
     assert!(matches!(intent, Some(Intent::Command(command)) if command.to_string() == "trace"));
-    let (trace, mut sentences) = (first_1(), Vec::new());
+    let trace = first_1();
+    let mut sentences = Vec::new();
+
     for event in &trace.events {
         view.handle_input(&lab, KeyInput::Key(Key::Down));
-        let (sentence, drawn) = (trace.describe_event(event), picture(&lab, &view, SIZES[0]));
+        let sentence = trace.describe_event(event);
+        let drawn = picture(&lab, &view, SIZES[0]);
         assert!(
             crate::readable::words(&drawn).contains(&sentence),
             "{sentence}\n{drawn}"
@@ -366,8 +385,10 @@ fn the_key_traces_and_the_arrows_step() {
         if trace.releasing_reply() == Some(event) {
             assert_snapshot!("step_80x24", drawn);
         }
+
         sentences.push(sentence);
     }
+
     assert_snapshot!("sentences", sentences.join("\n"));
 }
 
@@ -381,6 +402,7 @@ fn diagrams_fit_every_screen() {
         .collect();
     let many = trace("FIRST 1 (s16)", CommitLevel::On, &standbys, Some(3_000));
     assert!(picture(&lab_with(std::slice::from_ref(&many)), &focused(), SIZES[0]).contains("✔ flushed"));
+
     for lab in [
         lab_with(&[cascade(), many]),
         lab_with(&[blocked(), cascade()]),
@@ -396,9 +418,11 @@ fn diagrams_fit_every_screen() {
     }
 }
 
-/// WAL from `start` on, with page headers: records of these transactions, resource managers and lengths. Also returns where each ends.
+/// WAL from `start` on, with page headers: records of these transactions, resource managers and lengths. Also returns
+/// where each ends.
 fn wal(start: u64, records: &[(u32, u8, u32)]) -> (Vec<u8>, Vec<Lsn>) {
-    let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut ends = Vec::new();
     for &(xid, manager, length) in records {
         let mut record = [
             &length.to_le_bytes()[..],
@@ -408,6 +432,7 @@ fn wal(start: u64, records: &[(u32, u8, u32)]) -> (Vec<u8>, Vec<Lsn>) {
         ]
         .concat();
         record.resize(length.next_multiple_of(8) as usize, 0xAB);
+
         for word in record.chunks(8) {
             let at = start + bytes.len() as u64;
             if at.is_multiple_of(8192) {
@@ -417,6 +442,7 @@ fn wal(start: u64, records: &[(u32, u8, u32)]) -> (Vec<u8>, Vec<Lsn>) {
             }
             bytes.extend(word);
         }
+
         ends.push(Lsn(start + bytes.len() as u64));
     }
     (bytes, ends)

@@ -1,13 +1,15 @@
-//! Reported waits, rules and links refer to the server that the clients use, and claim no more than the lab knows. Driven by messages alone.
+//! Reported waits, rules and links refer to the server that the clients use, and claim no more than the lab knows.
+//! Driven by messages alone.
 
 mod fresh_samples;
 mod peer_awareness;
 
+use replab_model::Lsn;
+use replab_model::lab::messages::{InFlight, Msg, OpOutput, WriterPulse};
+use replab_model::nodes::sample::{NodeState, Role, Sample, SenderRow};
+use replab_model::replication::status::LinkStatus;
+
 use crate::support::simulated::{Lab, name, primary_with_rule, sample, sender, standby};
-use replab::model::Lsn;
-use replab::model::lab::messages::{InFlight, Msg, OpOutput, WriterPulse};
-use replab::model::nodes::sample::{NodeState, Role, Sample, SenderRow};
-use replab::model::replication::status::LinkStatus;
 
 impl Lab {
     /// A primary and this many caught-up streaming standbys; the heartbeat has run for a while.
@@ -28,7 +30,8 @@ impl Lab {
         });
     }
 
-    /// A sample of each node: p with all its standbys level and this rule, but for those that last replied this many milliseconds ago.
+    /// A sample of each node: p with all its standbys level and this rule, but for those that last replied this many
+    /// milliseconds ago.
     fn observe_all(&mut self, rule: &str, silent: &[(&str, i64)]) {
         let standbys: Vec<String> = self
             .model
@@ -43,6 +46,7 @@ impl Lab {
             let age = silent.iter().find(|(n, _)| n == s).map_or(1, |(_, ms)| *ms);
             row(s, if listed { word } else { "async" }, age)
         });
+
         let p = Sample {
             senders: rows.collect(),
             ..primary_with_rule(rule)
@@ -63,6 +67,7 @@ impl Lab {
             .sample
             .clone()
             .unwrap();
+
         p.waiting = ages_ms
             .iter()
             .zip(1..)
@@ -100,7 +105,7 @@ impl Lab {
 
     fn value(&self, condition: &str) -> bool {
         condition
-            .parse::<replab::model::lessons::condition::Condition>()
+            .parse::<replab_model::lessons::condition::Condition>()
             .unwrap()
             .holds_with_value(self.model.first_group())
             .0
@@ -130,6 +135,7 @@ fn two_primaries() -> Lab {
             ..primary_with_rule("")
         },
     );
+
     let p = Sample {
         senders: vec![row("s1", "quorum", 3_000), row("s2", "quorum", 3_000)],
         ..primary_with_rule("ANY 1 (s1, s2)")
@@ -170,6 +176,7 @@ fn status_refers_to_the_server_the_clients_use() {
     );
     let countdown = lab.model.first_group().sync_standby_countdown().unwrap();
     assert_eq!((countdown.by, countdown.on), (name("p"), name("s2")));
+
     for condition in [
         "rule = ANY 1 (s1, s2)",
         "waiting = 2",
@@ -178,6 +185,7 @@ fn status_refers_to_the_server_the_clients_use() {
     ] {
         assert!(lab.value(condition), "{condition}");
     }
+
     assert!(lab.logged("2 commits wait for a synchronous standby (1 of s1, s2): done on p, not acknowledged"));
     // What the panel shows is what its keys act on.
     for (command, on) in [("cancel", "p"), ("sync off", "p")] {
@@ -192,6 +200,7 @@ fn status_refers_to_the_server_the_clients_use() {
             OpOutput::Rule { names: String::new() }
         });
     }
+
     assert!(!lab.logged("s2 streams from p") && !lab.logged("no commit is blocked any more"));
     assert!(lab.value("rule = off"));
 }
@@ -209,12 +218,14 @@ fn no_standby_streams_across_a_cut() {
                 ..primary_with_rule("ANY 1 (s1, s2)")
             },
         );
+
         assert!(
             matches!(lab.link("s2"), LinkStatus::LastKnown { .. }),
             "{age}: {:?}",
             lab.link("s2")
         );
     }
+
     assert!(!lab.logged("s2 streams from p"));
     lab.command_ok("heal p s2");
     lab.observe(
@@ -255,6 +266,7 @@ fn commit_waits_only_for_required_standbys() {
         for fault in faults {
             lab.command_ok(fault);
         }
+
         lab.observe_all(rule, silent);
         let mut p = lab
             .model
@@ -269,6 +281,7 @@ fn commit_waits_only_for_required_standbys() {
         lab.needs()
     };
     let summary = |text: &str, held| (text.to_owned(), held);
+
     // s2 was just cut: p needs s1, which is healthy, and isn't blocked.
     assert_eq!(
         needs("ANY 1 (s1, s2)", 2, &["cut p s2"], &[], &[]),
@@ -288,6 +301,7 @@ fn commit_waits_only_for_required_standbys() {
         needs("ANY 2 (s1, s2, s3)", 3, &["cut p s3"], &[], &["s2"]),
         summary("1 of s2, s3", true)
     );
+
     // A rule that names the server itself never waits for it.
     assert_eq!(
         needs("ANY 1 (p, s1, s2)", 2, &["cut p s1"], &[], &["s2"]),
@@ -305,6 +319,7 @@ fn commit_waits_only_for_required_standbys() {
         summary("s1 and 1 of s2, s3", true)
     );
     assert_eq!(needs("", 2, &["cut p s1"], &[], &[]), summary("", false));
+
     // More than there are.
     assert_eq!(
         needs("ANY 3 (s1, s2)", 2, &[], &[], &["s2"]),
@@ -330,12 +345,14 @@ fn wait_is_shown_when_long_or_blocked() {
             "{age}"
         );
     }
+
     lab.waiting(&[700, 20]);
     assert_eq!(
         lab.model.first_group().blocked_commits().len(),
         1,
         "the one that is long"
     );
+
     assert!(
         lab.last_message()
             .contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
@@ -348,6 +365,7 @@ fn wait_is_shown_when_long_or_blocked() {
         "no commit is blocked any more",
         "one is always in flight"
     );
+
     // Blocked by a fault: reported without delay.
     lab.command_ok("cut p | s1 s2");
     lab.waiting(&[20]);
@@ -412,6 +430,7 @@ fn no_standby_is_caught_up_with_a_dead_primary() {
     for node in ["s1", "s2"] {
         lab.observe(node, sample(Role::Standby, 100));
     }
+
     assert_eq!(
         (lab.link("s1"), behind(&lab)),
         (LinkStatus::Disconnected, vec![(None, None, false); 2])
@@ -469,6 +488,7 @@ fn rule_status_names_its_server() {
         "{}",
         lab.last_message()
     );
+
     // s1 is the lab's primary; here it is a name like any other.
     lab.command_ok("freeze p");
     let words = "p is frozen: connections stay open, and no commit returns until p is thawed or the clients go to another server";
@@ -483,7 +503,7 @@ fn rule_status_names_its_server() {
 #[test]
 fn namesake_is_reported_on_the_server_the_clients_use() {
     let mut lab = two_primaries();
-    let slot = |name: &str, pid| replab::model::nodes::sample::SlotRow {
+    let slot = |name: &str, pid| replab_model::nodes::sample::SlotRow {
         name: name.into(),
         active: true,
         restart: None,
@@ -495,6 +515,7 @@ fn namesake_is_reported_on_the_server_the_clients_use() {
         invalidated: None,
         copy: None,
     };
+
     let other = SenderRow {
         pid: 99,
         ..row("s2", "quorum", 1)

@@ -2,13 +2,13 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use replab::model::lab::messages::{Effect, Msg, OpOutput};
-use replab::model::nodes::sample::{NodeState, Role};
-use replab::model::nodes::topology::Topology;
-use replab::model::nodes::watch::comparison::{Comparison, Presence};
-use replab::model::nodes::watch::{RowSet, WatchAnswer, row_text};
-use replab::model::{NodeName, OpId};
-use replab::ui::{ColourMode, Glyphs, Shade, View};
+use replab_model::lab::messages::{Effect, Msg, OpOutput};
+use replab_model::nodes::sample::{NodeState, Role};
+use replab_model::nodes::topology::Topology;
+use replab_model::nodes::watch::comparison::{Comparison, Presence};
+use replab_model::nodes::watch::{RowSet, WatchAnswer, row_text};
+use replab_model::{NodeName, OpId};
+use replab_ui::{ColourMode, Glyphs, Shade, View};
 
 use crate::screens::{picture, view};
 use crate::support::simulated::{Lab, brought_up, name, sample, standby};
@@ -21,6 +21,7 @@ fn answer(text: &str) -> WatchAnswer {
             read_ms_ago: 250,
         };
     }
+
     let rows = text.split("; ").filter(|row| !["", "..."].contains(row));
     let rows: Vec<Vec<_>> = rows
         .map(|row| row.split(' ').map(|value| Some(value.to_owned())).collect())
@@ -113,12 +114,13 @@ fn identical_needs_the_whole_live_result_of_every_server() {
     assert!(title(&cluster(&["1 a; ...", "1 a; ..."])).contains("Rows · identical up to the row limit"));
     assert!(title(&cluster(&["1 a", "?"])).contains("Rows · 1 of 2 servers read"));
     let mut lab = cluster(&["1 a", "1 a"]);
+
     // The engine reports the crash before the query fails.
     lab.state("s1", NodeState::Exited(None));
     assert!(title(&lab).contains("Rows · 1 of 2 servers read"));
     assert!(
         !"watched(s1) = 1, a"
-            .parse::<replab::model::lessons::condition::Condition>()
+            .parse::<replab_model::lessons::condition::Condition>()
             .unwrap()
             .holds_with_value(lab.model.first_group())
             .0
@@ -207,6 +209,7 @@ fn differences_come_first_where_space_is_short() {
             .all(|part| drawn.contains(part)),
         "{drawn}"
     );
+
     assert_eq!(
         lab.model.shared.watch.as_ref().unwrap().servers[&name("s14")]
             .results

@@ -1,15 +1,14 @@
 //! The WAL archive on real servers: the lab's reports against `psql`, and against the files that a shell sees.
 
+use replab_model::archive::ArchiveMode;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::lessons::condition::Condition;
+use replab_model::nodes::topology::Topology;
+use rustix::process::Signal;
+
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::harness::Harness;
-use replab::model::archive::ArchiveMode;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::lessons::condition::Condition;
-use replab::model::nodes::topology::Topology;
-use replab::runtime::Runtime;
-
-use rustix::process::Signal;
 
 everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
     ;
@@ -20,27 +19,27 @@ everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
     archiving_by_hand_is_watched
 }
 
-async fn until_holds<R: Runtime>(harness: &mut Harness<R>, condition: &str) {
+async fn until_holds(harness: &mut Harness, condition: &str) {
     let condition: Condition = condition.parse().unwrap();
     harness
         .until_true(&condition.text, |m| condition.holds_with_value(m).0)
         .await;
 }
 
-async fn run_all<R: Runtime>(harness: &mut Harness<R>, commands: &[&str]) {
+async fn run_all(harness: &mut Harness, commands: &[&str]) {
     for command in commands {
         harness.command(command).await;
     }
 }
 
-async fn write_rows<R: Runtime>(harness: &mut Harness<R>, count: u64) {
+async fn write_rows(harness: &mut Harness, count: u64) {
     let wanted = harness.model().ledger.counts().acked + count;
     harness.command(&format!("write {count}")).await;
     until_holds(harness, &format!("acked = {wanted}")).await;
 }
 
 /// Compares the lab's listing with `ls`.
-async fn assert_listed<R: Runtime>(harness: &mut Harness<R>, node: &str) {
+async fn assert_listed(harness: &mut Harness, node: &str) {
     let count = harness.model().archive.store.segment_count();
     harness
         .command(&format!(
@@ -50,7 +49,7 @@ async fn assert_listed<R: Runtime>(harness: &mut Harness<R>, node: &str) {
 }
 
 #[track_caller]
-fn assert_logged<R: Runtime>(harness: &Harness<R>, text: &str) {
+fn assert_logged(harness: &Harness, text: &str) {
     assert!(
         harness.journal().contains(text),
         "no `{text}` in\n{}",
@@ -58,7 +57,7 @@ fn assert_logged<R: Runtime>(harness: &Harness<R>, text: &str) {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn archive_faults_leave_writes_unarchived_until_healed() {
     let topology = Topology {
         archive: ArchiveMode::On,
@@ -71,6 +70,7 @@ async fn archive_faults_leave_writes_unarchived_until_healed() {
     let Some(mut harness) = Harness::of_processes(topology, writer).await else {
         return;
     };
+
     let lab = &mut harness;
     write_rows(lab, 10).await;
     until_holds(lab, "unarchived_writes = 10").await;
@@ -102,7 +102,7 @@ async fn archive_faults_leave_writes_unarchived_until_healed() {
     harness.close().await;
 }
 
-async fn archiving_is_turned_on_for_old_and_new_nodes<R: Runtime>(mut harness: Harness<R>) {
+async fn archiving_is_turned_on_for_old_and_new_nodes(mut harness: Harness) {
     let lab = &mut harness;
     assert!(
         lab.try_command("archive switch")
@@ -127,6 +127,7 @@ async fn archiving_is_turned_on_for_old_and_new_nodes<R: Runtime>(mut harness: H
     for node in ["p", "s1", "s2", "s3"] {
         assert_eq!(lab.psql(node, "SHOW archive_mode").await, "always", "{node}");
     }
+
     until_holds(lab, "archive_mode(x) = off").await;
     lab.command("shell s3 pg_basebackup -D \"$BACKUPS/by hand\" -h $P_HOST -p $P_PORT -c fast --no-sync")
         .await;
@@ -138,6 +139,7 @@ async fn archiving_is_turned_on_for_old_and_new_nodes<R: Runtime>(mut harness: H
     .await;
     assert!(lab.model().archive.store.backups["by hand"].bytes > 10 << 20);
     assert_eq!(lab.model().unarchived_writes(), Some(0));
+
     // All four archive the same segments, and none takes the others' files for a conflict.
     for node in ["s1", "s2", "s3"] {
         lab.until_psql(
@@ -147,6 +149,7 @@ async fn archiving_is_turned_on_for_old_and_new_nodes<R: Runtime>(mut harness: H
         )
         .await;
     }
+
     run_all(lab, &["archive off", "restart p"]).await;
     assert_eq!(lab.psql("p", "SHOW archive_mode").await, "off");
     run_all(
@@ -161,7 +164,7 @@ async fn archiving_is_turned_on_for_old_and_new_nodes<R: Runtime>(mut harness: H
     harness.close().await;
 }
 
-async fn failover_leaves_a_hole_unless_standbys_archive<R: Runtime>(mut harness: Harness<R>) {
+async fn failover_leaves_a_hole_unless_standbys_archive(mut harness: Harness) {
     let lab = &mut harness;
     for (mode, holes, unarchived) in [("on", 2, 25), ("always", 0, 0)] {
         run_all(
@@ -181,6 +184,7 @@ async fn failover_leaves_a_hole_unless_standbys_archive<R: Runtime>(mut harness:
             write_rows(lab, 10).await;
             lab.command("archive switch").await;
         }
+
         let end = lab.psql("p", "SELECT pg_current_wal_lsn()").await;
         lab.until_psql("s1", &format!("SELECT pg_last_wal_replay_lsn() > '{end}'"), "t")
             .await;
@@ -194,14 +198,16 @@ async fn failover_leaves_a_hole_unless_standbys_archive<R: Runtime>(mut harness:
         assert_eq!(lab.model().unarchived_writes(), Some(unarchived), "{mode}");
         assert_eq!(lab.model().archive_warnings().len(), usize::from(holes > 0), "{mode}");
         assert_listed(lab, "s1").await;
+
         // The old primary is down, and has the working command when it returns.
         run_all(lab, &["archive heal p", "rejoin p"]).await;
         until_holds(lab, "faults = 1").await;
     }
+
     harness.close().await;
 }
 
-async fn standby_catches_up_from_the_archive<R: Runtime>(mut harness: Harness<R>) {
+async fn standby_catches_up_from_the_archive(mut harness: Harness) {
     let lab = &mut harness;
     run_all(
         lab,
@@ -214,16 +220,19 @@ async fn standby_catches_up_from_the_archive<R: Runtime>(mut harness: Harness<R>
         ],
     )
     .await;
+
     for _ in 0..5 {
         write_rows(lab, 10).await;
         lab.command("archive switch").await;
     }
+
     lab.psql("p", "CHECKPOINT").await;
     until_holds(lab, "slot_status(s1) = lost").await;
     assert_logged(lab, "`archive fetch s1` lets it catch up");
     run_all(lab, &["set max_slot_wal_keep_size -1 on p", "start s1"]).await;
     assert_eq!(lab.psql("s1", "SELECT count(*) FROM replab.writes").await, "0");
     until_holds(lab, "wal_source(s1) = none").await;
+
     // Without a link it stays with the archive, so that this state can be seen.
     run_all(lab, &["refuse p s1", "archive fetch s1"]).await;
     lab.until_psql("s1", "SELECT count(*) FROM replab.writes", "50").await;
@@ -239,13 +248,19 @@ async fn standby_catches_up_from_the_archive<R: Runtime>(mut harness: Harness<R>
     harness.close().await;
 }
 
-async fn full_store_stops_archiving<R: Runtime>(mut harness: Harness<R>) {
+async fn full_store_stops_archiving(mut harness: Harness) {
     let lab = &mut harness;
     run_all(
         lab,
         &["archive on", "restart p", "archive limit 3MB", "set archive_timeout 1s"],
     )
     .await;
+
+    // The heartbeat stops when the store is full, so it may have completed its last segment before the store is marked.
+    let store = lab.session.context.runtime.store_path();
+    let is_marked = format!("SELECT (pg_stat_file($${store}/wal/.full$$, true)).size IS NOT NULL");
+    lab.until_psql("p", &is_marked, "t").await;
+    write_rows(lab, 1).await;
     until_holds(lab, "archiver(p) = failing").await;
     assert_logged(lab, "the archive is full");
     assert!(!lab.model().heartbeat, "it would fill a segment each second");
@@ -255,6 +270,7 @@ async fn full_store_stops_archiving<R: Runtime>(mut harness: Harness<R>) {
     run_all(lab, &["set archive_timeout 0", "archive switch"]).await;
     assert_eq!(lab.model().archive.store.segment_count(), count);
     assert_listed(lab, "p").await;
+
     // After three failures an archiver sleeps for a minute.
     let failed = lab.psql("p", "SELECT failed_count + 2 FROM pg_stat_archiver").await;
     run_all(lab, &["write 1", "archive switch"]).await;
@@ -269,7 +285,7 @@ async fn full_store_stops_archiving<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn archiving_by_hand_is_watched<R: Runtime>(mut harness: Harness<R>) {
+async fn archiving_by_hand_is_watched(mut harness: Harness) {
     let lab = &mut harness;
     lab.psql("p", "ALTER SYSTEM SET archive_mode = on").await;
     run_all(
@@ -305,6 +321,7 @@ fn store_is_gone_after_kill_and_clean(backend: Backend) {
         let done = env.replab(&["do", command]).output().unwrap();
         assert!(done.status.success(), "{done:?}");
     }
+
     lab.terminate(Signal::KILL);
     let left = env.leftovers(&lab.lab);
     let has_volume = left.iter().any(|one| one.starts_with("volume"));
@@ -316,13 +333,13 @@ fn store_is_gone_after_kill_and_clean(backend: Backend) {
     env.assert_gone(&[lab.lab.clone()].into());
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn store_of_killed_processes_is_cleaned() {
     store_is_gone_after_kill_and_clean(Backend::Process);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn store_of_killed_containers_is_cleaned() {
     store_is_gone_after_kill_and_clean(Backend::Docker(18));

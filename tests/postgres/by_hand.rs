@@ -1,19 +1,20 @@
 //! What a DBA does with SQL and PostgreSQL's programs, without the lab's commands: the lab must follow it.
 
+use replab_model::Model;
+use replab_model::basics::terms::{Stream, SyncState};
+use replab_model::lab::messages::WriterPlan;
+use replab_model::replication::status::{LinkStatus, StandbyStatus};
+use replab_model::work::verdict::Verdict;
+use replab_ui::view::View;
+use replab_ui::{ColourMode, Shade};
+
 use crate::support::harness::{Harness, name};
-use replab::model::Model;
-use replab::model::basics::terms::{Stream, SyncState};
-use replab::model::lab::messages::WriterPlan;
-use replab::model::replication::status::{LinkStatus, StandbyStatus};
-use replab::model::work::verdict::Verdict;
-use replab::runtime::Runtime;
-use replab::ui::view::View;
-use replab::ui::{self, ColourMode, Shade};
 
 everywhere! { WriterPlan::default();
     a_failover_and_a_rewind_in_the_shell_are_followed
     a_standby_built_from_nothing_is_like_any_other
     a_subscription_between_two_servers_is_followed
+    host_lines_apply_to_a_standby_that_had_no_shell
     short_chaos;
     sql_promotion_repointing_and_rule_are_followed
     long_chaos_2
@@ -29,21 +30,21 @@ fn streams_from(model: Model, node: &str, upstream: &str) -> bool {
     status.upstream == Some(name(upstream)) && status.link == LinkStatus::Connected(Stream::Streaming)
 }
 
-async fn alter_system(harness: &mut Harness<impl Runtime>, node: &str, setting: &str, value: &str) {
+async fn alter_system(harness: &mut Harness, node: &str, setting: &str, value: &str) {
     harness
         .psql(node, &format!("ALTER SYSTEM SET {setting} = $${value}$$"))
         .await;
     harness.psql(node, "SELECT pg_reload_conf()").await;
 }
 
-async fn until_more_writes(harness: &mut Harness<impl Runtime>) {
+async fn until_more_writes(harness: &mut Harness) {
     let acked = harness.model().ledger.counts().acked;
     harness
         .until_true("more writes", |m| m.ledger.counts().acked > acked + 10)
         .await;
 }
 
-async fn assert_nothing_is_lost(harness: &mut Harness<impl Runtime>) {
+async fn assert_nothing_is_lost(harness: &mut Harness) {
     harness.quiesce_writer().await;
     harness.command("verify").await;
     let verdict = harness.model().verification.as_ref().unwrap().verdict.clone();
@@ -51,7 +52,7 @@ async fn assert_nothing_is_lost(harness: &mut Harness<impl Runtime>) {
     assert_eq!(harness.model().unsafe_election, None, "{}", harness.journal());
 }
 
-async fn sql_promotion_repointing_and_rule_are_followed<R: Runtime>(mut harness: Harness<R>) {
+async fn sql_promotion_repointing_and_rule_are_followed(mut harness: Harness) {
     alter_system(&mut harness, "p", "synchronous_standby_names", "FIRST 2 (s1, s2)").await;
     harness
         .until_true("the rule", |m| status(m, "s2").sync_state == Some(SyncState::Sync))
@@ -116,16 +117,16 @@ async fn sql_promotion_repointing_and_rule_are_followed<R: Runtime>(mut harness:
     harness.close().await;
 }
 
-async fn shell(harness: &mut Harness<impl Runtime>, node: &str, script: &str) {
+async fn shell(harness: &mut Harness, node: &str, script: &str) {
     harness.command(&format!("shell {node} {script}")).await;
 }
 
 /// Whether the screen has this text at both sizes.
-fn assert_shown(harness: &Harness<impl Runtime>, text: &str) {
+fn assert_shown(harness: &Harness, text: &str) {
     for (width, height) in [(80, 24), (160, 45)] {
         let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
         terminal
-            .draw(|frame| ui::render(frame, &harness.session.lab, &View::new(ColourMode::Full, Shade::Dark)))
+            .draw(|frame| replab_ui::render(frame, &harness.session.lab, &View::new(ColourMode::Full, Shade::Dark)))
             .unwrap();
         let drawn = terminal.backend().to_string();
         assert!(drawn.contains(text), "no {text} in\n{drawn}");
@@ -133,7 +134,7 @@ fn assert_shown(harness: &Harness<impl Runtime>, text: &str) {
 }
 
 /// Its `cluster_name` is the primary's, so that is its `application_name`; and it has no slot.
-async fn a_standby_built_from_nothing_is_like_any_other<R: Runtime>(mut harness: Harness<R>) {
+async fn a_standby_built_from_nothing_is_like_any_other(mut harness: Harness) {
     harness.command("add s3 empty").await;
     assert_shown(&harness, "empty");
     shell(
@@ -142,6 +143,7 @@ async fn a_standby_built_from_nothing_is_like_any_other<R: Runtime>(mut harness:
         "pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast --no-sync && pg_ctl start",
     )
     .await;
+
     harness
         .until_true("s3 to stream", |m| {
             m.node(&name("s3")).unwrap().is_standby() && streams_from(m, "s3", "p")
@@ -182,10 +184,11 @@ async fn a_standby_built_from_nothing_is_like_any_other<R: Runtime>(mut harness:
     harness.close().await;
 }
 
-async fn a_failover_and_a_rewind_in_the_shell_are_followed<R: Runtime>(mut harness: Harness<R>) {
+async fn a_failover_and_a_rewind_in_the_shell_are_followed(mut harness: Harness) {
     until_more_writes(&mut harness).await;
     shell(&mut harness, "p", "pg_ctl stop").await;
     shell(&mut harness, "s1", "pg_ctl promote").await;
+
     // A command right after it acts on the new primary.
     harness.command("sync off").await;
     assert_eq!(harness.model().primary, Some(name("s1")));
@@ -217,6 +220,7 @@ async fn a_failover_and_a_rewind_in_the_shell_are_followed<R: Runtime>(mut harne
         &format!("pg_ctl stop && {rewind} && {no_slot} && pg_ctl start"),
     )
     .await;
+
     harness
         .until_true("p to follow s1", |m| {
             streams_from(m, "p", "s1") && m.faults().is_empty()
@@ -237,6 +241,7 @@ async fn a_failover_and_a_rewind_in_the_shell_are_followed<R: Runtime>(mut harne
         2,
         "{journal}"
     );
+
     assert!(
         journal.contains("p was rewound by pg_rewind") && !journal.contains("went down unexpectedly"),
         "{journal}"
@@ -244,7 +249,7 @@ async fn a_failover_and_a_rewind_in_the_shell_are_followed<R: Runtime>(mut harne
     harness.close().await;
 }
 
-async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness: Harness<R>) {
+async fn a_subscription_between_two_servers_is_followed(mut harness: Harness) {
     let is = |state: &'static str| {
         move |m: Model| {
             m.worst_subscription(m.node(&name("x")).unwrap())
@@ -257,6 +262,7 @@ async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness:
     for node in ["p", "x"] {
         harness.psql(node, "CREATE TABLE public.t (id int PRIMARY KEY)").await;
     }
+
     harness
         .psql("p", "CREATE PUBLICATION pub FOR TABLE t; INSERT INTO t VALUES (1)")
         .await;
@@ -282,6 +288,7 @@ async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness:
     harness.until_true("no subscription", is("none")).await;
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
+
     for text in [
         "x subscribes to p: sub",
         "sub on x fails",
@@ -290,18 +297,36 @@ async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness:
     ] {
         assert!(journal.contains(text), "{text}\n{journal}");
     }
+
     harness.close().await;
 }
 
-async fn short_chaos<R: Runtime>(harness: Harness<R>) {
+async fn host_lines_apply_to_a_standby_that_had_no_shell(mut harness: Harness) {
+    let reject = "sed -i '1i host replication all all reject' $PGDATA/pg_hba.conf; pg_ctl reload";
+    shell(&mut harness, "p", reject).await;
+    harness.command("restart s1").await;
+
+    let is_rejected = |model: Model| {
+        let s1 = model.node(&name("s1")).unwrap();
+        s1.logs
+            .iter()
+            .any(|entry| entry.line.text.contains("pg_hba.conf rejects replication"))
+    };
+    harness.until_true("s1 to be rejected", is_rejected).await;
+    let senders = "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's1'";
+    assert_eq!(harness.psql("p", senders).await, "0");
+    harness.close().await;
+}
+
+async fn short_chaos(harness: Harness) {
     crate::oracle::by_hand::assert_lab_follows(harness, 1, 3).await;
 }
 
-async fn long_chaos_2<R: Runtime>(harness: Harness<R>) {
+async fn long_chaos_2(harness: Harness) {
     crate::oracle::by_hand::assert_lab_follows(harness, 2, 16).await;
 }
 
-async fn long_chaos_3<R: Runtime>(mut harness: Harness<R>) {
+async fn long_chaos_3(mut harness: Harness) {
     harness.command("add s3").await;
     crate::oracle::by_hand::assert_lab_follows(harness, 3, 16).await;
 }

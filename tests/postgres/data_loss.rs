@@ -2,15 +2,16 @@
 
 use std::collections::HashSet;
 
+use replab_model::Model;
+use replab_model::basics::ranges::Ranges;
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_pg::conf;
+use replab_pg::programs;
+use replab_report::Report;
+
 use crate::support::harness::{Harness, name};
-use replab::model::Model;
-use replab::model::basics::ranges::Ranges;
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::pg::conf;
-use replab::report::Report;
-use replab::runtime::{Provision as _, Runtime};
 
 type Id = (u32, u64);
 
@@ -36,7 +37,7 @@ everywhere! { flat_out();
 
 /// The writer of lesson 07.
 fn lessons_writer() -> WriterPlan {
-    replab::scenario::load("07").unwrap().writer
+    replab_scenario::load("07").unwrap().writer
 }
 
 everywhere! { lessons_writer();
@@ -50,7 +51,8 @@ fn acked_ids(report: &str) -> HashSet<Id> {
     let mut ids = HashSet::new();
     for (client, ranges) in report["acked_ids"].as_object().unwrap() {
         for range in ranges.as_array().unwrap() {
-            let (first, last) = (range[0].as_u64().unwrap(), range[1].as_u64().unwrap());
+            let first = range[0].as_u64().unwrap();
+            let last = range[1].as_u64().unwrap();
             ids.extend((first..=last).map(|seq| (client.parse().unwrap(), seq)));
         }
     }
@@ -74,7 +76,7 @@ fn unknown_ids(model: Model) -> HashSet<Id> {
 }
 
 /// What is in the table on a node, as `psql` prints it.
-async fn rows<R: Runtime>(harness: &mut Harness<R>, node: &str) -> HashSet<Id> {
+async fn rows(harness: &mut Harness, node: &str) -> HashSet<Id> {
     let text = harness.psql(node, "SELECT client, seq FROM replab.writes").await;
     let row = |line: &str| {
         let (client, seq) = line.split_once('|')?;
@@ -90,13 +92,13 @@ fn acked(model: Model) -> u64 {
 }
 
 /// This many more acknowledged writes.
-async fn wait_for_writes<R: Runtime>(harness: &mut Harness<R>, count: u64) {
+async fn wait_for_writes(harness: &mut Harness, count: u64) {
     let before = acked(harness.model());
     harness.until_true("writes", |m| acked(m) >= before + count).await;
 }
 
 /// p dies and s1 is promoted; the writer rests, everything is read and evaluated.
-async fn fail_over<R: Runtime>(harness: &mut Harness<R>, before_promotion: &[&str]) -> Report {
+async fn fail_over(harness: &mut Harness, before_promotion: &[&str]) -> Report {
     harness.command("kill p").await;
     for command in before_promotion {
         harness.command(command).await;
@@ -106,7 +108,7 @@ async fn fail_over<R: Runtime>(harness: &mut Harness<R>, before_promotion: &[&st
     verify(harness).await
 }
 
-async fn verify<R: Runtime>(harness: &mut Harness<R>) -> Report {
+async fn verify(harness: &mut Harness) -> Report {
     harness.quiesce_writer().await;
     harness.command("verify").await;
     let report = Report::from_group(harness.model());
@@ -115,11 +117,11 @@ async fn verify<R: Runtime>(harness: &mut Harness<R>) -> Report {
 }
 
 /// Asserts that the lab's count matches the reader's.
-async fn agree<R: Runtime>(harness: &mut Harness<R>, report: &Report) -> HashSet<Id> {
+async fn agree(harness: &mut Harness, report: &Report) -> HashSet<Id> {
     agree_on(harness, "s1", report).await
 }
 
-async fn agree_on<R: Runtime>(harness: &mut Harness<R>, primary: &str, report: &Report) -> HashSet<Id> {
+async fn agree_on(harness: &mut Harness, primary: &str, report: &Report) -> HashSet<Id> {
     let acked = acked_ids(&report.json());
     assert_eq!(
         acked.len() as u64,
@@ -139,7 +141,7 @@ async fn agree_on<R: Runtime>(harness: &mut Harness<R>, primary: &str, report: &
 }
 
 /// What s2 got before it was cut off, or while s1 was frozen, is stranded there.
-async fn held_by_s2<R: Runtime>(harness: &mut Harness<R>, report: &Report, lost: &HashSet<Id>) {
+async fn held_by_s2(harness: &mut Harness, report: &Report, lost: &HashSet<Id>) {
     let held = rows(harness, "s2").await;
     assert_eq!(
         report.writes.stranded,
@@ -148,7 +150,7 @@ async fn held_by_s2<R: Runtime>(harness: &mut Harness<R>, report: &Report, lost:
 }
 
 /// The lost writes are found again on the old primary, as soon as that answers.
-async fn stranded_on_p<R: Runtime>(harness: &mut Harness<R>, lost: &HashSet<Id>) {
+async fn stranded_on_p(harness: &mut Harness, lost: &HashSet<Id>) {
     harness.command("start p").await;
     let report = verify(harness).await;
     let there = rows(harness, "p").await;
@@ -165,7 +167,7 @@ async fn stranded_on_p<R: Runtime>(harness: &mut Harness<R>, lost: &HashSet<Id>)
 }
 
 /// Without a cut hardly anything: what was sent still arrives. What doesn't, the old primary has.
-async fn loss_from_a_kill_alone<R: Runtime>(mut harness: Harness<R>) {
+async fn loss_from_a_kill_alone(mut harness: Harness) {
     wait_for_writes(&mut harness, 3_000).await;
     let report = fail_over(&mut harness, &[]).await;
     let lost = agree(&mut harness, &report).await;
@@ -181,7 +183,7 @@ async fn loss_from_a_kill_alone<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn loss_from_a_cut<R: Runtime>(mut harness: Harness<R>) {
+async fn loss_from_a_cut(mut harness: Harness) {
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("cut p s1").await;
     harness.command("cut p s2").await;
@@ -198,9 +200,10 @@ async fn loss_from_a_cut<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn loss_from_a_frozen_standby<R: Runtime>(mut harness: Harness<R>) {
+async fn loss_from_a_frozen_standby(mut harness: Harness) {
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("freeze s1").await;
+
     // Data already in socket buffers still arrives after the primary's death: they are filled first.
     harness
         .psql(
@@ -220,7 +223,7 @@ async fn loss_from_a_frozen_standby<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
+async fn a_synchronous_rule_loses_nothing(mut harness: Harness) {
     harness.command("sync first 1 (s1)").await;
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("cut p s1").await;
@@ -236,6 +239,7 @@ async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
     );
     assert!(agree(&mut harness, &report).await.is_empty());
     assert_eq!(harness.model().primary, Some(name("s1")));
+
     // They wait for nothing but an answer: on p's own disk they are.
     let unknown = unknown_ids(harness.model());
     assert_eq!(unknown.len() as u64, report.writes.unknown);
@@ -253,7 +257,7 @@ async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
 }
 
 /// A guaranteed row is deleted outside the lab, which no rule can prevent: the lab must report the violation.
-async fn missing_guaranteed_write_fails_the_verdict<R: Runtime>(mut harness: Harness<R>) {
+async fn missing_guaranteed_write_fails_the_verdict(mut harness: Harness) {
     harness.command("sync first 1 (s1)").await;
     let some = |m: Model| {
         m.ledger
@@ -261,6 +265,7 @@ async fn missing_guaranteed_write_fails_the_verdict<R: Runtime>(mut harness: Har
             .iter()
             .find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)))
     };
+
     // Writes acknowledged before two samples confirmed the rule aren't guaranteed.
     let (client, seq) = harness.until("a guaranteed write", some).await;
     harness.quiesce_writer().await;
@@ -294,7 +299,7 @@ async fn missing_guaranteed_write_fails_the_verdict<R: Runtime>(mut harness: Har
 }
 
 /// Commits that wait behind a cut.
-async fn all_wait_behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
+async fn all_wait_behind_a_cut(harness: &mut Harness) {
     harness.command("sync first 1 (s1)").await;
     wait_for_writes(harness, 500).await;
     harness.command("cut p | s1 s2").await;
@@ -303,7 +308,7 @@ async fn all_wait_behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
         .await;
 }
 
-async fn waits_that_were_cancelled_are_lost<R: Runtime>(mut harness: Harness<R>) {
+async fn waits_that_were_cancelled_are_lost(mut harness: Harness) {
     all_wait_behind_a_cut(&mut harness).await;
     for more in 1..=5 {
         harness.command("cancel").await;
@@ -312,6 +317,7 @@ async fn waits_that_were_cancelled_are_lost<R: Runtime>(mut harness: Harness<R>)
                 m.ledger.counts().acked_with_warning >= 8 * more
             })
             .await;
+
         // Ask the server, because the lab's last sample may predate the cancel.
         harness
             .until_psql(
@@ -321,10 +327,12 @@ async fn waits_that_were_cancelled_are_lost<R: Runtime>(mut harness: Harness<R>)
             )
             .await;
     }
+
     let report = fail_over(&mut harness, &[]).await;
     let lost = agree(&mut harness, &report).await;
     let warned = harness.model().ledger.warned.clone();
     let is_warned = |(client, seq): &Id| warned.get(client).is_some_and(|set| set.contains(*seq));
+
     // What waited first may have been in flight already: it arrives, and only its confirmation is cut.
     assert!(lost.len() >= 32 && lost.iter().all(is_warned), "{} lost", lost.len());
     assert_eq!(
@@ -334,7 +342,7 @@ async fn waits_that_were_cancelled_are_lost<R: Runtime>(mut harness: Harness<R>)
     harness.close().await;
 }
 
-async fn an_emptied_rule_loses<R: Runtime>(mut harness: Harness<R>) {
+async fn an_emptied_rule_loses(mut harness: Harness) {
     all_wait_behind_a_cut(&mut harness).await;
     harness.command("sync off").await;
     wait_for_writes(&mut harness, 1_500).await;
@@ -349,7 +357,7 @@ async fn an_emptied_rule_loses<R: Runtime>(mut harness: Harness<R>) {
 const CRASHES: usize = 8;
 
 /// No failover at all: with `off` a crash loses what was acknowledged and not flushed yet, with `on` nothing.
-async fn a_crash_alone_loses_what_was_not_flushed<R: Runtime>(mut harness: Harness<R>) {
+async fn a_crash_alone_loses_what_was_not_flushed(mut harness: Harness) {
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("kill p").await;
     harness.command("start p").await;
@@ -361,6 +369,7 @@ async fn a_crash_alone_loses_what_was_not_flushed<R: Runtime>(mut harness: Harne
     );
     assert!(agree_on(&mut harness, "p", &report).await.is_empty());
     harness.command("commit off").await;
+
     // What the server had just written out when it was killed is there: not every crash loses something.
     for _ in 0..CRASHES {
         harness.command("resume").await;
@@ -374,18 +383,19 @@ async fn a_crash_alone_loses_what_was_not_flushed<R: Runtime>(mut harness: Harne
             return;
         }
     }
+
     panic!("8 writers flat out, and the last moment before {CRASHES} crashes was flushed?");
 }
 
 /// The lesson is played to its end; what its report says is lost, `psql` misses too.
-async fn lesson_07_loss_matches_psql<R: Runtime>(mut harness: Harness<R>) {
-    harness.session.lab.shared.script = Some(replab::scenario::load("07").unwrap().script);
+async fn lesson_07_loss_matches_psql(mut harness: Harness) {
+    harness.session.lab.shared.script = Some(replab_scenario::load("07").unwrap().script);
     harness
         .until_true("the lesson's end", |m| {
             m.shared
                 .script
                 .as_ref()
-                .is_some_and(replab::model::lessons::script::Script::is_over)
+                .is_some_and(replab_model::lessons::script::Script::is_over)
         })
         .await;
     let report = Report::from_group(harness.model());
@@ -397,25 +407,28 @@ async fn lesson_07_loss_matches_psql<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-/// p's data directory becomes another cluster's, as where one on a tmpfs is initialised again at a restart: it is reported
-/// once, nothing is evaluated any more, and a run without a screen ends with an error. As processes only: where an engine stores layers
-/// through FUSE, initdb can't fill a directory of a container that was emptied ("File exists").
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// p's data directory becomes another cluster's, as where one on a tmpfs is initialised again at a restart: it is
+/// reported once, nothing is evaluated any more, and a run without a screen ends with an error. As processes only:
+/// where an engine stores layers through FUSE, initdb can't fill a directory of a container that was emptied ("File
+/// exists").
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn reinitialised_data_directory_ends_the_run() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), flat_out()).await else {
         return;
     };
+
     harness.until_true("acked writes", |m| acked(m) > 100).await;
     harness.quiesce_writer().await;
     harness.command("stop p").await;
-    let (lab, p) = (harness.session.context.clone(), name("p"));
+    let lab = harness.session.context.clone();
+    let p = name("p");
     harness.empty_data("p").await;
     lab.runtime
-        .write_files(&p, &[conf::superuser_password_file(&lab.passwords).unwrap()])
+        .write_files(&p, &[programs::superuser_password_file(&lab.passwords).unwrap()])
         .await
         .unwrap();
-    let made = lab.runtime.run(&p, &conf::initdb_job(&lab.key)).await.unwrap();
+    let made = lab.runtime.run(&p, &programs::initdb_job(&lab.key)).await.unwrap();
     assert_eq!(made.code, Some(0), "{}", made.output);
     lab.runtime
         .write_files(&p, &conf::files_after_initdb(&p, &lab.passwords, &[], &[]))

@@ -1,17 +1,17 @@
-//! Compares the countdowns for silent links and lost primaries with the time at which PostgreSQL, or the lab's failure detector, actually
-//! notices.
+//! Compares the countdowns for silent links and lost primaries with the time at which PostgreSQL, or the lab's failure
+//! detector, actually notices.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use replab_model::failover::detector::FailoverCause;
+use replab_model::failover::handover::HandoverKind;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::network::timeouts::TimeoutCountdown;
+use replab_model::replication::status::LinkStatus;
+use replab_model::{Model, Node};
+
 use crate::support::harness::{DEADLINE, Harness, name};
-use replab::model::failover::detector::FailoverCause;
-use replab::model::failover::handover::HandoverKind;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::network::timeouts::TimeoutCountdown;
-use replab::model::replication::status::LinkStatus;
-use replab::model::{Model, Node};
-use replab::runtime::Runtime;
 
 everywhere! { WriterPlan::default();
     detector_countdown_is_accurate_for_a_silent_primary
@@ -32,12 +32,11 @@ fn s1(model: Model<'_>) -> &Node {
 const SENDER: &str = "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's1'";
 const RECEIVER: &str = "SELECT count(*) FROM pg_stat_wal_receiver WHERE status = 'streaming'";
 
-/// From now until `psql` counts no row any more on the node that counts down, compared with its countdown. Who counted down meanwhile.
-async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdown, rows: &str) -> String {
-    let (began, left) = (
-        Instant::now(),
-        Duration::from_millis(countdown.left_ms().expect("a timeout is set")),
-    );
+/// From now until `psql` counts no row any more on the node that counts down, compared with its countdown. Who counted
+/// down meanwhile.
+async fn noticed(harness: &mut Harness, countdown: TimeoutCountdown, rows: &str) -> String {
+    let began = Instant::now();
+    let left = Duration::from_millis(countdown.left_ms().expect("a timeout is set"));
     println!("{countdown:?}");
     assert_eq!(countdown.timeout_ms, 5_000);
     assert!(
@@ -45,6 +44,7 @@ async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdo
         "silence is counted from the last message: {left:?}"
     );
     let mut counting = BTreeSet::new();
+
     // The silence of interest lasts five seconds; a shorter one is just a busy server.
     let really = |c: &TimeoutCountdown| c.silent_ms > 2_000;
     let mut on_sample = |m: Model| {
@@ -53,8 +53,9 @@ async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdo
                 .into_iter()
                 .filter(really)
                 .map(|c| c.by.to_string()),
-        )
+        );
     };
+
     while harness
         .psql_while(countdown.by.as_str(), rows, &mut on_sample)
         .await
@@ -68,6 +69,7 @@ async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdo
             harness.journal()
         );
     }
+
     let took = began.elapsed();
     println!(
         "{} gave up on {} after {took:?}; the countdown showed {left:?}",
@@ -82,18 +84,18 @@ async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdo
 }
 
 /// The lab has seen it too: what it knew before may be of the connection that ended.
-async fn streams_again<R: Runtime>(harness: &mut Harness<R>) {
+async fn streams_again(harness: &mut Harness) {
     harness.until_psql("s1", RECEIVER, "1").await;
     let from = harness.model().shared.now;
     let streams = |m: Model| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into());
-    let sampled = |m: Model| m.node(&name("p")).unwrap().seen > Some(from);
+    let sampled = |m: Model| m.node(&name("p")).unwrap().sampled_at > Some(from);
     harness.until_true("s1 to stream", |m| sampled(m) && streams(m)).await;
     harness
         .until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty())
         .await;
 }
 
-async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut harness: Harness<R>) {
+async fn a_cut_link_is_noticed_when_the_countdown_says(mut harness: Harness) {
     harness.command("set wal_sender_timeout 5s").await;
     harness.command("set wal_receiver_timeout 5s").await;
     harness
@@ -111,6 +113,7 @@ async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut harness: 
         "1",
         "PostgreSQL still calls it streaming"
     );
+
     assert!(matches!(
         harness.model().standby_status(s1(harness.model())).link,
         LinkStatus::LastKnown { .. }
@@ -120,6 +123,7 @@ async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut harness: 
         "p s1",
         "neither hears the other"
     );
+
     harness
         .until_true("the row to go", |m| {
             m.standby_status(s1(m)).link == LinkStatus::Disconnected
@@ -149,7 +153,7 @@ async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut harness: 
 }
 
 /// The side that still receives has no countdown.
-async fn one_way_cut_is_noticed_on_one_side<R: Runtime>(mut harness: Harness<R>) {
+async fn one_way_cut_is_noticed_on_one_side(mut harness: Harness) {
     for setting in [
         "wal_sender_timeout 5s",
         "wal_receiver_timeout 5s",
@@ -157,9 +161,11 @@ async fn one_way_cut_is_noticed_on_one_side<R: Runtime>(mut harness: Harness<R>)
     ] {
         harness.command(&format!("set {setting}")).await;
     }
+
     harness
         .until_true("acked writes", |m| m.ledger.counts().acked > 20)
         .await;
+
     // p has s1's replies all the time; it learns that s1 gave up by the end of its connection.
     harness.command("cut p -> s1").await;
     let receiver = harness
@@ -168,6 +174,7 @@ async fn one_way_cut_is_noticed_on_one_side<R: Runtime>(mut harness: Harness<R>)
     assert_eq!(noticed(&mut harness, receiver, RECEIVER).await, "s1");
     harness.command("heal p -> s1").await;
     streams_again(&mut harness).await;
+
     // s1 has all that p sends.
     harness.command("cut s1 -> p").await;
     let sender = harness
@@ -179,8 +186,9 @@ async fn one_way_cut_is_noticed_on_one_side<R: Runtime>(mut harness: Harness<R>)
     harness.close().await;
 }
 
-/// What the failure detector says at some moment of its countdown, against the moment at which it does take the primary for dead.
-async fn check_detector_countdown<R: Runtime>(mut harness: Harness<R>, fault: &str, cause: FailoverCause) {
+/// What the failure detector says at some moment of its countdown, against the moment at which it does take the primary
+/// for dead.
+async fn check_detector_countdown(mut harness: Harness, fault: &str, cause: FailoverCause) {
     harness.command("auto-failover on timeout 3s no-fence").await;
     let seen = |m: Model| {
         ["p", "s1", "s2"]
@@ -222,10 +230,10 @@ async fn check_detector_countdown<R: Runtime>(mut harness: Harness<R>, fault: &s
     harness.close().await;
 }
 
-async fn detector_countdown_is_accurate_for_a_silent_primary<R: Runtime>(harness: Harness<R>) {
+async fn detector_countdown_is_accurate_for_a_silent_primary(harness: Harness) {
     check_detector_countdown(harness, "freeze p", FailoverCause::Silent).await;
 }
 
-async fn detector_countdown_is_accurate_for_a_cut_off_primary<R: Runtime>(harness: Harness<R>) {
+async fn detector_countdown_is_accurate_for_a_cut_off_primary(harness: Harness) {
     check_detector_countdown(harness, "cut p | s1 s2", FailoverCause::CutOff).await;
 }

@@ -6,18 +6,7 @@ mod probe_script;
 mod reconnect;
 mod states;
 
-use states::{files_round_trip, states_are_reported};
 use std::time::{Duration, Instant};
-
-use crate::support::images::engine_or_skip;
-use replab::model::NodeName;
-use replab::model::nodes::sample::NodeState;
-use replab::relay::{DialTarget, RelaySite};
-use replab::runtime::docker::{self, DockerRuntime, Engine};
-use replab::runtime::{
-    DataOrigin, Leftover, NodeFile, NodeJob, NodePath, Nodes as _, Owner, Power as _, Provision as _, RuntimeEvent,
-    TemplateSpec, owner,
-};
 
 use bollard::models::{ContainerConfig, ContainerCreateBody};
 use bollard::query_parameters::{
@@ -25,7 +14,18 @@ use bollard::query_parameters::{
     WaitContainerOptions,
 };
 use futures_util::StreamExt as _;
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeState;
+use replab_relay::{DialTarget, RelaySite};
+use replab_runtime::docker::{self, DockerRuntime, Engine};
+use replab_runtime::{
+    DataOrigin, Leftover, NodeFile, NodeJob, NodePath, Nodes as _, Owner, Power as _, Provision as _, RuntimeEvent,
+    TemplateSpec, owner,
+};
+use states::{files_round_trip, states_are_reported};
 use tokio::sync::mpsc;
+
+use crate::support::images::engine_or_skip;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -58,7 +58,8 @@ impl Lab {
         assert!(runtime.take_event_receiver().is_none());
         let socket = engine.socket().to_string_lossy().into_owned();
         let bare = bollard::Docker::connect_with_unix(&socket, 30, bollard::API_DEFAULT_VERSION).expect("a socket");
-        let (template, engine) = (template(&owner.lab), engine.clone());
+        let template = template(&owner.lab);
+        let engine = engine.clone();
         Self {
             runtime,
             events,
@@ -176,8 +177,11 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        let (engine, lab, bare) = (self.engine.clone(), self.owner.lab.clone(), self.bare.clone());
-        let (strangers, image) = (std::mem::take(&mut self.strangers), self.image.take());
+        let engine = self.engine.clone();
+        let lab = self.owner.lab.clone();
+        let bare = self.bare.clone();
+        let strangers = std::mem::take(&mut self.strangers);
+        let image = self.image.take();
         let tidy = async move {
             for id in strangers {
                 let options = RemoveContainerOptions {
@@ -187,16 +191,19 @@ impl Drop for Lab {
                 };
                 let _ = bare.remove_container(&id, Some(options)).await;
             }
+
             for left in docker::list_leftovers(&engine, owner::is_alive).await.expect("a list") {
                 if left.owner.as_ref().is_some_and(|owner| owner.lab == lab) {
                     docker::remove(&engine, &left).await.expect("removed");
                 }
             }
+
             let templates = docker::list_cached_images(&engine).await.expect("a list");
             for template in templates.iter().filter(|one| Some(&one.id) == image.as_ref()) {
                 docker::remove(&engine, template).await.expect("removed");
             }
         };
+
         let other = std::thread::spawn(|| {
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -240,7 +247,7 @@ async fn system_identifier(port: u16) -> String {
     query(port, "SELECT system_identifier FROM pg_control_system()").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[lab_test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn a_lab_on_17() {
     if let Some((engine, image)) = engine_or_skip(17).await {
@@ -248,7 +255,7 @@ async fn a_lab_on_17() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[lab_test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn a_lab_on_18() {
     if let Some((engine, image)) = engine_or_skip(18).await {
@@ -256,7 +263,7 @@ async fn a_lab_on_18() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[lab_test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn a_lab_on_19() {
     if let Some((engine, image)) = engine_or_skip(19).await {
@@ -303,7 +310,7 @@ async fn template_is_created_once(lab: &Lab, engine: &Engine, image: &docker::Im
     lab.prepare().await;
     println!("prepared again in {:?}", begun.elapsed());
     assert_eq!(
-        replab::runtime::versions::major_of(&lab.runtime.postgres_version()),
+        replab_pg::versions::major_of(&lab.runtime.postgres_version()),
         Some(image.major),
         "{}",
         lab.runtime.postgres_version()
@@ -320,12 +327,14 @@ async fn copies_start(lab: &Lab) {
     let begun = Instant::now();
     tokio::join!(lab.up(&names[1]), lab.up(&names[2]));
     println!("two more in parallel in {:?}", begun.elapsed());
+
     for other in &names[1..] {
         let port = lab.port(other).await;
         assert_eq!(system_identifier(port).await, first);
         assert_eq!(query(port, "SELECT count(*) FROM seen").await, "1");
         assert_eq!(query(port, "SHOW data_checksums").await, "on");
     }
+
     let err = lab
         .runtime
         .create(&names[0], DataOrigin::Template(0), &[])
@@ -367,7 +376,6 @@ async fn job(lab: &Lab, node: &NodeName, program: &str, args: &[&str]) -> String
     let job = NodeJob {
         program: program.into(),
         args,
-        env: vec![("LC_ALL".into(), "C".into())],
         limit: TIMEOUT,
         ..NodeJob::default()
     };
@@ -377,7 +385,8 @@ async fn job(lab: &Lab, node: &NodeName, program: &str, args: &[&str]) -> String
 }
 
 async fn jobs_run(lab: &mut Lab) {
-    let (s1, s2) = (name("s1"), name("s2"));
+    let s1 = name("s1");
+    let s2 = name("s2");
     while lab.events.try_recv().is_ok() {}
     let text = job(lab, &s1, "pg_controldata", &["{data}"]).await;
     assert!(text.contains("shut down"), "{text}");
@@ -392,11 +401,13 @@ async fn jobs_run(lab: &mut Lab) {
             },
         )
         .await;
+
     assert!(
         err.expect_err("it is running")
             .to_string()
             .contains("the server is running")
     );
+
     // After a kill postmaster.pid says 1, and pg_rewind starts the server for a moment: it must not fail on that.
     lab.runtime.kill(&s2).await.expect("killed");
     lab.until_state(&s2, NodeState::Exited(Some(137))).await;
@@ -468,6 +479,7 @@ async fn addresses_work(lab: &Lab) {
     let DialTarget::Tcp(peer) = peer else {
         panic!("{peer:?} is not an address")
     };
+
     tokio::net::TcpStream::connect(peer)
         .await
         .expect("the container's own address answers");
@@ -475,10 +487,12 @@ async fn addresses_work(lab: &Lab) {
     let RelaySite::Host(listen_address) = site else {
         panic!("{site:?} isn't on the host")
     };
+
     let listener = tokio::net::TcpListener::bind(listen_address.address())
         .await
         .expect("the gateway is ours");
     let port = listener.local_addr().expect("bound").port();
+
     // s1 is stopped: a job in it dials this host as a relay's peer would.
     let dial = format!("host={host} port={port} user=postgres connect_timeout=5");
     let s1 = name("s1");
@@ -518,6 +532,7 @@ async fn decoys_survive(lab: &mut Lab, image: &docker::Image) {
     lab.runtime.destroy_all().await.expect("all gone");
     println!("three destroyed with their network in {:?}", begun.elapsed());
     lab.runtime.destroy_all().await.expect("again is fine");
+
     for id in [one, two] {
         let left = Leftover {
             kind: "container".into(),
@@ -541,10 +556,8 @@ fn is_labelled(found: &bollard::models::ContainerInspectResponse, key: &str) -> 
 
 /// What a container may do and take, as the engine has it.
 fn assert_confined(found: &bollard::models::ContainerInspectResponse) {
-    let (config, host) = (
-        found.config.clone().expect("config"),
-        found.host_config.clone().expect("host config"),
-    );
+    let config = found.config.clone().expect("config");
+    let host = found.host_config.clone().expect("host config");
     assert_eq!(config.user.as_deref(), Some("postgres"));
     assert_eq!(host.cap_drop, Some(vec!["ALL".to_owned()]));
     assert_eq!(host.security_opt, Some(vec!["no-new-privileges".to_owned()]));
@@ -585,6 +598,7 @@ impl Lab {
             entrypoint: Some(["sh", "-c", script].map(str::to_owned).to_vec()),
             ..ContainerCreateBody::default()
         };
+
         let made = self
             .bare
             .create_container(None::<CreateContainerOptions>, body)

@@ -1,18 +1,19 @@
 //! What docs/facts.md says of PostgreSQL, shown on real servers through the lab's own commands, so that a version that
-//! changes one of them is noticed. Slots are in tests/postgres/slots.rs, what a failover loses in tests/postgres/data_loss.rs.
+//! changes one of them is noticed. Slots are in tests/postgres/slots.rs, what a failover loses in
+//! tests/postgres/data_loss.rs.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use replab_model::Model;
+use replab_model::basics::terms::{Stream, SyncState};
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::sample::SenderRow;
+use replab_model::work::ledger::{LedgerCounts, WriteIds};
+use replab_pg::versions::major_of;
+
 use crate::support::harness::{Harness, name};
-use replab::model::Model;
-use replab::model::basics::terms::{Stream, SyncState};
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::sample::SenderRow;
-use replab::model::work::ledger::{LedgerCounts, WriteIds};
-use replab::runtime::Runtime;
-use replab::runtime::versions::major_of;
 
 const CLIENTS: u32 = 4;
 const ROWS: &str = "SELECT count(*) FROM replab.writes";
@@ -38,11 +39,13 @@ fn acked(m: Model) -> u64 {
     m.ledger.counts().acked
 }
 
-async fn all_wait<R: Runtime>(harness: &mut Harness<R>) {
+async fn all_wait(harness: &mut Harness) {
     // The last sample may be older than the rule: the server itself is asked first.
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     harness.until_psql("p", waiting, &CLIENTS.to_string()).await;
-    // The server's view and the ledger arrive separately, in either order, and while commits are slow every client has one in flight too.
+
+    // The server's view and the ledger arrive separately, in either order, and while commits are slow every client has
+    // one in flight too.
     harness.sync_ledger().await;
     let all = |m: Model| {
         m.commits_awaiting_standby().len() == CLIENTS as usize && m.ledger.counts().pending == u64::from(CLIENTS)
@@ -51,9 +54,10 @@ async fn all_wait<R: Runtime>(harness: &mut Harness<R>) {
 }
 
 /// Asserts that nothing is acknowledged for this long, and that all clients are waiting at the end.
-async fn assert_all_blocked<R: Runtime>(harness: &mut Harness<R>, ms: u64, what: &str) {
+async fn assert_all_blocked(harness: &mut Harness, ms: u64, what: &str) {
     all_wait(harness).await;
-    let (since, before) = (harness.model().shared.now, acked(harness.model()));
+    let since = harness.model().shared.now;
+    let before = acked(harness.model());
     harness
         .until_true("time to pass", |m| m.shared.now.ms_since(since) > ms)
         .await;
@@ -63,6 +67,7 @@ async fn assert_all_blocked<R: Runtime>(harness: &mut Harness<R>, ms: u64, what:
         "{what}: a commit returned\n{}",
         harness.journal()
     );
+
     assert_eq!(
         harness.model().commits_awaiting_standby().len(),
         CLIENTS as usize,
@@ -70,7 +75,7 @@ async fn assert_all_blocked<R: Runtime>(harness: &mut Harness<R>, ms: u64, what:
     );
 }
 
-async fn commits_return<R: Runtime>(harness: &mut Harness<R>, what: &str) {
+async fn commits_return(harness: &mut Harness, what: &str) {
     let before = acked(harness.model());
     harness
         .until_true(what, |m| acked(m) >= before + u64::from(3 * CLIENTS))
@@ -78,7 +83,7 @@ async fn commits_return<R: Runtime>(harness: &mut Harness<R>, what: &str) {
 }
 
 /// How many of these rows `psql` finds on a node.
-async fn count_present<R: Runtime>(harness: &mut Harness<R>, node: &str, ids: &WriteIds) -> u64 {
+async fn count_present(harness: &mut Harness, node: &str, ids: &WriteIds) -> u64 {
     let ranges = ids.iter().flat_map(|(client, set)| {
         set.as_slice()
             .iter()
@@ -152,7 +157,7 @@ const EVENTS: &[Event] = &[
     },
 ];
 
-async fn client_outcomes_of_a_waiting_commit<R: Runtime>(mut harness: Harness<R>) {
+async fn client_outcomes_of_a_waiting_commit(mut harness: Harness) {
     // A fast stop waits for a connected frozen standby until this is over.
     harness.command("set wal_sender_timeout 2s").await;
     harness.command("sync first 1 (s1)").await;
@@ -164,6 +169,7 @@ async fn client_outcomes_of_a_waiting_commit<R: Runtime>(mut harness: Harness<R>
     for event in EVENTS {
         check_event(&mut harness, event).await;
     }
+
     a_timeout_in_a_procedure_fires(&mut harness).await;
     another_backend_dies(&mut harness).await;
     client_disconnects(&mut harness).await;
@@ -178,7 +184,7 @@ async fn client_outcomes_of_a_waiting_commit<R: Runtime>(mut harness: Harness<R>
 }
 
 /// A commit that waits is flushed, and no other session sees its row.
-async fn invisible<R: Runtime>(harness: &mut Harness<R>) {
+async fn invisible(harness: &mut Harness) {
     let waiting: i64 = harness
         .psql(
             "p",
@@ -199,10 +205,12 @@ async fn invisible<R: Runtime>(harness: &mut Harness<R>) {
     assert_eq!(harness.psql("p", statuses).await, "in progress", "flushed, and yet");
 }
 
-/// One server process dies by SIGKILL: all sessions end with "roll back the current transaction", and the rows are there.
-async fn another_backend_dies<R: Runtime>(harness: &mut Harness<R>) {
+/// One server process dies by SIGKILL: all sessions end with "roll back the current transaction", and the rows are
+/// there.
+async fn another_backend_dies(harness: &mut Harness) {
     all_wait(harness).await;
     let before = harness.model().ledger.counts();
+
     // The heartbeat's or a sampler's own session will do as well as any.
     let other = "SELECT min(pid) FROM pg_stat_activity \
                  WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() AND wait_event IS DISTINCT FROM 'SyncRep'";
@@ -241,7 +249,7 @@ const CANCELLED: &str = "WARNING:  canceling wait for synchronous replication du
 const FIRES_WITHIN: Duration = Duration::from_secs(20);
 
 /// COMMIT inside DO: there statement_timeout does fire, and what it ends is the wait, not the commit.
-async fn a_timeout_in_a_procedure_fires<R: Runtime>(harness: &mut Harness<R>) {
+async fn a_timeout_in_a_procedure_fires(harness: &mut Harness) {
     harness
         .psql("p", "CREATE TABLE IF NOT EXISTS replab.probe (id int)")
         .await;
@@ -255,17 +263,19 @@ async fn a_timeout_in_a_procedure_fires<R: Runtime>(harness: &mut Harness<R>) {
     assert!(reported.contains(CANCELLED), "{reported}");
     harness.command("set statement_timeout 0 on p").await;
     harness.until_psql("p", "SELECT count(*) FROM replab.probe", "1").await;
-    assert!(harness.model().node(&name("s1")).unwrap().state == replab::model::nodes::sample::NodeState::Frozen);
+    assert!(harness.model().node(&name("s1")).unwrap().state == replab_model::nodes::sample::NodeState::Frozen);
 }
 
-async fn timeouts_do_not_fire<R: Runtime>(harness: &mut Harness<R>) {
+async fn timeouts_do_not_fire(harness: &mut Harness) {
     let mut timeouts = vec!["statement_timeout"];
     if major_of(&harness.model().shared.postgres) >= Some(17) {
         timeouts.push("transaction_timeout");
     }
+
     for timeout in timeouts {
         harness.command(&format!("set {timeout} 300ms on p")).await;
-        // Timers start with a statement or transaction, so release the current waiters and let the next ones start under the timeout.
+        // Timers start with a statement or transaction, so release the current waiters and let the next ones start
+        // under the timeout.
         let warned = harness.model().ledger.counts().acked_with_warning + u64::from(CLIENTS);
         harness.command("cancel").await;
         harness
@@ -274,11 +284,12 @@ async fn timeouts_do_not_fire<R: Runtime>(harness: &mut Harness<R>) {
         assert_all_blocked(harness, 900, timeout).await;
         harness.command(&format!("set {timeout} 0 on p")).await;
     }
+
     assert_eq!(harness.model().ledger.counts().unknown, 0, "no client got an answer");
 }
 
 /// The clients' connections close: their backends continue waiting, and the rows appear when they are released.
-async fn client_disconnects<R: Runtime>(harness: &mut Harness<R>) {
+async fn client_disconnects(harness: &mut Harness) {
     all_wait(harness).await;
     let before = harness.model().ledger.unknown.clone();
     harness.command("pause").await;
@@ -286,10 +297,10 @@ async fn client_disconnects<R: Runtime>(harness: &mut Harness<R>) {
     harness
         .until_true("no answer", |m| m.ledger.counts().pending == 0)
         .await;
-    let gone = replab::model::work::ledger::ids_difference(&harness.model().ledger.unknown, &before);
+    let gone = replab_model::work::ledger::ids_difference(&harness.model().ledger.unknown, &before);
     assert_eq!(
         gone.values()
-            .map(replab::model::basics::ranges::Ranges::count)
+            .map(replab_model::basics::ranges::Ranges::count)
             .sum::<u64>(),
         u64::from(CLIENTS)
     );
@@ -312,7 +323,7 @@ async fn client_disconnects<R: Runtime>(harness: &mut Harness<R>) {
     }
 }
 
-async fn check_event<R: Runtime>(harness: &mut Harness<R>, event: &Event) {
+async fn check_event(harness: &mut Harness, event: &Event) {
     all_wait(harness).await;
     let before = harness.model().ledger.counts();
     harness.command(event.action).await;
@@ -321,6 +332,7 @@ async fn check_event<R: Runtime>(harness: &mut Harness<R>, event: &Event) {
         .until_true(event.action, |m| event.class.count(m.ledger.counts()) >= wanted)
         .await;
     let after = harness.model().ledger.counts();
+
     for other in [Class::Acked, Class::Warned, Class::Unknown]
         .into_iter()
         .filter(|c| *c != event.class)
@@ -332,13 +344,15 @@ async fn check_event<R: Runtime>(harness: &mut Harness<R>, event: &Event) {
             event.action
         );
     }
+
     if event.then.starts_with("start") {
         harness.command(event.then).await;
     }
+
     let ids = event.class.ids(harness.model());
     let all = ids
         .values()
-        .map(replab::model::basics::ranges::Ranges::count)
+        .map(replab_model::basics::ranges::Ranges::count)
         .sum::<u64>();
     assert_eq!(
         count_present(harness, "p", &ids).await,
@@ -351,7 +365,8 @@ async fn check_event<R: Runtime>(harness: &mut Harness<R>, event: &Event) {
     }
 }
 
-/// A row of the table: a rule, a fault under it and its fix, the levels at which commits continue, those at which they wait.
+/// A row of the table: a rule, a fault under it and its fix, the levels at which commits continue, those at which they
+/// wait.
 struct LevelCase {
     rule: &'static str,
     fault: &'static str,
@@ -398,7 +413,7 @@ const CASES: &[LevelCase] = &[
     },
 ];
 
-async fn levels_against_faults<R: Runtime>(mut harness: Harness<R>) {
+async fn levels_against_faults(mut harness: Harness) {
     for case in CASES {
         check_case(&mut harness, case).await;
     }
@@ -410,8 +425,9 @@ async fn levels_against_faults<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-/// Names are case-insensitive; a cascaded standby doesn't count; each server has its own rule, and one that names itself blocks.
-async fn names_and_roles<R: Runtime>(mut harness: Harness<R>) {
+/// Names are case-insensitive; a cascaded standby doesn't count; each server has its own rule, and one that names
+/// itself blocks.
+async fn names_and_roles(mut harness: Harness) {
     harness.command("follow s2 s1").await;
     harness
         .until_psql("s1", "SELECT count(*) FROM pg_stat_replication", "1")
@@ -439,7 +455,7 @@ async fn names_and_roles<R: Runtime>(mut harness: Harness<R>) {
 }
 
 /// `remote_apply` fixes read-your-writes on the standby that the commit waited for, and on no other.
-async fn remote_apply_is_fresh_only_on_the_awaited_standby<R: Runtime>(mut harness: Harness<R>) {
+async fn remote_apply_is_fresh_only_on_the_awaited_standby(mut harness: Harness) {
     harness.command("sync first 1 (s1)").await;
     harness.command("commit remote_apply").await;
     commits_return(&mut harness, "commits under the rule").await;
@@ -452,6 +468,7 @@ async fn remote_apply_is_fresh_only_on_the_awaited_standby<R: Runtime>(mut harne
     harness
         .until_true("its acknowledgement", |m| acked(m) > acked_before)
         .await;
+
     // Asked once only: acknowledged means visible there.
     assert_eq!(
         harness.psql("s1", ROWS).await,
@@ -473,10 +490,11 @@ async fn remote_apply_is_fresh_only_on_the_awaited_standby<R: Runtime>(mut harne
 }
 
 /// A standby that replays two seconds late makes `remote_apply` take two seconds, and `on` no longer than ever.
-async fn apply_delay<R: Runtime>(harness: &mut Harness<R>) {
+async fn apply_delay(harness: &mut Harness) {
     harness.command("commit on").await;
     harness.command("set recovery_min_apply_delay 2s on s1").await;
     commits_return(harness, "commits at `on`").await;
+
     // The last value may still be that of commits which waited for something else.
     harness
         .until_true("quick commits at `on`", |m| {
@@ -502,11 +520,12 @@ fn both_count(m: Model) -> bool {
     sample.is_some_and(|s| s.senders.iter().filter(counts).count() == 2)
 }
 
-async fn check_case<R: Runtime>(harness: &mut Harness<R>, case: &LevelCase) {
+async fn check_case(harness: &mut Harness, case: &LevelCase) {
     harness.command("commit on").await;
     harness.command(&format!("sync {}", case.rule)).await;
     harness.until_true("both standbys to count", both_count).await;
     commits_return(harness, case.rule).await;
+
     // A commit waits at the level it started with, so pause writes while the level changes.
     for level in case.proceed.iter().chain(case.wait) {
         let what = format!("{}, {}, {level}", case.rule, case.fault);
@@ -514,6 +533,7 @@ async fn check_case<R: Runtime>(harness: &mut Harness<R>, case: &LevelCase) {
         if level == case.proceed.first().or(case.wait.first()).unwrap() {
             harness.command(case.fault).await;
         }
+
         harness.command(&format!("commit {level}")).await;
         harness.command("resume").await;
         if case.wait.contains(level) {
@@ -526,6 +546,7 @@ async fn check_case<R: Runtime>(harness: &mut Harness<R>, case: &LevelCase) {
             commits_return(harness, &what).await;
         }
     }
+
     harness.command(case.fix).await;
     harness.command("resume").await;
     commits_return(harness, "commits after the cure").await;
@@ -568,7 +589,7 @@ const DEFAULTS: &[(&str, u32, &str, &str)] = &[
 ];
 
 /// docs/facts.md, "Differences between versions".
-async fn version_differences<R: Runtime>(mut harness: Harness<R>) {
+async fn version_differences(mut harness: Harness) {
     let major = major_of(&harness.model().shared.postgres).unwrap();
     assert_eq!(
         harness
@@ -576,6 +597,7 @@ async fn version_differences<R: Runtime>(mut harness: Harness<R>) {
             .await,
         major.to_string()
     );
+
     for (what, versions) in AVAILABILITY {
         let sql = match what.split_once('.') {
             Some((view, column)) => format!(
@@ -586,6 +608,7 @@ async fn version_differences<R: Runtime>(mut harness: Harness<R>) {
         let there = u32::from(versions.contains(&major)).to_string();
         assert_eq!(harness.psql("p", &sql).await, there, "{what} on {major}");
     }
+
     for (setting, changed, before, after) in DEFAULTS {
         let sql = format!("SELECT boot_val FROM pg_settings WHERE name = '{setting}'");
         assert_eq!(
@@ -594,6 +617,7 @@ async fn version_differences<R: Runtime>(mut harness: Harness<R>) {
             "{setting} on {major}"
         );
     }
+
     let waits = "WAIT FOR LSN '0/1' WITH (MODE 'standby_replay', TIMEOUT '5s')";
     match harness.try_psql("s1", waits).await {
         Ok(reported) => assert!(major >= 19 && reported == "success", "{reported} on {major}"),
@@ -602,16 +626,19 @@ async fn version_differences<R: Runtime>(mut harness: Harness<R>) {
             "{why} on {major}"
         ),
     }
+
     // The template's own: few of these processes in each of many small servers.
     if let Some(workers) = ["io_workers", "io_min_workers"].get((major as usize).wrapping_sub(18)) {
         assert_eq!(harness.psql("p", &format!("SHOW {workers}")).await, "1");
     }
+
     a_changed_rule_on_a_quiet_primary(&mut harness, major).await;
     harness.close().await;
 }
 
-/// Up to 18, changing the rule releases no commit until s2's next reply, 10 s after the last one. On 19 it may; both behaviours were observed.
-async fn a_changed_rule_on_a_quiet_primary<R: Runtime>(harness: &mut Harness<R>, major: u32) {
+/// Up to 18, changing the rule releases no commit until s2's next reply, 10 s after the last one. On 19 it may; both
+/// behaviours were observed.
+async fn a_changed_rule_on_a_quiet_primary(harness: &mut Harness, major: u32) {
     harness.quiesce_writer().await;
     harness.command("heartbeat off").await;
     harness.command("sync first 1 (s1)").await;

@@ -9,15 +9,15 @@ mod switchovers;
 
 use std::time::Duration;
 
+use replab_model::commands::Rate;
+use replab_model::failover::handover::Handover;
+use replab_model::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::sample::{NodeState, Role};
+use replab_model::work::ledger::count;
+use replab_model::{Lsn, Model};
+
 use crate::support::harness::{Harness, name};
-use replab::model::commands::Rate;
-use replab::model::failover::handover::Handover;
-use replab::model::failover::lineage::{Rejoined, RejoinedBy};
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::sample::{NodeState, Role};
-use replab::model::work::ledger::count;
-use replab::model::{Lsn, Model};
-use replab::runtime::Runtime;
 
 fn steady() -> WriterPlan {
     WriterPlan {
@@ -47,19 +47,19 @@ fn acked(m: Model) -> u64 {
     m.ledger.counts().acked
 }
 
-async fn wait_for_writes<R: Runtime>(harness: &mut Harness<R>, more: u64) {
+async fn wait_for_writes(harness: &mut Harness, more: u64) {
     let before = acked(harness.model());
     harness
         .until_true("acknowledged writes", |m| acked(m) >= before + more)
         .await;
 }
 
-async fn quiesce<R: Runtime>(harness: &mut Harness<R>) {
+async fn quiesce(harness: &mut Harness) {
     harness.quiesce_writer().await;
 }
 
 /// Waits until a standby has received all that its upstream has.
-async fn catch_up<R: Runtime>(harness: &mut Harness<R>, upstream: &str, standby: &str) {
+async fn catch_up(harness: &mut Harness, upstream: &str, standby: &str) {
     let end = harness.psql(upstream, "SELECT pg_current_wal_flush_lsn()").await;
     harness
         .until_psql(standby, &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t")
@@ -67,7 +67,7 @@ async fn catch_up<R: Runtime>(harness: &mut Harness<R>, upstream: &str, standby:
 }
 
 /// The rows are read and evaluated: how many acknowledged writes are lost.
-async fn lost<R: Runtime>(harness: &mut Harness<R>) -> u64 {
+async fn lost(harness: &mut Harness) -> u64 {
     quiesce(harness).await;
     harness.command("verify").await;
     let verification = harness.model().verification.clone().unwrap();
@@ -82,19 +82,19 @@ async fn lost<R: Runtime>(harness: &mut Harness<R>) -> u64 {
     verification.lost
 }
 
-async fn assert_refused<R: Runtime>(harness: &mut Harness<R>, command: &str, part: &str) {
+async fn assert_refused(harness: &mut Harness, command: &str, part: &str) {
     let why = harness.try_command(command).await.expect_err(command);
     assert!(why.contains(part), "{command}: {why}");
 }
 
-async fn assert_standby_of<R: Runtime>(harness: &mut Harness<R>, standby: &str, upstream: &str) {
+async fn assert_standby_of(harness: &mut Harness, standby: &str, upstream: &str) {
     assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");
     harness.until_psql(upstream, &sender(standby), "streaming").await;
     assert_eq!(harness.psql(standby, "SHOW cluster_name").await, standby);
     assert_eq!(harness.psql(standby, "SHOW primary_slot_name").await, standby);
 }
 
-async fn until_logged<R: Runtime>(harness: &mut Harness<R>, part: &str) {
+async fn until_logged(harness: &mut Harness, part: &str) {
     harness
         .until_true(part, |m| m.shared.journal.entries().any(|e| e.text.contains(part)))
         .await;
@@ -109,7 +109,7 @@ fn last_rejoin(m: Model<'_>) -> &Rejoined {
 }
 
 /// Asserts that all phases of the last handover are timed and add up.
-async fn check_timings<R: Runtime>(harness: &mut Harness<R>) -> f64 {
+async fn check_timings(harness: &mut Harness) -> f64 {
     harness
         .until_true("the handover report", |m| last_handover(m).reported)
         .await;
@@ -127,7 +127,7 @@ async fn check_timings<R: Runtime>(harness: &mut Harness<R>) -> f64 {
     rto
 }
 
-async fn assert_rejoined<R: Runtime>(harness: &mut Harness<R>, standby: &str) {
+async fn assert_rejoined(harness: &mut Harness, standby: &str) {
     assert_standby_of(harness, standby, "s1").await;
     quiesce(harness).await;
     let rows = harness.psql("s1", ROWS).await;
@@ -140,7 +140,7 @@ fn fork_in(history: &str) -> Option<Lsn> {
     history.trim().lines().last()?.split('\t').nth(1)?.parse().ok()
 }
 
-async fn manual_and_automatic_failover<R: Runtime>(mut harness: Harness<R>) {
+async fn manual_and_automatic_failover(mut harness: Harness) {
     wait_for_writes(&mut harness, 100).await;
     harness.command("kill p").await;
     harness.command("failover").await;
@@ -177,11 +177,12 @@ fn first_probe(m: Model, node: &str) -> bool {
     m.detector.last_answered_at(&name(node)).is_some()
 }
 
-async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R>) {
+async fn an_election_waits_for_enough_answers(mut harness: Harness) {
     harness.command("sync any 1 (s1, s2)").await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("stop s1").await;
     wait_for_writes(&mut harness, 100).await;
+
     // A primary that may still be running isn't fenced for an election that fails.
     harness.command("freeze p").await;
     assert_refused(&mut harness, "failover", "s1 is missing").await;
@@ -201,11 +202,13 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
             m.active_handover().is_some_and(|h| h.waits_for == ["s1"])
         })
         .await;
+
     assert_eq!(
         harness.psql("s2", "SELECT pg_is_in_recovery()").await,
         "t",
         "no node is promoted meanwhile"
     );
+
     // A primary that returns meanwhile isn't killed, and remains the primary.
     harness.command("start p").await;
     harness
@@ -240,7 +243,7 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
     harness.close().await;
 }
 
-async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
+async fn silent_and_cut_off_primaries(mut harness: Harness) {
     harness.command("auto-failover on timeout 1s").await;
     harness
         .until_true("the first probes", |m| {
@@ -255,6 +258,7 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
         })
         .await;
     let rto = check_timings(&mut harness).await;
+
     // Silence is counted from the last good answer, up to a probe (100 ms) before the fault.
     assert!((850.0..5_000.0).contains(&rto), "{rto}");
     let down = |m: Model| matches!(m.node(&name("p")).unwrap().state, NodeState::Exited(_));
@@ -286,8 +290,9 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
         .model()
         .rejoins
         .iter()
-        .map(|(_, _, how)| count(how.only.as_ref().unwrap()))
+        .map(|(_, _, how)| count(how.discarded_rows.as_ref().unwrap()))
         .sum::<u64>();
+
     assert!(
         only >= lost,
         "{lost} lost, and only {only} were stranded where the primaries had been"
@@ -297,9 +302,9 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
         .unwrap();
 }
 
-/// The control file of a standby that followed a new primary still names the old timeline, and no node streams to it any more: an
-/// election must not take it for one that stayed behind.
-async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut harness: Harness<R>) {
+/// The control file of a standby that followed a new primary still names the old timeline, and no node streams to it
+/// any more: an election must not take it for one that stayed behind.
+async fn a_timeline_is_known_when_the_stream_has_ended(mut harness: Harness) {
     wait_for_writes(&mut harness, 50).await;
     harness.command("switchover s1").await;
     wait_for_writes(&mut harness, 50).await;
@@ -321,6 +326,7 @@ async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut harness: 
     };
     harness.until_true("a sample without a stream", seen).await;
     assert_eq!(timeline(harness.model()), 2, "{}", harness.journal());
+
     // After a restart only its files identify the timeline.
     harness.command("stop s2").await;
     harness.command("start s2").await;
@@ -330,7 +336,7 @@ async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut harness: 
 }
 
 /// p is cut off from both standbys and its clients stay with it: replaced and not fenced, it continues acknowledging.
-async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R>) {
+async fn without_fencing_two_primaries_remain(mut harness: Harness) {
     harness.command("target p").await;
     harness.command("auto-failover on timeout 1s no-fence").await;
     harness
@@ -357,6 +363,7 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R
     for node in ["p", now.as_str()] {
         assert_eq!(harness.psql(node, "SELECT pg_is_in_recovery()").await, "f");
     }
+
     wait_for_writes(&mut harness, 200).await;
     harness.command("auto-failover off").await;
     harness.command("target primary").await;
@@ -365,7 +372,9 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R
     quiesce(&mut harness).await;
     harness.command("verify").await;
     let evaluated = harness.model().verification.clone().unwrap();
-    let (theirs, ours) = (&evaluated.sides[&name("p")], &evaluated.sides[&now]);
+    let theirs = &evaluated.sides[&name("p")];
+    let ours = &evaluated.sides[&now];
+
     // A few of those counted above were in flight to p when the writer moved.
     assert!(
         theirs.acked_only >= 150 && ours.acked_only >= 150,
@@ -373,23 +382,22 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R
     );
     assert_eq!((lost, evaluated.lost), (theirs.acked_only, theirs.acked_only));
     until_logged(&mut harness, &format!("Keep {now}: {lost} of p")).await;
-    let (p, new): (u64, u64) = (
-        harness.psql("p", ROWS).await.parse().unwrap(),
-        harness.psql(now.as_str(), ROWS).await.parse().unwrap(),
-    );
+    let p: u64 = harness.psql("p", ROWS).await.parse().unwrap();
+    let new: u64 = harness.psql(now.as_str(), ROWS).await.parse().unwrap();
     assert_eq!(p - count(&theirs.only), new - count(&ours.only), "the rest both have");
     for command in ["fence p", "heal", "rejoin p", "resume"] {
         harness.command(command).await;
     }
+
     assert_eq!(
-        last_rejoin(harness.model()).only.as_ref().map(count),
+        last_rejoin(harness.model()).discarded_rows.as_ref().map(count),
         Ok(count(&theirs.only))
     );
     harness.close().await;
 }
 
 /// ANY 1: all was acknowledged by s1 alone, and s1 is away. s2 takes over only when data loss is allowed.
-async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness<R>) {
+async fn allowed_loss_lets_the_election_proceed(mut harness: Harness) {
     harness.command("sync any 1 (s1, s2)").await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("cut p s2").await;
@@ -405,6 +413,7 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
     )
     .await;
     harness.command("start p").await;
+
     // Automatic failover also waits until loss is allowed.
     harness.command("auto-failover on timeout 500ms").await;
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
@@ -438,6 +447,7 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
          because only 1 of the 2 required standbys answered",
     )
     .await;
+
     // s1 returns with all of them: it is repointed, and can't follow.
     until_logged(
         &mut harness,
@@ -455,7 +465,7 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
 }
 
 /// Deleting a guaranteed row outside the lab fails the verdict, whatever election came before.
-async fn later_guarantee_is_enforced<R: Runtime>(harness: &mut Harness<R>, primary: &str) {
+async fn later_guarantee_is_enforced(harness: &mut Harness, primary: &str) {
     wait_for_writes(harness, 50).await;
     let some = |m: Model| {
         m.ledger

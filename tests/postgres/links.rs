@@ -1,21 +1,21 @@
-//! Faults on links of real PostgreSQL: each is proven by a probe row that doesn't arrive (or arrives late) while the lab's own
-//! SQL works on both sides, and each is undone by its heal.
+//! Faults on links of real PostgreSQL: each is proven by a probe row that doesn't arrive (or arrives late) while the
+//! lab's own SQL works on both sides, and each is undone by its heal.
 
 mod firewalls;
 
 use std::time::{Duration, Instant};
 
+use replab_model::Model;
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::lessons::condition::{Condition, QuantityValue};
+use replab_model::network::links::{LinkEnd, Traffic};
+use replab_model::nodes::sample::NodeState;
+use replab_model::nodes::topology::Topology;
+use replab_model::replication::status::LinkStatus;
+
 use crate::support::harness::{DEADLINE, Harness, name};
 use crate::support::pgserver::latest_heartbeat;
-use replab::model::Model;
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::lessons::condition::{Condition, QuantityValue};
-use replab::model::network::links::{LinkEnd, Traffic};
-use replab::model::nodes::sample::NodeState;
-use replab::model::nodes::topology::Topology;
-use replab::model::replication::status::LinkStatus;
-use replab::runtime::Runtime;
 
 everywhere! { WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan::default() };
     cuts_both_ways_and_one_way
@@ -35,7 +35,7 @@ macro_rules! with_sidecar {
             use super::*;
 
             $(#[ignore = "long: the extended suite runs it"]
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
                 let writer = WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan::default() };
                 if let Some(stage) = Harness::in_docker_with_sidecar(18, Topology::primary_with_standbys(2), writer).await {
@@ -64,7 +64,7 @@ fn acked(m: Model) -> u64 {
 }
 
 /// Stops the writer and heartbeat, so that the test produces the only traffic.
-async fn stop_traffic<R: Runtime>(harness: &mut Harness<R>) {
+async fn stop_traffic(harness: &mut Harness) {
     harness.quiesce_writer().await;
     harness.command("heartbeat off").await;
     harness.command("set wal_receiver_status_interval 1s").await;
@@ -74,14 +74,12 @@ async fn stop_traffic<R: Runtime>(harness: &mut Harness<R>) {
     }
 }
 
-/// Writes a probe on the primary; how long it took to be seen on the standby, if it came within the limit. On the lab's own
-/// connections, which have to work whatever is broken between the nodes; the heartbeat would write over it.
-async fn probe<R: Runtime>(harness: &mut Harness<R>, standby: &str, limit: Duration) -> Option<Duration> {
+/// Writes a probe on the primary; how long it took to be seen on the standby, if it came within the limit. On the lab's
+/// own connections, which have to work whatever is broken between the nodes; the heartbeat would write over it.
+async fn probe(harness: &mut Harness, standby: &str, limit: Duration) -> Option<Duration> {
     let lab = harness.session.context.clone();
-    let (p, s) = (
-        lab.control_connection(&name("p")).unwrap(),
-        lab.control_connection(&name(standby)).unwrap(),
-    );
+    let p = lab.control_connection(&name("p")).unwrap();
+    let s = lab.control_connection(&name(standby)).unwrap();
     let work = async {
         let beat = fastrand::i64(1..i64::MAX);
         let began = Instant::now();
@@ -101,7 +99,7 @@ async fn probe<R: Runtime>(harness: &mut Harness<R>, standby: &str, limit: Durat
     harness.during(work, |_| ()).await
 }
 
-async fn blocked<R: Runtime>(harness: &mut Harness<R>, standbys: &[&str]) {
+async fn blocked(harness: &mut Harness, standbys: &[&str]) {
     for standby in standbys {
         let came = probe(harness, standby, LONG).await;
         assert!(
@@ -112,7 +110,7 @@ async fn blocked<R: Runtime>(harness: &mut Harness<R>, standbys: &[&str]) {
     }
 }
 
-async fn arrives<R: Runtime>(harness: &mut Harness<R>, standbys: &[&str]) {
+async fn arrives(harness: &mut Harness, standbys: &[&str]) {
     for standby in standbys {
         assert!(
             probe(harness, standby, DEADLINE).await.is_some(),
@@ -122,7 +120,7 @@ async fn arrives<R: Runtime>(harness: &mut Harness<R>, standbys: &[&str]) {
     }
 }
 
-fn badges(harness: &Harness<impl Runtime>) -> String {
+fn badges(harness: &Harness) -> String {
     harness
         .model()
         .shared
@@ -134,7 +132,7 @@ fn badges(harness: &Harness<impl Runtime>) -> String {
         .join(", ")
 }
 
-async fn cuts_both_ways_and_one_way<R: Runtime>(mut harness: Harness<R>) {
+async fn cuts_both_ways_and_one_way(mut harness: Harness) {
     stop_traffic(&mut harness).await;
     let row = |column: &str| format!("SELECT {column} FROM pg_stat_replication WHERE application_name = 's1'");
     harness.command("cut p s1").await;
@@ -185,7 +183,7 @@ async fn cuts_both_ways_and_one_way<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn refusals_isolation_and_groups<R: Runtime>(mut harness: Harness<R>) {
+async fn refusals_isolation_and_groups(mut harness: Harness) {
     stop_traffic(&mut harness).await;
     let senders = "SELECT string_agg(application_name, ' ' ORDER BY application_name) FROM pg_stat_replication";
     let refused = harness.try_command("refuse p -> s1").await.unwrap_err();
@@ -221,7 +219,7 @@ async fn refusals_isolation_and_groups<R: Runtime>(mut harness: Harness<R>) {
 }
 
 /// The middle one of some probes, in milliseconds.
-async fn latency<R: Runtime>(harness: &mut Harness<R>, standby: &str) -> u128 {
+async fn latency(harness: &mut Harness, standby: &str) -> u128 {
     let mut times = Vec::new();
     for _ in 0..7 {
         times.push(probe(harness, standby, DEADLINE).await.expect("it comes").as_millis());
@@ -230,14 +228,16 @@ async fn latency<R: Runtime>(harness: &mut Harness<R>, standby: &str) -> u128 {
     times[3]
 }
 
-async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
+async fn delays_and_rates(mut harness: Harness) {
     stop_traffic(&mut harness).await;
     let before = latency(&mut harness, "s1").await;
     harness.command("slow p s1 150ms").await;
-    let (slow, other) = (latency(&mut harness, "s1").await, latency(&mut harness, "s2").await);
+    let slow = latency(&mut harness, "s1").await;
+    let other = latency(&mut harness, "s2").await;
     println!("a row takes {before} ms, over a slow link {slow} ms, over the other {other} ms");
     assert!((150..150 + before + 100).contains(&slow), "{slow} ms");
     assert!(other < 100, "{other} ms on a link that isn't slow");
+
     // A synchronous commit pays the round trip.
     harness.command("sync first 1 (s1)").await;
     harness.command("clients 1").await;
@@ -248,6 +248,7 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
             m.writer.pulse.p50_us.is_some_and(|us| (300_000..500_000).contains(&us))
         })
         .await;
+
     harness
         .until_true("replies", |m| {
             matches!(
@@ -257,6 +258,7 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
         })
         .await;
     harness.command("heartbeat on").await;
+
     // Slow isn't silent, and a second fault doesn't replace it.
     harness.command("throttle p -> s1 1MB/s").await;
     harness.command("slow p s1 100ms ±20ms").await;
@@ -270,6 +272,7 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
             .link;
         assert!(matches!(link, LinkStatus::Connected(_)), "{link:?}");
     }
+
     harness.command("heal s1").await;
     harness.command("sync off").await;
     stop_traffic(&mut harness).await;
@@ -278,7 +281,8 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
     harness.psql("p", "CREATE TABLE bulk (filler text)").await;
     harness.until_psql("s1", "SELECT count(*) FROM bulk", "0").await;
     harness.command("throttle p s1 100kB/s").await;
-    let (began, before) = (Instant::now(), harness.psql("p", "SELECT pg_current_wal_lsn()").await);
+    let began = Instant::now();
+    let before = harness.psql("p", "SELECT pg_current_wal_lsn()").await;
     let filler = "SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 40)";
     harness
         .psql(
@@ -297,7 +301,7 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn faults_outlast_restarts_and_new_links<R: Runtime>(mut harness: Harness<R>) {
+async fn faults_outlast_restarts_and_new_links(mut harness: Harness) {
     stop_traffic(&mut harness).await;
     harness.command("cut p s1").await;
     harness.command("slow p s1 50ms").await;
@@ -313,8 +317,10 @@ async fn faults_outlast_restarts_and_new_links<R: Runtime>(mut harness: Harness<
             .await;
         blocked(&mut harness, &["s1"]).await;
     }
+
     harness.command("heal p s1").await;
     arrives(&mut harness, &["s1"]).await;
+
     // A link that isn't there yet is cut when it is made.
     harness.command("cut s1 s2").await;
     harness.command("follow s2 s1").await;
@@ -343,7 +349,7 @@ fn rejections(m: Model, standby: &str) -> usize {
 }
 
 /// An engine reuses a stopped container's address for the next one. No standby may stream from the wrong server.
-async fn reused_address_is_not_mistaken_for_a_stopped_node<R: Runtime>(mut harness: Harness<R>) {
+async fn reused_address_is_not_mistaken_for_a_stopped_node(mut harness: Harness) {
     harness.command("stop s1").await;
     harness.command("kill p").await;
     harness.command("start s1").await;
@@ -353,6 +359,7 @@ async fn reused_address_is_not_mistaken_for_a_stopped_node<R: Runtime>(mut harne
             .until_true("it to be turned away", |m| rejections(m, standby) > before + 2)
             .await;
     }
+
     assert_eq!(
         harness.psql("s1", "SELECT count(*) FROM pg_stat_replication").await,
         "0"
@@ -369,13 +376,14 @@ async fn reused_address_is_not_mistaken_for_a_stopped_node<R: Runtime>(mut harne
 }
 
 /// Containers started externally may swap addresses.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn externally_started_node_is_reached_at_its_new_address() {
     let Some(mut harness) = Harness::in_docker(17, Topology::primary_with_standbys(2), WriterPlan::default()).await
     else {
         return;
     };
+
     let engine = crate::support::env::raw_engine().await.expect("an engine");
     let lab = harness.model().shared.lab.clone();
     harness.command("stop s1").await;
@@ -391,6 +399,7 @@ async fn externally_started_node_is_reached_at_its_new_address() {
             })
             .await;
     }
+
     harness
         .until_psql(
             "p",
@@ -401,7 +410,7 @@ async fn externally_started_node_is_reached_at_its_new_address() {
     harness.close().await;
 }
 
-async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
+async fn client_link_faults(mut harness: Harness) {
     harness.until_true("writes", |m| acked(m) > 20).await;
     let unknown = harness.model().ledger.counts().unknown;
     harness.command("cut client p").await;
@@ -411,10 +420,18 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
             (m.ledger.counts().pending == 4).then(|| acked(m))
         })
         .await;
+
+    // A write that passed the relay before the cut may still be running.
+    let busy_writers = format!(
+        "SELECT count(*) FROM pg_stat_activity WHERE usename = '{}' AND state <> 'idle'",
+        replab_pg::sql::WRITER_ROLE
+    );
+    harness.until_psql("p", &busy_writers, "0").await;
     let there = harness.psql("p", "SELECT count(*) FROM replab.writes").await;
     harness
         .until_psql("s1", "SELECT count(*) FROM replab.writes", &there)
         .await;
+
     // What p had done when the link was cut may have been answered in vain.
     let done: u64 = there.parse().unwrap();
     assert!(
@@ -515,7 +532,7 @@ fn passed(m: Model, from: LinkEnd, to: LinkEnd) -> Option<Traffic> {
         .cloned()
 }
 
-async fn traffic_is_counted<R: Runtime>(mut harness: Harness<R>) {
+async fn traffic_is_counted(mut harness: Harness) {
     stop_traffic(&mut harness).await;
     assert_eq!(
         counted(harness.model()),
@@ -523,6 +540,7 @@ async fn traffic_is_counted<R: Runtime>(mut harness: Harness<R>) {
         "no relay carries a healthy clients' link"
     );
     harness.command("slow client p 1ms").await;
+
     // The clients have come over to the relay by then, and nothing but writes goes there.
     let mut done = acked(harness.model());
     harness.command("write 20").await;
@@ -535,25 +553,26 @@ async fn traffic_is_counted<R: Runtime>(mut harness: Harness<R>) {
         .await;
     let before = harness.until("counts", counted).await;
     let client_traffic = |m: Model| passed(m, LinkEnd::Client, LinkEnd::from(name("p"))).unwrap();
-    let (began, mut writes) = (client_traffic(harness.model()), 0);
+    let began = client_traffic(harness.model());
+    let mut writes = 0;
     while writes < 40 {
         (done, writes) = (acked(harness.model()), writes + 10);
         harness.command("write 10").await;
         harness.until_true("their return", |m| acked(m) == done + 10).await;
     }
+
     // A write is Bind, Execute and Sync; its answer BindComplete, CommandComplete and ReadyForQuery.
     let more = |m: Model, i: usize| counted(m).unwrap()[i] - before[i];
     harness
         .until_true("40 round trips", |m| more(m, 1) >= 240 && more(m, 2) >= 40)
         .await;
     assert_eq!([more(harness.model(), 1), more(harness.model(), 2)], [240, 40]);
-    let (ended, bytes) = (client_traffic(harness.model()), more(harness.model(), 0));
+    let ended = client_traffic(harness.model());
+    let bytes = more(harness.model(), 0);
     let of = |now: u64, then: u64| now - then;
     assert_eq!(of(ended.up.messages.unwrap(), began.up.messages.unwrap()), 120);
-    let (up, down) = (
-        of(ended.up.bytes, began.up.bytes),
-        of(ended.down.bytes, began.down.bytes),
-    );
+    let up = of(ended.up.bytes, began.up.bytes);
+    let down = of(ended.down.bytes, began.down.bytes);
     println!("{bytes} bytes for 40 writes: {up} up, {down} down");
     assert!(
         bytes == up + down && up > down && down > 40 * 20,

@@ -1,4 +1,5 @@
-//! Writers of two groups that change the same rows, with faults between them, and an independent reader that counts what is lost.
+//! Writers of two groups that change the same rows, with faults between them, and an independent reader that counts
+//! what is lost.
 
 mod repairs;
 mod schemas;
@@ -6,23 +7,27 @@ mod servers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_model::primaries::row_changes::WriterChanges;
+use replab_pg::sql::shared_rows;
+
 use crate::support::harness::Harness;
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::model::primaries::row_changes::WriterChanges;
-use replab::pg::sql::shared_rows;
-use replab::runtime::docker::DockerRuntime;
 
 const CHANGES: &str = "SELECT version, made_from, item, deletes, writer FROM replab.changes";
 const ROWS: &str = "SELECT id, version FROM replab.items";
 
-/// What a server has of everybody's changes: every version is followed back from the rows that are there, and from deletions of those that aren't.
-async fn counted(harness: &mut Harness<DockerRuntime>, node: &str) -> Vec<WriterChanges> {
-    let (changes, rows) = (harness.psql(node, CHANGES).await, harness.psql(node, ROWS).await);
+/// What a server has of everybody's changes: every version is followed back from the rows that are there, and from
+/// deletions of those that aren't.
+async fn counted(harness: &mut Harness, node: &str) -> Vec<WriterChanges> {
+    let changes = harness.psql(node, CHANGES).await;
+    let rows = harness.psql(node, ROWS).await;
     let rows: BTreeMap<&str, &str> = rows.lines().filter_map(|line| line.split_once('|')).collect();
-    let (mut made_from, mut writers) = (BTreeMap::new(), BTreeMap::new());
+    let mut made_from = BTreeMap::new();
+    let mut writers = BTreeMap::new();
     let mut ends: Vec<&str> = rows.values().copied().collect();
+
     for line in changes.lines() {
         let fields: Vec<&str> = line.split('|').collect();
         let [version, from, item, deletes, writer] = fields[..] else {
@@ -34,12 +39,14 @@ async fn counted(harness: &mut Harness<DockerRuntime>, node: &str) -> Vec<Writer
             ends.push(version);
         }
     }
+
     let mut alive = BTreeSet::new();
     while let Some(version) = ends.pop() {
         if alive.insert(version) {
             ends.extend(made_from.get(version));
         }
     }
+
     let mut all: BTreeMap<&str, WriterChanges> = BTreeMap::new();
     for (version, writer) in writers {
         let of = all.entry(writer).or_insert_with(|| WriterChanges {
@@ -49,6 +56,7 @@ async fn counted(harness: &mut Harness<DockerRuntime>, node: &str) -> Vec<Writer
         of.changes += 1;
         of.lost += u64::from(!alive.contains(version));
     }
+
     all.into_values().collect()
 }
 
@@ -70,6 +78,7 @@ async fn run(major: u32, seed: u64) {
     let Some(mut harness) = Harness::in_docker(major, Topology::with_primaries(2, 0), writer).await else {
         return;
     };
+
     let rows = rng.u32(3..30);
     let policy = rng.choice(["off", "last-writer", "first-writer"]).unwrap();
     println!("seed {seed}: conflict policy {policy}, {rows} rows");
@@ -79,6 +88,7 @@ async fn run(major: u32, seed: u64) {
             .command(&format!("mix 10/75/15 over {rows} rows by {group}"))
             .await;
     }
+
     for _ in 0..3 {
         let fault = rng.choice(FAULTS).unwrap();
         for command in fault {
@@ -89,15 +99,18 @@ async fn run(major: u32, seed: u64) {
                 .await;
         }
     }
+
     for command in ["pause by a", "pause by b", "diff a b"] {
         harness.command(command).await;
     }
+
     harness
         .until_true("the last writes", |m| m.ledger.counts().pending == 0)
         .await;
     let copies = harness.model().shared.copies.clone().expect("a comparison").1;
     assert_eq!(copies.drained, [true; 2], "{}", harness.journal());
     harness.command("verify").await;
+
     for (number, node) in ["a", "b"].into_iter().enumerate() {
         let own = counted(&mut harness, node).await;
         let reported = harness
@@ -107,6 +120,7 @@ async fn run(major: u32, seed: u64) {
             .verification
             .clone()
             .expect("a verdict");
+
         assert_eq!(
             reported.written.as_ref(),
             Some(&own),
@@ -116,32 +130,33 @@ async fn run(major: u32, seed: u64) {
         assert!(own.iter().map(|of| of.changes).sum::<u64>() > 100, "{own:?}");
         assert_eq!(reported.lost, 0, "{node}");
     }
+
     // A write is a row in replab.writes, whatever else it changes: both have the same ones.
     let all = "SELECT count(*), sum(hashtext(client || ' ' || seq)) FROM replab.writes";
     assert_eq!(harness.psql("a", all).await, harness.psql("b", all).await);
     harness.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_independent_reader_counts_the_same_on_17() {
     run(17, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_independent_reader_counts_the_same_on_18() {
     run(18, 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_independent_reader_counts_the_same_on_19() {
     run(19, 3).await;
 }
 
 /// 22 more, on each version in turn.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_independent_reader_counts_the_same_with_more_seeds() {
     for seed in 4..26 {
@@ -150,7 +165,7 @@ async fn an_independent_reader_counts_the_same_with_more_seeds() {
 }
 
 /// Tables change on all servers while both write: no row comes to a server that lacks a column for it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn tables_change_everywhere_under_load() {
     let writer = WriterPlan {
@@ -160,6 +175,7 @@ async fn tables_change_everywhere_under_load() {
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), writer).await else {
         return;
     };
+
     harness.until_true("writes", |m| m.ledger.counts().acked > 100).await;
     for text in [
         "ALTER TABLE replab.writes ADD COLUMN note text DEFAULT 'none'",
@@ -169,8 +185,10 @@ async fn tables_change_everywhere_under_load() {
     ] {
         harness.command(&format!("ddl {text}")).await;
     }
+
     harness.psql("a", "INSERT INTO replab.notes VALUES (1, 'from a')").await;
     harness.until_psql("b", "SELECT text FROM replab.notes", "from a").await;
+
     // An impossible change is rejected and has no effect.
     for (text, why) in [
         ("CREATE TABLE keyless (id int)", "primary key"),
@@ -180,27 +198,31 @@ async fn tables_change_everywhere_under_load() {
         assert!(refused.contains(why), "{refused}");
         assert_eq!(harness.psql("a", "SELECT to_regclass('keyless') IS NULL").await, "t");
     }
+
     for command in ["pause by a", "pause by b", "diff a b"] {
         harness.command(command).await;
     }
+
     for node in ["a", "b"] {
         let errors = "SELECT sum(apply_error_count) FROM pg_stat_subscription_stats";
         assert_eq!(harness.psql(node, errors).await, "0", "{}", harness.journal());
         let lists = "SELECT count(*) FROM pg_publication_rel WHERE prattrs IS NOT NULL";
         assert_eq!(harness.psql(node, lists).await, "0", "all columns are sent again");
     }
+
     let all = "SELECT count(*), sum(hashtext(w::text)) FROM replab.writes w";
     assert_eq!(harness.psql("a", all).await, harness.psql("b", all).await);
     harness.close().await;
 }
 
 /// Rows that differ are found, and only those: whatever the databases are set to, in whatever order the columns stand.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn any_table_is_compared() {
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), WriterPlan::default()).await else {
         return;
     };
+
     let fill = "INSERT INTO t (id, v, f, n, d, i, b) SELECT g, 'row ' || g, g / 7.0, 1.0, \
         '2026-12-21 12:00+00'::timestamptz + g * interval '1 min', g * interval '1 day', decode(lpad(to_hex(g), 8, '0'), 'hex') \
         FROM generate_series(1, 20000) g";
@@ -214,6 +236,7 @@ async fn any_table_is_compared() {
             "CREATE TABLE t (b bytea, i interval, d timestamptz, n numeric, f float8, v text, id int PRIMARY KEY)",
         ),
     ];
+
     for (node, table) in tables {
         harness.psql(node, table).await;
         harness.psql(node, fill).await;
@@ -225,6 +248,7 @@ async fn any_table_is_compared() {
             )
             .await;
     }
+
     for setting in [
         "datestyle = 'German'",
         "timezone = 'Asia/Tokyo'",
@@ -233,14 +257,16 @@ async fn any_table_is_compared() {
     ] {
         harness.psql("b", &format!("ALTER DATABASE lab SET {setting}")).await;
     }
+
     harness.command("diff a b t").await;
-    let copies = |harness: &Harness<DockerRuntime>| harness.model().shared.copies.clone().expect("a comparison").1;
+    let copies = |harness: &Harness| harness.model().shared.copies.clone().expect("a comparison").1;
     let found = copies(&harness);
     assert_eq!(
         (found.convergence_label(), found.identical),
         ("converged", 20_000),
         "{found:?}"
     );
+
     for change in [
         "INSERT INTO t (id) VALUES (0), (20001)",
         "DELETE FROM t WHERE id = 20000",
@@ -251,6 +277,7 @@ async fn any_table_is_compared() {
     ] {
         harness.psql("b", change).await;
     }
+
     harness.command("diff a b t").await;
     let found = copies(&harness);
     assert_eq!(
@@ -271,12 +298,14 @@ async fn any_table_is_compared() {
         ("diverged", 1),
         "{found:?}"
     );
+
     assert_eq!(
         found.other_tables[0].sides,
         ["(3), 100 times", "(3), 99 times"].map(|text| Some(text.to_owned()))
     );
     let refused = harness.try_command("diff a b nothing").await.unwrap_err();
     assert!(refused.contains("a has no ordinary table nothing"), "{refused}");
+
     // Two rows have each other's value there.
     harness.psql("a", "CREATE UNIQUE INDEX ON t (v)").await;
     harness.command("resolve a b keep b t").await;
@@ -292,7 +321,7 @@ async fn any_table_is_compared() {
 }
 
 /// A column that the user has added to the lab's own table is compared, and kept where rows are repaired.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_repaired_with_all_columns() {
     let quiet = WriterPlan {
         paused: true,
@@ -301,7 +330,8 @@ async fn rows_are_repaired_with_all_columns() {
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), quiet).await else {
         return;
     };
-    let word = |harness: &Harness<DockerRuntime>| {
+
+    let word = |harness: &Harness| {
         harness
             .model()
             .shared
@@ -326,6 +356,7 @@ async fn rows_are_repaired_with_all_columns() {
         (word(&harness), harness.psql("b", row).await),
         ("converged", "x|two\tparts".to_owned())
     );
+
     // One column of the lab's own, and one that was added.
     for (column, kept) in [("value", "a"), ("note", "b")] {
         let change = |node: &str| {
@@ -334,15 +365,18 @@ async fn rows_are_repaired_with_all_columns() {
         for node in ["a", "b"] {
             harness.psql(node, &change(node)).await;
         }
+
         harness.command("diff a b").await;
         assert_eq!(word(&harness), "diverged", "{column}");
         harness.command(&format!("resolve a b keep {kept}")).await;
         assert_eq!(word(&harness), "converged", "{column}\n{}", harness.journal());
     }
+
     assert_eq!(
         [harness.psql("a", row).await, harness.psql("b", row).await],
         ["of a|of b", "of a|of b"]
     );
+
     // Keys that sort in another order than their text does.
     for node in ["a", "b"] {
         let keys = "SELECT chr(65 + g % 26 + 32 * (g % 2)) || g FROM generate_series(1, 3000) g";
@@ -355,6 +389,7 @@ async fn rows_are_repaired_with_all_columns() {
             )
             .await;
     }
+
     harness.command("diff a b words").await;
     assert_eq!(
         harness.model().shared.copies.as_ref().map(|(_, found)| found.identical),
@@ -363,8 +398,9 @@ async fn rows_are_repaired_with_all_columns() {
     harness.close().await;
 }
 
-/// One change after the other, each writer having seen what was there: PostgreSQL counts a conflict all the same, and the lab says what it counted.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// One change after the other, each writer having seen what was there: PostgreSQL counts a conflict all the same, and
+/// the lab says what it counted.
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn sequential_update_from_another_server_is_not_a_lost_change() {
     let quiet = WriterPlan {
@@ -374,6 +410,7 @@ async fn sequential_update_from_another_server_is_not_a_lost_change() {
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), quiet).await else {
         return;
     };
+
     harness
         .command("ddl CREATE TABLE tea (id int PRIMARY KEY, v text)")
         .await;
@@ -384,7 +421,7 @@ async fn sequential_update_from_another_server_is_not_a_lost_change() {
     harness.psql("b", "UPDATE tea SET v = 'b' WHERE id = 1").await;
     harness.until_psql("a", "SELECT v FROM tea WHERE id = 1", "b").await;
     harness.psql("b", "DELETE FROM tea WHERE id = 2").await;
-    let counted = |harness: &Harness<DockerRuntime>| {
+    let counted = |harness: &Harness| {
         let to_a = harness
             .model()
             .shared
@@ -394,6 +431,7 @@ async fn sequential_update_from_another_server_is_not_a_lost_change() {
             .unwrap();
         [to_a.conflicts, to_a.no_row, to_a.origin_differs].map(Option::unwrap_or_default)
     };
+
     harness
         .until_true("both counted", |m| {
             m.shared
@@ -405,6 +443,7 @@ async fn sequential_update_from_another_server_is_not_a_lost_change() {
     assert_eq!(counted(&harness), [2, 0, 2]);
     let by_hand = "SELECT confl_update_origin_differs, confl_delete_origin_differs, confl_update_missing FROM pg_stat_subscription_stats";
     assert_eq!(harness.psql("a", by_hand).await, "1|1|0");
+
     // One duplicate key is tried again and again.
     harness.command("conflict insert-insert a b").await;
     harness
@@ -420,7 +459,7 @@ async fn sequential_update_from_another_server_is_not_a_lost_change() {
 const ORDERS: [&str; 6] = ["ab", "ba", "aab", "aba", "bab", "abb"];
 
 /// The write orders after which the copies differ although everything has been applied.
-async fn diverging_orders(harness: &mut Harness<DockerRuntime>, policy: &str) -> Vec<&'static str> {
+async fn diverging_orders(harness: &mut Harness, policy: &str) -> Vec<&'static str> {
     harness.command(&format!("conflict-policy {policy}")).await;
     let mut parting = Vec::new();
     for order in ORDERS {
@@ -429,6 +468,7 @@ async fn diverging_orders(harness: &mut Harness<DockerRuntime>, policy: &str) ->
             let text = format!("UPDATE replab.items SET value = '{order} {number}' WHERE id = 1");
             harness.psql(&node.to_string(), &text).await;
         }
+
         harness.command("heal").await;
         harness
             .until_true("both to be joined again", |m| {
@@ -436,6 +476,7 @@ async fn diverging_orders(harness: &mut Harness<DockerRuntime>, policy: &str) ->
             })
             .await;
         harness.command("diff a b").await;
+
         match harness
             .model()
             .shared
@@ -457,7 +498,7 @@ async fn diverging_orders(harness: &mut Harness<DockerRuntime>, policy: &str) ->
 }
 
 /// Which is why `rehearse` has a row for three updates.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn the_earlier_write_stays_unless_it_is_followed_by_another() {
     let writer = WriterPlan {
@@ -467,6 +508,7 @@ async fn the_earlier_write_stays_unless_it_is_followed_by_another() {
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), writer).await else {
         return;
     };
+
     harness
         .psql("a", "INSERT INTO replab.items (id, value) VALUES (1, 'first')")
         .await;

@@ -1,4 +1,5 @@
-//! A handful of the fault matrix's cells; the whole is in the extended suite (docs/testing.md), which writes docs/faults.md.
+//! A handful of the fault matrix's cells; the whole is in the extended suite (docs/testing.md), which writes
+//! docs/faults.md.
 
 use crate::matrix::cell::{Cell, play};
 use crate::matrix::faults::{self, FAULTS, MODES, Symptom};
@@ -19,7 +20,7 @@ fn cell(backend: Backend, fault: &str, mode: &str) -> Option<Cell> {
     })
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn behind_a_cut_asynchronous_writes_are_lost_at_a_failover() {
     if let Some(cell) = cell(Backend::Process, "cut-group", "async") {
@@ -27,7 +28,7 @@ fn behind_a_cut_asynchronous_writes_are_lost_at_a_failover() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn behind_a_cut_synchronous_writes_wait_and_none_is_lost() {
     if let Some(cell) = cell(Backend::Docker(18), "cut-group", "FIRST") {
@@ -35,7 +36,7 @@ fn behind_a_cut_synchronous_writes_wait_and_none_is_lost() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn frozen_standby_blocks_first_rule_until_the_timeout() {
     if let Some(cell) = cell(Backend::Process, "freeze-standby", "FIRST") {
@@ -43,7 +44,7 @@ fn frozen_standby_blocks_first_rule_until_the_timeout() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_killed_backend_takes_all_sessions_with_it() {
     if let Some(cell) = cell(Backend::Process, "kill-backend", "local") {
@@ -51,7 +52,7 @@ fn a_killed_backend_takes_all_sessions_with_it() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn killed_backend_ends_all_sessions_in_a_container() {
     if let Some(cell) = cell(Backend::Docker(17), "kill-backend", "ANY") {
@@ -59,7 +60,7 @@ fn killed_backend_ends_all_sessions_in_a_container() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn between_primaries_a_cut_stops_no_client() {
     if let Some(cell) = cell(Backend::Docker(18), "cut-group", "masters") {
@@ -67,7 +68,7 @@ fn between_primaries_a_cut_stops_no_client() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_lost_engine_is_no_loss_of_writes() {
     if let Some(cell) = cell(Backend::Docker(18), "lose-engine", "async") {
@@ -79,20 +80,9 @@ fn a_lost_engine_is_no_loss_of_writes() {
 }
 
 /// docs/faults.md is written by the extended suite; it must match the fault table.
-#[test]
+#[lab_test]
 fn the_page_has_every_fault_and_mode() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/faults.md")).unwrap();
-    for fault in FAULTS {
-        let section = page.split("\n## ").find(|s| s.lines().next() == Some(fault.name));
-        let section = section.unwrap_or_else(|| panic!("docs/faults.md lacks {}", fault.name));
-        for (mode, fault) in MODES
-            .iter()
-            .filter_map(|mode| Some((mode, faults::fault(fault.key, mode)?)))
-        {
-            let row = format!("| {} | {} |", mode.name, fault.symptom(mode).description());
-            assert!(section.contains(&row), "{}: no {row}", fault.name);
-        }
-    }
     let cells: Vec<Cell> = page::BACKENDS
         .into_iter()
         .flat_map(|g| MODES.iter().map(move |mode| (g, mode)))
@@ -105,11 +95,7 @@ fn the_page_has_every_fault_and_mode() {
         .map(|(g, mode, fault)| some(g, fault.key, mode.name, fault.symptom(mode)))
         .collect();
     let written = page::write(&cells).unwrap();
-    assert_eq!(
-        written.split("\n## ").next(),
-        page.split("\n## ").next(),
-        "the page's head is an older one"
-    );
+    assert_eq!(written, page, "docs/faults.md differs from the fault table");
     assert!(
         page::write(&cells[1..]).unwrap_err().starts_with("kill-primary, async"),
         "a page with a hole isn't written"
@@ -127,12 +113,11 @@ fn some(backend: Backend, fault: &str, mode: &str, symptom: Symptom) -> Cell {
         unknown: 0,
         lost: 0,
         messages: Vec::new(),
-        shown_ms: 0,
         recovery_ms: 0,
     }
 }
 
-#[test]
+#[lab_test]
 fn engine_fault_is_skipped_without_an_engine() {
     if Backend::Process.is_available() {
         assert!(block_on(play(Backend::Process, "lose-engine", "async")).is_none());

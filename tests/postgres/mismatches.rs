@@ -1,5 +1,5 @@
-//! Compares the screen with each server's answers to plain `psql` before and after: three chaos seeds here, twenty in the extended suite, and
-//! injected mismatches that must be detected.
+//! Compares the screen with each server's answers to plain `psql` before and after: three chaos seeds here, twenty in
+//! the extended suite, and injected mismatches that must be detected.
 
 use crate::support::env::Backend;
 
@@ -12,6 +12,7 @@ fn assert_no_mismatch(backend: Backend, seed: u64) {
     let Some(tally) = runtime.block_on(crate::oracle::play::play(backend, seed, 2)) else {
         return;
     };
+
     println!(
         "{} captures, {} nodes evaluated, {} read from, {} programs",
         tally.captures, tally.evaluated, tally.read, tally.programs
@@ -22,6 +23,7 @@ fn assert_no_mismatch(backend: Backend, seed: u64) {
         }
         return;
     }
+
     assert!(tally.findings.is_empty(), "{:#?}", tally.findings);
     assert!(
         tally.captures >= 6 && tally.evaluated >= 12 && tally.read > 0,
@@ -29,48 +31,48 @@ fn assert_no_mismatch(backend: Backend, seed: u64) {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn seed_1_as_processes() {
     assert_no_mismatch(Backend::Process, 1);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn seed_2_as_processes() {
     assert_no_mismatch(Backend::Process, 2);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn seed_3_in_docker() {
     assert_no_mismatch(Backend::Docker(18), 3);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn injected_mismatches_are_detected() {
     crate::oracle::injected::injected_mismatches_are_detected().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn injected_reader_mismatches_are_detected() {
     crate::oracle::readers::injected_mismatches_are_detected().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn injected_application_mismatches_are_detected() {
     crate::oracle::applications::injected_mismatches_are_detected().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn injected_mesh_mismatches_are_detected() {
     crate::oracle::mesh::injected_mismatches_are_detected().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn mesh_reports_have_no_mismatch() {
     for seed in 1..=3 {
@@ -79,7 +81,7 @@ async fn mesh_reports_have_no_mismatch() {
 }
 
 /// For hunting: `NET_SEEDS=4..20 cargo test --test postgres -- --ignored --nocapture`.
-#[test]
+#[lab_test]
 #[ignore = "a hunt for more, as long as one likes"]
 fn hunt() {
     let range = std::env::var("NET_SEEDS").expect("NET_SEEDS=4..20");

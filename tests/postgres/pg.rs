@@ -1,13 +1,16 @@
-//! The `pg` layer against real servers: samples, actions, passwords, and the table of docs/facts that the classifier rests on.
+//! The `pg` layer against real servers: samples, actions, passwords, and the table of docs/facts that the classifier
+//! rests on.
 
 use std::time::{Duration, Instant};
 
+use replab_model::basics::terms::Stream;
+use replab_model::nodes::sample::{Role, Sample};
+use replab_model::work::node_rows::NodeReading;
+use replab_pg::conf::{self, Upstream};
+use replab_pg::programs;
+use replab_pg::{ControlError, sql};
+
 use crate::support::pgserver::{Lab, START, TestServer, free_port, is_visible, latest_heartbeat, wait_for};
-use replab::model::basics::terms::Stream;
-use replab::model::nodes::sample::{Role, Sample};
-use replab::model::work::node_rows::NodeReading;
-use replab::pg::conf::{self, Upstream};
-use replab::pg::{ControlError, sql};
 
 async fn streaming(primary: &TestServer, name: &str) -> Sample {
     wait_for("a streaming standby", async || {
@@ -21,7 +24,7 @@ async fn streaming(primary: &TestServer, name: &str) -> Sample {
     .await
 }
 
-#[tokio::test]
+#[lab_test]
 async fn samples_of_a_primary_and_its_standby() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -71,7 +74,7 @@ async fn samples_of_a_primary_and_its_standby() {
     p.control.execute(&sql::drop_slot("s1")).await.unwrap();
 }
 
-#[tokio::test]
+#[lab_test]
 async fn passwords_are_replaced_and_never_logged() {
     let Some(lab) = Lab::new() else { return };
     let p = lab
@@ -79,17 +82,18 @@ async fn passwords_are_replaced_and_never_logged() {
         .await;
     let s1 = lab.standby("s1", p.address.port()).await;
     streaming(&p, "s1").await;
-    let stranger = replab::pg::Control::new(p.address, vec![lab.key.secret.clone()]);
+    let stranger = replab_pg::Control::new(p.address, vec![lab.key.secret.clone()]);
     let refused = stranger.sample().await.unwrap_err();
     assert!(
         refused.is_wrong_password(),
         "the template's key opens no longer: {refused}"
     );
     wait_for("the new password on the standby", async || {
-        let late = replab::pg::Control::new(s1.address, vec![lab.passwords.control.clone()]);
+        let late = replab_pg::Control::new(s1.address, vec![lab.passwords.control.clone()]);
         late.sample().await.ok()
     })
     .await;
+
     for secret in [
         &lab.passwords.control,
         &lab.passwords.writer,
@@ -100,7 +104,7 @@ async fn passwords_are_replaced_and_never_logged() {
     }
 }
 
-#[tokio::test]
+#[lab_test]
 async fn promote_pause_and_settings() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -115,6 +119,7 @@ async fn promote_pause_and_settings() {
     assert!(!is_visible(&s1.control, 1, 1).await);
     s1.control.execute(sql::REPLAY_RESUME).await.unwrap();
     wait_for("the rows", async || is_visible(&s1.control, 2, 9).await.then_some(())).await;
+
     let NodeReading::Rows {
         present,
         system_identifier,
@@ -123,6 +128,7 @@ async fn promote_pause_and_settings() {
     else {
         panic!()
     };
+
     assert_eq!(
         (present[&1].as_slice(), present[&2].as_slice()),
         (&[(1, 2), (4, 4)][..], &[(9, 9)][..])
@@ -149,11 +155,12 @@ async fn promote_pause_and_settings() {
     assert!(s1.control.wal_insert_lsn().await.unwrap() >= sample.wal);
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_blocked_commit_shows_and_emptied_names_release_it() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
     p.control.set_sync_standby_names("FIRST 1 (s1)").await.unwrap();
+
     // The checkpointer publishes the rule to backends; it has read this one once it runs a checkpoint.
     p.control.checkpoint().await.unwrap();
     let insert = "set synchronous_commit = on; insert into replab.writes(client, seq) values (1, 1)";
@@ -170,6 +177,7 @@ async fn a_blocked_commit_shows_and_emptied_names_release_it() {
             .find(|w| w.age_us > 100_000)
     })
     .await;
+
     assert!(
         waiting.query.contains("insert into replab.writes") && waiting.application == "psql",
         "{waiting:?}"
@@ -182,7 +190,7 @@ async fn a_blocked_commit_shows_and_emptied_names_release_it() {
     assert!(is_visible(&p.control, 1, 1).await);
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
     let Some(lab) = Lab::new() else { return };
     let mut p = lab.primary("p", &[]).await;
@@ -192,6 +200,7 @@ async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
         let pid = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
         rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
     }
+
     let began = Instant::now();
     let error = p.control.sample().await.unwrap_err();
     assert!(matches!(error, ControlError::Timeout(_)), "{error}");
@@ -204,6 +213,7 @@ async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
         let pid = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
         rustix::process::kill_process(pid, rustix::process::Signal::CONT).unwrap();
     }
+
     p.kill();
     let error = wait_for("the loss", async || p.control.sample().await.err()).await;
     let text = error.sqlstate() == Some("57P01"); // "unexpected postmaster exit"
@@ -215,7 +225,7 @@ async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
     assert!(matches!(error, ControlError::Connect(..)), "{error}");
 }
 
-#[tokio::test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 async fn base_backup_and_rewind_and_a_fresh_server() {
     let Some(lab) = Lab::new() else { return };
@@ -231,10 +241,11 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
         conf::standby_files(&node.parse().unwrap(), from, &passfile(node), &lab.passwords, &[], &[])
     };
     let private = conf::passfile(&lab.passwords.replication);
-    lab.fill("s2", &conf::base_backup_job(&from), &[private], &files("s2", &from));
+    lab.fill("s2", &programs::base_backup_job(&from), &[private], &files("s2", &from));
     let s2 = lab.launch("s2");
     s2.control.wait_until_ready(START).await.unwrap();
     streaming(&p, "s2").await;
+
     // The old primary continues writing after the promotion, stops, and is rewound.
     s2.control.execute(sql::PROMOTE).await.unwrap();
     wait_for("promotion", async || {
@@ -250,7 +261,7 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
         port: s2.address.port(),
         slot: None,
     };
-    let reported = lab.job("p", &conf::rewind_job(&source));
+    let reported = lab.job("p", &programs::rewind_job(&source));
     assert!(reported.contains("Done!"), "{reported}");
     lab.fill("p", &noop(), &[], &files("p", &source));
     let p = lab.launch("p");
@@ -264,8 +275,8 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
     let fresh = conf::files_after_initdb(&"x".parse().unwrap(), &lab.passwords, &[], &[]);
     lab.fill(
         "x",
-        &conf::initdb_job(key),
-        &[conf::superuser_password_file(&lab.passwords).unwrap()],
+        &programs::initdb_job(key),
+        &[programs::superuser_password_file(&lab.passwords).unwrap()],
         &fresh,
     );
     let x = lab.launch("x");
@@ -287,18 +298,17 @@ fn lab_passfile(lab: &Lab, node: &str) -> String {
 }
 
 /// A job that does nothing to the directories.
-fn noop() -> replab::runtime::NodeJob {
-    replab::runtime::NodeJob {
+fn noop() -> replab_runtime::NodeJob {
+    replab_runtime::NodeJob {
         program: "pg_config".to_owned(),
         args: Vec::new(),
-        env: Vec::new(),
         limit: Duration::from_secs(1),
-        ..replab::runtime::NodeJob::default()
+        ..replab_runtime::NodeJob::default()
     }
 }
 
 /// docs/facts.md: what is on the command line wins, and neither ALTER SYSTEM nor the reload says a word.
-#[tokio::test]
+#[lab_test]
 async fn a_rule_on_the_command_line_beats_alter_system() {
     let Some(lab) = Lab::new() else { return };
     let mut p = lab.primary("p", &[]).await;
@@ -307,6 +317,7 @@ async fn a_rule_on_the_command_line_beats_alter_system() {
     let p = lab.launch_with("p", free_port(), &["synchronous_standby_names=FIRST 1 (s1)"]);
     p.control.wait_until_ready(START).await.unwrap();
     p.control.set_sync_standby_names("FIRST 1 (s2)").await.unwrap();
+
     // What is changed after it is in force: so the rule has been read too.
     p.control.alter_system("work_mem", Some("7MB")).await.unwrap();
     wait_for("the reload", async || (p.psql("SHOW work_mem") == "7MB").then_some(())).await;

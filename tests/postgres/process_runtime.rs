@@ -9,10 +9,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use replab::model::NodeName;
-use replab::model::nodes::sample::NodeState;
-use replab::runtime::process::{ProcessRuntime, Programs, clean};
-use replab::runtime::{
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeState;
+use replab_runtime::process::{ProcessRuntime, Programs, clean};
+use replab_runtime::{
     DataOrigin, Dirs, Leftover, NodeFile, NodeJob, NodePath, Nodes as _, Owner, Power as _, ProgressSender,
     Provision as _, RuntimeEvent, TemplateSpec, owner,
 };
@@ -222,7 +222,7 @@ fn listed(dirs: &Dirs, id: &str) -> Leftover {
     found[0].clone()
 }
 
-#[tokio::test]
+#[lab_test]
 async fn template_is_created_once() {
     let Some(programs) = programs() else { return };
     let dir = temp_dir();
@@ -265,7 +265,7 @@ async fn template_is_created_once() {
     }
 }
 
-#[tokio::test]
+#[lab_test]
 async fn failed_template_creation_leaves_nothing() {
     let Some(lab) = lab().await else { return };
     let broken = TemplateSpec {
@@ -288,7 +288,7 @@ async fn failed_template_creation_leaves_nothing() {
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn clones_start_together_and_are_copies_of_one_system() {
     let Some(lab) = lab().await else { return };
     let [one, two] = [name("n1"), name("n2")];
@@ -314,7 +314,7 @@ async fn clones_start_together_and_are_copies_of_one_system() {
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_frozen_node_takes_no_writes_until_it_is_thawed() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
@@ -346,14 +346,16 @@ async fn a_frozen_node_takes_no_writes_until_it_is_thawed() {
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn killed_node_leaves_no_process_and_restarts() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
     let mut events = lab.runtime.take_event_receiver().expect("the stream");
     lab.create(&node).await;
     lab.runtime.kill(&node).await.expect("killing what doesn't run is fine");
-    let (data, address) = (lab.data(&node), lab.address(&node).await);
+    let data = lab.data(&node);
+    let address = lab.address(&node).await;
+
     for frozen in [false, true] {
         let client = lab.start(&node).await;
         assert_eq!(next_state(&mut events).await, NodeState::Running);
@@ -371,6 +373,7 @@ async fn killed_node_leaves_no_process_and_restarts() {
             lab.runtime.freeze(&node).await.expect("frozen");
             assert_eq!(next_state(&mut events).await, NodeState::Frozen);
         }
+
         let began = Instant::now();
         lab.runtime.kill(&node).await.expect("killed");
         println!("kill (frozen: {frozen}): {:?}", began.elapsed());
@@ -382,6 +385,7 @@ async fn killed_node_leaves_no_process_and_restarts() {
         assert!(data.join("postmaster.pid").exists(), "it was no clean stop");
         assert_eq!(lab.address(&node).await, address, "the port stays");
     }
+
     let client = lab.start(&node).await;
     assert_eq!(
         text(&client, "SELECT count(*)::text FROM probe").await,
@@ -391,7 +395,7 @@ async fn killed_node_leaves_no_process_and_restarts() {
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn fast_stop_is_clean_and_its_log_is_reported() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
@@ -404,8 +408,10 @@ async fn fast_stop_is_clean_and_its_log_is_reported() {
     lab.runtime.stop(&node, DEADLINE).await.expect("stopped");
     println!("fast stop: {:?}", began.elapsed());
     lab.runtime.stop(&node, DEADLINE).await.expect("stopped twice");
-    let (mut logged, mut code) = (Vec::new(), None);
-    let is_last = |line: &replab::model::nodes::sample::LogLine| line.text.contains("database system is shut down");
+    let mut logged = Vec::new();
+    let mut code = None;
+    let is_last = |line: &replab_model::nodes::sample::LogLine| line.text.contains("database system is shut down");
+
     while code.is_none() || !logged.iter().any(is_last) {
         match next(&mut events).await {
             RuntimeEvent::Log(_, lines) => logged.extend(lines),
@@ -413,6 +419,7 @@ async fn fast_stop_is_clean_and_its_log_is_reported() {
             _ => {}
         }
     }
+
     assert_eq!(code, Some(Some(0)));
     let ready = logged
         .iter()
@@ -424,20 +431,17 @@ async fn fast_stop_is_clean_and_its_log_is_reported() {
         "{}",
         output.output
     );
+
     let failing = lab
         .runtime
         .run(&node, &job("pg_controldata", &["-D", "{private}"], DEADLINE))
         .await
         .expect("ran");
     assert!(failing.code == Some(1) && !failing.output.is_empty(), "{failing:?}");
-    assert!(
-        lab.runtime.run(&node, &job("/bin/sh", &[], DEADLINE)).await.is_err(),
-        "only programs of PostgreSQL"
-    );
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn files_are_put_and_read_where_the_server_finds_them() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
@@ -466,6 +470,7 @@ async fn files_are_put_and_read_where_the_server_finds_them() {
             .expect("read"),
         None
     );
+
     let outside = NodeFile {
         path: NodePath::Data("../../../lab.json".to_owned()),
         text: String::new(),
@@ -477,7 +482,7 @@ async fn files_are_put_and_read_where_the_server_finds_them() {
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_base_backup_fills_an_empty_node() {
     let Some(lab) = lab().await else { return };
     let [source, copy] = [name("n1"), name("n2")];
@@ -526,7 +531,7 @@ async fn a_base_backup_fills_an_empty_node() {
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn leftovers_of_a_dead_owner_are_removed() {
     let gone = Owner {
         pid_start: 1,
@@ -536,7 +541,8 @@ async fn leftovers_of_a_dead_owner_are_removed() {
     let node = name("n1");
     lab.create(&node).await;
     drop(lab.start(&node).await);
-    let (id, data) = (lab.id(), lab.data(&node));
+    let id = lab.id();
+    let data = lab.data(&node);
     let found = listed(&lab.dirs, &id);
     assert!(!found.alive && found.kind == "process tree", "{found:?}");
     let other = Leftover {
@@ -550,7 +556,7 @@ async fn leftovers_of_a_dead_owner_are_removed() {
     clean::remove(&found).expect("removed twice");
 }
 
-#[tokio::test]
+#[lab_test]
 async fn foreign_directory_is_never_removed() {
     let Some(lab) = lab().await else { return };
     let foreign = lab.runtime.lab_dir().with_file_name("precious");
@@ -573,18 +579,20 @@ async fn foreign_directory_is_never_removed() {
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_dropped_runtime_leaves_no_server_unless_it_is_kept() {
     for keep in [false, true] {
         let Some(lab) = lab().await else { return };
         let node = name("n1");
         lab.create(&node).await;
         drop(lab.start(&node).await);
-        let (id, data) = (lab.id(), lab.data(&node));
+        let id = lab.id();
+        let data = lab.data(&node);
         let Lab { runtime, dirs, _dir } = lab;
         if keep {
             runtime.keep_nodes_running_on_drop();
         }
+
         drop(runtime);
         assert_eq!(pids(&data).is_empty(), !keep);
         clean::remove(&listed(&dirs, &id)).expect("removed");

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use replab_model::Model;
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::work::readers::ReadStats;
+
 use crate::support::harness::Harness;
-use replab::model::Model;
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::work::readers::ReadStats;
-use replab::runtime::Runtime;
 
 fn writer() -> WriterPlan {
     WriterPlan {
@@ -17,7 +17,7 @@ fn writer() -> WriterPlan {
 }
 
 /// The rows of each client on a node.
-async fn rows<R: Runtime>(harness: &mut Harness<R>, node: &str) -> BTreeMap<u32, Vec<u64>> {
+async fn rows(harness: &mut Harness, node: &str) -> BTreeMap<u32, Vec<u64>> {
     let text = harness
         .psql(node, "SELECT client, seq FROM replab.writes ORDER BY 1, 2")
         .await;
@@ -41,7 +41,7 @@ fn newer(there: &BTreeMap<u32, Vec<u64>>, here: &BTreeMap<u32, Vec<u64>>) -> Vec
 }
 
 /// Lets clients read for a while, and gives what they counted.
-async fn read<R: Runtime>(harness: &mut Harness<R>, from: &str) -> ReadStats {
+async fn read(harness: &mut Harness, from: &str) -> ReadStats {
     harness.command(&format!("readers 4 at 400/s from {from}")).await;
     harness
         .until_true("reads", |m: Model| m.readers.total_stats().reads >= 400)
@@ -49,7 +49,7 @@ async fn read<R: Runtime>(harness: &mut Harness<R>, from: &str) -> ReadStats {
     harness.model().readers.total_stats()
 }
 
-async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
+async fn stale_read_counts_match_psql(mut harness: Harness) {
     harness.until_true("writes", |m| m.ledger.counts().acked >= 50).await;
     harness.command("replay pause s1").await;
     let before = harness.model().ledger.counts().acked;
@@ -61,12 +61,16 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
     let missing = newer(&rows(&mut harness, "p").await, &rows(&mut harness, "s1").await);
     let late = read(&mut harness, "s1").await;
     assert_eq!(
-        (late.reads, late.back),
+        (late.reads, late.went_back_in_time),
         (late.stale, 0),
         "every read lacks something: {late:?}"
     );
-    assert_eq!(Some(late.most), missing.iter().copied().max(), "{missing:?}");
-    assert!(late.own > 100 && late.oldest_us > 0, "{late:?}");
+    assert_eq!(
+        Some(late.max_missing_writes),
+        missing.iter().copied().max(),
+        "{missing:?}"
+    );
+    assert!(late.missing_own_write > 100 && late.oldest_us > 0, "{late:?}");
 
     // An idle primary: nothing is missing anywhere else, and nothing gets older.
     for from in ["s2", "primary", "token"] {
@@ -80,9 +84,10 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
                 .until_psql("s1", "SELECT count(*) FROM replab.writes", &all)
                 .await;
         }
+
         let fresh = read(&mut harness, from).await;
         assert_eq!(
-            (fresh.stale, fresh.most, fresh.oldest_us),
+            (fresh.stale, fresh.max_missing_writes, fresh.oldest_us),
             (0, 0, 0),
             "{from}: {fresh:?}"
         );
@@ -101,7 +106,8 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
     assert!(late.oldest_us >= 650_000 && late.stale * 2 > late.reads, "{late:?}");
     harness.command("set recovery_min_apply_delay '0' on s1").await;
 
-    // One that was promoted without the last writes: they are lost, and no read is stale for lack of them. Who had seen them goes back once.
+    // One that was promoted without the last writes: they are lost, and no read is stale for lack of them. Who had seen
+    // them goes back once.
     harness.command("cut p | s1 s2").await;
     let before = harness.model().ledger.counts().acked;
     harness
@@ -113,7 +119,7 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
         .await;
     let all = rows(&mut harness, "p").await;
     let fresh = read(&mut harness, "primary").await;
-    assert_eq!((fresh.stale, fresh.back), (0, 0), "{fresh:?}");
+    assert_eq!((fresh.stale, fresh.went_back_in_time), (0, 0), "{fresh:?}");
     harness.command("kill p").await;
     harness.command("failover allow-loss").await;
     let now = harness.model().primary.clone().unwrap();
@@ -126,14 +132,19 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
             .is_some_and(|tally| tally.evaluated_read_count() >= 400)
     };
     harness.until_true("reads of the new primary", reads_there).await;
-    let (there, pairs) = (harness.model().readers.nodes[&now].clone(), 4 * missing.len() as u64);
-    assert!(there.stale == 0 && (1..=pairs).contains(&there.back), "{there:?}");
+    let there = harness.model().readers.nodes[&now].clone();
+    let pairs = 4 * missing.len() as u64;
+    assert!(
+        there.stale == 0 && (1..=pairs).contains(&there.went_back_in_time),
+        "{there:?}"
+    );
     let fresh = read(&mut harness, "primary").await;
     assert_eq!(
-        (fresh.evaluated_read_count(), fresh.stale, fresh.back),
+        (fresh.evaluated_read_count(), fresh.stale, fresh.went_back_in_time),
         (fresh.reads, 0, 0),
         "{fresh:?}"
     );
+
     assert_eq!(
         newer(&all, &rows(&mut harness, now.as_str()).await),
         missing,

@@ -1,10 +1,10 @@
-//! The recipes of "On your own server", read from a screen of 80x24 and typed into plain servers that replab didn't make. `tests/recipes` has the stories.
+//! The recipes of "On your own server", read from a screen of 80x24 and typed into plain servers that replab didn't
+//! make. `tests/recipes` has the stories.
 
 use std::fmt::Write as _;
 use std::process::{Command, Stdio};
 
-use replab::scenario;
-use replab::scenario::recipes::{Recipe, SHIPPED_RECIPES};
+use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
 
 use crate::support::env::Backend;
 use crate::support::pgserver::{self, free_port};
@@ -37,7 +37,7 @@ fn read_from_screen(recipe: &Recipe) -> [String; 2] {
         recipe.name
     );
     let screen = picture(
-        &reads(&scenario::parse("recipe", &lesson).unwrap().script, 1),
+        &reads(&replab_scenario::parse("recipe", &lesson).unwrap().script, 1),
         &view(),
         (80, 24),
     );
@@ -48,6 +48,7 @@ fn read_from_screen(recipe: &Recipe) -> [String; 2] {
             .next()
             .is_some_and(|word| word.ends_with(['$', '#']))
     };
+
     let code: Vec<&str> = lines
         .into_iter()
         .skip_while(|line| !has_prompt(line))
@@ -65,12 +66,14 @@ fn read_from_screen(recipe: &Recipe) -> [String; 2] {
 
 /// Runs a story in this `sh`.
 fn tell(mut shell: Command, story: &str) {
-    let (mut commands, mut queries) = (String::new(), String::new());
+    let mut commands = String::new();
+    let mut queries = String::new();
     for recipe in SHIPPED_RECIPES.iter() {
         for (arms, code) in [&mut commands, &mut queries].into_iter().zip(read_from_screen(recipe)) {
             let _ = writeln!(arms, "{}) cat <<'END'\n{code}\nEND\n;;", recipe.name);
         }
     }
+
     let script = format!(
         "commands_of() {{ case $1 in\n{commands}esac; }}\nquery_of() {{ case $1 in\n{queries}esac; }}\n{SITE}{story}"
     );
@@ -83,10 +86,12 @@ fn tell_here(story: &str) {
     let Some(bin) = pgserver::programs_or_skip() else {
         return;
     };
+
     let mut ports = std::collections::BTreeSet::new();
     while ports.len() < 4 {
         ports.insert(free_port().to_string());
     }
+
     let mut shell = pgserver::command("/bin/sh".as_ref());
     shell
         .env("PATH", format!("{}:/usr/bin:/bin", bin.display()))
@@ -94,43 +99,43 @@ fn tell_here(story: &str) {
     tell(shell, story);
 }
 
-#[test]
+#[lab_test]
 fn standbys_are_built_and_survive_a_failover() {
     tell_here(FAILOVER);
 }
 
-#[test]
+#[lab_test]
 fn a_table_is_replicated_and_repaired() {
     tell_here(SUBSCRIPTION);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn commits_and_standbys_are_looked_after() {
     tell_here(COMMITS);
     tell_here(STANDBYS);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn changes_are_filtered_streamed_and_cut_over() {
     tell_here(ONE_WAY);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn wal_is_kept_archived_in_time_and_fetched() {
     tell_here(MISSING_WAL);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn backups_are_restored_to_a_point_in_time() {
     tell_here(RESTORE);
 }
 
 /// The container only supplies the programs, and has no network.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn all_recipes_work_in_docker_18() {
     if !Backend::Docker(18).is_available() {
@@ -151,7 +156,7 @@ fn all_recipes_work_in_docker_18() {
     }
 }
 
-#[test]
+#[lab_test]
 fn each_recipe_is_followed_and_its_query_is_checked() {
     let lines: Vec<&str> = STORIES
         .iter()

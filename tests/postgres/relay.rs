@@ -1,22 +1,23 @@
-//! The relay: whole byte streams through faults of every kind, silence during a cut, one way and both, refusals that are
-//! resets, delays that add latency and keep order, a throttle's rate, counts that are right or unknown, and a standby behind it.
+//! The relay: whole byte streams through faults of every kind, silence during a cut, one way and both, refusals that
+//! are resets, delays that add latency and keep order, a throttle's rate, counts that are right or unknown, and a
+//! standby behind it.
 
 mod faults;
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::support::pgserver::{Lab, latest_heartbeat, wait_for};
-use replab::model::basics::terms::Stream;
-use replab::model::network::links::{DirectionFaults, DirectionTraffic, LinkDelay};
-use replab::relay::helper::RelayHelper;
-use replab::relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite};
-
+use replab_model::basics::terms::Stream;
+use replab_model::network::links::{DirectionFaults, DirectionTraffic, LinkDelay};
+use replab_relay::helper::RelayHelper;
+use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::timeout;
+
+use crate::support::pgserver::{Lab, latest_heartbeat, wait_for};
 
 const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
@@ -55,7 +56,8 @@ fn spawn_helper(helper: &RelayHelper) -> Child {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+    let input = child.stdin.take().unwrap();
+    let output = child.stdout.take().unwrap();
     drop(
         helper
             .spawn_control_task(async { Ok(tokio::io::join(output, input)) })
@@ -74,6 +76,7 @@ async fn connect_to(relay: &Relay) -> TcpStream {
 async fn sidecar_connection() -> (Relay, TcpStream, TcpStream, (Relay, Child, std::fs::File)) {
     // Helpers all start at the same port and normally have their own network, so only one runs at a time here.
     let turn = crate::support::env::lock("sidecar-port");
+
     // One that was just ended may have it for a moment longer.
     drop(
         wait_for("the helpers' port", async || {
@@ -119,11 +122,13 @@ fn any_lane(random: &mut fastrand::Rng) -> DirectionFaults {
     } else {
         None
     };
+
     let rate = if random.u8(..) < 80 {
         Some(random.u64(1_000_000..50_000_000))
     } else {
         None
     };
+
     DirectionFaults {
         cut: random.u8(..) < 80,
         slow,
@@ -156,16 +161,18 @@ async fn send(mut to: impl AsyncWrite + Unpin, data: Vec<u8>, seed: u64) {
     to.shutdown().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_bytes_arrive_whole_through_cuts_and_heals() {
     for seed in 0..6 {
         let (relay, near, far) = connection().await;
         arrive_whole(seed, relay, near, far).await;
     }
+
     for seed in 6..9 {
         let (relay, near, far) = connection_to_file().await;
         arrive_whole(seed, relay, near, far).await;
     }
+
     for seed in 9..12 {
         let (relay, near, far, _there) = sidecar_connection().await;
         arrive_whole(seed, relay, near, far).await;
@@ -173,7 +180,7 @@ async fn random_bytes_arrive_whole_through_cuts_and_heals() {
 }
 
 /// If the helper is killed its connections close, and its replacement keeps the faults and counters.
-#[tokio::test]
+#[lab_test]
 async fn restarted_helper_gets_the_current_state() {
     let (relay, mut near, mut far, (_tunnel, mut child, _turn)) = sidecar_connection().await;
     near.write_u8(7).await.unwrap();
@@ -205,15 +212,18 @@ async fn arrive_whole(
     near: TcpStream,
     far: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) {
-    let (up, down) = (bytes(seed, 3_000_000), bytes(seed + 100, 2_000_000));
-    let ((mut near_in, near_out), (mut far_in, far_out)) = (near.into_split(), split(far));
+    let up = bytes(seed, 3_000_000);
+    let down = bytes(seed + 100, 2_000_000);
+    let (mut near_in, near_out) = near.into_split();
+    let (mut far_in, far_out) = split(far);
     let sending = tokio::spawn(send(near_out, up.clone(), seed));
     let answering = tokio::spawn(send(far_out, down.clone(), seed + 7));
     let mut random = fastrand::Rng::with_seed(seed);
     let faults = async {
         for _ in 0..40 {
             // The even ones are cuts and heals alone; the odd ones anything.
-            let (one, other) = (any_lane(&mut random), any_lane(&mut random));
+            let one = any_lane(&mut random);
+            let other = any_lane(&mut random);
             relay.set_faults(if seed.is_multiple_of(2) {
                 RelayFaults::cut()
             } else {
@@ -223,11 +233,13 @@ async fn arrive_whole(
             if seed.is_multiple_of(2) || random.bool() {
                 relay.set_faults(RelayFaults::default());
             }
+
             tokio::time::sleep(Duration::from_micros(random.u64(0..1_000))).await;
         }
         relay.set_faults(RelayFaults::default());
     };
-    let (mut got_up, mut got_down) = (Vec::new(), Vec::new());
+    let mut got_up = Vec::new();
+    let mut got_down = Vec::new();
     let (one, two, ()) = tokio::join!(
         far_in.read_to_end(&mut got_up),
         near_in.read_to_end(&mut got_down),
@@ -248,7 +260,7 @@ async fn arrive_whole(
     wait_for("the connection's end", async || (relay.stats().open == 0).then_some(())).await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn connections_are_refused_until_an_upstream_is_set() {
     let (relay, tx) = relay_to(None);
     let mut waits = TcpStream::connect(relay.address()).await.unwrap();
@@ -267,7 +279,7 @@ async fn connections_are_refused_until_an_upstream_is_set() {
     assert!(receives(&mut near.unwrap(), 7, true).await);
 }
 
-#[tokio::test]
+#[lab_test]
 async fn pending_connect_is_aborted_when_the_upstream_changes() {
     // Nothing accepts there and the backlog is full, so the next attempt is neither accepted nor refused.
     let full = TcpSocket::new_v4().unwrap();
@@ -278,6 +290,7 @@ async fn pending_connect_is_aborted_when_the_upstream_changes() {
     while let Ok(taken) = timeout(QUIET, TcpStream::connect(there)).await {
         queued.push(taken.unwrap());
     }
+
     let (relay, tx) = relay_to(Some(there));
     let mut near = TcpStream::connect(relay.address()).await.unwrap();
     assert!(
@@ -298,7 +311,7 @@ async fn pending_connect_is_aborted_when_the_upstream_changes() {
     drop((full, queued));
 }
 
-#[tokio::test]
+#[lab_test]
 async fn half_close_passes_and_the_other_half_lives() {
     let (_relay, mut near, mut far) = connection().await;
     near.shutdown().await.unwrap();
@@ -310,7 +323,7 @@ async fn half_close_passes_and_the_other_half_lives() {
     assert_eq!(rest, b"still here");
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_relay_outlives_its_upstream_and_follows_it() {
     let (relay, tx) = relay_to(None);
     let mut rest = Vec::new();
@@ -324,19 +337,22 @@ async fn a_relay_outlives_its_upstream_and_follows_it() {
     drop(listener.accept().await.unwrap());
     assert_eq!(early.read_to_end(&mut rest).await.unwrap_or(0), 0);
     drop(listener);
+
     for _ in 0..2 {
         let listener = TcpListener::bind(ANY).await.unwrap();
         tx.send_replace(Some(listener.local_addr().unwrap().into()));
         let (near, far) = tokio::join!(TcpStream::connect(relay.address()), listener.accept());
-        let (mut near, mut far) = (near.unwrap(), far.unwrap().0);
+        let mut near = near.unwrap();
+        let mut far = far.unwrap().0;
         far.write_all(b"x").await.unwrap();
         drop(far);
         assert_eq!(near.read_to_end(&mut rest).await.unwrap(), 1);
     }
+
     assert_eq!(relay.stats().opened, 3);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_between_a_standby_and_its_primary_is_proved_by_a_probe() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -369,13 +385,14 @@ async fn a_cut_between_a_standby_and_its_primary_is_proved_by_a_probe() {
     assert!(arrives(3, Duration::from_secs(2)).await, "the link was healed");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_and_round_trips_of_a_real_session_are_counted() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
     let (relay, _tx) = relay_to(Some(p.address));
     let control = p.control_at(relay.address());
     control.write_heartbeat(0, 1).await.unwrap();
+
     // A response is counted after it is forwarded, so the receiver may check too early.
     let all = async || {
         let now = relay.stats();
@@ -386,6 +403,7 @@ async fn messages_and_round_trips_of_a_real_session_are_counted() {
     for beat in 2..12 {
         control.write_heartbeat(0, beat).await.unwrap();
     }
+
     let after = wait_for("all that has passed", all).await;
     let sent = |p: DirectionTraffic| p.messages.expect("nothing was lost");
     assert_eq!(
@@ -393,13 +411,16 @@ async fn messages_and_round_trips_of_a_real_session_are_counted() {
         10,
         "one statement, one round trip"
     );
+
     // Bind, Execute, Sync; BindComplete, CommandComplete, ReadyForQuery.
-    let (up, down) = (sent(after.up) - sent(before.up), sent(after.down) - sent(before.down));
+    let up = sent(after.up) - sent(before.up);
+    let down = sent(after.down) - sent(before.down);
     println!("{up} messages up, {down} down in 10 statements");
     assert!(
         up >= 30 && up % 10 == 0 && down >= 30 && down % 10 == 0,
         "{up} up, {down} down"
     );
+
     // The same inside a stream of WAL.
     let (stream, _tx) = relay_to(Some(p.address));
     let s1 = lab.standby("s1", stream.port()).await;
@@ -413,7 +434,7 @@ async fn messages_and_round_trips_of_a_real_session_are_counted() {
 }
 
 /// A port that is held and never served, as Podman does before it leads to the container.
-#[tokio::test]
+#[lab_test]
 async fn a_connection_that_was_never_answered_ends_once_the_upstream_answers_others() {
     let (relay, mut near, mut far) = connection().await;
     near.write_all(b"?").await.unwrap();
@@ -432,7 +453,7 @@ async fn a_connection_that_was_never_answered_ends_once_the_upstream_answers_oth
 }
 
 /// After retargeting, existing connections would get another link's faults.
-#[tokio::test]
+#[lab_test]
 async fn all_connections_end_when_it_hangs_up_and_new_ones_come_through() {
     let listener = TcpListener::bind(ANY).await.unwrap();
     let (relay, _tx) = relay_to(Some(listener.local_addr().unwrap()));
@@ -452,7 +473,7 @@ async fn all_connections_end_when_it_hangs_up_and_new_ones_come_through() {
 }
 
 /// Drivers that know several servers continue to the next one only where a connection is refused.
-#[tokio::test]
+#[lab_test]
 async fn listener_refuses_while_it_has_no_upstream() {
     let listener = TcpListener::bind(ANY).await.unwrap();
     let there = DialTarget::from(listener.local_addr().unwrap());
@@ -498,7 +519,7 @@ async fn round_trips(server: &crate::support::pgserver::TestServer, script: &str
 }
 
 /// pgbench knows how often it waits for an answer: once for each statement, and once for a whole pipeline.
-#[tokio::test]
+#[lab_test]
 async fn pgbench_takes_as_many_round_trips_as_are_counted() {
     let Some(lab) = Lab::new() else { return };
     let server = lab.primary("p", &[]).await;
@@ -507,10 +528,8 @@ async fn pgbench_takes_as_many_round_trips_as_are_counted() {
         (plain.to_owned(), 3),
         (format!("\\startpipeline\n{plain}\\endpipeline\n"), 1),
     ] {
-        let (few, many) = (
-            round_trips(&server, &script, 10).await,
-            round_trips(&server, &script, 30).await,
-        );
+        let few = round_trips(&server, &script, 10).await;
+        let many = round_trips(&server, &script, 30).await;
         assert_eq!(many - few, 20 * each, "{script}");
     }
 }

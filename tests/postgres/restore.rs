@@ -3,25 +3,25 @@
 mod public_reports;
 mod seeded;
 
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::work::verdict::Verdict;
+
 use crate::support::harness::{Harness, name};
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::work::verdict::Verdict;
-use replab::runtime::Runtime;
 
 everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(50), paused: true, ..WriterPlan::default() };
-    ;
-    dropped_table_comes_back_beside_the_cluster
+    dropped_table_comes_back_beside_the_cluster;
     each_kind_of_target_stops_where_it_says
     unreachable_targets_leave_no_node
     copy_that_archives_misleads_the_next_restore
     restore_by_hand_is_recognised
     backups_respect_the_size_limit
+    backup_by_hand_counts_only_when_complete
 }
 
 const ROWS: &str = "SELECT count(*) FROM replab.writes";
 
-async fn start_archiving(harness: &mut Harness<impl Runtime>, mode: &str) {
+async fn start_archiving(harness: &mut Harness, mode: &str) {
     harness.command(&format!("archive {mode}")).await;
     for node in ["s1", "s2", "p"] {
         harness.command(&format!("restart {node}")).await;
@@ -29,32 +29,32 @@ async fn start_archiving(harness: &mut Harness<impl Runtime>, mode: &str) {
 }
 
 /// Returns when all are acknowledged.
-async fn write(harness: &mut Harness<impl Runtime>, count: u64) {
+async fn write(harness: &mut Harness, count: u64) {
     let acked = harness.model().ledger.counts().acked;
     while harness.model().ledger.counts().acked < acked + count {
         let before = harness.model().ledger.counts();
         let rest = acked + count - before.acked;
         harness.command(&format!("write {rest}")).await;
         let is_answered =
-            |m: replab::model::Model| m.ledger.counts().tried >= before.tried + rest && m.ledger.counts().pending == 0;
+            |m: replab_model::Model| m.ledger.counts().tried >= before.tried + rest && m.ledger.counts().pending == 0;
         harness.until_true("the writes", is_answered).await;
     }
 }
 
 /// Present, left out and missing.
-async fn counts(harness: &mut Harness<impl Runtime>, node: &str) -> [u64; 3] {
-    let read = |m: replab::model::Model| {
+async fn counts(harness: &mut Harness, node: &str) -> [u64; 3] {
+    let read = |m: replab_model::Model| {
         m.restored_writes(m.node(&name(node))?)
             .map(|w| [w.present, w.left_out, w.missing])
     };
     harness.until("the counts", read).await
 }
 
-fn assert_logged(harness: &Harness<impl Runtime>, part: &str) {
+fn assert_logged(harness: &Harness, part: &str) {
     assert!(harness.journal().contains(part), "{part}\n{}", harness.journal());
 }
 
-async fn assert_cluster_is_undisturbed(harness: &mut Harness<impl Runtime>) {
+async fn assert_cluster_is_undisturbed(harness: &mut Harness) {
     harness.command("verify").await;
     let model = harness.model();
     assert_eq!(
@@ -74,7 +74,7 @@ async fn assert_cluster_is_undisturbed(harness: &mut Harness<impl Runtime>) {
     );
 }
 
-async fn assert_refused(harness: &mut Harness<impl Runtime>, command: &str, part: &str) {
+async fn assert_refused(harness: &mut Harness, command: &str, part: &str) {
     let why = harness.try_command(command).await.expect_err(command);
     assert!(why.contains(part), "{command}: {why}\n{}", harness.journal());
     assert_eq!(
@@ -83,7 +83,7 @@ async fn assert_refused(harness: &mut Harness<impl Runtime>, command: &str, part
     );
 }
 
-async fn dropped_table_comes_back_beside_the_cluster(mut harness: Harness<impl Runtime>) {
+async fn dropped_table_comes_back_beside_the_cluster(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     harness.command("sync any 1 (s1, s2)").await;
     harness
@@ -136,7 +136,7 @@ async fn dropped_table_comes_back_beside_the_cluster(mut harness: Harness<impl R
     harness.close().await;
 }
 
-async fn each_kind_of_target_stops_where_it_says(mut harness: Harness<impl Runtime>) {
+async fn each_kind_of_target_stops_where_it_says(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     write(&mut harness, 4).await;
     harness.command("backup from s1").await;
@@ -151,6 +151,7 @@ async fn each_kind_of_target_stops_where_it_says(mut harness: Harness<impl Runti
     write(&mut harness, 7).await;
     harness.command("archive switch").await;
     let journal_time = format!("{}.{:06}", now.format_elapsed(), now.0 % 1_000_000);
+
     for target in [
         lsn.as_str(),
         &time,
@@ -176,6 +177,7 @@ async fn each_kind_of_target_stops_where_it_says(mut harness: Harness<impl Runti
         );
         harness.command("remove r").await;
     }
+
     write(&mut harness, 3).await;
     harness.command("restore r").await;
     assert_eq!(counts(&mut harness, "r").await, [17, 0, 3]);
@@ -184,7 +186,7 @@ async fn each_kind_of_target_stops_where_it_says(mut harness: Harness<impl Runti
     harness.close().await;
 }
 
-async fn unreachable_targets_leave_no_node(mut harness: Harness<impl Runtime>) {
+async fn unreachable_targets_leave_no_node(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     assert_refused(&mut harness, "restore r", "there is no base backup").await;
     harness.command("restore-point early").await;
@@ -197,6 +199,7 @@ async fn unreachable_targets_leave_no_node(mut harness: Harness<impl Runtime>) {
         )
         .await;
     }
+
     assert_refused(&mut harness, "restore r to 2200-01-01 00:00", "in the future").await;
     assert_refused(&mut harness, "restore r before drop", "drop").await;
     assert_refused(&mut harness, "restore r timeline 7", "no history file of timeline 7").await;
@@ -217,7 +220,7 @@ async fn unreachable_targets_leave_no_node(mut harness: Harness<impl Runtime>) {
     harness.close().await;
 }
 
-async fn copy_that_archives_misleads_the_next_restore(mut harness: Harness<impl Runtime>) {
+async fn copy_that_archives_misleads_the_next_restore(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     harness.command("backup").await;
     write(&mut harness, 10).await;
@@ -239,7 +242,7 @@ async fn copy_that_archives_misleads_the_next_restore(mut harness: Harness<impl 
     harness.close().await;
 }
 
-async fn restore_by_hand_is_recognised(mut harness: Harness<impl Runtime>) {
+async fn restore_by_hand_is_recognised(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     harness
         .command("shell p pg_basebackup -D $BACKUPS/mine -c fast --no-sync")
@@ -284,7 +287,7 @@ async fn restore_by_hand_is_recognised(mut harness: Harness<impl Runtime>) {
     harness.close().await;
 }
 
-async fn backups_respect_the_size_limit(mut harness: Harness<impl Runtime>) {
+async fn backups_respect_the_size_limit(mut harness: Harness) {
     harness.command("archive limit 50MB").await;
     harness.command("backup").await;
     assert_logged(&harness, "doesn't archive its WAL");
@@ -304,5 +307,28 @@ async fn backups_respect_the_size_limit(mut harness: Harness<impl Runtime>) {
     harness.command("reset").await;
     assert_refused(&mut harness, "restore r", "there is no base backup").await;
     harness.command("backup").await;
+    harness.close().await;
+}
+
+async fn backup_by_hand_counts_only_when_complete(mut harness: Harness) {
+    // As pg_basebackup leaves it while it waits for the WAL or for the disk.
+    let unfinished = "cd $BACKUPS && pg_basebackup -D ../b -c fast --no-sync \
+                      && mv ../b/backup_manifest ../b/backup_manifest.tmp && mv ../b mine";
+    harness.command("archive on").await;
+    harness.command(&format!("shell p {unfinished}")).await;
+    harness
+        .until_true("the listing", |m| m.archive.store.backups.contains_key("mine"))
+        .await;
+    assert_refused(&mut harness, "restore r", "there is no base backup").await;
+
+    harness
+        .command("shell p mv $BACKUPS/mine/backup_manifest.tmp $BACKUPS/mine/backup_manifest")
+        .await;
+    harness
+        .command("shell p pg_basebackup -D $BACKUPS/bare -c fast --no-sync --no-manifest")
+        .await;
+    harness
+        .until_true("both backups", |m| m.recovery.available_backups().count() == 2)
+        .await;
     harness.close().await;
 }

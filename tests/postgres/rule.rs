@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use crate::support::harness::Harness;
-use replab::model::commands::CommandOrigin;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
+use replab_model::commands::CommandOrigin;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::support::harness::Harness;
 
 const COMMIT: &str = "SET synchronous_commit = on; INSERT INTO replab.marker VALUES ('one more')";
 const SHOWN: &str = "SELECT current_setting('synchronous_standby_names') <> ''";
@@ -16,7 +17,7 @@ const DIRTY: &str =
     "CREATE TABLE IF NOT EXISTS much (a text); INSERT INTO much SELECT repeat('x', 900) FROM generate_series(1, 40000)";
 
 /// Stops the checkpointer in the middle of a checkpoint, as a slow disk does; its process.
-async fn stop_a_checkpoint<R: replab::runtime::Runtime>(harness: &mut Harness<R>) -> Pid {
+async fn stop_a_checkpoint(harness: &mut Harness) -> Pid {
     loop {
         harness.psql("p", DIRTY).await;
         let found = harness.psql("p", CHECKPOINTER).await;
@@ -27,16 +28,18 @@ async fn stop_a_checkpoint<R: replab::runtime::Runtime>(harness: &mut Harness<R>
         if asked.is_none() && !found.ends_with("CheckpointerMain") && !found.ends_with("CheckpointWriteDelay") {
             return pid;
         }
+
         kill_process(pid, Signal::CONT).unwrap();
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
     let writer = WriterPlan::default();
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), writer).await else {
         return;
     };
+
     harness.command("pause").await;
     harness.command("freeze s1").await;
     let checkpointer = stop_a_checkpoint(&mut harness).await;
@@ -53,7 +56,7 @@ async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
         Some(""),
         "it waits for no standby yet"
     );
-    let runs = |m: replab::model::Model| m.shared.ops.contains_key(&replab::model::basics::ids::OpId(sync));
+    let runs = |m: replab_model::Model| m.shared.ops.contains_key(&replab_model::basics::ids::OpId(sync));
     assert!(
         runs(harness.model()),
         "the lab doesn't say that the rule is in force\n{}",

@@ -1,12 +1,12 @@
-//! src/scenario/settings.tsv against pg_settings of each version. This also generates that file: where a server has more than the table,
-//! `SETTINGS=write cargo test --test postgres settings:: -- --test-threads 1` puts it in.
+//! src/scenario/settings.tsv against pg_settings of each version. This also generates that file: where a server has
+//! more than the table, `SETTINGS=write cargo test --test postgres settings:: -- --test-threads 1` puts it in.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use replab_model::lab::messages::WriterPlan;
+
 use crate::support::harness::Harness;
-use replab::model::lab::messages::WriterPlan;
-use replab::runtime::Runtime;
 
 /// A name with a dot belongs to an extension.
 const ASKED: &str =
@@ -20,7 +20,7 @@ everywhere! { WriterPlan::default();
     ;
 }
 
-async fn the_table_has_every_setting<R: Runtime>(mut harness: Harness<R>) {
+async fn the_table_has_every_setting(mut harness: Harness) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/scenario/settings.tsv");
     let before = std::fs::read_to_string(&file).unwrap();
     let mut table: BTreeMap<String, SettingRow> = before.lines().map(read).collect();
@@ -30,6 +30,7 @@ async fn the_table_has_every_setting<R: Runtime>(mut harness: Harness<R>) {
         let row = table.get(&name).map_or(row.clone(), |known| known.union(&row));
         table.insert(name, row);
     }
+
     let after: String = table
         .iter()
         .map(|(name, row)| format!("{name}\t{}\n", row.0.join("\t")))
@@ -39,6 +40,7 @@ async fn the_table_has_every_setting<R: Runtime>(mut harness: Harness<R>) {
     } else {
         lacks_nothing(&before, &after, &harness.model().shared.postgres);
     }
+
     harness.close().await;
 }
 
@@ -59,8 +61,10 @@ fn read(line: &str) -> (String, SettingRow) {
 impl SettingRow {
     /// What either allows.
     fn union(&self, other: &Self) -> Self {
-        let ([kind, unit, least, greatest, change, words], o) = (&self.0, &other.0);
+        let [kind, unit, least, greatest, change, words] = &self.0;
+        let o = &other.0;
         assert_eq!(unit, &o[1], "the table has one unit for all versions");
+
         // What once was on or off became one of several words, and what was a word became a list of them.
         let freedom = |kind: &String| ["bool", "enum", "string"].iter().position(|known| kind == known);
         let kind = if freedom(&o[0]) > freedom(kind) { &o[0] } else { kind };
@@ -75,7 +79,9 @@ impl SettingRow {
                 .filter(|word| !word.is_empty() && !words.split(',').any(|known| known == *word)),
         );
         all.retain(|_| kind == "enum");
-        let (least, greatest) = (wider(least, &o[2], -1.0), wider(greatest, &o[3], 1.0));
+        let least = wider(least, &o[2], -1.0);
+        let greatest = wider(greatest, &o[3], 1.0);
+
         // Where one version can change it while it runs, the lab can't refuse it.
         let change = if o[4].is_empty() { String::new() } else { change.clone() };
         Self([kind.clone(), unit.clone(), least, greatest, change, all.join(",")])

@@ -1,12 +1,12 @@
-//! Settings that must not be lower on a standby than on its primary: PostgreSQL pauses replay or fails to start, and the lab explains and fixes
-//! it. Confirmed with `psql` on real PostgreSQL.
+//! Settings that must not be lower on a standby than on its primary: PostgreSQL pauses replay or fails to start, and
+//! the lab explains and fixes it. Confirmed with `psql` on real PostgreSQL.
+
+use replab_model::Fault;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::lessons::condition::Condition;
+use replab_model::nodes::standby_settings::AT_LEAST;
 
 use crate::support::harness::{Harness, name};
-use replab::model::Fault;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::lessons::condition::Condition;
-use replab::model::nodes::standby_settings::AT_LEAST;
-use replab::runtime::Runtime;
 
 everywhere! { WriterPlan { clients: 1, ..WriterPlan::default() };
     manual_pause_is_distinguished
@@ -17,7 +17,7 @@ everywhere! { WriterPlan { clients: 1, ..WriterPlan::default() };
 
 const PAUSED: &str = "SELECT pg_get_wal_replay_pause_state()";
 
-async fn until<R: Runtime>(harness: &mut Harness<R>, condition: &str) {
+async fn until(harness: &mut Harness, condition: &str) {
     let condition: Condition = condition.parse().unwrap();
     harness
         .until_true(&condition.text, |m| condition.holds_with_value(m).0)
@@ -25,7 +25,7 @@ async fn until<R: Runtime>(harness: &mut Harness<R>, condition: &str) {
 }
 
 /// Raises the setting on the primary first, the common mistake. Returns the old and new values.
-async fn raised_on_p<R: Runtime>(harness: &mut Harness<R>, setting: &str) -> (u64, u64) {
+async fn raised_on_p(harness: &mut Harness, setting: &str) -> (u64, u64) {
     let old: u64 = harness.psql("p", &format!("SHOW {setting}")).await.parse().unwrap();
     let new = old + 5;
     harness.psql("p", &format!("ALTER SYSTEM SET {setting} = {new}")).await;
@@ -34,7 +34,7 @@ async fn raised_on_p<R: Runtime>(harness: &mut Harness<R>, setting: &str) -> (u6
     (old, new)
 }
 
-async fn both_replay<R: Runtime>(harness: &mut Harness<R>) {
+async fn both_replay(harness: &mut Harness) {
     for standby in ["s1", "s2"] {
         until(harness, &format!("link({standby}) = streaming")).await;
         until(harness, &format!("replay_paused_by({standby}) = nobody")).await;
@@ -43,7 +43,7 @@ async fn both_replay<R: Runtime>(harness: &mut Harness<R>) {
     until(harness, "faults = 0").await;
 }
 
-async fn each_setting_too_low_is_reported_and_fixed<R: Runtime>(mut harness: Harness<R>) {
+async fn each_setting_too_low_is_reported_and_fixed(mut harness: Harness) {
     for setting in AT_LEAST {
         let (old, new) = raised_on_p(&mut harness, setting).await;
         for standby in ["s1", "s2"] {
@@ -60,6 +60,7 @@ async fn each_setting_too_low_is_reported_and_fixed<R: Runtime>(mut harness: Har
                 "{:?}",
                 harness.model().faults()
             );
+
             assert!(
                 harness
                     .try_command(&format!("promote {standby}"))
@@ -68,6 +69,7 @@ async fn each_setting_too_low_is_reported_and_fixed<R: Runtime>(mut harness: Har
                     .contains(&why)
             );
         }
+
         let refused = harness.try_command("replay resume s1").await.unwrap_err();
         assert!(
             refused.contains("resumed, it would shut down. `raise s1` fixes it"),
@@ -79,21 +81,24 @@ async fn each_setting_too_low_is_reported_and_fixed<R: Runtime>(mut harness: Har
             assert_eq!(harness.psql(standby, &format!("SHOW {setting}")).await, new.to_string());
         }
     }
+
     let by_person = harness.model().fault_log.iter().any(|f| f.kind == "replay-paused");
     assert!(!by_person, "the user didn't pause it: {:?}", harness.model().fault_log);
+
     // A standby added later gets them too, and starts.
     harness.command("add s3").await;
     until(&mut harness, "link(s3) = streaming").await;
     harness.close().await;
 }
 
-async fn manual_pause_is_distinguished<R: Runtime>(mut harness: Harness<R>) {
+async fn manual_pause_is_distinguished(mut harness: Harness) {
     harness.command("replay pause s1").await;
     assert_eq!(harness.model().faults(), [Fault::ReplayPaused(name("s1"))]);
     harness.psql("s2", "SELECT pg_wal_replay_pause()").await;
     for standby in ["s1", "s2"] {
         until(&mut harness, &format!("replay_paused_by({standby}) = person")).await;
     }
+
     // They haven't replayed p's new value, so this is still a manual pause. On resume s2 sees it.
     raised_on_p(&mut harness, "max_connections").await;
     until(&mut harness, "replay_paused_by(s1) = person").await;
@@ -110,7 +115,7 @@ async fn manual_pause_is_distinguished<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn a_standby_that_starts_with_too_low_a_setting<R: Runtime>(mut harness: Harness<R>) {
+async fn a_standby_that_starts_with_too_low_a_setting(mut harness: Harness) {
     let (old, new) = raised_on_p(&mut harness, "max_wal_senders").await;
     until(&mut harness, "replay_paused_by(s1) = postgresql").await;
     harness.command("stop s1").await;
@@ -130,6 +135,7 @@ async fn a_standby_that_starts_with_too_low_a_setting<R: Runtime>(mut harness: H
             .unwrap_err()
             .contains("no setting of s1 is known to be too low")
     );
+
     // Resumed outside the lab it goes down.
     drop(harness.try_psql("s2", "SELECT pg_wal_replay_resume()").await);
     until(&mut harness, "state(s2) = down").await;

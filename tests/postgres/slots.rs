@@ -3,18 +3,18 @@
 use std::process::Command;
 use std::time::Instant;
 
+use replab_model::basics::terms::Stream;
+use replab_model::lab::journal::JournalEntry;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::lessons::condition::Condition;
+use replab_model::nodes::sample::SenderRow;
+use replab_model::nodes::slots::Slot;
+use replab_model::nodes::topology::Topology;
+use replab_model::replication::status::LinkStatus;
+use replab_model::work::ledger::count;
+use replab_model::{Model, Node};
+
 use crate::support::harness::{DEADLINE, Harness, name};
-use replab::model::basics::terms::Stream;
-use replab::model::lab::journal::JournalEntry;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::lessons::condition::Condition;
-use replab::model::nodes::sample::SenderRow;
-use replab::model::nodes::slots::Slot;
-use replab::model::nodes::topology::Topology;
-use replab::model::replication::status::LinkStatus;
-use replab::model::work::ledger::count;
-use replab::model::{Model, Node};
-use replab::runtime::Runtime;
 
 everywhere! { WriterPlan::default();
     an_unreserved_slot_can_go_back
@@ -31,7 +31,7 @@ fn slot(model: Model) -> Option<Slot> {
     model.slot_of(s1(model))
 }
 
-async fn until_status<R: Runtime>(harness: &mut Harness<R>, status: &str) {
+async fn until_status(harness: &mut Harness, status: &str) {
     let condition: Condition = format!("slot_status(s1) = {status}").parse().unwrap();
     harness
         .until_true(&condition.text, |m| condition.holds_with_value(m).0)
@@ -41,23 +41,25 @@ async fn until_status<R: Runtime>(harness: &mut Harness<R>, status: &str) {
 }
 
 /// This many megabytes of WAL that dirty no page, so that a checkpoint takes no time.
-async fn wal<R: Runtime>(harness: &mut Harness<R>, megabytes: u32) {
+async fn wal(harness: &mut Harness, megabytes: u32) {
     let sql = format!(
         "SELECT count(pg_logical_emit_message(false, 'replab', repeat('x', 1000000))) FROM generate_series(1, {megabytes})"
     );
     harness.psql("p", &sql).await;
 }
 
-async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
+async fn a_slot_from_reserved_to_lost(mut harness: Harness) {
     for setting in ["wal_keep_size 0", "max_wal_size 32MB"] {
         harness.command(&format!("set {setting}")).await;
     }
+
     until_status(&mut harness, "reserved").await;
     assert_eq!(
         slot(harness.model()).and_then(|s| s.limit),
         None,
         "PostgreSQL's default is no limit"
     );
+
     // A leftover slot: a later standby with that name must not inherit a lost one.
     harness
         .psql(
@@ -77,6 +79,7 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
     harness
         .until_true("the limit", |m| slot(m).and_then(|s| s.limit) == Some(64 << 20))
         .await;
+
     // Each checkpoint resets the count of what was written since, so that the server starts none itself here.
     harness.psql("p", "CHECKPOINT").await;
     wal(&mut harness, 12).await;
@@ -91,6 +94,7 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
         None,
         "it keeps nothing any more"
     );
+
     let why = if major(harness.model()) >= 17 {
         " (wal_removed)"
     } else {
@@ -98,11 +102,13 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
     };
     let words = format!("the slot s1 on p is lost{why}: the standby s1 can't use this slot");
     assert!(harness.journal().contains(&words), "{}", harness.journal());
+
     // An orphaned slot is dropped by the suggested command.
     let drop = "sql p SELECT pg_drop_replication_slot('s4')";
     let text = format!(
         "the slot s4 on p is lost{why}: it can't be used any more, and no standby of p streams from it. `{drop}`"
     );
+
     // The server ends one slot after the other, and a sample may come in between.
     harness
         .until_true("s4's end", |m| {
@@ -125,13 +131,14 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
 }
 
 /// A cascaded standby that rejoins follows the primary, and its former upstream retains no WAL for it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn rejoined_standby_leaves_no_slot_behind() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await
     else {
         return;
     };
+
     harness.command("add c from s1").await;
     let slots = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'c'";
     assert_eq!(
@@ -144,6 +151,7 @@ async fn rejoined_standby_leaves_no_slot_behind() {
     for command in ["kill c", "rejoin c"] {
         harness.command(command).await;
     }
+
     assert_eq!(
         (
             harness.psql("s1", slots).await.as_str(),
@@ -155,12 +163,13 @@ async fn rejoined_standby_leaves_no_slot_behind() {
 }
 
 /// The lab's own slots follow a handover; those of other programs stay where they are, and that is reported.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn external_slots_stay_and_are_reported() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await
     else {
         return;
     };
+
     let long = "a_slot_of_a_consumer_with_a_long_name";
     let make = |slot: &str| format!("SELECT pg_create_physical_replication_slot('{slot}', true)");
     for sql in [
@@ -170,33 +179,38 @@ async fn external_slots_stay_and_are_reported() {
     ] {
         harness.psql("p", &sql).await;
     }
+
     harness.command("switchover s1").await;
     let slots = "SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots";
     assert_eq!(harness.psql("p", slots).await, format!("{long} archiver cdc"));
     assert_eq!(harness.psql("s1", slots).await, "p s2");
     let text = format!("p still has slots of other programs: {long}, archiver, cdc. They did not move to s1.");
     assert!(harness.journal().contains(&text), "{}", harness.journal());
+
     // pg_rewind and pg_basebackup take away all slots of the server that comes back.
     harness.psql("s1", &make("backup")).await;
     for command in ["kill s1", "failover", "rejoin s1 rebuild"] {
         harness.command(command).await;
     }
+
     let text = "Slots of other programs were discarded with the old data of s1: backup";
     assert!(harness.journal().contains(text), "{}", harness.journal());
     harness.close().await;
 }
 
 /// `sync_replication_slots` stays as a user set it, so a failover slot outlives one handover after another.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_failover_slot_outlives_two_handovers() {
     let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(1), WriterPlan::default()).await
     else {
         return;
     };
+
     for command in ["set hot_standby_feedback on", "set sync_replication_slots on"] {
         harness.command(command).await;
     }
+
     harness
         .psql(
             "p",
@@ -204,6 +218,7 @@ async fn a_failover_slot_outlives_two_handovers() {
         )
         .await;
     let has_copy = "SELECT synced AND NOT temporary FROM pg_replication_slots WHERE slot_name = 'app'";
+
     for (old, new) in [("p", "s1"), ("s1", "p")] {
         // A standby keeps a copy only from a position that the slot's reader has passed.
         let began = Instant::now();
@@ -216,9 +231,11 @@ async fn a_failover_slot_outlives_two_handovers() {
                 harness.psql(old, &format!("SELECT {sql}")).await;
             }
         }
+
         harness.command(&format!("switchover {new}")).await;
         assert_eq!(harness.psql(old, "SHOW sync_replication_slots").await, "on");
     }
+
     assert_eq!(
         harness
             .psql("p", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'app'")
@@ -229,7 +246,7 @@ async fn a_failover_slot_outlives_two_handovers() {
 }
 
 fn major(model: Model) -> u32 {
-    replab::runtime::versions::major_of(&model.shared.postgres).unwrap()
+    replab_pg::versions::major_of(&model.shared.postgres).unwrap()
 }
 
 /// A lost slot is refused in other words since 18 (docs/facts.md, "Slots").
@@ -241,15 +258,16 @@ fn refusal(model: Model) -> &'static str {
     }
 }
 
-async fn until_refused<R: Runtime>(harness: &mut Harness<R>) {
+async fn until_refused(harness: &mut Harness) {
     let words = refusal(harness.model());
     harness
         .until_true(words, |m| s1(m).logs.iter().any(|l| l.line.text.contains(words)))
         .await;
 }
 
-/// s1 can't stream any more, though it tries again and again (then its link says "startup" for a moment); rebuilt it does.
-async fn rebuilt<R: Runtime>(harness: &mut Harness<R>) {
+/// s1 can't stream any more, though it tries again and again (then its link says "startup" for a moment); rebuilt it
+/// does.
+async fn rebuilt(harness: &mut Harness) {
     harness.command("start s1").await;
     until_refused(harness).await;
     harness
@@ -266,13 +284,13 @@ async fn rebuilt<R: Runtime>(harness: &mut Harness<R>) {
     until_status(harness, "reserved").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_idle_slot_is_lost_on_18() {
     an_idle_slot_is_lost(18).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn an_idle_slot_is_lost_on_19() {
     an_idle_slot_is_lost(19).await;
@@ -284,6 +302,7 @@ async fn an_idle_slot_is_lost(major: u32) {
     let Some(mut harness) = Harness::in_docker(major, topology, WriterPlan::default()).await else {
         return;
     };
+
     until_status(&mut harness, "reserved").await;
     harness.command("set idle_replication_slot_timeout 1s on p").await;
     harness.command("stop s1").await;
@@ -300,6 +319,7 @@ async fn an_idle_slot_is_lost(major: u32) {
         "{}",
         harness.journal()
     );
+
     // The new slot waits for the copy to be made, and making one begins with a checkpoint.
     harness.command("set idle_replication_slot_timeout 0 on p").await;
     rebuilt(&mut harness).await;
@@ -322,18 +342,20 @@ fn df() -> u64 {
         .unwrap()
 }
 
-async fn a_low_disk_holds_the_writer<R: Runtime>(mut harness: Harness<R>) {
+async fn a_low_disk_holds_the_writer(mut harness: Harness) {
     let free = harness.until("a sample of the disk", |m| m.shared.disk_free).await;
     println!("free: {free}, by df: {}", df());
     assert!(
         free.abs_diff(df()) < 4 << 30,
         "others write here too, but not that much"
     );
+
     // Writes requested outside the plan are held, too.
     harness.command("write 200000").await;
     harness
         .until_true("acked writes", |m| m.ledger.counts().acked > 10)
         .await;
+
     // More than any disk has.
     harness.session.lab.shared.disk_floor = 1 << 60;
     harness.until_true("the writer to be held", |m| m.shared.disk_low).await;
@@ -377,7 +399,7 @@ async fn a_low_disk_holds_the_writer<R: Runtime>(mut harness: Harness<R>) {
 }
 
 /// docs/facts.md, "Slots": below max_wal_size no limit ever shows extended, and unreserved can go back.
-async fn an_unreserved_slot_can_go_back<R: Runtime>(mut harness: Harness<R>) {
+async fn an_unreserved_slot_can_go_back(mut harness: Harness) {
     harness.command("set wal_keep_size 0").await;
     harness.command("set max_slot_wal_keep_size 16MB").await;
     until_status(&mut harness, "reserved").await;
@@ -385,6 +407,7 @@ async fn an_unreserved_slot_can_go_back<R: Runtime>(mut harness: Harness<R>) {
     for _ in 0..6 {
         wal(&mut harness, 4).await;
     }
+
     until_status(&mut harness, "unreserved").await;
     assert!(!harness.journal().contains("extended"), "{}", harness.journal());
     harness.command("start s1").await;
@@ -397,15 +420,16 @@ async fn an_unreserved_slot_can_go_back<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-/// pg_receivewal under the name of a standby: PostgreSQL counts it for the rule, so both standbys may freeze and commits return; the lab
-/// says so, guarantees nothing meanwhile, and doesn't take it for the standby.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// pg_receivewal under the name of a standby: PostgreSQL counts it for the rule, so both standbys may freeze and
+/// commits return; the lab says so, guarantees nothing meanwhile, and doesn't take it for the standby.
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     let topology = Topology::primary_with_standbys(2);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
         return;
     };
+
     let guaranteed = |m: Model| count(&m.ledger.guaranteed);
     harness.command("sync any 1 (s1, s2)").await;
     harness.until_true("guaranteed writes", |m| guaranteed(m) > 20).await;
@@ -422,16 +446,19 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     for standby in ["s1", "s2"] {
         harness.command(&format!("freeze {standby}")).await;
     }
+
     harness
         .until_true("s1 to be silent", |m| {
             matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. })
         })
         .await;
-    let (before, acked) = (guaranteed(harness.model()), harness.model().ledger.counts().acked);
+    let before = guaranteed(harness.model());
+    let acked = harness.model().ledger.counts().acked;
     harness
         .until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40)
         .await;
     assert_eq!(guaranteed(harness.model()), before);
+
     // Commits return, and they aren't reported as blocked.
     let words = harness.model().describe_rule();
     assert!(
@@ -457,6 +484,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
         "{}",
         harness.journal()
     );
+
     // Where s1 is down it is no more connected for that.
     harness.command("stop s1").await;
     let (mut receiver, _dir) = receivewal(&harness, "s1").await;
@@ -474,13 +502,14 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
 }
 
 /// pg_receivewal under a name of its own: PostgreSQL counts it like a standby, but it has nothing to replay.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_receiver_that_is_no_node_confirms_commits() {
     let topology = Topology::primary_with_standbys(1);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
         return;
     };
+
     let (mut receiver, _dir) = receivewal(&harness, "recv").await;
     // Connected is not enough: PostgreSQL counts a receiver only once it has flushed something.
     let confirms = |row: &SenderRow| row.name == "recv" && row.state == Stream::Streaming && row.flush.is_some();
@@ -499,6 +528,7 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
         harness.journal()
     );
     harness.command("freeze s1").await;
+
     for (rule, words, whom) in [
         (
             "first 1 (recv)",
@@ -526,6 +556,7 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
             "{}",
             harness.model().describe_rule()
         );
+
         assert_eq!(
             (
                 harness.model().required_standbys().describe().as_str(),
@@ -534,6 +565,7 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
             (whom, false)
         );
     }
+
     harness.command("sync first 1 (recv)").await;
     harness.command("commit remote_apply").await;
     let waits = "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -549,11 +581,12 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
     harness.close().await;
 }
 
-async fn receivewal<R: Runtime>(harness: &Harness<R>, called: &str) -> (tokio::process::Child, tempfile::TempDir) {
+async fn receivewal(harness: &Harness, called: &str) -> (tokio::process::Child, tempfile::TempDir) {
     let lab = &harness.session.context;
     let address = lab.runtime.control_address(&name("p")).await.unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let (host, port) = (address.ip(), address.port());
+    let host = address.ip();
+    let port = address.port();
     let to = format!("host={host} port={port} user=replab_repl application_name={called}");
     let mut receivewal =
         tokio::process::Command::new(crate::support::pgserver::programs().unwrap().join("pg_receivewal"));

@@ -2,18 +2,18 @@
 
 use std::cell::Cell;
 
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_model::replication::status::LinkStatus;
+use replab_model::{Lab, Model};
+use replab_ui::view::View;
+use replab_ui::{ColourMode, Shade};
+
 use crate::support::harness::{Harness, name};
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::model::replication::status::LinkStatus;
-use replab::model::{Lab, Model};
-use replab::runtime::process::ProcessRuntime;
-use replab::ui::view::View;
-use replab::ui::{self, ColourMode, Shade};
 
 const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
-async fn lab() -> Option<Harness<ProcessRuntime>> {
+async fn lab() -> Option<Harness> {
     let harness = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await;
     let mut harness = harness?;
     harness
@@ -33,7 +33,7 @@ fn picture(model: Model, width: u16, height: u16) -> String {
     };
     let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
     terminal
-        .draw(|frame| ui::render(frame, &lab, &View::new(ColourMode::Full, Shade::Dark)))
+        .draw(|frame| replab_ui::render(frame, &lab, &View::new(ColourMode::Full, Shade::Dark)))
         .unwrap();
     terminal
         .backend()
@@ -45,13 +45,14 @@ fn picture(model: Model, width: u16, height: u16) -> String {
 }
 
 /// The clients stay on p under its rule, cut off from both standbys, and s1 is promoted over there.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     let Some(mut harness) = lab().await else { return };
     for command in ["sync any 1 (s1, s2)", "target p", "cut p | s1 s2"] {
         harness.command(command).await;
     }
+
     harness
         .until_true("all clients to wait", |m| {
             m.blocked_commits().iter().filter(|w| w.listed).count() == 4
@@ -62,7 +63,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     let sampled = |m: Model| {
         ["p", "s1", "s2"]
             .iter()
-            .all(|n| m.node(&name(n)).unwrap().seen > Some(from))
+            .all(|n| m.node(&name(n)).unwrap().sampled_at > Some(from))
     };
     harness.until_true("a sample of each", sampled).await;
     harness
@@ -87,6 +88,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
         harness.journal()
     );
     let rule = model.write_target_rule_text().unwrap().to_owned();
+
     for (width, height) in [(160, 45), (80, 24)] {
         let drawn = picture(model, width, height);
         assert!(
@@ -95,9 +97,11 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
         );
         assert!(!drawn.contains("waits for an answer"), "{drawn}");
     }
+
     assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, rule);
     assert_eq!(harness.psql("p", WAITING).await, "4");
     assert_eq!(harness.psql("s1", WAITING).await, "0");
+
     // Only s1 gets heartbeats now: no standby may be shown as streaming from p, even while p's walsender still says so.
     let until = harness.model().shared.now.0 + 3_000_000;
     harness
@@ -109,6 +113,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
         "{}",
         harness.journal()
     );
+
     // The panel's key acts on what the panel shows.
     harness.command("cancel").await;
     harness
@@ -119,19 +124,20 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     harness.close().await;
 }
 
-/// ANY 1 with one of two cut off continues: a hundred writes a second, and no commit is reported to wait, or to wait for the one that is gone.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// ANY 1 with one of two cut off continues: a hundred writes a second, and no commit is reported to wait, or to wait
+/// for the one that is gone.
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
     let Some(mut harness) = lab().await else { return };
     for command in ["sync any 1 (s1, s2)", "rate 100", "cut p s2"] {
         harness.command(command).await;
     }
-    let (before, listed, samples) = (
-        harness.model().ledger.counts().acked,
-        Cell::new(0_usize),
-        Cell::new(0_usize),
-    );
+
+    let before = harness.model().ledger.counts().acked;
+    let listed = Cell::new(0_usize);
+    let samples = Cell::new(0_usize);
+
     // What a busy machine really makes wait is long; everything else is not to be shown.
     let check = |m: Model| {
         // A machine that is stalled for half a second makes s1 silent: then commits are held.
@@ -144,6 +150,7 @@ async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
                 || m.writer.pulse.waiting.iter().any(|flight| flight.age_us > 400_000);
             assert!(long || m.blocked_commits().is_empty(), "{:?}", m.blocked_commits());
         }
+
         listed.set(listed.get() + m.commits_awaiting_standby().len());
         samples.set(samples.get() + 1);
         m.ledger.counts().acked > before + 400
@@ -158,7 +165,7 @@ async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
 }
 
 /// Killed behind a cut: the upstream isn't notified, and continues listing it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
     let Some(mut harness) = lab().await else { return };
     let row = "SELECT state FROM pg_stat_replication WHERE application_name = 's1'";
@@ -168,7 +175,9 @@ async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
         "s1 is killed: behind the cut p isn't notified, and still counts it as connected until wal_sender_timeout";
     assert!(harness.journal().contains(text), "{}", harness.journal());
     assert_eq!(harness.psql("p", row).await, "streaming");
-    // Where the close can be seen, it is reported: by the kill, or by a sample that arrives before the kill has finished.
+
+    // Where the close can be seen, it is reported: by the kill, or by a sample that arrives before the kill has
+    // finished.
     harness.command("kill s2").await;
     let reports = [
         "s2 is killed: its connections closed at once, so p knows",
@@ -179,6 +188,7 @@ async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
         "{}",
         harness.journal()
     );
+
     harness
         .until_psql(
             "p",
@@ -191,7 +201,7 @@ async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
 }
 
 /// There and back again, as fast as commands can be given: what was seen before the first doesn't refuse the second.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_switchover_is_undone_at_once() {
     let Some(mut harness) = lab().await else { return };
     for (to, from) in [("s1", "p"), ("p", "s1"), ("s2", "p"), ("p", "s2")] {
@@ -199,6 +209,7 @@ async fn a_switchover_is_undone_at_once() {
         assert_eq!(harness.model().primary, Some(name(to)), "{}", harness.journal());
         assert_eq!(harness.model().node(&name(from)).unwrap().upstream, Some(name(to)));
     }
+
     assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery()").await, "f");
     // Paused and resumed outside the lab, then immediately by command.
     harness.command("sql s1 SELECT pg_wal_replay_pause()").await;

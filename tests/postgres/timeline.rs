@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use replab_model::commands::Rate;
+use replab_model::incident::diagram::BracketKind;
+use replab_model::lab::messages::{Msg, WriterPlan};
+use replab_model::nodes::topology::Topology;
+use replab_model::work::ledger::Ack;
+use replab_model::{Model, Stamp};
+use replab_recording::{RecordingIndex, messages};
+
 use crate::support::harness::Harness;
-use replab::model::commands::Rate;
-use replab::model::incident::diagram::BracketKind;
-use replab::model::lab::messages::{Msg, WriterPlan};
-use replab::model::nodes::topology::Topology;
-use replab::model::work::ledger::Ack;
-use replab::model::{Model, Stamp};
-use replab::recording::{RecordingIndex, messages};
 
 fn acked(model: Model) -> u64 {
     model.ledger.counts().acked
@@ -27,20 +28,23 @@ fn ack_times(recording: &[u8]) -> BTreeMap<String, Stamp> {
     times
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_interval_holds_exactly_the_writes_that_psql_finds_missing() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("failover.replab");
+
     // With one client, writes are acknowledged in the order of the WAL.
     let writer = WriterPlan {
         clients: 1,
         rate: Rate::PerSecond(100),
         ..WriterPlan::default()
     };
+
     let Some(mut harness) = Harness::of_processes_recorded(Topology::primary_with_standbys(1), writer, &file).await
     else {
         return;
     };
+
     let mut times = Vec::new();
     for commands in [&[][..], &["cut p s1"], &["kill p", "failover allow-loss"]] {
         for command in commands {
@@ -50,6 +54,7 @@ async fn lost_interval_holds_exactly_the_writes_that_psql_finds_missing() {
         let before = acked(harness.model());
         harness.until_true("writes", |m| acked(m) >= before + 50).await;
     }
+
     harness.quiesce_writer().await;
     harness.command("start p").await;
     let since = harness.model().shared.now;
@@ -61,37 +66,42 @@ async fn lost_interval_holds_exactly_the_writes_that_psql_finds_missing() {
     harness.command("fence p").await;
     harness.command("verify").await;
     let rows = harness.psql("s1", "SELECT client, seq FROM replab.writes").await;
-    let (live, rto_ms) = (
-        harness.model().incidents.clone(),
-        harness.model().handovers[0].phase_times().rto_ms,
-    );
+    let live = harness.model().incidents.clone();
+    let rto_ms = harness.model().handovers[0].phase_times().rto_ms;
     harness.close().await;
 
     let recording = std::fs::read(&file).unwrap();
-    let (present, acks): (BTreeSet<&str>, _) = (rows.lines().collect(), ack_times(&recording));
+    let present: BTreeSet<&str> = rows.lines().collect();
+    let acks = ack_times(&recording);
     let times_of = |is_there| {
         acks.iter()
             .filter(|(id, _)| present.contains(id.as_str()) == is_there)
             .map(|(_, at)| *at)
             .collect()
     };
-    let (missing, kept): (Vec<Stamp>, Vec<Stamp>) = (times_of(false), times_of(true));
+    let missing: Vec<Stamp> = times_of(false);
+    let kept: Vec<Stamp> = times_of(true);
     let [loss] = &live.losses[..] else {
         panic!("{:?}", live.losses)
     };
-    let (from, to) = (loss.period.from, loss.period.to);
+
+    let from = loss.period.from;
+    let to = loss.period.to;
     assert!(
         missing.len() >= 40 && loss.period.writes == missing.len() as u64,
         "{loss:?}, {} missing",
         missing.len()
     );
     assert_eq!((missing.iter().min(), missing.iter().max()), (Some(&from), Some(&to)));
-    // The writer reports its answers in batches: the first one of the interval may also have the last writes that survived.
+
+    // The writer reports its answers in batches: the first one of the interval may also have the last writes that
+    // survived.
     assert_eq!(kept.iter().find(|at| from < **at && **at <= to), None, "{loss:?}");
 
     let [outage] = live.outages[..] else {
         panic!("{:?}", live.outages)
     };
+
     assert!(
         times[1] <= outage.from && outage.from <= times[2] && times[2] < outage.to,
         "{outage:?} {times:?}"
@@ -103,6 +113,7 @@ async fn lost_interval_holds_exactly_the_writes_that_psql_finds_missing() {
         .iter()
         .map(|b| b.kind)
         .collect();
+
     assert_eq!(
         kinds,
         [

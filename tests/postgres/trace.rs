@@ -1,24 +1,25 @@
-//! `trace` against physics: no reply is faster than its link, and no OK comes before the replies that the rule requires.
+//! `trace` against physics: no reply is faster than its link, and no OK comes before the replies that the rule
+//! requires.
 
 use std::ops::Range;
 
+use replab_model::basics::rng::SeededRng;
+use replab_model::basics::terms::CommitLevel;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_model::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_model::{Lsn, Model};
+use replab_runtime::docker::RelayMode;
+
 use crate::support::firewall::Firewall;
 use crate::support::harness::{Harness, name};
-use replab::chaos::rng::SeededRng;
-use replab::model::basics::terms::CommitLevel;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::model::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
-use replab::model::{Lsn, Model};
-use replab::runtime::Runtime;
-use replab::runtime::docker::RelayMode;
 
 fn last_trace(model: Model<'_>) -> &CommitTrace {
     model.shared.traces.last().expect("a trace")
 }
 
 /// Waits until the last trace has its answer, and all standbys have reported the replay.
-async fn complete_trace(harness: &mut Harness<impl Runtime>) -> CommitTrace {
+async fn complete_trace(harness: &mut Harness) -> CommitTrace {
     let is_complete = |trace: &&CommitTrace| {
         let has_replayed = |node| trace.first_reply(node, TraceMessage::Replayed).is_some();
         trace.answer().is_some() && trace.plan.standbys.iter().all(|standby| has_replayed(&standby.node))
@@ -30,7 +31,7 @@ async fn complete_trace(harness: &mut Harness<impl Runtime>) -> CommitTrace {
         .await
 }
 
-async fn trace_after(harness: &mut Harness<impl Runtime>, commands: &[&str]) -> CommitTrace {
+async fn trace_after(harness: &mut Harness, commands: &[&str]) -> CommitTrace {
     for command in commands.iter().chain(&["trace"]) {
         harness.command(command).await;
     }
@@ -56,7 +57,7 @@ fn round_trip_us(trace: &CommitTrace, standby: &str) -> u64 {
 }
 
 /// A slow link, a blocked commit, a cascade and a slow client, on a primary with two standbys.
-async fn traces_obey_their_links<R: Runtime>(mut harness: Harness<R>) {
+async fn traces_obey_their_links(mut harness: Harness) {
     let trace = trace_after(&mut harness, &["slow p s1 40ms", "sync first 1 (s1, s2)"]).await;
     assert!(round_trip_us(&trace, "s1") >= 80_000, "{trace:#?}");
     assert_eq!(trace.released_by(), Some("s1"), "{trace:#?}");
@@ -72,11 +73,13 @@ async fn traces_obey_their_links<R: Runtime>(mut harness: Harness<R>) {
     );
 
     harness.listen();
-    let (program, lab) = (env!("CARGO_BIN_EXE_replab"), &harness.model().shared.lab);
+    let program = env!("CARGO_BIN_EXE_replab");
+    let lab = &harness.model().shared.lab;
     let mut script = tokio::process::Command::from(harness.run(&format!("'{program}' do --lab {lab} --json trace")));
     let printed = harness.during(script.output(), |_| ()).await.unwrap();
     let reply: serde_json::Value = serde_json::from_slice(&printed.stdout).unwrap_or_else(|_| panic!("{printed:?}"));
-    let (report, first) = (&reply["trace"], &reply["trace"]["events"][0]);
+    let report = &reply["trace"];
+    let first = &reply["trace"]["events"][0];
     assert!(
         report["released_by"] == "s1" && report["wait_us"].as_u64() >= Some(80_000),
         "{reply}"
@@ -117,6 +120,7 @@ async fn traces_obey_their_links<R: Runtime>(mut harness: Harness<R>) {
         &["sync off", "follow s2 s1", "slow s1 s2 20ms", "slow client p 10ms"],
     )
     .await;
+
     assert_eq!(
         (trace.released_by(), wal_to(&trace, "s2").from.to_string().as_str()),
         (Some("none"), "s1")
@@ -135,7 +139,7 @@ async fn traces_obey_their_links<R: Runtime>(mut harness: Harness<R>) {
 
 crate::everywhere! { WriterPlan::default(); traces_obey_their_links; }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn sidecar_relays_trace_on_one_clock() {
     let topology = Topology::primary_with_standbys(2);
@@ -150,32 +154,35 @@ async fn check_seeds(seeds: Range<u64>) {
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
         return;
     };
+
     let mut previous_ms = [("", 0); 3];
     for seed in seeds {
         let mut rng = SeededRng::new(seed, 0);
         let mut listed = rng.sample(&["s1", "s2", "s3"], 3);
         listed.truncate(rng.between(1, 3) as usize);
-        let (method, count) = (
-            *rng.pick(&["first", "any"]).unwrap(),
-            rng.between(1, listed.len() as u64) as usize,
-        );
-        let (level, is_off) = (*rng.pick(&CommitLevel::ALL).unwrap(), rng.chance(10));
+        let method = *rng.pick(&["first", "any"]).unwrap();
+        let count = rng.between(1, listed.len() as u64) as usize;
+        let level = *rng.pick(&CommitLevel::ALL).unwrap();
+        let is_off = rng.chance(10);
         let rule = if is_off {
             "off".to_owned()
         } else {
             format!("{method} {count} ({})", listed.join(", "))
         };
         let delays_ms = ["s1", "s2", "s3"].map(|standby| (standby, rng.between(1, 40)));
+
         // A delay that the link already has would be refused.
         for (standby, ms) in delays_ms.iter().filter(|delay| !previous_ms.contains(delay)) {
             harness.command(&format!("slow p {standby} {ms}ms")).await;
         }
+
         previous_ms = delays_ms;
         let trace = trace_after(&mut harness, &[&format!("sync {rule}"), &format!("commit {level}")]).await;
         let case = format!("seed {seed}: {rule}, {level}, {delays_ms:?}\n{trace:#?}");
         for (standby, ms) in delays_ms {
             assert!(round_trip_us(&trace, standby) >= 2_000 * ms, "{case}");
         }
+
         let stage = match level {
             CommitLevel::RemoteWrite if !is_off => TraceMessage::Written,
             CommitLevel::On if !is_off => TraceMessage::Flushed,
@@ -201,28 +208,30 @@ async fn check_seeds(seeds: Range<u64>) {
             "{case}"
         );
     }
+
     harness.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn ok_never_precedes_the_required_replies() {
     check_seeds(0..6).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn ok_never_precedes_the_required_replies_for_200_seeds() {
     check_seeds(0..200).await;
 }
 
 /// Each way in which a blocked commit ends, and what the trace then says.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn blocked_commits_end_in_every_way() {
     let topology = Topology::primary_with_standbys(2);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else {
         return;
     };
+
     let cases: [(&[&str], &str, &str); 5] = [
         (
             &["sync first 1 (s1, s2)", "freeze s1"],
@@ -234,10 +243,12 @@ async fn blocked_commits_end_in_every_way() {
         (&["sync first 1 (s1)"], "start s1", "of s1 released the commit"),
         (&["freeze s1"], "kill p", "the outcome is unknown"),
     ];
+
     for (setup, end, expected) in cases {
         for command in setup.iter().chain(&["trace"]) {
             harness.command(command).await;
         }
+
         assert_eq!(
             last_trace(harness.model()).missing_replies(),
             Some((1, vec![&name("s1")])),
@@ -249,6 +260,7 @@ async fn blocked_commits_end_in_every_way() {
             .await;
         assert!(harness.journal().contains(expected), "{end}\n{}", harness.journal());
     }
+
     assert!(harness.try_command("trace").await.unwrap_err().contains("p is down"));
     harness.command("reset").await;
     assert!(harness.model().shared.traces.is_empty());
@@ -256,7 +268,7 @@ async fn blocked_commits_end_in_every_way() {
 }
 
 /// On a quiet server the commit record is the last one, so SQL shows where it ends. The trace adds no row.
-async fn commit_lsn_is_the_servers<R: Runtime>(mut harness: Harness<R>) {
+async fn commit_lsn_is_the_servers(mut harness: Harness) {
     harness.command("heartbeat off").await;
     harness.quiesce_writer().await;
     let mut equal = 0;
@@ -270,6 +282,7 @@ async fn commit_lsn_is_the_servers<R: Runtime>(mut harness: Harness<R>) {
         assert!(traced <= flushed, "{traced} {flushed}");
         equal += u32::from(traced == flushed);
     }
+
     // The background writer logs the running transactions every 15 seconds.
     assert!(equal >= 3, "{equal} of 5");
     harness.close().await;
@@ -277,17 +290,19 @@ async fn commit_lsn_is_the_servers<R: Runtime>(mut harness: Harness<R>) {
 
 crate::everywhere! { WriterPlan::default(); ; commit_lsn_is_the_servers }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn direct_links_show_only_the_client() {
     if !Firewall::is_available() {
         return;
     }
+
     let topology = Topology::primary_with_standbys(1);
     let walled = Harness::in_docker_firewalled(18, RelayMode::Host, topology, WriterPlan::default()).await;
     let Some((mut harness, _proxy, _firewall)) = walled else {
         return;
     };
+
     harness.command("sync first 1 (s1)").await;
     harness.command("trace").await;
     let trace = harness

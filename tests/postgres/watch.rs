@@ -1,12 +1,12 @@
 //! `watch` on real servers, against `psql`.
 
+use replab_model::Model;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::watch::comparison::Comparison;
+use replab_model::nodes::watch::{ServerRows, row_text};
+use replab_pg::watch::{WATCH_ROW_LIMIT, WATCH_TIMEOUT};
+
 use crate::support::harness::{Harness, name};
-use replab::model::Model;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::watch::comparison::Comparison;
-use replab::model::nodes::watch::{ServerRows, row_text};
-use replab::pg::watch::{WATCH_ROW_LIMIT, WATCH_TIMEOUT};
-use replab::runtime::Runtime;
 
 const ORDERS: &str = "SELECT id, item FROM replab.orders ORDER BY id";
 const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'replab watch'";
@@ -16,7 +16,7 @@ fn server<'a>(model: Model<'a>, node: &str) -> Option<&'a ServerRows> {
 }
 
 /// Waits until the watch shows these rows of a node, live.
-async fn until_shown<R: Runtime>(harness: &mut Harness<R>, node: &str, rows: &str) {
+async fn until_shown(harness: &mut Harness, node: &str, rows: &str) {
     let shown = |m: Model| m.shared.watch.as_ref()?.live_text(m.node(&name(node))?);
     harness
         .until_true(&format!("{rows} on {node}"), |m| shown(m).as_deref() == Some(rows))
@@ -24,7 +24,7 @@ async fn until_shown<R: Runtime>(harness: &mut Harness<R>, node: &str, rows: &st
 }
 
 /// The marked cells, as "key on node".
-fn marked<R: Runtime>(harness: &Harness<R>) -> Vec<String> {
+fn marked(harness: &Harness) -> Vec<String> {
     let lab = &harness.session.lab;
     let comparison = Comparison::of(lab, lab.shared.watch.as_ref().unwrap());
     let mut found = Vec::new();
@@ -39,7 +39,7 @@ fn marked<R: Runtime>(harness: &Harness<R>) -> Vec<String> {
     found
 }
 
-async fn watched_rows_match_psql<R: Runtime>(mut harness: Harness<R>) {
+async fn watched_rows_match_psql(mut harness: Harness) {
     harness
         .psql("p", "INSERT INTO replab.orders (item) VALUES ('tea')")
         .await;
@@ -58,6 +58,7 @@ async fn watched_rows_match_psql<R: Runtime>(mut harness: Harness<R>) {
         let plain = harness.psql(node, ORDERS).await;
         until_shown(&mut harness, node, &plain.replace('|', ", ").replace('\n', "; ")).await;
     }
+
     assert_eq!(marked(&harness), ["1 on s1", "2 on s1"]);
 
     // A refused query changes nothing, and the earlier one is still watched.
@@ -67,6 +68,7 @@ async fn watched_rows_match_psql<R: Runtime>(mut harness: Harness<R>) {
             "CREATE FUNCTION public.wipe() RETURNS int LANGUAGE sql AS 'DELETE FROM replab.orders RETURNING id'",
         )
         .await;
+
     for (query, why) in [
         (
             "WITH gone AS (DELETE FROM replab.orders RETURNING id) TABLE gone",
@@ -82,6 +84,7 @@ async fn watched_rows_match_psql<R: Runtime>(mut harness: Harness<R>) {
         let refusal = harness.try_command(&format!("watch {query}")).await.unwrap_err();
         assert!(refusal.contains(why), "{query}: {refusal}");
     }
+
     assert_eq!(harness.psql("p", ORDERS).await, "1|jam\n2|milk");
 
     // A dead node keeps its last rows, with their age.
@@ -121,8 +124,9 @@ async fn watched_rows_match_psql<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn watch_survives_timeouts_and_faults<R: Runtime>(mut harness: Harness<R>) {
-    let (began, sampled) = (std::time::Instant::now(), harness.model().shared.now);
+async fn watch_survives_timeouts_and_faults(mut harness: Harness) {
+    let began = std::time::Instant::now();
+    let sampled = harness.model().shared.now;
     let refusal = harness.try_command("watch SELECT pg_sleep(600)").await.unwrap_err();
     assert!(
         refusal.contains("57014") && began.elapsed() >= WATCH_TIMEOUT,
@@ -134,7 +138,7 @@ async fn watch_survives_timeouts_and_faults<R: Runtime>(mut harness: Harness<R>)
             .model()
             .nodes
             .iter()
-            .all(|node| node.seen.is_some_and(is_sampled)),
+            .all(|node| node.sampled_at.is_some_and(is_sampled)),
         "sampling continued"
     );
 
@@ -162,6 +166,7 @@ async fn watch_survives_timeouts_and_faults<R: Runtime>(mut harness: Harness<R>)
         harness.command(repair).await;
         until_shown(&mut harness, "s1", &format!("1, {note}")).await;
     }
+
     harness.command("add s3").await;
     until_shown(&mut harness, "s3", "1, c").await;
 

@@ -1,18 +1,19 @@
-//! The writers and their classifier against real servers: every row of the table in docs/facts that can be made here, and
-//! a ledger that agrees with what plain psql counts.
+//! The writers and their classifier against real servers: every row of the table in docs/facts that can be made here,
+//! and a ledger that agrees with what plain psql counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::support::pgserver::{Lab, START, TestServer, is_visible, wait_for};
-use replab::model::WriteId;
-use replab::model::basics::terms::CommitLevel;
-use replab::model::work::ledger::{self, Ack};
-use replab::model::work::node_rows::NodeReading;
-use replab::pg::{Classifier, Insert, Privileges, QueryLimits, ServerMessage, Wire, WireError, WriteOutcome, sql};
-use replab::workload::{ClientState, WriterConfig, WriterEvent, Writers};
+use replab_model::WriteId;
+use replab_model::basics::terms::CommitLevel;
+use replab_model::work::ledger::{self, Ack};
+use replab_model::work::node_rows::NodeReading;
+use replab_pg::{Classifier, Insert, Privileges, QueryLimits, ServerMessage, Wire, WireError, WriteOutcome, sql};
+use replab_workload::{ClientState, WriterConfig, WriterEvent, Writers};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+
+use crate::support::pgserver::{Lab, START, TestServer, is_visible, wait_for};
 
 /// One write on a connection of its own, to be waited for.
 async fn write(lab: &Lab, server: &TestServer, seq: u64) -> JoinHandle<WriteOutcome> {
@@ -31,7 +32,8 @@ async fn write(lab: &Lab, server: &TestServer, seq: u64) -> JoinHandle<WriteOutc
     })
 }
 
-/// From now on every commit waits. They do so once the checkpointer has read the rule; it reads it before it makes a checkpoint.
+/// From now on every commit waits. They do so once the checkpointer has read the rule; it reads it before it makes a
+/// checkpoint.
 async fn set_unsatisfiable_rule(server: &TestServer) {
     server.control.set_sync_standby_names("FIRST 1 (nobody)").await.unwrap();
     server.control.checkpoint().await.unwrap();
@@ -64,7 +66,7 @@ fn code(outcome: &WriteOutcome) -> Option<&str> {
     outcome.diagnostic.as_ref().map(|reported| reported.code.as_str())
 }
 
-#[tokio::test]
+#[lab_test]
 async fn the_classifiers_table_on_a_real_server() {
     let Some(lab) = Lab::new() else { return };
     let mut p = lab.primary("p", &[]).await;
@@ -113,7 +115,7 @@ async fn the_classifiers_table_on_a_real_server() {
     assert_eq!(killed.await.unwrap().ack, Ack::Unknown);
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_killed_neighbour_and_a_lost_socket_leave_it_unknown() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -131,6 +133,7 @@ async fn a_killed_neighbour_and_a_lost_socket_leave_it_unknown() {
     let victim = p.psql("select pid from pg_stat_activity where backend_type = 'client backend' limit 1");
     assert_ne!(victim, pid.to_string());
     let victim = rustix::process::Pid::from_raw(victim.parse().unwrap()).unwrap();
+
     // The control connection's backend, or psql's own: any other one.
     let _ = rustix::process::kill_process(victim, rustix::process::Signal::KILL);
     let outcome = crashed.await.unwrap();
@@ -144,7 +147,7 @@ async fn a_killed_neighbour_and_a_lost_socket_leave_it_unknown() {
 }
 
 /// In the extended protocol `CommandComplete` comes before the commit is done, so it acknowledges nothing.
-#[tokio::test]
+#[lab_test]
 async fn command_complete_reaches_a_terminated_waiter() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -163,6 +166,7 @@ async fn command_complete_reaches_a_terminated_waiter() {
     while let Ok(frame) = wire.next_frame().await {
         tags.push(char::from(frame.tag));
     }
+
     assert!(
         tags.starts_with("2CN"),
         "BindComplete, CommandComplete, WARNING: {tags}"
@@ -246,7 +250,8 @@ impl WriterHarness {
     }
 
     async fn close(mut self) -> WriterTotals {
-        let (mut events, mut seen) = (self.events, std::mem::take(&mut self.seen));
+        let mut events = self.events;
+        let mut seen = std::mem::take(&mut self.seen);
         let taking = tokio::spawn(async move {
             while let Some(event) = events.recv().await {
                 seen.take(event);
@@ -283,7 +288,7 @@ async fn agrees(server: &TestServer, seen: &WriterTotals) {
     assert_eq!(ledger::count(&present), seen.count(Ack::Acked) as u64);
 }
 
-#[tokio::test]
+#[lab_test]
 async fn ledger_agrees_with_psql() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -298,10 +303,12 @@ async fn ledger_agrees_with_psql() {
         level: CommitLevel::Local,
         ..plan(&p, 3)
     });
+
     desk.until("5 clients gone", |seen| {
         seen.states.values().filter(|s| **s == ClientState::Gone).count() == 5
     })
     .await;
+
     // Wait until all have switched, or one that is still switching at the pause writes once more.
     let changed = desk.seen.completed.len();
     desk.until("writes at the new level", |seen| seen.completed.len() > changed + 100)
@@ -324,6 +331,7 @@ async fn ledger_agrees_with_psql() {
         seen.states.get(&17) == Some(&ClientState::Connected)
     })
     .await;
+
     // They come with the next pulse.
     desk.until("their latencies", |seen| seen.latencies > 5_000).await;
     let seen = desk.close().await;
@@ -336,7 +344,7 @@ async fn ledger_agrees_with_psql() {
     agrees(&p, &seen).await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn killed_server_leaves_unknowns_and_counting_continues() {
     let Some(lab) = Lab::new() else { return };
     let mut p = lab.primary("p", &[]).await;
@@ -348,7 +356,8 @@ async fn killed_server_leaves_unknowns_and_counting_continues() {
         seen.states.values().any(|s| matches!(s, ClientState::Refused(_)))
     })
     .await;
-    let (at, port) = (desk.seen.completed.len(), p.address.port());
+    let at = desk.seen.completed.len();
+    let port = p.address.port();
     drop(p);
     wait_for("the end of the old server's children", async || {
         std::net::TcpListener::bind(("127.0.0.1", port)).ok().map(drop)
@@ -373,6 +382,7 @@ async fn killed_server_leaves_unknowns_and_counting_continues() {
         (acked..=acked + unknown.len()).contains(&present),
         "{acked} acked, {present} present"
     );
+
     for client in 1..=4 {
         let numbers: Vec<_> = seen
             .tried
@@ -387,7 +397,7 @@ async fn killed_server_leaves_unknowns_and_counting_continues() {
     }
 }
 
-#[tokio::test]
+#[lab_test]
 async fn blocked_write_is_reported_and_retargeting_makes_it_unknown() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -416,6 +426,7 @@ async fn blocked_write_is_reported_and_retargeting_makes_it_unknown() {
         "{:?}",
         desk.seen.reported
     );
+
     desk.writers.set_plan(WriterConfig {
         target: None,
         ..plan(&s1, 2)
@@ -425,7 +436,7 @@ async fn blocked_write_is_reported_and_retargeting_makes_it_unknown() {
     assert_eq!(seen.count(Ack::Acked), 0);
 }
 
-#[tokio::test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
     let Some(lab) = Lab::new() else { return };
@@ -438,18 +449,23 @@ async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
             ..plan(&p, clients)
         });
         desk.until("the beginning", |seen| !seen.tried.is_empty()).await;
-        // The pacer drops backlog after a moment, so the best of three windows measures the rate rather than the machine.
+
+        // The pacer drops backlog after a moment, so the best of three windows measures the rate rather than the
+        // machine.
         let mut off = Vec::new();
         while off.len() < 3 && off.iter().all(|off| *off >= 0.15) {
-            let (began, from) = (Instant::now(), desk.seen.tried.len());
+            let began = Instant::now();
+            let from = desk.seen.tried.len();
             desk.until("two seconds", |_| began.elapsed() > Duration::from_secs(2))
                 .await;
             let got = (desk.seen.tried.len() - from) as f64 / began.elapsed().as_secs_f64();
             off.push((got / rate - 1.0).abs());
         }
+
         assert!(off.iter().any(|off| *off < 0.15), "off by {off:?} of {rate} a second");
         desk.close().await;
     }
+
     set_unsatisfiable_rule(&p).await;
     let mut desk = WriterHarness::from(&lab, 21);
     desk.writers.set_plan(plan(&p, 2));
@@ -457,7 +473,7 @@ async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
     assert_eq!(desk.close().await.count(Ack::Unknown), 2);
 }
 
-#[tokio::test]
+#[lab_test]
 async fn nothing_is_lost_while_events_are_not_consumed() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -469,6 +485,7 @@ async fn nothing_is_lost_while_events_are_not_consumed() {
     });
     let rows = || p.psql("select count(*) from replab.writes").parse::<u64>().unwrap();
     wait_for("rows", async || (rows() > 100).then_some(())).await;
+
     // Ranges stay few, so the clients continue; what matters is that nothing is lost when the lab wakes up.
     let mut desk = WriterHarness {
         writers,
@@ -485,7 +502,7 @@ async fn nothing_is_lost_while_events_are_not_consumed() {
     agrees(&p, &desk.close().await).await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn the_prompt_brings_rows_tags_notices_and_errors() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
@@ -505,6 +522,7 @@ async fn the_prompt_brings_rows_tags_notices_and_errors() {
     let ServerMessage::Rows { columns, rows, more } = &answer.messages[0] else {
         panic!("{answer:?}")
     };
+
     assert_eq!(
         (columns.as_slice(), rows.len(), *more),
         (["n".to_owned()].as_slice(), 3, 497)
@@ -521,6 +539,7 @@ async fn the_prompt_brings_rows_tags_notices_and_errors() {
         )
         .await
         .unwrap();
+
     assert!(
         matches!(copy.messages.last(), Some(ServerMessage::Error(error)) if error.code == "57014"),
         "{copy:?}"
@@ -538,11 +557,11 @@ async fn the_prompt_brings_rows_tags_notices_and_errors() {
     assert!(blocked.unfinished, "{blocked:?}");
 }
 
-#[tokio::test]
+#[lab_test]
 async fn refused_writer_gets_a_readable_error() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
-    let wrong = replab::pg::Secret::new("wrong");
+    let wrong = replab_pg::Secret::new("wrong");
     let error = Wire::connect(&p.login(&wrong, &[])).await.unwrap_err();
     assert!(
         matches!(&error, WireError::Server(reported) if reported.code == "28P01"),

@@ -35,6 +35,7 @@ impl BackgroundLab {
                 "the background lab did not start"
             );
         }
+
         // Drain the remaining output until it exits.
         std::thread::spawn(move || drop(lines.read_to_end(&mut Vec::new())));
         let lab = env.labs_of(child.id()).into_iter().next().expect("a lab");

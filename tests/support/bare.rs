@@ -1,13 +1,13 @@
-//! A machine without Docker and PostgreSQL: this one, in a mount namespace that hides both. Needs root, and Debian's directories.
+//! A machine without Docker and PostgreSQL: this one, in a mount namespace that hides both. Needs root, and Debian's
+//! directories.
 
 #![allow(dead_code, reason = "not each test program needs it")]
 
 use std::path::Path;
 use std::process::Command;
 
-/// Hides the engine and the programs, and `apt-get` where NO_APT is set; then runs the rest of its words. CACHE are options of a file
-/// system for the cache. In `$1`, a directory of the caller's, a
-/// client may find the programs.
+/// Hides the engine and the programs, and `apt-get` where NO_APT is set; then runs the rest of its words. CACHE are
+/// options of a file system for the cache. In `$1`, a directory of the caller's, a client may find the programs.
 const BARE: &str = r#"set -e
 mkdir -p "$1/real"
 mount --bind /usr/lib/postgresql "$1/real"

@@ -52,13 +52,15 @@ impl Browser {
         browser
     }
 
-    /// The result of a method; null if it failed, as it does while a page loads. An error in a page's script fails the test.
+    /// The result of a method; null if it failed, as it does while a page loads. An error in a page's script fails the
+    /// test.
     pub fn call(&mut self, method: &str, params: Value) -> Value {
         self.calls += 1;
         let mut order = json!({"id": self.calls, "method": method, "params": params});
         if !self.session.is_null() {
             order["sessionId"] = self.session.clone();
         }
+
         drop(
             self.child
                 .stdin
@@ -66,6 +68,7 @@ impl Browser {
                 .unwrap()
                 .write_all(format!("{order}\0").as_bytes()),
         );
+
         loop {
             let mut bytes = Vec::new();
             self.answers.read_until(0, &mut bytes).unwrap();
@@ -131,6 +134,10 @@ impl Browser {
         ));
         let [x, y, width, height] = ["x", "y", "width", "height"].map(|name| rect[name].as_f64().expect(selector));
         assert!(width > 0.0, "{selector} is not visible");
+        let on_top = format!("document.elementFromPoint({}, {})", x + width * from, y + height / 2.0);
+        let is_on_top = self.eval(&format!("{element}.contains({on_top})"));
+        assert_eq!(is_on_top, true, "another element covers {selector}");
+
         for (kind, at) in [("mousePressed", from), ("mouseMoved", to), ("mouseReleased", to)] {
             let mouse =
                 json!({"type": kind, "x": x + width * at, "y": y + height / 2.0, "button": "left", "clickCount": 1});

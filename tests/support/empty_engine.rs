@@ -1,4 +1,5 @@
-//! A mock engine that has no images and can't pull any. It can switch to the real engine once an image has been obtained.
+//! A mock engine that has no images and can't pull any. It can switch to the real engine once an image has been
+//! obtained.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -61,7 +62,8 @@ impl EmptyEngine {
         )
     }
 
-    /// One that becomes the real one, images and all, when something was pulled, if it can do that, or else when [`Self::mark`] is made.
+    /// One that becomes the real one, images and all, when something was pulled, if it can do that, or else when
+    /// [`Self::mark`] is made.
     pub fn until_filled(real: &Path, pulls: bool) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let real = Some((dir.path().join("filled"), real.to_owned()));
@@ -86,7 +88,7 @@ impl EmptyEngine {
             listener
                 .incoming()
                 .flatten()
-                .for_each(|stream| drop(kind.serve(stream)))
+                .for_each(|stream| drop(kind.serve(stream)));
         });
         engine
     }
@@ -118,6 +120,7 @@ impl MockConfig {
                 break;
             }
         }
+
         let path = asked.split([' ', '?']).nth(1).unwrap_or_default();
         let (status, body) = match (path.rsplit('/').next(), self.pull) {
             (Some("version"), _) => ("200 OK", format!(r#"{{"ApiVersion":"{}"}}"#, self.api)),

@@ -27,7 +27,8 @@ fn creates_network(bytes: &[u8]) -> bool {
 
 /// See [`EngineProxy::open_gated`].
 async fn forward_gated(here: UnixStream, there: UnixStream, gate: CancellationToken) {
-    let ((mut from, mut back), (mut answers, mut to)) = (here.into_split(), there.into_split());
+    let (mut from, mut back) = here.into_split();
+    let (mut answers, mut to) = there.into_split();
     let asked = AtomicBool::new(false);
     let forward = async {
         let mut bytes = vec![0; 64 * 1024];
@@ -41,6 +42,7 @@ async fn forward_gated(here: UnixStream, there: UnixStream, gate: CancellationTo
             to.write_all(&bytes[..count]).await?;
         }
     };
+
     let backward = async {
         let mut bytes = vec![0; 64 * 1024];
         loop {
@@ -86,12 +88,14 @@ impl EngineProxy {
         W: Future<Output = ()> + Send,
     {
         let listener = UnixListener::bind(self.socket()).expect("a socket");
-        let (token, real) = (CancellationToken::new(), self.real.clone());
+        let token = CancellationToken::new();
+        let real = self.real.clone();
         self.open = Some(token.clone());
         let all = token.clone();
         tokio::spawn(token.run_until_cancelled_owned(async move {
             while let Ok((here, _)) = listener.accept().await {
-                let (real, pass) = (real.clone(), pass.clone());
+                let real = real.clone();
+                let pass = pass.clone();
                 tokio::spawn(all.clone().run_until_cancelled_owned(async move {
                     let there = UnixStream::connect(real).await.expect("the engine");
                     pass(here, there).await;
@@ -119,11 +123,12 @@ impl EngineProxy {
         });
     }
 
-    /// Forwards with a delay and discards data in flight when the client closes the connection, as Docker 25 and later does with input for an
-    /// attached container. A half-close loses nothing.
+    /// Forwards with a delay and discards data in flight when the client closes the connection, as Docker 25 and later
+    /// does with input for an attached container. A half-close loses nothing.
     pub fn open_lossy(&mut self) {
         self.accept(|here, there| async move {
-            let ((from, mut back), (mut answers, mut to)) = (here.into_split(), there.into_split());
+            let (from, mut back) = here.into_split();
+            let (mut answers, mut to) = there.into_split();
             let forward = async move {
                 let mut bytes = vec![0; 64 * 1024];
                 loop {
@@ -136,6 +141,7 @@ impl EngineProxy {
                     if is_closed(&from).await {
                         return Ok::<_, std::io::Error>(());
                     }
+
                     match count {
                         0 => return to.shutdown().await,
                         _ => to.write_all(&bytes[..count]).await?,
@@ -147,7 +153,8 @@ impl EngineProxy {
         });
     }
 
-    /// Forwards everything, but withholds the response to network creation until the gate opens (the token is cancelled).
+    /// Forwards everything, but withholds the response to network creation until the gate opens (the token is
+    /// cancelled).
     pub fn open_gated(&mut self) -> CancellationToken {
         let gate = CancellationToken::new();
         let held = gate.clone();

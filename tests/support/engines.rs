@@ -15,8 +15,8 @@ const UNSUPPORTED_STATUS: i32 = 4;
 const MESSAGE_PREFIX: &str = "engine.sh: ";
 /// The message for an untested configuration, which is never a failure.
 const UNTESTED: &str = "it needs control groups of the first kind";
-/// Seconds for one command on one engine, and what comes before it the first time: packages (the script gives their lists 45 s and them
-/// 150 s), unpacked, and an image.
+/// Seconds for one command on one engine, and what comes before it the first time: packages (the script gives their
+/// lists 45 s and them 150 s), unpacked, and an image.
 const LIMIT: &str = "480";
 
 /// Where the packages and the engines' data are kept between runs.
@@ -72,7 +72,8 @@ fn script_args(engine: &str, script: &str) -> Vec<String> {
         ("docker-28-far", format!("{reach}\n{LOCAL}\n"))
     });
     let making = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engines/engine.sh");
-    let (making, script) = (making.display().to_string(), format!("{reach}{script}"));
+    let making = making.display().to_string();
+    let script = format!("{reach}{script}");
     let program = env!("CARGO_BIN_EXE_replab");
     [
         "bash", &making, engine, "--image", IMAGE, "--", "bash", "-c", &script, program,
@@ -86,6 +87,7 @@ pub fn run(engine: &str, script: &str) -> Option<Output> {
     if !Backend::Docker(18).is_available() {
         return None;
     }
+
     let env = TestEnv::prepared(Backend::Docker(18));
     let _turn = lock();
     let output = on_engine(engine, &env, script, &[]).output().expect("timeout and bash");

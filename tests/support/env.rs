@@ -1,4 +1,5 @@
-//! An isolated environment for the program under test, and leak detection by labels, names and /proc, independent of the program.
+//! An isolated environment for the program under test, and leak detection by labels, names and /proc, independent of
+//! the program.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -15,9 +16,9 @@ use bollard::query_parameters::{
     CreateContainerOptionsBuilder, ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
     RemoveContainerOptionsBuilder,
 };
-use replab::runtime::docker::{self, Engine};
-use replab::runtime::process::clean;
-use replab::runtime::{Dirs, owner};
+use replab_runtime::docker::{self, Engine};
+use replab_runtime::process::clean;
+use replab_runtime::{Dirs, owner};
 use tempfile::TempDir;
 
 /// Where a test's nodes run.
@@ -65,12 +66,34 @@ pub fn run_dir() -> PathBuf {
     std::env::var_os(RUN_DIR).expect("the runner started this test").into()
 }
 
-/// Waits until no other test has the lock of this name, and holds it until the file is dropped. A static mutex wouldn't do: each test has its
-/// own process.
+/// Waits until no other test has the lock of this name, and holds it until the file is dropped. A static mutex wouldn't
+/// do: each test has its own process.
 pub fn lock(name: &str) -> fs::File {
     let file = fs::File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.lock"))).unwrap();
     file.lock().unwrap();
     file
+}
+
+/// How the directory of each [`TestEnv`] of a process begins. The runner finds them by it after terminating a test.
+pub fn dir_prefix(pid: u32) -> String {
+    format!("replab-t{pid:x}-")
+}
+
+/// The program's directories in the [`TestEnv`] at this path.
+fn dirs_in(env: &Path) -> Dirs {
+    Dirs {
+        cache: TestEnv::cache().join("replab"),
+        state: env.join("state/replab"),
+    }
+}
+
+/// Removes the process labs of the [`TestEnv`] at this path.
+pub fn remove_process_labs(env: &Path) {
+    for leftover in clean::list_leftovers(&dirs_in(env)) {
+        if Path::new(&leftover.id).starts_with(env) {
+            drop(clean::remove(&leftover));
+        }
+    }
 }
 
 /// Directories for one test. The cache (templates) is shared by all tests of this build; what labs keep is not.
@@ -98,7 +121,8 @@ impl TestEnv {
 
     /// Creates an environment for a backend known to be available.
     pub fn prepared(backend: Backend) -> Self {
-        let dir = tempfile::Builder::new().prefix("replab-e2e-").tempdir().unwrap();
+        let prefix = dir_prefix(std::process::id());
+        let dir = tempfile::Builder::new().prefix(&prefix).tempdir().unwrap();
         // Root drops privileges, so the servers' user needs access.
         fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).unwrap();
         Self {
@@ -135,10 +159,7 @@ impl TestEnv {
 
     /// The directories as the library wants them.
     pub fn dirs(&self) -> Dirs {
-        Dirs {
-            cache: Self::cache().join("replab"),
-            state: self.path().join("state/replab"),
-        }
+        dirs_in(self.path())
     }
 
     /// The program with these arguments.
@@ -168,6 +189,7 @@ impl TestEnv {
                 labs.insert(dir.file_name().to_string_lossy().into_owned());
             }
         }
+
         labs.extend(
             on_engine(&format!("replab.owner={pid}"))
                 .into_iter()
@@ -216,6 +238,7 @@ impl TestEnv {
                     .map(|e| format!("{e:?}")),
             );
         }
+
         for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
             let cwd = fs::read_link(process.path().join("cwd")).unwrap_or_default();
             let words = fs::read(process.path().join("cmdline")).unwrap_or_default();
@@ -295,12 +318,8 @@ pub async fn raw_engine() -> Option<bollard::Docker> {
 /// Removes only what a failed test left behind.
 impl Drop for TestEnv {
     fn drop(&mut self) {
-        for left in clean::list_leftovers(&self.dirs())
-            .iter()
-            .filter(|l| Path::new(&l.id).starts_with(self.path()))
-        {
-            drop(clean::remove(left));
-        }
+        remove_process_labs(self.path());
+
         let labs = std::mem::take(&mut *self.labs.lock().unwrap_or_else(PoisonError::into_inner));
         if self.backend != Backend::Process && std::thread::panicking() {
             drop(std::thread::spawn(move || block_on(remove_from_engine(labs))).join());
@@ -331,6 +350,7 @@ async fn list_on_engine(label: &str) -> Vec<(String, Option<String>)> {
     let Some(bare) = raw_engine().await else {
         return Vec::new();
     };
+
     let filters = HashMap::from([("label".to_owned(), vec![label.to_owned()])]);
     let lab = |labels: Option<HashMap<String, String>>| labels.unwrap_or_default().remove("replab.lab");
     let containers = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
@@ -343,6 +363,7 @@ async fn list_on_engine(label: &str) -> Vec<(String, Option<String>)> {
     for one in bare.list_networks(Some(networks)).await.unwrap() {
         found.push((format!("network {:?}", one.name), lab(one.labels)));
     }
+
     for one in bare
         .list_volumes(Some(volumes))
         .await

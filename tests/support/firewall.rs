@@ -19,6 +19,7 @@ pub struct Firewall {
 fn iptables(what: &str, bridge: &str) -> bool {
     let words = ["INPUT", "-i", bridge, "-p", "tcp", "--syn", "-j", "DROP"];
     let mut command = Command::new("iptables");
+
     // Wait for the lock, in case another process is changing the rules.
     command
         .args(["-w", "10", what])
@@ -36,8 +37,8 @@ impl Firewall {
         super::skip::require(there, "needs root and iptables")
     }
 
-    /// Waits for the network of a starting lab and blocks it. To block it before it is used, reach the engine through a gated proxy and open the
-    /// gate afterwards.
+    /// Waits for the network of a starting lab and blocks it. To block it before it is used, reach the engine through a
+    /// gated proxy and open the gate afterwards.
     pub async fn around(lab: &str) -> Self {
         Self::around_labelled(&format!("replab.lab={lab}")).await
     }

@@ -1,5 +1,5 @@
-//! Drives a real lab from a test as the program does: sends commands, processes messages, and waits for conditions with a deadline. Also runs
-//! `psql`, which shares no code with the lab.
+//! Drives a real lab from a test as the program does: sends commands, processes messages, and waits for conditions with
+//! a deadline. Also runs `psql`, which shares no code with the lab.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -7,35 +7,35 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use super::engine_proxy::EngineProxy;
-use super::env::{Backend, TestEnv};
-use super::firewall::Firewall;
-
 use bollard::exec::{CreateExecOptions, StartExecOptions};
 use replab::app::headless::{self, RunMode};
 use replab::app::recorder::{Recorder, RecordingTarget};
 use replab::app::session::{LabSession, TICK};
 use replab::app::signals;
-use replab::model::basics::ids::OpId;
-use replab::model::commands::admit::check_admission;
-use replab::model::commands::{Command, CommandOrigin};
-use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
-use replab::model::nodes::topology::Topology;
-use replab::model::{LabStage, Model, NodeName};
-use replab::pg::TemplateKey;
-use replab::recording::{FORMAT, Header};
-use replab::runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
-use replab::runtime::process::{ProcessRuntime, Programs};
-use replab::runtime::{NodeJob, NodePath, Runtime, owner};
+use replab_model::basics::ids::OpId;
+use replab_model::commands::admit::check_admission;
+use replab_model::commands::{Command, CommandOrigin};
+use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
+use replab_model::nodes::topology::Topology;
+use replab_model::{LabStage, Model, NodeName};
+use replab_pg::TemplateKey;
+use replab_recording::{FORMAT, Header};
+use replab_runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
+use replab_runtime::process::{ProcessRuntime, Programs};
+use replab_runtime::{AnyRuntime, NodeJob, NodePath, owner};
 use rustix::process::{Pid, Signal};
 use tokio::time::{MissedTickBehavior, interval};
+
+use super::engine_proxy::EngineProxy;
+use super::env::{Backend, TestEnv};
+use super::firewall::Firewall;
 
 /// How long something may take on a busy machine.
 pub const DEADLINE: Duration = Duration::from_mins(1);
 
 /// A running lab and its test environment.
-pub struct Harness<R: Runtime> {
-    pub session: LabSession<R>,
+pub struct Harness {
+    pub session: LabSession,
     env: TestEnv,
 }
 
@@ -43,14 +43,14 @@ pub fn name(text: &str) -> NodeName {
     text.parse().unwrap()
 }
 
-impl Harness<ProcessRuntime> {
+impl Harness {
     /// A lab of processes.
     pub async fn of_processes(topology: Topology, writer: WriterPlan) -> Option<Self> {
         let env = TestEnv::on(Backend::Process)?;
         let programs = Programs::find(None, None).expect("they are there");
         let lab = owner::new_lab_id();
         let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &env.dirs(), programs).unwrap();
-        Some(Self::open(env, runtime, lab, (topology, writer)).await)
+        Some(Self::open(env, runtime.into(), lab, (topology, writer)).await)
     }
 
     /// The same, recorded into a file.
@@ -65,11 +65,11 @@ impl Harness<ProcessRuntime> {
         };
         let recorder = Recorder::start(&RecordingTarget::File(file.to_owned()), header).unwrap();
         let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &env.dirs(), programs).unwrap();
-        Some(Self::open_recorded(env, runtime, lab, (topology, writer), Some(recorder)).await)
+        Some(Self::open_recorded(env, runtime.into(), lab, (topology, writer), Some(recorder)).await)
     }
 }
 
-impl Harness<DockerRuntime> {
+impl Harness {
     /// A lab of containers.
     pub async fn in_docker(major: u32, topology: Topology, writer: WriterPlan) -> Option<Self> {
         super::pgserver::programs_or_skip()?;
@@ -132,6 +132,7 @@ impl Harness<DockerRuntime> {
             gate.cancel();
             firewall
         };
+
         let (harness, firewall) = tokio::join!(
             Self::on(through, image, (lab.clone(), relays), topology, writer),
             walled
@@ -153,18 +154,18 @@ impl Harness<DockerRuntime> {
         if relays == RelayMode::Sidecar {
             runtime.check_connectivity(true).await.expect("a helper can be made");
         }
-        Self::open(env, runtime, lab, (topology, writer)).await
+        Self::open(env, runtime.into(), lab, (topology, writer)).await
     }
 }
 
-impl<R: Runtime> Harness<R> {
-    async fn open(env: TestEnv, runtime: R, lab: String, shape: (Topology, WriterPlan)) -> Self {
+impl Harness {
+    async fn open(env: TestEnv, runtime: AnyRuntime, lab: String, shape: (Topology, WriterPlan)) -> Self {
         Self::open_recorded(env, runtime, lab, shape, None).await
     }
 
     async fn open_recorded(
         env: TestEnv,
-        runtime: R,
+        runtime: AnyRuntime,
         lab: String,
         (topology, writer): (Topology, WriterPlan),
         recorder: Option<Recorder>,
@@ -186,6 +187,7 @@ impl<R: Runtime> Harness<R> {
             writer,
             disk_floor: 0,
         };
+
         let mut harness = Self {
             session: LabSession::open(runtime, key, opening, recorder).unwrap(),
             env,
@@ -197,7 +199,7 @@ impl<R: Runtime> Harness<R> {
             .await;
         assert_eq!(harness.session.lab.shared.stage, LabStage::Live);
         assert!(
-            harness.model().nodes.iter().all(|n| n.seen.is_some()),
+            harness.model().nodes.iter().all(|n| n.sampled_at.is_some()),
             "it is live only when every node has been seen"
         );
         println!("up after {} ms", harness.model().shared.bring_up_ms.unwrap_or_default());
@@ -280,7 +282,9 @@ impl<R: Runtime> Harness<R> {
         if self.session.lab.group_count() == 1 {
             check_admission(self.model(), &command)?;
         }
-        let (first, began) = (self.model().shared.next_op, Instant::now());
+
+        let first = self.model().shared.next_op;
+        let began = Instant::now();
         self.session.submit(command, CommandOrigin::User);
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
         self.until_true(text, |m| ids.iter().all(|id| !m.shared.ops.contains_key(id)))
@@ -292,7 +296,8 @@ impl<R: Runtime> Harness<R> {
         failed.map_or(Ok(began.elapsed()), Err)
     }
 
-    /// Waits until the ledger has all writes so far. A pulse follows the writer's updates, but the first pulse may already have been in flight.
+    /// Waits until the ledger has all writes so far. A pulse follows the writer's updates, but the first pulse may
+    /// already have been in flight.
     pub async fn sync_ledger(&mut self) {
         for _ in 0..2 {
             let last = self.model().writer.pulse_at;
@@ -329,7 +334,8 @@ impl<R: Runtime> Harness<R> {
             .await
     }
 
-    /// Everything that `psql` prints within a time: answers, notices and errors. None: it was not done by then, and is ended.
+    /// Everything that `psql` prints within a time: answers, notices and errors. None: it was not done by then, and is
+    /// ended.
     pub async fn psql_within(&mut self, limit: Duration, node: &str, sql: &str) -> Option<String> {
         let mut psql = self.psql_for("lab", node, sql).await.unwrap();
         let output = self
@@ -337,6 +343,7 @@ impl<R: Runtime> Harness<R> {
             .await
             .ok()?
             .unwrap();
+
         Some(
             [output.stdout, output.stderr]
                 .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -344,7 +351,8 @@ impl<R: Runtime> Harness<R> {
         )
     }
 
-    /// The same of several nodes at once, each with this much time; one that fails or doesn't answer by then is left out.
+    /// The same of several nodes at once, each with this much time; one that fails or doesn't answer by then is left
+    /// out.
     pub async fn psql_of_all(&mut self, nodes: &[String], sql: &str, limit: Duration) -> Vec<(String, String)> {
         let mut asked = Vec::new();
         for node in nodes {
@@ -353,6 +361,7 @@ impl<R: Runtime> Harness<R> {
                 asked.push(async move { Some((node, tokio::time::timeout(limit, psql.output()).await.ok()?.ok()?)) });
             }
         }
+
         let ended = self.during(futures_util::future::join_all(asked), |_| ()).await;
         let good = ended
             .into_iter()
@@ -403,6 +412,7 @@ impl<R: Runtime> Harness<R> {
             database,
             "-h",
         ]);
+
         psql.arg(address.ip().to_string())
             .arg("-p")
             .arg(address.port().to_string())
@@ -436,6 +446,7 @@ impl<R: Runtime> Harness<R> {
         if self.env.backend == Backend::Process {
             return rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
         }
+
         let container = format!("replab-{}-{node}", self.session.lab.shared.lab);
         let cmd = vec!["sh".to_owned(), "-c".to_owned(), format!("kill -9 {pid}")];
         let options = CreateExecOptions {
@@ -467,6 +478,7 @@ impl<R: Runtime> Harness<R> {
             );
             return;
         }
+
         let job = NodeJob {
             program: "find".to_owned(),
             args: args("{data}").into(),
@@ -489,8 +501,7 @@ impl<R: Runtime> Harness<R> {
 
     /// The journal, for a test that failed.
     pub fn journal(&self) -> String {
-        let line =
-            |e: &replab::model::lab::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
+        let line = |e: &replab_model::lab::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
         let text: String = self.model().shared.journal.entries().map(line).collect();
         let logs = self.model().group.nodes.iter().flat_map(|n| {
             n.logs
@@ -529,8 +540,9 @@ impl<R: Runtime> Harness<R> {
     }
 }
 
-/// Tests on every backend: `everywhere! { writer; name ... ; name ... }`, each an `async fn name<R: Runtime>(harness: Harness<R>)`, on a primary
-/// with two standbys and this writer. `cargo test` plays the first ones as processes. The extended suite plays all of them, on 17, 18 and 19, too.
+/// Tests on every backend: `everywhere! { writer; name ... ; name ... }`, each an `async fn name(harness: Harness)`, on
+/// a primary with two standbys and this writer. `cargo test` plays the first ones as processes. The extended suite
+/// plays all of them, on 17, 18 and 19, too.
 #[macro_export]
 macro_rules! everywhere {
     ($writer:expr; $($name:ident)*; $($long:ident)*) => {
@@ -546,10 +558,10 @@ macro_rules! on_backends {
         mod $name {
             use super::*;
             use $crate::support::harness::Harness;
-            use replab::model::nodes::topology::Topology;
+            use replab_model::nodes::topology::Topology;
 
             #[$processes]
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
             async fn as_processes() {
                 if let Some(harness) = Harness::of_processes(Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
@@ -557,7 +569,7 @@ macro_rules! on_backends {
             }
 
             #[ignore = "long: the extended suite runs it"]
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_17() {
                 if let Some(harness) = Harness::in_docker(17, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
@@ -565,7 +577,7 @@ macro_rules! on_backends {
             }
 
             #[ignore = "long: the extended suite runs it"]
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_18() {
                 if let Some(harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
@@ -573,7 +585,7 @@ macro_rules! on_backends {
             }
 
             #[ignore = "long: the extended suite runs it"]
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[lab_test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_19() {
                 if let Some(harness) = Harness::in_docker(19, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;

@@ -1,8 +1,8 @@
 #![allow(dead_code, reason = "each test program uses its part")]
-//! The engine and the images that tests use: built from Debian's packages when they aren't here. Without an engine a test
-//! is skipped.
+//! The engine and the images that tests use: built from Debian's packages when they aren't here. Without an engine a
+//! test is skipped.
 
-use replab::runtime::docker::{self, Engine, Image, ImageChoice, why_image_cannot_be_built};
+use replab_runtime::docker::{self, Engine, Image, ImageChoice, why_image_cannot_be_built};
 
 use super::skip::skip;
 
@@ -22,7 +22,7 @@ pub fn no_builds() -> bool {
 }
 
 async fn engine_and_image(major: u32) -> Result<(Engine, Image), String> {
-    let summary = |e: replab::runtime::RuntimeError| e.to_string();
+    let summary = |e: replab_runtime::RuntimeError| e.to_string();
     let engine = Engine::connect().await.map_err(summary)?;
     let built = ImageChoice {
         explicit: Some(format!("replab/postgres:{major}")),
@@ -31,6 +31,7 @@ async fn engine_and_image(major: u32) -> Result<(Engine, Image), String> {
     if let Some(image) = docker::find_image(&engine, &built).await.map_err(summary)? {
         return Ok((engine, image));
     }
+
     let (progress, mut phases) = tokio::sync::mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Some(text) = phases.recv().await {

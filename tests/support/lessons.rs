@@ -4,13 +4,13 @@
 
 use std::path::Path;
 
-use replab::recording::RecordingIndex;
-use replab::report::Report;
-use replab::scenario;
+use replab_recording::RecordingIndex;
+use replab_report::Report;
 
-/// Whether a lesson can be played as processes: Debian 12 has the programs of 15, and processes have no share of the processors.
+/// Whether a lesson can be played as processes: Debian 12 has the programs of 15, and processes have no share of the
+/// processors.
 pub fn runs_as_processes(lesson: &str) -> bool {
-    let scenario = scenario::load(lesson).unwrap();
+    let scenario = replab_scenario::load(lesson).unwrap();
     scenario.requires.is_none_or(|least| least <= 15) && !scenario.script.needs_cpu_shares()
 }
 

@@ -1,6 +1,10 @@
 //! What tests without a server share.
 
+#![allow(dead_code, reason = "each test program uses another part")]
+
 pub mod hand_ins;
+pub mod homework;
+pub mod lesson_lab;
 pub mod models;
 pub mod mutate;
 pub mod screen;

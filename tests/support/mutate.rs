@@ -73,6 +73,7 @@ pub fn mutated(bases: &[String], rng: &mut fastrand::Rng) -> String {
         "[[step]]\n",
     ];
     let mut text = rng.choice(bases).cloned().unwrap_or_default();
+
     for _ in 0..rng.usize(1..4) {
         let cut = |at: usize, text: &str| {
             (0..=at.min(text.len()))
@@ -80,8 +81,11 @@ pub fn mutated(bases: &[String], rng: &mut fastrand::Rng) -> String {
                 .find(|i| text.is_char_boundary(*i))
                 .unwrap_or(0)
         };
-        let (a, b) = (rng.usize(0..=text.len()), rng.usize(0..40));
-        let (from, to) = (cut(a, &text), cut(a + b, &text));
+        let a = rng.usize(0..=text.len());
+        let b = rng.usize(0..40);
+        let from = cut(a, &text);
+        let to = cut(a + b, &text);
+
         match rng.u8(0..4) {
             0 => text.replace_range(from..to, ""),
             1 => text.insert_str(from, rng.choice(JUNK).unwrap_or_default()),

@@ -1,4 +1,5 @@
-//! Private PostgreSQL servers for tests: made from the lab's own template, run as an unprivileged user, gone afterwards.
+//! Private PostgreSQL servers for tests: made from the lab's own template, run as an unprivileged user, gone
+//! afterwards.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -12,10 +13,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use replab::pg::conf::{self, PASSFILE, Upstream};
-use replab::pg::{Control, ControlError, Passwords, Secret, TemplateKey};
-use replab::runtime::process::Programs;
-use replab::runtime::{NodeFile, NodeJob, NodePath};
+use replab_pg::conf::{self, PASSFILE, Upstream};
+use replab_pg::{Control, ControlError, Passwords, Secret, TemplateKey};
+use replab_runtime::process::Programs;
+use replab_runtime::{NodeFile, NodeJob, NodePath};
 use tempfile::TempDir;
 
 use super::env::{lock, run_dir};
@@ -50,6 +51,7 @@ fn user() -> Option<(u32, u32)> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
+
     let passwd = fs::read_to_string("/etc/passwd").unwrap();
     let account = |name: &str| passwd.lines().find(|line| line.starts_with(name));
     let line = account("postgres:")
@@ -123,6 +125,7 @@ impl Lab {
             cp.arg("-a").arg(template.join("data")).arg(dir.path().join("template"));
             cp
         });
+
         Some(Self {
             dir,
             bin,
@@ -194,7 +197,7 @@ impl Lab {
         };
         let mut command = command(&self.bin.join(&job.program));
         command.args(job.args.iter().map(|arg| expand(arg)));
-        command.envs(job.env.iter().map(|(name, value)| (name, expand(value))));
+        command.env("PGPASSFILE", expand("{private}/passfile"));
         run(command)
     }
 
@@ -312,6 +315,7 @@ fn make_template(bin: &Path, key: &TemplateKey) -> TempDir {
             .args(["-w", "-l"])
             .arg(dir.path().join("log"))
             .args(["-o", &options, verb]);
+
         assert!(
             ctl.stdin(Stdio::null())
                 .stdout(Stdio::null())
@@ -390,12 +394,12 @@ impl TestServer {
     }
 
     /// What opens the server as its writer.
-    pub fn login<'a>(&self, password: &'a Secret, level: &'a [(&'a str, &'a str)]) -> replab::pg::Login<'a> {
-        replab::pg::Login {
+    pub fn login<'a>(&self, password: &'a Secret, level: &'a [(&'a str, &'a str)]) -> replab_pg::Login<'a> {
+        replab_pg::Login {
             address: self.address,
-            user: replab::pg::sql::WRITER_ROLE,
+            user: replab_pg::sql::WRITER_ROLE,
             password,
-            database: replab::pg::sql::DATABASE,
+            database: replab_pg::sql::DATABASE,
             application: "replab test",
             settings: level,
         }
@@ -413,7 +417,8 @@ impl TestServer {
         self.child.wait().unwrap();
     }
 
-    /// SIGKILL to the postmaster. Its children notice and end; while one is left, no other server starts in its directory.
+    /// SIGKILL to the postmaster. Its children notice and end; while one is left, no other server starts in its
+    /// directory.
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();

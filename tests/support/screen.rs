@@ -5,10 +5,10 @@
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;
-use replab::model::Lab;
-use replab::model::lessons::script::{Script, StepKind, StepProgress, StepResult};
-use replab::ui::view::View;
-use replab::ui::{self, ColourMode, Shade};
+use replab_model::Lab;
+use replab_model::lessons::script::{Script, StepKind, StepProgress, StepResult};
+use replab_ui::view::View;
+use replab_ui::{ColourMode, Shade};
 
 pub fn view() -> View {
     View::new(ColourMode::Full, Shade::Dark)
@@ -16,7 +16,7 @@ pub fn view() -> View {
 
 pub fn buffer(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-    terminal.draw(|frame| ui::render(frame, lab, view)).unwrap();
+    terminal.draw(|frame| replab_ui::render(frame, lab, view)).unwrap();
     terminal.backend().buffer().clone()
 }
 
@@ -48,6 +48,7 @@ pub fn reads(script: &Script, at: usize) -> Lab {
             .position(|step| step.kind_name() == "goal")
             .unwrap()
     };
+
     let at = if script.steps[at].kind_name() == "task" {
         goal(at)
     } else {
@@ -68,6 +69,7 @@ pub fn reads(script: &Script, at: usize) -> Lab {
         after: 0,
     };
     let results = vec![result; at];
+
     // The longer verdict.
     let wrong = |of: usize| (of, usize::from(script.question_at_step(of).unwrap().answer == 0));
     let answers = script.steps[..at]
@@ -113,7 +115,7 @@ pub fn shown_commands(screen: &str) -> Vec<(String, String)> {
             command.push('\n');
             command.push_str(line.trim_start());
         } else if let Some((node, command)) = line.trim_start().trim_start_matches("By hand ").split_once("$ ")
-            && node.parse::<replab::model::NodeName>().is_ok()
+            && node.parse::<replab_model::NodeName>().is_ok()
         {
             commands.push((node.to_owned(), command.to_owned()));
         }

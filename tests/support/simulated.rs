@@ -1,15 +1,16 @@
-//! A lab driven by messages alone: nothing runs, and time advances with each message. Test binaries add their own accessors.
+//! A lab driven by messages alone: nothing runs, and time advances with each message. Test binaries add their own
+//! accessors.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use replab::model::basics::ids::OpId;
-use replab::model::commands::CommandOrigin;
-use replab::model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
-use replab::model::nodes::sample::{
+use replab_model::basics::ids::OpId;
+use replab_model::commands::CommandOrigin;
+use replab_model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
+use replab_model::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
 };
-use replab::model::nodes::topology::Topology;
-use replab::model::{self, Group, Lsn, NodeName, Stamp, update};
+use replab_model::nodes::topology::Topology;
+use replab_model::{Group, Lsn, NodeName, Stamp, update};
 
 pub fn name(text: &str) -> NodeName {
     text.parse().unwrap()
@@ -29,7 +30,7 @@ pub fn brought_up(identifiers: impl IntoIterator<Item = u64>) -> OpOutput {
 }
 
 pub struct Lab {
-    pub model: model::Lab,
+    pub model: replab_model::Lab,
     pub at: u64,
 }
 
@@ -41,9 +42,9 @@ impl Lab {
 
     /// The same with any topology.
     pub fn of(topology: Topology, script: Option<&str>, disk_floor: u64) -> Self {
-        let script = script.map(|text| replab::scenario::parse("test", text).unwrap().script);
+        let script = script.map(|text| replab_scenario::parse("test", text).unwrap().script);
         let mut lab = Self {
-            model: model::Lab::default(),
+            model: replab_model::Lab::default(),
             at: 0,
         };
         let opening = LabConfig {
@@ -72,6 +73,7 @@ impl Lab {
         for node in &names {
             self.state(node, NodeState::Running);
         }
+
         self.done(0, Ok(brought_up(7..7 + self.model.group_count() as u64)));
     }
 

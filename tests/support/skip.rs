@@ -1,4 +1,5 @@
-//! Skipping what this machine can't run. The runner reports such a test as skipped instead of passed; with `CI=true` it fails.
+//! Skipping what this machine can't run. The runner reports such a test as skipped instead of passed; with `CI=true` it
+//! fails.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -12,7 +13,7 @@ static REASONS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 pub const SUMMARY: &str = "SKIPPED, because this machine can't run them";
 
 /// Whether a skip is a failure.
-pub fn is_forbidden() -> bool {
+fn is_forbidden() -> bool {
     std::env::var("CI").is_ok_and(|ci| ci == "true")
 }
 

@@ -4,20 +4,23 @@
 #![allow(dead_code, reason = "each test program uses another part")]
 
 use std::fs::OpenOptions;
-use std::io::{Read as _, Write};
+use std::io::{Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
+use std::process::{Command, ExitStatus};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
-use portable_pty::{CommandBuilder, ExitStatus, MasterPty, PtySize, native_pty_system};
+use pty_process::Size;
+use pty_process::blocking::Pty;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
+use rustix::termios::{LocalModes, tcgetattr, ttyname};
 
 use super::env::TestEnv;
 use super::screen::text_number;
@@ -56,8 +59,10 @@ enum Reading {
 
 /// A terminal with the program in it.
 pub struct Terminal {
-    master: Option<Box<dyn MasterPty + Send>>,
-    keys: Option<Box<dyn Write + Send>>,
+    /// Shared with the reader thread. The terminal hangs up when both have dropped it.
+    master: Option<Arc<Pty>>,
+    /// The path of the program's side of the terminal.
+    device: PathBuf,
     seen: Arc<(Mutex<TerminalState>, Condvar)>,
     pid: u32,
     /// For a shell job: creating this file makes the shell resume it.
@@ -78,12 +83,12 @@ fn colour(of: vt100::Color) -> Color {
     }
 }
 
-fn pty(rows: u16, cols: u16) -> PtySize {
-    PtySize {
-        rows,
-        cols,
-        ..PtySize::default()
-    }
+/// A command that starts with default signal handling, as in a new terminal. Otherwise it would inherit the signals that
+/// `nohup` or a background job ignores.
+fn with_default_signals(program: &str) -> Command {
+    let mut command = Command::new("/usr/bin/env");
+    command.args(["--default-signal", program]);
+    command
 }
 
 impl Terminal {
@@ -107,7 +112,7 @@ impl Terminal {
     pub fn start_as_job(env: &TestEnv, words: &[&str], size: (u16, u16)) -> Self {
         let backend = env.backend.args();
         let resume_file = env.path().join("resume");
-        let mut command = CommandBuilder::new("bash");
+        let mut command = with_default_signals("bash");
         command.args(["-c", SHELL, "bash", env!("CARGO_BIN_EXE_replab")]);
         command.args(words.iter().copied().chain(backend.iter().map(String::as_str)));
         command.env("RESUME_FILE", &resume_file);
@@ -127,24 +132,26 @@ impl Terminal {
 
     /// Starts the program with only these arguments, which must select the runtime.
     pub fn start_anywhere(env: &TestEnv, more: &[(&str, &str)], words: &[&str], size: (u16, u16)) -> Self {
-        let mut command = CommandBuilder::new(env!("CARGO_BIN_EXE_replab"));
+        let mut command = with_default_signals(env!("CARGO_BIN_EXE_replab"));
         command.args(words);
         Self::run(env, more, command, size)
     }
 
     /// Another program, which starts the lab's in this terminal.
     pub fn start_program(env: &TestEnv, more: &[(&str, &str)], words: Vec<String>, size: (u16, u16)) -> Self {
-        Self::run(
-            env,
-            more,
-            CommandBuilder::from_argv(words.into_iter().map(Into::into).collect()),
-            size,
-        )
+        let mut command = with_default_signals(&words[0]);
+        command.args(&words[1..]);
+        Self::run(env, more, command, size)
     }
 
-    fn run(env: &TestEnv, more: &[(&str, &str)], mut command: CommandBuilder, (cols, rows): (u16, u16)) -> Self {
-        let pair = native_pty_system().openpty(pty(rows, cols)).unwrap();
-        command.cwd("/");
+    fn run(env: &TestEnv, more: &[(&str, &str)], mut command: Command, (cols, rows): (u16, u16)) -> Self {
+        let (master, slave) = pty_process::blocking::open().unwrap();
+        master.resize(Size::new(rows, cols)).unwrap();
+        let master = Arc::new(master);
+        let device = ttyname(&slave, Vec::new()).unwrap().into_string().unwrap();
+
+        command.current_dir("/");
+
         // Don't inherit the variables that describe the terminal running the tests.
         command.env_remove("COLORTERM");
         for (name, value) in env.env() {
@@ -153,15 +160,17 @@ impl Terminal {
         for (name, value) in more {
             command.env(name, value);
         }
-        let mut child = pair.slave.spawn_command(command).unwrap();
-        let pid = child.process_id().unwrap();
-        drop(pair.slave);
+
+        let mut child = pty_process::blocking::Command::from(command).spawn(slave).unwrap();
+        let pid = child.id();
+
         // What comes to a terminal without a size is read all the same.
         let (height, width) = if rows == 0 || cols == 0 {
             (45, 160)
         } else {
             (rows, cols)
         };
+
         let seen = TerminalState {
             parser: vt100::Parser::new_with_callbacks(height, width, 0, Clipboard::default()),
             ended: false,
@@ -169,14 +178,13 @@ impl Terminal {
             reading: Reading::Active,
         };
         let seen = Arc::new((Mutex::new(seen), Condvar::new()));
-        read(pair.master.try_clone_reader().unwrap(), Arc::clone(&seen));
+        read(Arc::clone(&master), Arc::clone(&seen));
         let (text, exit) = mpsc::channel();
         std::thread::spawn(move || text.send(child.wait().unwrap()));
-        let keys = pair.master.take_writer().unwrap();
-        let (master, keys, next_key_at) = (Some(pair.master), Some(keys), Instant::now());
+        let next_key_at = Instant::now();
         Self {
-            master,
-            keys,
+            master: Some(master),
+            device: device.into(),
             seen,
             pid,
             resume_file: None,
@@ -198,6 +206,12 @@ impl Terminal {
 
     fn seen(&self) -> MutexGuard<'_, TerminalState> {
         self.seen.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// None after the window was closed.
+    fn local_modes(&self) -> Option<LocalModes> {
+        let termios = tcgetattr(self.master.as_ref()?).ok()?;
+        Some(termios.local_modes)
     }
 
     /// The screen as text.
@@ -223,6 +237,7 @@ impl Terminal {
             ] {
                 style = if is_so { style.add_modifier(kind) } else { style };
             }
+
             let text = if cell.has_contents() { cell.contents() } else { " " };
             picture[(x, y)].set_symbol(text).set_style(style);
         }
@@ -272,13 +287,10 @@ impl Terminal {
     /// Waits until the program has the terminal: its own screen, and keys as they are pressed.
     #[track_caller]
     pub fn until_raw_mode(&self) {
-        let modes = || {
-            self.master
-                .as_ref()
-                .and_then(|m| m.get_termios())
-                .map(|m| format!("{:?}", m.local_flags))
+        let raw = || {
+            self.local_modes()
+                .is_none_or(|modes| !modes.contains(LocalModes::ICANON))
         };
-        let raw = || modes().is_none_or(|modes| !modes.contains("ICANON"));
         let taken = |screen: &vt100::Screen| screen.alternate_screen() && raw();
         self.until_parser("its own screen, and raw keys", |parser| {
             taken(parser.screen()).then_some(())
@@ -300,6 +312,7 @@ impl Terminal {
             if let Some(found) = probe(&seen.parser) {
                 return found;
             }
+
             let text = seen.parser.screen().contents();
             assert!(!seen.ended, "the program ended before {what}:\n{text}");
             let left = end.saturating_duration_since(Instant::now());
@@ -337,6 +350,7 @@ impl Terminal {
             // In a lesson, two letters within a second are a word.
             self.next_key_at = Instant::now() + Duration::from_millis(1_100);
         }
+
         self.last_letter = letter.filter(|_| text_number(&self.text()).is_some());
         self.send(text);
     }
@@ -349,8 +363,8 @@ impl Terminal {
     fn send(&mut self, text: &str) {
         // A user doesn't press a key in the twentieth of a second after an escape, nor after having pasted something.
         std::thread::sleep(self.next_key_at.saturating_duration_since(Instant::now()));
-        let keys = self.keys.as_mut().unwrap();
-        keys.write_all(text.as_bytes()).and_then(|()| keys.flush()).unwrap();
+        let mut master = self.master.as_deref().expect("an open window");
+        master.write_all(text.as_bytes()).unwrap();
         let is_key = text.chars().count() == 1 && text != "\x1b";
         // Two keys at once are no keys for the program, but pasted text.
         self.next_key_at = Instant::now() + Duration::from_millis(if is_key { 60 } else { 200 });
@@ -375,24 +389,24 @@ impl Terminal {
             seen.parser.screen_mut().set_size(rows, cols);
             seen.parser.process(b"\x1b[2J");
         }
-        self.master.as_ref().unwrap().resize(pty(rows, cols)).unwrap();
+        self.master.as_ref().unwrap().resize(Size::new(rows, cols)).unwrap();
     }
 
     /// The terminal reads no more, as in screen's copy mode. Returns when no more bytes can be written to it.
     pub fn stop_reading(&self) {
-        let name = self
-            .master
-            .as_ref()
-            .and_then(|master| master.tty_name())
-            .expect("a name");
         let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
-        let mut tty = OpenOptions::new().write(true).custom_flags(flags).open(name).unwrap();
+        let mut tty = OpenOptions::new()
+            .write(true)
+            .custom_flags(flags)
+            .open(&self.device)
+            .unwrap();
         self.seen().reading = Reading::Ends;
         let end = Instant::now() + DEADLINE;
         let poll_timeout = Timespec {
             tv_sec: 0,
             tv_nsec: 200_000_000,
         };
+
         // The first of these the reader still takes.
         while self.seen().reading != Reading::Stopped
             || poll(&mut [PollFd::new(&tty, PollFlags::OUT)], Some(&poll_timeout)).unwrap() > 0
@@ -422,13 +436,14 @@ impl Terminal {
         // The clock on the screen continues, so something comes; the reader's end of the terminal is closed with it.
         self.seen().closing = true;
         self.until_ended();
-        self.master = None;
         for _ in 0..times {
             self.keys(key);
             std::thread::sleep(Duration::from_micros(100));
         }
-        // The last that holds the terminal. It types Enter and ^D (portable-pty does that).
-        self.keys = None;
+
+        // Some terminals type Enter and ^D when they close, and the program must survive that too.
+        let master = self.master.take().expect("an open window");
+        drop(master.as_ref().write_all(b"\n\x04"));
     }
 
     /// Waits for the end; the exit code. A terminal that doesn't read does so only after that.
@@ -445,14 +460,12 @@ impl Terminal {
         let Ok(status) = self.exit.recv_timeout(DEADLINE) else {
             panic!("it doesn't end:\n{}", self.text())
         };
+
         self.over = true;
         self.resume_reading();
         self.until_ended();
-        if status.signal().is_some() {
-            255
-        } else {
-            status.exit_code()
-        }
+        // A program that a signal ended has no exit code.
+        status.code().map_or(255, i32::cast_unsigned)
     }
 
     fn until_ended(&self) {
@@ -479,9 +492,11 @@ impl Terminal {
         assert!(!screen.hide_cursor(), "the cursor is still hidden");
         assert!(!screen.bracketed_paste(), "bracketed paste is still on");
         assert_eq!(screen.mouse_protocol_mode(), vt100::MouseProtocolMode::None);
-        if let Some(modes) = self.master.as_ref().and_then(|m| m.get_termios()) {
-            let modes = format!("{:?}", modes.local_flags);
-            assert!(modes.contains("ICANON") && modes.contains("ECHO"), "still raw: {modes}");
+        if let Some(modes) = self.local_modes() {
+            assert!(
+                modes.contains(LocalModes::ICANON | LocalModes::ECHO),
+                "still raw: {modes:?}"
+            );
         }
     }
 }
@@ -491,15 +506,17 @@ impl Drop for Terminal {
         if self.over {
             return;
         }
+
         // A failed test: the program is asked to end, and given the time to take its lab along.
         let Some(pid) = Pid::from_raw(self.pid.cast_signed()) else {
             return;
         };
+
         let _ = kill_process(pid, Signal::TERM);
         let _ = kill_process(pid, Signal::CONT);
         if self.exit.recv_timeout(Duration::from_secs(30)).is_err() {
             let _ = kill_process(pid, Signal::KILL);
-            drop(self.exit.recv_timeout(Duration::from_secs(5)));
+            let _ = self.exit.recv_timeout(Duration::from_secs(5));
         }
     }
 }
@@ -528,14 +545,20 @@ fn child_of(shell: u32) -> Option<u32> {
 }
 
 /// Reads the program's output until it exits.
-fn read(mut from: Box<dyn std::io::Read + Send>, seen: Arc<(Mutex<TerminalState>, Condvar)>) {
+fn read(from: Arc<Pty>, seen: Arc<(Mutex<TerminalState>, Condvar)>) {
     std::thread::spawn(move || {
         let mut bytes = [0; 16 * 1024];
+        let mut unparsed = Vec::new();
         loop {
             // Linux says EIO when the last program has closed the terminal.
-            let count = from.read(&mut bytes).unwrap_or(0);
+            let count = from.as_ref().read(&mut bytes).unwrap_or(0);
             let mut now = seen.0.lock().unwrap_or_else(PoisonError::into_inner);
-            now.parser.process(&bytes[..count]);
+            unparsed.extend_from_slice(&bytes[..count]);
+            parse_whole_frames(&mut now.parser, &mut unparsed);
+            if count == 0 {
+                now.parser.process(&unparsed);
+            }
+
             if now.reading == Reading::Ends {
                 now.reading = Reading::Stopped;
                 now = seen
@@ -543,15 +566,40 @@ fn read(mut from: Box<dyn std::io::Read + Send>, seen: Arc<(Mutex<TerminalState>
                     .wait_while(now, |now| now.reading == Reading::Stopped)
                     .unwrap_or_else(PoisonError::into_inner);
             }
+
             if count == 0 || now.closing {
                 drop(from);
                 now.ended = true;
                 seen.1.notify_all();
                 return;
             }
+
             seen.1.notify_all();
         }
     });
+}
+
+/// Parses the output, except for a frame that has arrived only in part: a test must not act on the new top of a screen
+/// together with its old bottom. Each frame ends by hiding or showing the cursor.
+fn parse_whole_frames(parser: &mut vt100::Parser<Clipboard>, unparsed: &mut Vec<u8>) {
+    const HIDE_CURSOR: &[u8] = b"\x1b[?25l";
+    const SHOW_CURSOR: &[u8] = b"\x1b[?25h";
+    const LEAVE_ALTERNATE_SCREEN: &[u8] = b"\x1b[?1049l";
+
+    let ends_frame = |bytes: &[u8]| {
+        let ends = [HIDE_CURSOR, SHOW_CURSOR, LEAVE_ALTERNATE_SCREEN];
+        ends.iter().any(|end| bytes.ends_with(end))
+    };
+    if let Some(end) = (0..=unparsed.len()).rfind(|end| ends_frame(&unparsed[..*end])) {
+        parser.process(&unparsed[..end]);
+        unparsed.drain(..end);
+    }
+
+    let is_drawing_frames = parser.screen().alternate_screen() && parser.screen().hide_cursor();
+    if !is_drawing_frames {
+        parser.process(unparsed);
+        unparsed.clear();
+    }
 }
 
 /// The number that follows a word on the screen: `acked   48,203`.

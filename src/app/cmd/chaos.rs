@@ -1,12 +1,26 @@
-//! `replab chaos`: runs rounds of seeded faults on a real lab, repairs and checks each round, and saves the steps that led to a failure.
+//! `replab chaos`: runs rounds of seeded faults on a real lab, repairs and checks each round, and saves the steps that
+//! led to a failure.
 //!
-//! With one primary, each round is planned for the node that is the primary by then, and each repair for the state that the faults left. A
-//! scenario can't express that, so `ChaosRun` issues these commands itself. With several primaries all steps are known upfront and run as a scenario.
+//! With one primary, each round is planned for the node that is the primary by then, and each repair for the state that
+//! the faults left. A scenario can't express that, so `ChaosRun` issues these commands itself. With several primaries
+//! all steps are known upfront and run as a scenario.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, bail};
+use replab_chaos::scenario::{COMMAND_TIMEOUT_MS, CommandLog};
+use replab_chaos::{Chaos, NodeRoles, invariants, primaries, repair, with_chaos_settings};
+use replab_model::basics::text::count_with_noun;
+use replab_model::commands::admit::check_admission;
+use replab_model::commands::{Command, CommandOrigin, HandoverCommand, Rate, RuleCommand, WorkloadCommand};
+use replab_model::failover::lineage::RejoinedBy;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_model::work::ledger;
+use replab_model::{LabStage, Model, Op, OpId, Shared};
+use replab_report::Report;
+use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
 
 use crate::app::headless::RunMode;
 use crate::app::print::{self, print_message};
@@ -14,20 +28,7 @@ use crate::app::session::{LabSession, TICK};
 use crate::app::setup::RuntimeNeeds;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::{LabSpec, Purpose, close_lab, open_lab_then_start_screen};
-use crate::chaos::scenario::{COMMAND_TIMEOUT_MS, CommandLog};
-use crate::chaos::{Chaos, NodeRoles, invariants, primaries, repair, with_chaos_settings};
 use crate::cli::{ChaosArgs, GlobalOptions, UsageError, exit};
-use crate::model::basics::text::count_with_noun;
-use crate::model::commands::admit::check_admission;
-use crate::model::commands::{Command, CommandOrigin, HandoverCommand, Rate, RuleCommand, WorkloadCommand};
-use crate::model::failover::lineage::RejoinedBy;
-use crate::model::lab::messages::WriterPlan;
-use crate::model::nodes::topology::Topology;
-use crate::model::work::ledger;
-use crate::model::{LabStage, Model, Op, OpId, Shared};
-use crate::report::Report;
-use crate::report::chaos::{ActionReport, ChaosReport, RoundReport};
-use crate::runtime::Runtime;
 
 /// A command that takes longer counts as hung.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(COMMAND_TIMEOUT_MS);
@@ -59,6 +60,7 @@ pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Resu
             "chaos changes its lab, and --read-only refuses every action: omit --read-only".to_owned()
         ));
     }
+
     let seed = args.seed.unwrap_or_else(|| fastrand::u32(..).into());
     let file = args
         .write
@@ -68,6 +70,7 @@ pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Resu
         reports: args.reports.clone(),
         ..RunMode::from_args(common, true)
     };
+
     if let Some(masters) = args.masters {
         let text =
             primaries::generate_scenario_draft(seed, (masters.into(), 0), args.length.as_millis() as u64).to_toml();
@@ -79,46 +82,41 @@ pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Resu
         }
         return Ok(code);
     }
+
     let chaos = Chaos::new(seed, args.faults.clone());
-    let links = chaos.kinds.iter().any(|kind| kind.affects_only_links());
     let needs = RuntimeNeeds {
-        links,
-        freezer: chaos.kinds.iter().any(|kind| kind.may_freeze_node()),
+        links: chaos.kinds.iter().any(|kind| kind.affects_only_links()),
         ..RuntimeNeeds::default()
     };
     let sandbox = LabSpec::sandbox(chaos_topology(args.standbys));
-    let purpose = Purpose::Chaos(ChaosOptions { chaos, args, file });
-    open_lab_then_start_screen(
-        common,
-        LabSpec {
-            purpose,
-            writer: paused_writer_plan(),
-            needs,
-            ..sandbox
-        },
-        &mode,
-    )
-    .await
+    let spec = LabSpec {
+        purpose: Purpose::Chaos(ChaosOptions { chaos, args, file }),
+        writer: paused_writer_plan(),
+        needs,
+        ..sandbox
+    };
+    open_lab_then_start_screen(common, spec, &mode).await
 }
 
 /// Writes the scenario of a failed run. Returns the file's name, or prints why it can't be written.
 fn save_scenario(file: &Path, text: &str) -> Option<String> {
     let name = file.display().to_string();
-    std::fs::write(file, text)
-        .map_err(|why| print_message(&format!("can't write {name}: {why}")))
-        .ok()?;
+    if let Err(why) = std::fs::write(file, text) {
+        let _ = print_message(&format!("can't write {name}: {why}"));
+        return None;
+    }
     Some(name)
 }
 
 /// Runs rounds until the time is up or an invariant fails, closes the lab and returns the exit code.
-pub(in crate::app) async fn play<R: Runtime>(
-    session: LabSession<R>,
+pub(in crate::app) async fn play(
+    session: LabSession,
     options: &ChaosOptions,
     mode: &RunMode,
-    ended: &mut ShutdownSignal,
+    shutdown: &mut ShutdownSignal,
 ) -> Result<u8> {
     let mut run = ChaosRun::new(session, options, mode);
-    let played = signals::run_until_shutdown(run.run_rounds(), ended).await;
+    let played = signals::run_until_shutdown(run.run_rounds(), shutdown).await;
     let ChaosRun {
         session,
         command_log,
@@ -126,18 +124,21 @@ pub(in crate::app) async fn play<R: Runtime>(
         first_entry,
         ..
     } = run;
-    report.replay = report
-        .failure
-        .as_ref()
-        .and_then(|why| save_scenario(&options.file, &command_log.to_scenario_text(why)));
+
+    report.replay = match &report.failure {
+        Some(why) => save_scenario(&options.file, &command_log.to_scenario_text(why)),
+        None => None,
+    };
     let failed = report.failure.is_some();
     let report = Report {
         chaos: Some(report),
         ..Report::from_lab(&session.lab)
     };
+
     let printed = print_summary(&session.lab.shared, &report, mode, first_entry);
     close_lab(session, false, &report, mode).await?;
     played.and(printed)?;
+
     Ok(match report.error {
         Some(_) => exit::ENGINE,
         None if failed => exit::FAILED,
@@ -156,18 +157,22 @@ fn print_summary(lab: &Shared, report: &Report, mode: &RunMode, first_entry: usi
                 format_journal_since(lab, first_entry)
             ))?;
         }
-        let (writes, lost) = (report.writes.summary(), report.writes.lost);
+
+        let writes = report.writes.summary();
+        let lost = report.writes.lost;
         print::print(&format!(
             "\n{}\n{writes}; {lost} acknowledged writes missing on the primary\n",
             chaos.summary()
         ))?;
     }
+
     if let Some(why) = report.error_message() {
         print_message(&why)?;
     }
     if let Some(why) = &chaos.failure {
         print_message(&format!("chaos failed: {why}"))?;
     }
+
     if let Some(file) = &chaos.replay {
         print_message(&format!(
             "the commands are in {file}; `replab play {file} --headless` plays them again"
@@ -186,8 +191,8 @@ fn format_journal_since(lab: &Shared, first_entry: usize) -> String {
 /// The error says which invariant was violated.
 type InvariantResult<T = ()> = Result<T, String>;
 
-struct ChaosRun<'a, R: Runtime> {
-    session: LabSession<R>,
+struct ChaosRun<'a> {
+    session: LabSession,
     options: &'a ChaosOptions,
     silent: bool,
     command_log: CommandLog,
@@ -200,8 +205,8 @@ struct ChaosRun<'a, R: Runtime> {
     first_entry: usize,
 }
 
-impl<'a, R: Runtime> ChaosRun<'a, R> {
-    fn new(session: LabSession<R>, options: &'a ChaosOptions, mode: &RunMode) -> Self {
+impl<'a> ChaosRun<'a> {
+    fn new(session: LabSession, options: &'a ChaosOptions, mode: &RunMode) -> Self {
         let ChaosOptions { chaos, args, .. } = options;
         let report = ChaosReport {
             seed: chaos.seed,
@@ -211,6 +216,7 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             within_ms: args.within.as_millis() as u64,
             ..ChaosReport::default()
         };
+
         let command_log = CommandLog::new(
             chaos.seed,
             session.lab.shared.topology.settings.clone(),
@@ -246,7 +252,7 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         }
     }
 
-    /// Runs the lab until `holds` is true, or until the time limit (false).
+    /// Runs the lab until `condition` holds (true), or until the time limit (false).
     async fn wait_until(&mut self, limit: Duration, condition: impl Fn(Model) -> bool) -> bool {
         self.session
             .run_until(Some(limit), |lab| condition(lab.first_group()))
@@ -264,6 +270,7 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         if self.model().abort_reason().is_some() {
             return Ok(());
         }
+
         let standbys = count_with_noun(self.report.standbys as u64, "standby");
         self.print_line(&format!("chaos with seed {}: a primary, {standbys}", self.report.seed))?;
         let started = Instant::now();
@@ -271,13 +278,15 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             let checked = self.run_round(number).await;
             if let Some(round) = self.report.rounds.last_mut() {
                 let ledger = &self.session.lab.groups[0].ledger;
-                (round.acked, round.guaranteed) = (ledger.counts().acked, ledger::count(&ledger.guaranteed));
+                round.acked = ledger.counts().acked;
+                round.guaranteed = ledger::count(&ledger.guaranteed);
                 let line = round.summary_line();
                 if self.options.args.journal {
                     self.print_line(&format_journal_since(&self.session.lab.shared, self.first_entry))?;
                 }
                 self.print_line(&line)?;
             }
+
             self.report.failure = checked.err().map(|why| format!("round {number}: {why}"));
             let is_time_up = started.elapsed() >= self.options.args.length;
             if self.report.failure.is_some() || is_time_up || self.model().abort_reason().is_some() {
@@ -291,6 +300,7 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         let roles = NodeRoles::from_model(self.model()).ok_or("there is no primary")?;
         let round = self.options.chaos.generate_round(number, &roles);
         self.first_entry = self.model().shared.journal.total_entries_written();
+
         self.report.rounds.push(RoundReport {
             number,
             at_ms: now_ms(&self.session),
@@ -301,32 +311,36 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             lost: self.model().verification.as_ref().map_or(0, |v| v.lost),
             ..RoundReport::default()
         });
+
         let heading = format!("{}, {}; {}.", round.rule, round.level, round.kinds.join(", "));
         self.command_log.start_round(number, &heading, roles);
         self.idle_since = Instant::now();
-        // Set the rule while all standbys are caught up: a change under load would void the previous rule's durability guarantee.
+
+        // Set the rule while all standbys are caught up: a change under load would void the previous rule's durability
+        // guarantee.
         for command in [
             RuleCommand::Sync(round.rule).into(),
             WorkloadCommand::Commit(round.level).into(),
             WorkloadCommand::Resume.into(),
         ] {
-            let done = self.run_command(&command).await?;
-            if done.outcome != "done" {
+            let report = self.run_command(&command).await?;
+            if report.outcome != "done" {
                 return Err(format!(
                     "`{command}` on a healthy lab: {}",
-                    done.why.unwrap_or_default()
+                    report.why.unwrap_or_default()
                 ));
             }
         }
+
         for action in round.actions {
             self.run_for(Duration::from_millis(action.after_ms)).await;
-            self.wait_until(Duration::from_millis(action.retry_ms), |m| {
-                check_admission(m, &action.command).is_ok()
-            })
-            .await;
-            let done = self.run_command(&action.command).await?;
-            self.current_round_report().actions.push(done);
+            let is_admitted = |model: Model| check_admission(model, &action.command).is_ok();
+            self.wait_until(Duration::from_millis(action.retry_ms), is_admitted)
+                .await;
+            let report = self.run_command(&action.command).await?;
+            self.current_round_report().actions.push(report);
         }
+
         self.run_for(Duration::from_millis(round.hold_ms)).await;
         self.repair_cluster().await?;
         self.check_invariants().await
@@ -334,54 +348,54 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
 
     /// Runs a command to completion. A refused command changes nothing.
     async fn run_command(&mut self, command: &Command) -> InvariantResult<ActionReport> {
-        Ok(self.issue_command(command, |_, _| false).await?.0)
+        let (report, _) = self.issue_command(command, |_, _| false).await?;
+        Ok(report)
     }
 
-    /// Like `command`, but returns the operations too, and doesn't wait for those in the background.
+    /// Like [`Self::run_command`], but returns the operations too, and doesn't wait for those that `is_background`
+    /// selects.
     async fn issue_command(
         &mut self,
         command: &Command,
         is_background: fn(Model, &Op) -> bool,
     ) -> InvariantResult<(ActionReport, Vec<OpId>)> {
-        let mut done = ActionReport {
+        let mut report = ActionReport {
             at_ms: now_ms(&self.session),
             command: command.to_string(),
             ..ActionReport::default()
         };
+
         if let Err(why) = check_admission(self.model(), command) {
-            return Ok((
-                ActionReport {
-                    outcome: "refused".to_owned(),
-                    why: Some(why),
-                    ..done
-                },
-                Vec::new(),
-            ));
+            "refused".clone_into(&mut report.outcome);
+            report.why = Some(why);
+            return Ok((report, Vec::new()));
         }
+
         if self.pending_repairs.is_empty() {
             self.command_log.add_pause(self.idle_since.elapsed().as_millis() as u64);
             self.command_log.add_command(command);
         } else {
             self.command_log.add_concurrent_command(command);
         }
-        let first = self.model().shared.next_op;
+
+        let first_op = self.model().shared.next_op;
         self.session.submit(command.clone(), CommandOrigin::Script);
-        let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
-        if !self
-            .wait_until(COMMAND_TIMEOUT, |m| {
-                ids.iter()
-                    .all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op)))
-            })
-            .await
-        {
+        let ids: Vec<OpId> = (first_op..self.model().shared.next_op).map(OpId).collect();
+
+        let is_done = |model: Model| {
+            let mut running = ids.iter().filter_map(|id| model.shared.ops.get(id));
+            running.all(|op| is_background(model, op))
+        };
+        if !self.wait_until(COMMAND_TIMEOUT, is_done).await {
             return Err(format!(
                 "`{command}` has not finished after {} s",
                 COMMAND_TIMEOUT.as_secs()
             ));
         }
+
         self.idle_since = Instant::now();
-        update_report_if_finished(&mut done, &ids, &self.session);
-        Ok((done, ids))
+        update_report_if_finished(&mut report, &ids, &self.session);
+        Ok((report, ids))
     }
 
     /// Heals the faults and rejoins nodes that don't recover automatically, within the time limits.
@@ -390,61 +404,71 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             self.run_repair_command(&HandoverCommand::AutoFailover(None).into())
                 .await?;
         }
+
         if !self.wait_until(COMMAND_TIMEOUT, |m| m.shared.ops.is_empty()).await {
             return Err(format!(
                 "an operation is still running after {} s",
                 COMMAND_TIMEOUT.as_secs()
             ));
         }
-        let (started, rejoins) = (Instant::now(), self.model().rejoins.len());
-        // When the last repair was issued, and when the last one finished: only later samples count.
-        let mut last = Instant::now();
-        let (mut since, mut acked) = (self.session.now(), self.model().ledger.counts().acked);
+
+        let started = Instant::now();
+        let earlier_rejoins = self.model().rejoins.len();
+        let mut last_repair_at = Instant::now();
+
+        // Only samples and acknowledgements from after the last operation show that the cluster is healthy.
+        let mut idle_since = self.session.now();
+        let mut acked_before = self.model().ledger.counts().acked;
         loop {
-            let idle_ms = last.elapsed().as_millis() as u64;
+            let idle_ms = last_repair_at.elapsed().as_millis() as u64;
             let next = repair::next_repair_command(self.model(), idle_ms)
                 .filter(|command| check_admission(self.model(), command).is_ok());
             if let Some(command) = &next {
                 self.run_repair_command(command).await?;
-                last = Instant::now();
+                last_repair_at = Instant::now();
             }
+
             if next.is_some() || !self.model().shared.ops.is_empty() {
-                (since, acked) = (self.session.now(), self.model().ledger.counts().acked);
+                idle_since = self.session.now();
+                acked_before = self.model().ledger.counts().acked;
             }
+
             if let Some(round) = self.report.rounds.last_mut() {
                 self.pending_repairs
-                    .retain(|(at, ids)| !update_report_if_finished(&mut round.repairs[*at], ids, &self.session));
+                    .retain(|(index, ids)| !update_report_if_finished(&mut round.repairs[*index], ids, &self.session));
             }
-            let mut health = repair::check_healthy(self.model(), since);
-            if health.is_ok() && self.model().ledger.counts().acked <= acked {
+
+            let mut health = repair::check_healthy(self.model(), idle_since);
+            if health.is_ok() && self.model().ledger.counts().acked <= acked_before {
                 health = Err("no write is acknowledged".to_owned());
             }
+
             let rebuilt = self
                 .model()
                 .rejoins
                 .iter()
-                .skip(rejoins)
+                .skip(earlier_rejoins)
                 .any(|(_, _, how)| how.method == RejoinedBy::Rebuilt);
-            let (took, limit) = (
-                started.elapsed(),
-                self.options.args.within * if rebuilt { 2 } else { 1 },
-            );
+            let took = started.elapsed();
+            let within = self.options.args.within;
+            let limit = if rebuilt { within * 2 } else { within };
             if health.is_ok() || took > limit {
                 self.command_log
                     .expect_healthy(self.report.standbys, limit.as_millis() as u64);
                 return evaluate_repair(self.current_round_report(), health, rebuilt, took, limit);
             }
+
             self.run_for(TICK).await;
         }
     }
 
     async fn run_repair_command(&mut self, command: &Command) -> InvariantResult {
-        let (done, ids) = self.issue_command(command, repair::may_run_in_background).await?;
-        if done.outcome == IN_PROGRESS {
-            let at = self.current_round_report().repairs.len();
-            self.pending_repairs.push((at, ids));
+        let (report, ids) = self.issue_command(command, repair::may_run_in_background).await?;
+        if report.outcome == IN_PROGRESS {
+            let index = self.current_round_report().repairs.len();
+            self.pending_repairs.push((index, ids));
         }
-        self.current_round_report().repairs.push(done);
+        self.current_round_report().repairs.push(report);
         Ok(())
     }
 
@@ -453,8 +477,12 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         let started = Instant::now();
         loop {
             self.run_command(&Command::VERIFY).await?;
-            let read = self.model().verification.as_ref().is_some_and(|v| v.unread.is_empty());
-            if read || started.elapsed() >= self.options.args.within {
+            let all_read = self
+                .model()
+                .verification
+                .as_ref()
+                .is_some_and(|verification| verification.unread.is_empty());
+            if all_read || started.elapsed() >= self.options.args.within {
                 return Ok(());
             }
         }
@@ -463,7 +491,8 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
     /// Pauses the writer, waits until every standby has replayed everything, reads all nodes and checks the invariants.
     async fn check_invariants(&mut self) -> InvariantResult {
         self.run_command(&WorkloadCommand::Pause.into()).await?;
-        let (since, within) = (self.session.now(), self.options.args.within);
+        let since = self.session.now();
+        let within = self.options.args.within;
         self.wait_until(within, |m| {
             m.writer.has_recorded_writes_until(since) && repair::check_caught_up(m, since).is_ok()
         })
@@ -471,12 +500,18 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         self.command_log.expect_caught_up(within.as_millis() as u64);
         repair::check_caught_up(self.model(), since)
             .map_err(|why| format!("{} s after the writer paused {why}", within.as_secs()))?;
+
         let since = self.session.now();
         self.read_rows_of_all_nodes().await?;
         self.command_log.expect_invariants_hold();
-        if let (Some(round), Some(v)) = (self.report.rounds.last_mut(), &self.session.lab.groups[0].verification) {
-            (round.lost, round.verdict) = (v.lost, Some(v.verdict.word().to_owned()));
+
+        if let Some(round) = self.report.rounds.last_mut()
+            && let Some(verification) = &self.session.lab.groups[0].verification
+        {
+            round.lost = verification.lost;
+            round.verdict = Some(verification.verdict.word().to_owned());
         }
+
         let violations = invariants::violations(self.model(), since);
         if violations.is_empty() {
             Ok(())
@@ -486,19 +521,26 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
     }
 }
 
-fn now_ms<R: Runtime>(session: &LabSession<R>) -> u64 {
+fn now_ms(session: &LabSession) -> u64 {
     session.now().0 / 1_000
 }
 
 /// Updates the report of a command with these operations; true when the command has finished.
-fn update_report_if_finished<R: Runtime>(action: &mut ActionReport, ids: &[OpId], session: &LabSession<R>) -> bool {
+fn update_report_if_finished(action: &mut ActionReport, ids: &[OpId], session: &LabSession) -> bool {
     let finished = !ids.iter().any(|id| session.lab.shared.ops.contains_key(id));
     action.ms = now_ms(session) - action.at_ms;
     action.why = ids
         .iter()
         .find_map(|id| session.lab.shared.finished_ops.get(id).cloned().flatten());
-    let outcome = if action.why.is_some() { "failed" } else { "done" };
-    (if finished { outcome } else { IN_PROGRESS }).clone_into(&mut action.outcome);
+
+    let outcome = if !finished {
+        IN_PROGRESS
+    } else if action.why.is_some() {
+        "failed"
+    } else {
+        "done"
+    };
+    outcome.clone_into(&mut action.outcome);
     finished
 }
 
@@ -510,11 +552,21 @@ fn evaluate_repair(
     took: Duration,
     limit: Duration,
 ) -> InvariantResult {
-    let slowest = round.repairs.iter().max_by_key(|m| m.ms);
-    let slowest = slowest.map(|m| format!(" (`{}` {} and took {:.1} s)", m.command, m.outcome, m.ms as f64 / 1e3));
-    let (seconds, slowest) = (took.as_secs_f64(), slowest.unwrap_or_default());
+    let slowest = match round.repairs.iter().max_by_key(|repair| repair.ms) {
+        Some(repair) => format!(
+            " (`{}` {} and took {:.1} s)",
+            repair.command,
+            repair.outcome,
+            repair.ms as f64 / 1e3
+        ),
+        None => String::new(),
+    };
+    let seconds = took.as_secs_f64();
     health.map_err(|why| format!("{seconds:.1} s after the heal {why}{slowest}"))?;
-    (round.recovered_after_ms, round.rebuilt) = (Some(took.as_millis() as u64), rebuilt);
+
+    round.recovered_after_ms = Some(took.as_millis() as u64);
+    round.rebuilt = rebuilt;
+
     if took <= limit {
         Ok(())
     } else {

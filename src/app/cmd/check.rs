@@ -3,22 +3,23 @@
 use std::path::Path;
 
 use color_eyre::eyre::Result;
+use replab_model::escape_control_chars;
+use replab_scenario::course::{BUILT_IN, COURSE_FILE, Course, is_course_file};
+use replab_scenario::{Consent, Diagnostics, LoadError, Severity};
 use serde_json::json;
 
 use crate::app::print::{print, print_json, print_message};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::escape_control_chars;
-use crate::scenario::course::{BUILT_IN, COURSE_FILE, Course, is_course_file};
-use crate::scenario::{self, Consent, Diagnostics, LoadError, Severity};
 
-/// Prints each file's diagnostics on standard error, and one line for each valid file. A course stands for its own file and its lessons.
+/// Prints each file's diagnostics on standard error, and one line for each valid file. A course stands for its own file
+/// and its lessons.
 pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
-    for (file, checked) in files
+    let results = files
         .iter()
-        .flat_map(|name| check_lesson_or_course(name, common.consent()))
-    {
+        .flat_map(|name| check_lesson_or_course(name, common.consent()));
+    for (file, checked) in results {
         let diagnostics = match checked {
             Ok(found) => found,
             // A file that isn't UTF-8 gets a diagnostic with a position, too.
@@ -34,20 +35,26 @@ pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
         if diagnostics.has_errors() {
             code = exit::SCENARIO;
         }
+
         for diagnostic in &diagnostics.shown {
             if common.json {
                 rows.push(json!({
-                    "file": diagnostic.file, "line": diagnostic.line, "column": diagnostic.column, "severity": diagnostic.severity.word(),
+                    "file": diagnostic.file,
+                    "line": diagnostic.line,
+                    "column": diagnostic.column,
+                    "severity": diagnostic.severity.word(),
                     "message": diagnostic.message,
                 }));
             } else if diagnostic.severity == Severity::Error || !common.quiet {
                 print_message(&format!("{diagnostic}\n"))?;
             }
         }
+
         if !common.json {
             print_summary(common, &file, &diagnostics)?;
         }
     }
+
     if common.json {
         print_json(&rows)?;
     }
@@ -56,11 +63,12 @@ pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
 
 /// The name and the result of each file that `name` stands for.
 fn check_lesson_or_course(name: &str, consent: Consent) -> Vec<(String, Result<Diagnostics, LoadError>)> {
-    let check_lesson = |name: &str| (name.to_owned(), scenario::load_and_check(name, consent));
+    let check_lesson = |name: &str| (name.to_owned(), replab_scenario::load_and_check(name, consent));
     let path = Path::new(name);
     if !is_course_file(path) && (!path.is_dir() || BUILT_IN.find(name).is_some()) {
         return vec![check_lesson(name)];
     }
+
     let (course, diagnostics) = match Course::check(path) {
         Ok(checked) => checked,
         Err(why) => return vec![(name.to_owned(), Err(why))],
@@ -70,13 +78,12 @@ fn check_lesson_or_course(name: &str, consent: Consent) -> Vec<(String, Result<D
     } else {
         path.join(COURSE_FILE)
     };
-    let lessons = course
-        .iter()
-        .flat_map(|course| &course.lessons)
-        .map(|lesson| check_lesson(&lesson.source));
-    std::iter::once((file.display().to_string(), Ok(diagnostics)))
-        .chain(lessons)
-        .collect()
+
+    let mut results = vec![(file.display().to_string(), Ok(diagnostics))];
+    if let Some(course) = &course {
+        results.extend(course.lessons.iter().map(|lesson| check_lesson(&lesson.source)));
+    }
+    results
 }
 
 /// Prints why a file can't be played, in the same format as `check`.

@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, bail};
+use replab_scenario::LoadError;
+use replab_ui::class::Schedule;
 
 use crate::app::headless::RunMode;
 use crate::app::print::print;
 use crate::app::{LabSpec, NextScreen, open_and_run_lab, run_start_screen};
 use crate::cli::{GlobalOptions, UsageError, exit};
-use crate::scenario::{self, LoadError};
-use crate::ui::class::Schedule;
 
 /// Duration of a lesson whose file doesn't specify one.
 const DEFAULT_MINUTES: u32 = 10;
@@ -21,14 +21,16 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
         let why = "--record names one file, and a class has many labs: omit it, each lab is recorded anyway";
         bail!(UsageError(why.to_owned()));
     }
+
     let course = common.open_course()?;
     let named = lessons
         .iter()
         .map(|name| course.resolve(name))
         .collect::<Result<Vec<_>, _>>()?;
     let lessons = if named.is_empty() { course.class } else { named };
+
     // Reject an unreadable lesson now rather than in the middle of the class.
-    let load = |name: &str| scenario::load_with(name, scenario::Edition::default(), common.consent());
+    let load = |name: &str| replab_scenario::load_with(name, replab_scenario::Edition::default(), common.consent());
     let files = lessons
         .iter()
         .map(|name| load(name))
@@ -37,13 +39,15 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
         .iter()
         .map(|file| u64::from(file.minutes.unwrap_or(DEFAULT_MINUTES)));
     let lessons: Vec<(String, u64)> = lessons.into_iter().zip(minutes).collect();
+
     let mode = RunMode::from_args(common, headless);
     mode.classroom
         .set_plan(files.iter().map(|file| file.script.file_stem().to_owned()).collect());
+
     let played = play_lessons(common, &mode, &lessons, length).await;
     if !mode.is_silent() {
         // A terminal that was closed must not change the exit code.
-        drop(print(&mode.classroom.summary()));
+        let _ = print(&mode.classroom.summary());
     }
     played
 }
@@ -64,9 +68,9 @@ async fn play_lessons(
             class: Some(Schedule { before_us, ..schedule }),
             ..mode.clone()
         };
-        let (code, after) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;
+        let (code, next) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;
         worst = worst.max(code);
-        match after {
+        match next {
             NextScreen::Start => return run_start_screen(common, &mode.classroom).await,
             NextScreen::Nothing if !mode.headless || code > exit::FAILED => return Ok(code),
             NextScreen::Nothing | NextScreen::Lesson(_) => {}

@@ -1,19 +1,20 @@
-//! `replab clean`: removes the leftovers of earlier labs. Each module that creates a kind of resource also knows how to remove it.
+//! `replab clean`: removes the leftovers of earlier labs. Each module that creates a kind of resource also knows how to
+//! remove it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
+use replab_model::escape_control_chars;
+use replab_runtime::docker::{self, Engine};
+use replab_runtime::process::clean as process_clean;
+use replab_runtime::{Leftover, RuntimeError, owner};
 use tokio::time::sleep;
 
 use crate::app::print::{print, print_json, print_message};
 use crate::app::setup::format_hint_suffix;
 use crate::app::{files, paths, socket};
 use crate::cli::{CleanArgs, GlobalOptions, UsageError, exit};
-use crate::model::escape_control_chars;
-use crate::runtime::docker::{self, Engine};
-use crate::runtime::process::clean as process_clean;
-use crate::runtime::{Leftover, RuntimeError, owner};
 
 /// The resources that labs left or still use, on the engine (if reachable) and on disk.
 pub async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
@@ -30,9 +31,9 @@ pub async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
 
 /// What `clean` removes without `--all`: resources of this user's labs whose process is gone.
 pub fn filter_orphaned(all: &[Leftover]) -> Vec<&Leftover> {
-    let me = rustix::process::geteuid().as_raw();
+    let uid = rustix::process::geteuid().as_raw();
     all.iter()
-        .filter(|l| !l.alive && l.owner.as_ref().is_some_and(|o| o.uid == me))
+        .filter(|leftover| !leftover.alive && leftover.owner.as_ref().is_some_and(|owner| owner.uid == uid))
         .collect()
 }
 
@@ -42,7 +43,7 @@ pub async fn describe_abandoned_servers() -> Option<String> {
     let mut running_labs = BTreeSet::new();
     for left in filter_orphaned(&on_disk) {
         let Some(owner) = &left.owner else { continue };
-        // A killed lab leaves its socket, so an ordinary start asks no engine.
+        // A killed lab leaves its socket, so the engine is asked only if such a socket is found.
         if left.kind == process_clean::TREE || (left.kind == socket::KIND && has_running_containers(&owner.lab).await) {
             running_labs.insert(&owner.lab);
         }
@@ -65,7 +66,8 @@ async fn has_running_containers(lab: &str) -> bool {
     docker::has_running_containers(&engine, lab).await.unwrap_or(false)
 }
 
-/// An engine may still be executing a killed lab's last requests. Cleanup is complete only if a scan this much later finds nothing.
+/// An engine may still be executing a killed lab's last requests. Cleanup is complete only if a scan this much later
+/// finds nothing.
 const ENGINE_RESCAN_DELAY: Duration = Duration::from_secs(1);
 
 impl CleanArgs {
@@ -82,15 +84,13 @@ impl CleanArgs {
 
     /// Refuses a name that no lab has, or that of a running lab.
     fn validate_lab_names(&self, found: &[Leftover]) -> Result<(), UsageError> {
-        let labs = |of: &[&Leftover]| {
-            of.iter()
-                .filter_map(|l| Some(l.owner.as_ref()?.lab.clone()))
-                .collect::<BTreeSet<_>>()
-        };
-        let (orphaned, all) = (labs(&filter_orphaned(found)), labs(&found.iter().collect::<Vec<_>>()));
+        let lab_of = |leftover: &Leftover| leftover.owner.as_ref().map(|owner| owner.lab.clone());
+        let orphaned: BTreeSet<String> = filter_orphaned(found).into_iter().filter_map(lab_of).collect();
+        let all: BTreeSet<String> = found.iter().filter_map(lab_of).collect();
         let Some(lab) = self.labs.iter().find(|lab| !orphaned.contains(*lab)) else {
             return Ok(());
         };
+
         let why = if all.contains(lab) {
             format!("lab {lab} is running, here or on another machine, or belongs to another user: quit it first")
         } else if orphaned.is_empty() {
@@ -126,14 +126,18 @@ pub async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
         removed: Vec::new(),
         failures: Vec::new(),
     };
+
     if !args.labs.is_empty() {
         let found = cleanup.scan_for_leftovers().await?;
-        if let (Err(why), Some(engine_error)) = (args.validate_lab_names(&found), &cleanup.engine_error) {
+        if let Err(why) = args.validate_lab_names(&found) {
+            let Some(engine_error) = &cleanup.engine_error else {
+                return Err(why.into());
+            };
             print_message(&format!("{why}; but the Docker engine was not checked: {engine_error}"))?;
             return Ok(exit::ENGINE);
         }
-        args.validate_lab_names(&found)?;
     }
+
     let spared = cleanup.remove_until_clean().await?;
     cleanup.print_result(spared)
 }
@@ -150,7 +154,8 @@ struct Cleanup<'a> {
 }
 
 impl Cleanup<'_> {
-    /// Searches and removes until nothing more is found. Returns how many resources with an owner the last search found.
+    /// Searches and removes until nothing more is found. Returns how many resources with an owner the last search
+    /// found.
     async fn remove_until_clean(&mut self) -> Result<usize> {
         loop {
             let found = self.scan_for_leftovers().await?;
@@ -167,7 +172,8 @@ impl Cleanup<'_> {
     /// If the engine goes away meanwhile, the rest is still searched.
     async fn scan_for_leftovers(&mut self) -> Result<Vec<Leftover>> {
         match find_leftovers(self.engine.as_ref()).await {
-            Err(why) if self.engine.take().is_some() => {
+            Err(why) if self.engine.is_some() => {
+                self.engine = None;
                 self.engine_error = Some(why.to_string());
                 find_leftovers(None).await
             }
@@ -178,29 +184,28 @@ impl Cleanup<'_> {
     async fn remove_found(&mut self, found: &[Leftover]) -> Result<()> {
         self.failures.clear();
         for left in self.args.select_for_removal(found) {
-            if self.removed.iter().any(|one| one.id == left.id) {
+            if self.removed.iter().any(|removed| removed.id == left.id) {
                 continue;
             }
-            match if self.args.dry_run {
-                Ok(())
-            } else {
-                remove_leftover(self.engine.as_ref(), left).await
-            } {
-                Ok(()) => {
-                    if !self.common.quiet && !self.common.json {
-                        let verb = if self.args.dry_run { "would remove" } else { "removed" };
-                        print(&format!("{verb} {} {}\n", left.kind, left.name))?;
-                    }
-                    self.removed.push(left.clone());
-                }
-                Err(why) => self
-                    .failures
-                    .push(format!("{}: {why}{}", left.name, format_hint_suffix(&why))),
+
+            if !self.args.dry_run
+                && let Err(why) = remove_leftover(self.engine.as_ref(), left).await
+            {
+                self.failures
+                    .push(format!("{}: {why}{}", left.name, format_hint_suffix(&why)));
+                continue;
             }
+
+            if !self.common.quiet && !self.common.json {
+                let verb = if self.args.dry_run { "would remove" } else { "removed" };
+                print(&format!("{verb} {} {}\n", left.kind, left.name))?;
+            }
+            self.removed.push(left.clone());
         }
         Ok(())
     }
 
+    /// Prints the result, removes the password files of the removed labs, and returns the exit code.
     fn print_result(self, spared_count: usize) -> Result<u8> {
         for why in &self.failures {
             print_message(why)?;
@@ -208,27 +213,33 @@ impl Cleanup<'_> {
         if let Some(why) = &self.engine_error {
             print_message(&format!("the Docker engine was not checked: {why}"))?;
         }
+
         if !self.args.dry_run {
             let kept = paths::kept_labs_dir()?;
             for owner in self.removed.iter().filter_map(|left| left.owner.as_ref()) {
                 files::remove_if_exists(&kept.join(format!("{}.pgpass", owner.lab)))?;
             }
         }
+
         let complete = self.failures.is_empty() && self.engine_error.is_none();
         if self.common.json {
             print_json(&self.removed)?;
         } else if self.removed.is_empty() && complete && !self.common.quiet {
-            let others = format!(" ({spared_count} resources belong to running labs or other users)");
-            print(&format!(
-                "nothing was left behind{}\n",
-                if spared_count > 0 { &others } else { "" }
-            ))?;
+            let others = if spared_count > 0 {
+                format!(" ({spared_count} resources belong to running labs or other users)")
+            } else {
+                String::new()
+            };
+            print(&format!("nothing was left behind{others}\n"))?;
         }
-        Ok(match (self.engine_error, complete) {
-            (Some(_), _) => exit::ENGINE,
-            (None, false) => exit::FAILED,
-            (None, true) => exit::OK,
-        })
+
+        if self.engine_error.is_some() {
+            Ok(exit::ENGINE)
+        } else if complete {
+            Ok(exit::OK)
+        } else {
+            Ok(exit::FAILED)
+        }
     }
 }
 
@@ -245,8 +256,9 @@ async fn remove_leftover(engine: Option<&Engine>, leftover: &Leftover) -> Result
 
 #[cfg(test)]
 mod tests {
+    use replab_runtime::Owner;
+
     use super::*;
-    use crate::runtime::Owner;
 
     /// A running lab, another user's lab and a resource without an owner are kept.
     #[test]
@@ -259,6 +271,7 @@ mod tests {
             owner,
             alive,
         };
+
         let all = [
             left("gone", Some(mine.clone()), false),
             left("runs", Some(mine.clone()), true),

@@ -4,6 +4,11 @@ use std::fs;
 use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
+use index::{IndexEntry, relative_url};
+use replab_model::lessons::script::Script;
+use replab_report::markup::text_direction;
+use replab_scenario::Scenario;
+use replab_scenario::course::Course;
 
 use crate::app::cmd::export::write_file;
 use crate::app::cmd::replay::{self, Recording};
@@ -11,11 +16,6 @@ use crate::app::headless::RunMode;
 use crate::app::page::{self, html};
 use crate::app::{LabSpec, open_and_run_lab, print, recorder};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::lessons::script::Script;
-use crate::report::markup::text_direction;
-use crate::scenario::course::Course;
-use crate::scenario::{self, Scenario};
-use index::{IndexEntry, relative_url};
 
 mod index;
 
@@ -29,11 +29,15 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
     if names.is_empty() {
         names.extend(course.lessons.iter().map(|lesson| lesson.source.clone()));
     }
-    let load = |name: &String| scenario::load_with(name, scenario::Edition::default(), common.consent());
+
+    let load = |name: &String| replab_scenario::load_with(name, replab_scenario::Edition::default(), common.consent());
     let lessons = names.iter().map(load).collect::<Result<Vec<_>, _>>()?;
     let course_files = course.read_for_listing()?;
     fs::create_dir_all(dir).wrap_err_with(|| format!("can't create {}", dir.display()))?;
-    let (mut written, mut worst) = (Vec::<Scenario>::new(), exit::OK);
+
+    let mut written = Vec::<Scenario>::new();
+    let mut worst = exit::OK;
+
     for (name, lesson) in names.iter().zip(lessons) {
         let recording = from.unwrap_or(dir).join(recording_file_name(&lesson.script));
         let code = if from.is_some() {
@@ -41,6 +45,7 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
         } else {
             record_lesson_if_outdated(common, name, &recording).await?
         };
+
         match replay::from_file(&recording, true) {
             _ if code >= exit::HUNG_UP => return Ok(code),
             Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(finished_without_failures) => {
@@ -56,37 +61,38 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
             }
         }
     }
+
     let is_written = |name: &str| written.iter().any(|lesson| lesson.script.file_stem() == name);
     // Pages of earlier runs stay in the index.
     let has_page = |name: &str| is_written(name) || dir.join(format!("{name}.html")).exists();
-    let paged = course
+    let with_page = course
         .lessons
         .iter()
         .zip(&course_files)
         .filter(|(lesson, _)| has_page(&lesson.name));
-    let mut listed: Vec<IndexEntry> = paged
+
+    let mut listed: Vec<IndexEntry> = with_page
         .map(|(lesson, file)| IndexEntry {
             lesson: Some(lesson),
             file,
         })
         .collect();
+
     for file in &written {
-        match listed
-            .iter_mut()
-            .find(|entry| entry.file.script.file_stem() == file.script.file_stem())
-        {
+        let stem = file.script.file_stem();
+        match listed.iter_mut().find(|entry| entry.file.script.file_stem() == stem) {
             Some(entry) => entry.file = file,
             None => listed.push(IndexEntry { lesson: None, file }),
         }
     }
+
     // Only now is it known which page follows which.
-    for (at, entry) in listed
-        .iter()
-        .enumerate()
-        .filter(|(_, entry)| is_written(entry.file.script.file_stem()))
-    {
-        write_lesson_page(common, dir, &course, entry, listed.get(at + 1))?;
+    for (index, entry) in listed.iter().enumerate() {
+        if is_written(entry.file.script.file_stem()) {
+            write_lesson_page(common, dir, &course, entry, listed.get(index + 1))?;
+        }
     }
+
     write_file(common, &dir.join("index.html"), &index::render(&course, &listed))?;
     Ok(worst)
 }
@@ -94,38 +100,45 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
 /// Plays a lesson, unless the file already holds a successful run of the current steps.
 async fn record_lesson_if_outdated(common: &GlobalOptions, name: &str, file: &Path) -> Result<u8> {
     let spec = LabSpec::lesson(common, name)?;
-    let is_good = |played: &Script| {
+    let is_up_to_date = |played: &Script| {
         let mut editions = spec.script.iter().chain(spec.by_version.values());
         finished_without_failures(played) && editions.any(|current| current.steps == played.steps)
     };
-    if replay::from_file(file, true).is_ok_and(|recorded| recorded.end.shared.lesson().is_some_and(is_good)) {
+    if replay::from_file(file, true).is_ok_and(|recorded| recorded.end.shared.lesson().is_some_and(is_up_to_date)) {
         return Ok(exit::OK);
     }
+
     let common = GlobalOptions {
         record: Some(file.to_owned()),
         quiet: true,
         ..common.clone()
     };
+
     match open_and_run_lab(&common, spec, &RunMode::silent()).await {
         Ok((code, _)) => Ok(code),
         // This lesson may have requirements that the others don't.
-        Err(why) => Ok(print::print_message(&format!("{why:#}")).map(|()| exit::ENGINE)?),
+        Err(why) => {
+            print::print_message(&format!("{why:#}"))?;
+            Ok(exit::ENGINE)
+        }
     }
 }
 
 fn finished_without_failures(played: &Script) -> bool {
-    played.is_over() && played.passed_and_failed_counts().1 == 0
+    let (_, failed) = played.passed_and_failed_counts();
+    played.is_over() && failed == 0
 }
 
 fn recording_file_name(script: &Script) -> String {
     format!("{}.{}", script.file_stem(), recorder::EXTENSION)
 }
 
-/// Writes the recording again: a lab's own is readable only by its owner, and this copy must be as readable as the page.
+/// Writes the recording again: a lab's own is readable only by its owner, and this copy must be as readable as the
+/// page.
 fn copy_recording(dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     let recording = dir.join(recording_file_name(script));
-    let fresh = recording.with_extension("new");
-    let copied = fs::write(&fresh, &recorded.bytes).and_then(|()| fs::rename(&fresh, &recording));
+    let temporary = recording.with_extension("new");
+    let copied = fs::write(&temporary, &recorded.bytes).and_then(|()| fs::rename(&temporary, &recording));
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))
 }
 
@@ -143,6 +156,7 @@ fn write_lesson_page(
     };
     let (mut body, _) =
         page::render_player_fragment(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES, &host)?;
+
     body.open("nav", &[])
         .open("a", &[("href", &"index.html")])
         .text("All lessons: ");
@@ -157,6 +171,7 @@ fn write_lesson_page(
             "Recording",
         )
         .close();
+
     let page = html::page_in_language(&course.language, &script.title, &script.summary, body);
     write_file(common, &dir.join(format!("{}.html", script.file_stem())), &page)
 }

@@ -1,6 +1,13 @@
 //! What this machine offers: `replab doctor`, `replab image`, and the runtime preview on the start screen.
 
 use color_eyre::eyre::{Result, eyre};
+use replab_model::escape_control_chars;
+use replab_pg::versions;
+use replab_runtime::docker::{self, Engine, Image};
+use replab_runtime::process::fetch::missing_time_zones_warning;
+use replab_runtime::{Dirs, Leftover, Provision as _, RuntimeError, free_bytes, owner};
+use replab_scenario::Scenario;
+use replab_scenario::course::BUILT_IN;
 use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
@@ -8,16 +15,10 @@ use super::clean::{filter_orphaned, find_leftovers};
 use crate::app::print::{print, print_json};
 use crate::app::setup::{
     LocalPrograms, Requirements, RuntimeNeeds, VersionGap, aborted_check_error, capacity, docker_runtime,
-    find_local_programs, progress_printer, why_freezing_unsupported,
+    find_local_programs, progress_printer,
 };
 use crate::app::{paths, signals};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::escape_control_chars;
-use crate::runtime::docker::{self, Engine, Image};
-use crate::runtime::process::fetch::missing_time_zones_warning;
-use crate::runtime::{Dirs, Leftover, Provision as _, RuntimeError, free_bytes, owner, versions};
-use crate::scenario::Scenario;
-use crate::scenario::course::BUILT_IN;
 
 #[derive(Debug, Serialize)]
 struct DoctorCheck {
@@ -48,10 +49,10 @@ impl DoctorCheck {
     }
 
     fn from_result(check_name: &'static str, found: Result<String, RuntimeError>) -> Self {
-        found.map_or_else(
-            |e| Self::failed(check_name, e.why, e.hint),
-            |found| Self::passed(check_name, found),
-        )
+        match found {
+            Ok(found) => Self::passed(check_name, found),
+            Err(error) => Self::failed(check_name, error.why, error.hint),
+        }
     }
 
     fn format_row(&self) -> String {
@@ -71,31 +72,30 @@ impl DoctorCheck {
 /// `replab doctor`: what works here. Succeeds if at least one runtime does.
 pub async fn run(common: &GlobalOptions) -> Result<u8> {
     let probes = TaskTracker::new();
-    signals::run_until_shutdown_join_probes(
-        check_all(common, &probes),
-        &mut signals::install_shutdown_handlers(),
-        &probes,
-    )
-    .await
+    let mut shutdown = signals::install_shutdown_handlers();
+    signals::run_until_shutdown_join_probes(check_all(common, &probes), &mut shutdown, &probes).await
 }
 
 async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     let required = Requirements::from_options(common, RuntimeNeeds::default())?;
     let engine = Engine::connect().await;
-    let mut checks = vec![DoctorCheck::from_result(
-        "docker engine",
-        engine.clone().map(|e| format!("reachable at {}", e.address())),
-    )];
+    let reachable = engine
+        .clone()
+        .map(|engine| format!("reachable at {}", engine.address()));
+    let mut checks = vec![DoctorCheck::from_result("docker engine", reachable)];
     if let Ok(engine) = &engine {
         checks.extend(run_image_checks(&required, engine, probes).await);
     }
+
     let dirs = paths::xdg_base_dirs()?;
     checks.extend(run_programs_checks(&required, &dirs));
+
     let lessons = BUILT_IN.read_for_listing()?;
     if let Some(gap) = VersionGap::find(common, engine.as_ref().ok(), &lessons).await {
         let found = format!("{}: {}", gap.summary(&lessons), gap.numbers_by_version(&lessons));
         checks.push(DoctorCheck::failed("lessons", found, Some(gap.hint)));
     }
+
     checks.push(terminal_check());
     for (what, path, variable) in [
         ("cache", &dirs.cache, "XDG_CACHE_HOME"),
@@ -107,15 +107,20 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
             written.map(|()| format!("{} (writable)", path.display())),
         ));
     }
-    let free = free_bytes(&dirs.state).map_or_else(|e| e.to_string(), |b| format!("{:.1} GB free", b as f64 / 1e9));
-    checks.push(DoctorCheck::from_result(
-        "disk",
-        capacity::check_disk_space(&dirs.state, common.disk_floor).map(|()| free),
-    ));
+
+    let free = match free_bytes(&dirs.state) {
+        Ok(bytes) => format!("{:.1} GB free", bytes as f64 / 1e9),
+        Err(error) => error.to_string(),
+    };
+    let disk = capacity::check_disk_space(&dirs.state, common.disk_floor);
+    checks.push(DoctorCheck::from_result("disk", disk.map(|()| free)));
+
+    let limits = capacity::raise_and_check_rlimits(required.allows_process_runtime());
     checks.push(DoctorCheck::from_result(
         "limits",
-        capacity::raise_and_check_rlimits(required.allows_process_runtime()).map(|()| "high enough".to_owned()),
+        limits.map(|()| "high enough".to_owned()),
     ));
+
     let left = filter_orphaned(&find_leftovers(engine.as_ref().ok()).await?).len();
     let fix = (left > 0).then(|| "replab clean".to_owned());
     checks.push(DoctorCheck {
@@ -124,32 +129,41 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
         found: format!("{left} from earlier labs"),
         fix,
     });
+
     if common.json {
         print_json(&checks)?;
     } else {
         print(&checks.iter().map(DoctorCheck::format_row).collect::<String>())?;
     }
-    let usable = |what: &str| checks.iter().any(|c| c.what == what && c.ok);
-    let has_runtime = (required.allows_docker() && usable("docker engine") && usable("image") && usable("ports"))
-        || (required.allows_process_runtime() && usable("programs"));
-    Ok(if has_runtime && usable("cache") && usable("state") {
-        exit::OK
+
+    let passed = |what: &str| checks.iter().any(|check| check.what == what && check.ok);
+    let has_docker = required.allows_docker() && passed("docker engine") && passed("image") && passed("ports");
+    let has_programs = required.allows_process_runtime() && passed("programs");
+    if (has_docker || has_programs) && passed("cache") && passed("state") {
+        Ok(exit::OK)
     } else {
-        exit::ENGINE
-    })
+        Ok(exit::ENGINE)
+    }
 }
 
 /// Looks for PostgreSQL's binaries, or for a package client that has them.
 fn run_programs_checks(required: &Requirements<'_>, dirs: &Dirs) -> Vec<DoctorCheck> {
     let what = "programs";
     let check = match find_local_programs(required, dirs) {
-        Ok(LocalPrograms::Installed(p)) => {
-            let warning = p
+        Ok(LocalPrograms::Installed(programs)) => {
+            let warning = programs
                 .untested_version_warning()
                 .map_or(String::new(), |warning| format!(" ({warning})"));
-            let found = format!("PostgreSQL {} in {}{warning}", p.version(), p.dir().display());
-            let zones = missing_time_zones_warning(&p).map(|why| DoctorCheck::failed("time zones", why.into(), None));
-            return [DoctorCheck::passed(what, found)].into_iter().chain(zones).collect();
+            let found = format!(
+                "PostgreSQL {} in {}{warning}",
+                programs.version(),
+                programs.dir().display()
+            );
+            let mut checks = vec![DoctorCheck::passed(what, found)];
+            if let Some(why) = missing_time_zones_warning(&programs) {
+                checks.push(DoctorCheck::failed("time zones", why.into(), None));
+            }
+            return checks;
         }
         Ok(LocalPrograms::Fetchable { client, doubt: None }) => {
             DoctorCheck::passed(what, format!("none; {} fetches them for the first lab", client.name))
@@ -184,13 +198,10 @@ async fn run_image_checks(required: &Requirements<'_>, engine: &Engine, probes: 
         }
         Err(e) => return vec![DoctorCheck::failed("image", e.to_string(), e.hint)],
     };
-    // In parallel: engines are slow to start a container.
-    let (freezer, reach) = tokio::join!(
-        check_container_freezing(engine, &image, probes),
-        run_connectivity_checks(required.common, engine, &image, probes)
-    );
+
+    let connectivity = run_connectivity_checks(required.common, engine, &image, probes).await;
     let found = DoctorCheck::passed("image", format!("{} (PostgreSQL {})", image.name, image.major));
-    [found, freezer].into_iter().chain(reach).collect()
+    [found].into_iter().chain(connectivity).collect()
 }
 
 /// Checks whether a container and this host can reach each other and, if not, whether sidecar relays work.
@@ -201,77 +212,74 @@ async fn run_connectivity_checks(
     probes: &TaskTracker,
 ) -> Vec<DoctorCheck> {
     let runtime = docker_runtime(common, owner::new_lab_id(), engine.clone(), image.clone());
-    let untried = runtime.forced_sidecar_reason();
-    let examined = probes.spawn(async move {
-        let found = runtime.probe_ports_and_host_route().await;
-        let enough = matches!(&found, Ok((Ok(()), Ok(()))));
-        let sidecar = if enough {
+    let forced_sidecar_reason = runtime.forced_sidecar_reason();
+    let probe = probes.spawn(async move {
+        let routes = runtime.probe_ports_and_host_route().await;
+        let both_routes_work = matches!(&routes, Ok((Ok(()), Ok(()))));
+        let sidecar = if both_routes_work {
             None
         } else {
             Some(runtime.start_sidecar_and_wait().await)
         };
-        (found, sidecar, runtime.destroy_all().await)
+        (routes, sidecar, runtime.destroy_all().await)
     });
-    let (tried, sidecar, cleanup) = examined
+    let (routes, sidecar, cleanup) = probe
         .await
         .unwrap_or_else(|_| (Err(aborted_check_error()), None, Ok(())));
-    let check_route = |what, found: Result<(), RuntimeError>, direct: &str, via_sidecar: String| match (found, &sidecar)
-    {
-        (Err(_), Some(Ok(()))) => DoctorCheck::passed(what, via_sidecar),
-        (found, _) => DoctorCheck::from_result(what, found.map(|()| direct.to_owned())),
+
+    let sidecar_works = matches!(sidecar, Some(Ok(())));
+    let check_route = |what, route: Result<(), RuntimeError>, direct: &str, via_sidecar: String| match route {
+        Err(_) if sidecar_works => DoctorCheck::passed(what, via_sidecar),
+        route => DoctorCheck::from_result(what, route.map(|()| direct.to_owned())),
     };
-    let because = |tried: &'static str| untried.as_deref().unwrap_or(tried);
-    let reached = format!(
+    let forced_reason = forced_sidecar_reason.as_deref();
+    let ports_via_sidecar = format!(
         "replab reaches the nodes through a sidecar container ({})",
-        because(docker::NO_PORTS)
+        forced_reason.unwrap_or(docker::NO_PORTS)
     );
-    let carried = format!(
+    let links_via_sidecar = format!(
         "links can be cut: a sidecar container carries them ({})",
-        because(docker::NO_ROUTE)
+        forced_reason.unwrap_or(docker::NO_ROUTE)
     );
-    let mut checks = match tried {
+    let mut checks = match routes {
         Ok((ports, links)) => vec![
-            check_route("ports", ports, "a container's port was reached at 127.0.0.1", reached),
+            check_route(
+                "ports",
+                ports,
+                "a container's port was reached at 127.0.0.1",
+                ports_via_sidecar,
+            ),
             check_route(
                 "links",
                 links,
                 "a container reached this host: links can be cut",
-                carried,
+                links_via_sidecar,
             ),
         ],
         Err(why) => vec![DoctorCheck::from_result("ports", Err(why))],
     };
-    // Why sidecar relays don't help either.
-    checks.extend(
-        sidecar
-            .and_then(Result::err)
-            .map(|why| DoctorCheck::from_result("relays", Err(why))),
-    );
-    checks.extend(cleanup.err().map(|why| DoctorCheck::from_result("ports", Err(why))));
+
+    if let Some(Err(why)) = sidecar {
+        checks.push(DoctorCheck::from_result("relays", Err(why)));
+    }
+    if let Err(why) = cleanup {
+        checks.push(DoctorCheck::from_result("ports", Err(why)));
+    }
     checks
 }
 
-async fn check_container_freezing(engine: &Engine, image: &Image, probes: &TaskTracker) -> DoctorCheck {
-    let (what, fix) = (
-        docker::FREEZER_CHECK,
-        "play lessons that freeze nodes with --runtime process",
-    );
-    match why_freezing_unsupported(engine, image, probes).await {
-        Ok(None) => DoctorCheck::passed(what, "containers can be frozen"),
-        Ok(Some(why)) => DoctorCheck::failed(what, docker::cannot_freeze_message(&why), Some(fix.to_owned())),
-        Err(e) => DoctorCheck::failed(what, e.to_string(), e.hint),
-    }
-}
-
 fn terminal_check() -> DoctorCheck {
-    let size = crossterm::terminal::size().map_or_else(|_| "no size".to_owned(), |(w, h)| format!("{w}x{h}"));
+    let size = match crossterm::terminal::size() {
+        Ok((columns, rows)) => format!("{columns}x{rows}"),
+        Err(_) => "no size".to_owned(),
+    };
     let term = std::env::var("TERM").unwrap_or_else(|_| "not set".to_owned());
     DoctorCheck::passed("terminal", format!("TERM {}, {size}", escape_control_chars(&term)))
 }
 
 const NO_RUNTIME: &str = "no servers can run here yet; recordings need none";
 
-/// What `setup::find` would choose now, as far as is known without pulling or building an image.
+/// What `setup::find_runtime` would choose now, as far as is known without pulling or building an image.
 #[derive(Debug)]
 pub struct RuntimePreview {
     /// The runtime in a few words.
@@ -282,7 +290,8 @@ pub struct RuntimePreview {
     pub usable: bool,
 }
 
-/// Returns the runtime preview, which of these lessons lack their PostgreSQL version, and what `replab clean` would remove.
+/// Returns the runtime preview, which of these lessons lack their PostgreSQL version, and what `replab clean` would
+/// remove.
 pub async fn survey_machine(
     common: &GlobalOptions,
     lessons: &[Scenario],
@@ -303,6 +312,7 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
     if !required.allows_docker() {
         return preview_process_runtime(&required, None);
     }
+
     let found = match engine {
         Ok(engine) => required.local_image(engine).await,
         Err(why) => Err(why.clone()),
@@ -312,17 +322,17 @@ async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, Runtime
         problems: Vec::new(),
         usable: true,
     };
+
     Ok(match found {
         Ok(Some(image)) => usable(format!("docker, {}", image.name)),
         Ok(None) => {
-            match required
-                .allows_process_runtime()
-                .then(|| preview_process_runtime(&required, None))
-                .transpose()?
-            {
-                Some(preview) if preview.usable => preview,
-                _ => usable(describe_missing_image(&required)),
+            if required.allows_process_runtime() {
+                let preview = preview_process_runtime(&required, None)?;
+                if preview.usable {
+                    return Ok(preview);
+                }
             }
+            usable(describe_missing_image(&required))
         }
         Err(why) if required.allows_process_runtime() => preview_process_runtime(&required, Some(why))?,
         Err(why) => RuntimePreview {
@@ -342,21 +352,30 @@ fn describe_missing_image(required: &Requirements<'_>) -> String {
     format!("docker (fetches {image} first)")
 }
 
-/// The preview for local binaries. `wrong` is Docker's error, if that was tried first.
+/// The preview for local binaries. `docker_error` says why Docker failed, if that was tried first.
 fn preview_process_runtime(required: &Requirements<'_>, docker_error: Option<RuntimeError>) -> Result<RuntimePreview> {
-    let (machine, more) = match find_local_programs(required, &paths::xdg_base_dirs()?) {
-        Ok(LocalPrograms::Installed(found)) => (format!("processes, {}", found.dir().display()), None),
-        Ok(LocalPrograms::Fetchable { client, .. }) => {
-            (format!("processes ({} fetches PostgreSQL first)", client.name), None)
-        }
-        Err(why) => (NO_RUNTIME.to_owned(), Some(why)),
+    let local = find_local_programs(required, &paths::xdg_base_dirs()?);
+    let usable = local.is_ok();
+    let machine = match &local {
+        Ok(LocalPrograms::Installed(found)) => format!("processes, {}", found.dir().display()),
+        Ok(LocalPrograms::Fetchable { client, .. }) => format!("processes ({} fetches PostgreSQL first)", client.name),
+        Err(_) => NO_RUNTIME.to_owned(),
     };
-    let usable = more.is_none();
-    // Processes are the normal way on a machine without Docker.
-    let docker_error = docker_error.filter(|_| !(usable && Engine::is_absent()));
+
+    let mut problems = Vec::new();
+    // On a machine without Docker, running as processes is normal and no problem.
+    if let Some(why) = docker_error
+        && !(usable && Engine::is_absent())
+    {
+        problems.push(why);
+    }
+    if let Err(why) = local {
+        problems.push(why);
+    }
+
     Ok(RuntimePreview {
         machine,
-        problems: docker_error.into_iter().chain(more).collect(),
+        problems,
         usable,
     })
 }
@@ -384,17 +403,14 @@ pub async fn list_images(common: &GlobalOptions) -> Result<u8> {
             rows.push((major, image.name));
         }
     }
+
     if common.json {
         print_json(&rows)?;
     } else if rows.is_empty() {
         print("no PostgreSQL image is here; replab image build --postgres 18 builds one\n")?;
     } else {
-        print(
-            &rows
-                .iter()
-                .map(|(major, name)| format!("{major}  {name}\n"))
-                .collect::<String>(),
-        )?;
+        let text: String = rows.iter().map(|(major, name)| format!("{major}  {name}\n")).collect();
+        print(&text)?;
     }
     Ok(exit::OK)
 }
@@ -411,6 +427,7 @@ mod tests {
             postgres: Some(98),
             ..GlobalOptions::default()
         };
+
         let found = preview_runtime(
             &common,
             &Engine::connect_to_socket(std::path::Path::new("/nowhere/docker.sock")).await,
@@ -439,6 +456,7 @@ mod tests {
                 of_the_engine,
                 "{runtime:?}: {problems}"
             );
+
             assert_eq!(
                 problems.contains("find PostgreSQL 98"),
                 of_programs,

@@ -7,17 +7,17 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use color_eyre::eyre::{Result, bail};
+use replab_model::nodes::snapshot::ClusterSnapshot;
+use replab_model::nodes::topology::Topology;
+use replab_model::replication::sync_rule::SyncRule;
+use replab_model::{Lab, POSTGRES, escape_control_chars};
+use replab_pg::Secret;
+use replab_pg::quote::is_setting_name;
+use replab_pg::versions;
+use replab_report::eject::{EjectPlan, EjectedFile};
 
 use crate::app::print::print;
 use crate::cli::{GlobalOptions, UsageError, exit};
-use crate::model::nodes::snapshot::ClusterSnapshot;
-use crate::model::nodes::topology::Topology;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lab, POSTGRES, escape_control_chars};
-use crate::pg::Secret;
-use crate::pg::quote::is_setting_name;
-use crate::report::eject::{EjectPlan, EjectedFile};
-use crate::runtime::versions;
 
 /// Writes the files of a cluster that was never started.
 pub fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &SyncRule) -> Result<u8> {
@@ -25,24 +25,30 @@ pub fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &Sy
         .postgres
         .unwrap_or_else(|| POSTGRES.max(topology.min_postgres_major().unwrap_or(POSTGRES)));
     versions::check_major_with_warning(major).map_err(|why| UsageError(format!("--postgres {major}: {why}")))?;
-    if let Some(least) = topology.min_postgres_major().filter(|least| major < *least) {
+    if let Some(least) = topology.min_postgres_major()
+        && major < least
+    {
         bail!(UsageError(format!(
             "this cluster needs PostgreSQL {least} or newer; ask for --postgres {least}"
         )));
     }
+
     topology.settings.extend(common.settings.iter().cloned());
-    let first = topology.primary().cloned().filter(|_| *rule != SyncRule::Off);
-    let rules = first
-        .map(|primary| (primary, rule.to_setting_value()))
-        .into_iter()
-        .collect();
+    let mut rules = BTreeMap::new();
+    if *rule != SyncRule::Off
+        && let Some(primary) = topology.primary()
+    {
+        rules.insert(primary.clone(), rule.to_setting_value());
+    }
     let cluster = ClusterSnapshot {
         topology,
         rules,
         ..ClusterSnapshot::default()
     };
+
     let image = common.image.clone().unwrap_or_else(|| format!("postgres:{major}"));
-    print(&(write_compose_project(dir, &cluster, major, &image).map_err(UsageError)? + "\n"))?;
+    let instructions = write_compose_project(dir, &cluster, major, &image).map_err(UsageError)?;
+    print(&format!("{instructions}\n"))?;
     Ok(exit::OK)
 }
 
@@ -53,13 +59,17 @@ pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
         .shared
         .container_image()
         .map_or_else(|| format!("postgres:{major}"), str::to_owned);
+
     // No shell has expanded `~`.
-    let home = dir
-        .strip_prefix("~")
-        .ok()
-        .zip(std::env::home_dir())
-        .map(|(rest, home)| home.join(rest));
-    let mut written = write_compose_project(home.as_deref().unwrap_or(dir), &lab.snapshot(), major, &image)?;
+    let dir = if let Ok(below_home) = dir.strip_prefix("~")
+        && let Some(home) = std::env::home_dir()
+    {
+        home.join(below_home)
+    } else {
+        dir.to_owned()
+    };
+    let mut written = write_compose_project(&dir, &lab.snapshot(), major, &image)?;
+
     let copies: Vec<&str> = lab
         .groups
         .iter()
@@ -67,33 +77,38 @@ pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
         .filter(|n| n.is_restored)
         .map(|n| n.name.as_str())
         .collect();
+
     if !copies.is_empty() {
         written += &format!(
             ". Restored copies are no members of the cluster, and are left out: {}",
             copies.join(", ")
         );
     }
+
     let first = lab.first_group();
     if first.archive.mode.is_off() && first.members().any(|node| node.archiver().is_some()) {
         written += ". It gets no archive volume, because the lab's `archive` is off";
     }
+
     let omitted = lab.describe_unplanned_subscriptions();
-    Ok(if omitted.is_empty() {
-        written
-    } else {
-        format!("{written}. Made by hand, and left out: {}", omitted.join(", "))
-    })
+    if !omitted.is_empty() {
+        written += &format!(". Made by hand, and left out: {}", omitted.join(", "));
+    }
+    Ok(written)
 }
 
-/// Refuses a directory that isn't empty.
+/// Writes the files, and returns how to start them. Refuses a directory that isn't empty.
 fn write_compose_project(dir: &Path, cluster: &ClusterSnapshot, major: u32, image: &str) -> Result<String, String> {
     let name = dir.display();
     if std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{name} is not empty: choose a new directory"));
     }
+
     check_names_need_no_quoting(cluster, image)?;
+
     let secret = || Secret::random().map_err(|e| format!("can't generate passwords: {e}"));
-    let (superuser, replication) = (secret()?, secret()?);
+    let superuser = secret()?;
+    let replication = secret()?;
     let project = unique_compose_project_name(dir);
     let plan = EjectPlan {
         cluster,
@@ -102,10 +117,12 @@ fn write_compose_project(dir: &Path, cluster: &ClusterSnapshot, major: u32, imag
         passwords: [superuser.reveal(), replication.reveal()],
         image,
     };
+
     std::fs::create_dir_all(dir).map_err(|e| format!("can't create {name}: {e}"))?;
     for file in plan.files() {
         write_ejected_file(dir, &file).map_err(|e| format!("can't write {}: {e}", dir.join(&file.path).display()))?;
     }
+
     Ok(format!(
         "Wrote {name}. Read {name}/README.md, or start it: cd {name} && docker compose up -d (older: docker-compose up -d)"
     ))
@@ -116,12 +133,14 @@ fn check_names_need_no_quoting(cluster: &ClusterSnapshot, image: &str) -> Result
     if !image.chars().all(|c| c.is_ascii_alphanumeric() || "._/:@-".contains(c)) {
         return Err(format!("{} is not a valid image name", escape_control_chars(image)));
     }
-    let names = cluster
+
+    let mut names = cluster
         .topology
         .settings
         .keys()
         .chain(cluster.node_settings.values().flat_map(BTreeMap::keys));
-    match names.into_iter().find(|name| !is_setting_name(name)) {
+
+    match names.find(|name| !is_setting_name(name)) {
         Some(name) => Err(format!("{} is not a valid setting name", escape_control_chars(name))),
         None => Ok(()),
     }

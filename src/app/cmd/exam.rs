@@ -3,21 +3,21 @@
 use std::io;
 
 use color_eyre::eyre::{Result, WrapErr as _, bail};
+use replab_exam::{ExamReport, TrialReport, plan_trials_with_pauses};
+use replab_model::nodes::topology::Topology;
+use replab_model::work::exam::{Grade, Trial};
+use replab_report::ReportFormat;
+use replab_report::exam::{HEAD, render_exam_report, summary, trial_row_cells};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::app::examiner::{self, ExamAbort, ExamOptions, LabHandle};
+use crate::app::examiner::{self, ExamOptions, LabHandle};
 use crate::app::headless::RunMode;
 use crate::app::print::{print, print_message};
 use crate::app::schema::Schema;
 use crate::app::signals::ShutdownSignal;
 use crate::app::{LabSpec, Purpose, is_interactive_terminal, open_and_run_lab, paths, reports, resolve_topology};
 use crate::cli::{ExamArgs, GlobalOptions, UsageError, exit};
-use crate::exam::{ExamReport, TrialReport, plan_trials_with_pauses};
-use crate::model::nodes::topology::Topology;
-use crate::model::work::exam::{Grade, Trial};
-use crate::report::ReportFormat;
-use crate::report::exam::{HEAD, render_exam_report, summary, trial_row_cells};
 
 /// The column at which the table's explanations wrap.
 const WIDTH: usize = 76;
@@ -38,20 +38,25 @@ impl Exam {
             report,
             print_results,
         } = self;
+
         let trials = AbortOnDropHandle::new(tokio::spawn(async move {
             let on_result = |trial| {
                 report.send_modify(|report| {
                     report.postgres.clone_from(&cluster.lab().shared.postgres);
-                    drop(print_results.then(|| print_trial(report.trials.len(), &trial)));
+                    if print_results {
+                        let _ = print_trial(report.trials.len(), &trial);
+                    }
                     report.trials.push(trial);
                 });
             };
-            let Err(ExamAbort(code, why)) = examiner::run_all_trials(&cluster, &options, on_result).await else {
+            let Err(abort) = examiner::run_all_trials(&cluster, &options, on_result).await else {
                 return exit::OK;
             };
-            report.send_modify(|report| report.error = Some(why));
-            code
+
+            report.send_modify(|report| report.error = Some(abort.to_string()));
+            abort.exit_code()
         }));
+
         Box::pin(async {
             tokio::select! {
                 code = signal => code,
@@ -66,33 +71,29 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("an exam changes its lab: omit --read-only".to_owned()));
     }
+
     let topology = match args.masters {
         Some(masters) => Topology::with_primaries(masters.into(), 0),
         None => resolve_topology(args.topology.as_deref(), 2)?,
     };
-    let (plan, schema) = (
-        plan_trials_with_pauses(args.seed, &args.only),
-        args.schema.as_deref().map(Schema::read).transpose()?,
-    );
+    let plan = plan_trials_with_pauses(args.seed, &args.only);
+    let schema = args.schema.as_deref().map(Schema::read).transpose()?;
     let check = args.check.as_deref().map(examiner::read_check).transpose()?;
-    let (planned, recover_ms) = (plan.len(), args.limits.recover.as_millis() as u64);
-    let program = args.argv[0].clone();
+    let planned = plan.len();
+
     let (report, result) = watch::channel(ExamReport {
         replab_exam: 1,
-        program,
+        program: args.argv[0].clone(),
         seed: args.seed,
-        recover_ms,
+        recover_ms: args.limits.recover.as_millis() as u64,
+        strict: args.strict,
+        warm_up_ms: args.limits.warm_up.as_millis() as u64,
         ..ExamReport::default()
     });
-    report.send_modify(|report| {
-        report.strict = args.strict;
-        report.warm_up_ms = args.limits.warm_up.as_millis() as u64;
-    });
-    let (headless, print_results) = (
-        !(args.watch && is_interactive_terminal()),
-        !common.json && !common.quiet,
-    );
-    let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
+
+    let headless = !(args.watch && is_interactive_terminal());
+    let print_results = !common.json && !common.quiet;
+    let cuts_links = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
     let dir = paths::exam_outputs_dir()?;
     let output = examiner::create_output_file(&dir).wrap_err_with(|| format!("can't write to {}", dir.display()))?;
     let options = ExamOptions {
@@ -102,32 +103,24 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
         schema,
         output: output.clone(),
     };
-    let mut spec = LabSpec::for_program(
-        topology,
-        Purpose::Exam(Box::new(Exam {
-            options,
-            report,
-            print_results: print_results && headless,
-        })),
-    );
-    spec.needs.links |= cuts;
-    let quiet = !(args.watch && print_results);
-    let (code, _) = open_and_run_lab(
-        common,
-        spec,
-        &RunMode {
-            quiet,
-            headless,
-            ..RunMode::default()
-        },
-    )
-    .await?;
+
+    let exam = Exam {
+        options,
+        report,
+        print_results: print_results && headless,
+    };
+    let mut spec = LabSpec::for_program(topology, Purpose::Exam(Box::new(exam)));
+    spec.needs.links |= cuts_links;
+    let mode = RunMode {
+        quiet: !(args.watch && print_results),
+        headless,
+        ..RunMode::default()
+    };
+    let (code, _) = open_and_run_lab(common, spec, &mode).await?;
 
     let mut report = result.borrow().clone();
-    report.output = output
-        .metadata()
-        .is_ok_and(|file| file.len() > 0)
-        .then(|| output.display().to_string());
+    let has_output = output.metadata().is_ok_and(|file| file.len() > 0);
+    report.output = has_output.then(|| output.display().to_string());
     if report.trials.len() < planned {
         report.error.get_or_insert(format!(
             "the exam was interrupted after {} of {planned} trials",
@@ -136,6 +129,7 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     } else if report.count_trials_with_grade(Grade::Skipped) == planned {
         report.error = Some("no trial could be run".to_owned());
     }
+
     reports::write_report_files(&args.reports, |form| render_exam_report(&report, form))?;
     print_final_report(common, &report, headless)?;
     Ok(match code {
@@ -149,33 +143,37 @@ fn print_final_report(common: &GlobalOptions, report: &ExamReport, trials_alread
     if common.json {
         print(&render_exam_report(report, ReportFormat::Json))?;
     } else {
-        let is_due = |trial: &&TrialReport| {
+        let is_to_print = |trial: &&TrialReport| {
             if common.quiet {
                 report.is_failure(trial.grade)
             } else {
                 !trials_already_printed
             }
         };
-        report
-            .trials
-            .iter()
-            .filter(is_due)
-            .enumerate()
-            .try_for_each(|(number, trial)| print_trial(number, trial))?;
+
+        for (number, trial) in report.trials.iter().filter(is_to_print).enumerate() {
+            print_trial(number, trial)?;
+        }
         if !common.quiet && !report.trials.is_empty() {
             print(&format!("\n{}\n", summary(report)))?;
         }
     }
-    report.error.as_deref().map_or(Ok(()), print_message)?;
-    let is_needed = !common.quiet || report.error.is_some() || report.has_failure();
-    report
-        .output_note()
-        .filter(|_| is_needed && !common.json)
-        .as_deref()
-        .map_or(Ok(()), print_message)
+
+    if let Some(error) = &report.error {
+        print_message(error)?;
+    }
+
+    let wants_output_note = !common.quiet || report.error.is_some() || report.has_failure();
+    if wants_output_note
+        && !common.json
+        && let Some(note) = report.output_note()
+    {
+        print_message(&note)?;
+    }
+    Ok(())
 }
 
-/// Prints the table header before the first trial.
+/// Prints a trial's row and its explanation, after the table's header if `number` is 0.
 fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
     let row = |[name, grade, outage, after, errors]: [String; 5]| {
         format!("{name:11} {grade:12} {outage:>7} {after:>18}  {errors}")
@@ -183,13 +181,14 @@ fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
             .to_owned()
             + "\n"
     };
+
     let head = if number == 0 {
         row(HEAD.map(str::to_owned))
     } else {
         String::new()
     };
     let sentences = trial.why.lines().chain(trial.advice.lines());
-    let lines = sentences.flat_map(|line| crate::ui::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
+    let lines = sentences.flat_map(|line| replab_ui::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
     let lines: String = lines
         .map(|line| format!("    {}\n", line.to_string().trim_end()))
         .collect();

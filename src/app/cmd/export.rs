@@ -1,4 +1,5 @@
-//! `replab export`: converts a recording to an asciicast, an SVG screenshot, an HTML page, or a scenario of the user's commands.
+//! `replab export`: converts a recording to an asciicast, an SVG screenshot, an HTML page, or a scenario of the user's
+//! commands.
 
 use std::path::{Path, PathBuf};
 
@@ -6,6 +7,11 @@ use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use ratatui::backend::{Backend as _, CrosstermBackend};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use replab_model::Stamp;
+use replab_recording::{RecordingPlayer, as_scenario};
+use replab_scenario::draft::DraftStep;
+use replab_ui::Shade;
+use replab_ui::view::Medium;
 use serde_json::json;
 
 use crate::app::cmd::replay::{self, Recording};
@@ -13,11 +19,6 @@ use crate::app::page::{self, render_recording_page};
 use crate::app::playhead::{export_view, render_frame};
 use crate::app::print::{print, print_message};
 use crate::cli::{ExportArgs, GlobalOptions, UsageError, exit};
-use crate::model::Stamp;
-use crate::recording::{self, RecordingPlayer, as_scenario};
-use crate::scenario::draft::DraftStep;
-use crate::ui::view::Medium;
-use crate::ui::{self, Shade};
 
 const FRAME_MS: u64 = 100;
 /// Seconds that each frame of an animated SVG is shown.
@@ -35,51 +36,48 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
             format!("-o names one file, and there are {count} --svg: omit it, export them one by one, or use --moving");
         bail!(UsageError(why));
     }
+
     let recorded = replay::find_recording(args.recording.as_deref())?;
     if let Some(why) = &recorded.index.damage {
         print_message(&format!("{}: {why}; exporting the part before it", recorded.name))?;
     }
+
     // A frame must look the same on every machine.
     let shade = common.theme.shade_or(Shade::Dark);
     let size = args.size.unwrap_or(DEFAULT_SIZE);
     let write =
         |out: Option<&Path>, suffix: &str, text: &str| write_file(common, &output_path(&recorded, out, suffix)?, text);
     if let Some(out) = &args.cast {
-        write(
-            out.as_deref(),
-            ".cast",
-            &render_asciicast(&recorded, size, shade, args.cast_version)?,
-        )?;
+        let cast = render_asciicast(&recorded, size, shade, args.cast_version)?;
+        write(out.as_deref(), ".cast", &cast)?;
     }
+
     let theme = export_view(Medium::Animation, size, shade).theme;
-    let moments = args.svg.iter().map(|at| frame_at(&recorded, *at, size, shade));
-    if let (true, Some(out)) = (args.moving, &args.out) {
-        write_file(
-            common,
-            out,
-            &ui::animated_svg(&moments.collect::<Result<Vec<_>>>()?, &theme, SVG_FRAME_S),
-        )?;
+    let frames = args.svg.iter().map(|at| frame_at(&recorded, *at, size, shade));
+    if args.moving
+        && let Some(out) = &args.out
+    {
+        let frames = frames.collect::<Result<Vec<_>>>()?;
+        write_file(common, out, &replab_ui::animated_svg(&frames, &theme, SVG_FRAME_S))?;
     } else {
-        for (at, picture) in args.svg.iter().zip(moments) {
-            write(
-                args.out.as_deref(),
-                &format!("-{}.svg", format_seconds(*at)),
-                &ui::render_svg(&picture?, &theme),
-            )?;
+        for (at, frame) in args.svg.iter().zip(frames) {
+            let suffix = format!("-{}.svg", format_seconds(*at));
+            write(args.out.as_deref(), &suffix, &replab_ui::render_svg(&frame?, &theme))?;
         }
     }
+
     if let Some(out) = &args.page {
         let size = args.size.unwrap_or(page::SIZE);
         let shades = [shade, common.theme.shade_or(Shade::Light)];
-        write_file(
-            common,
-            &output_path(&recorded, out.as_deref(), ".html")?,
-            &render_recording_page(&recorded.index, &recorded.bytes, size, shades)?,
-        )?;
+        let path = output_path(&recorded, out.as_deref(), ".html")?;
+        let html = render_recording_page(&recorded.index, &recorded.bytes, size, shades)?;
+        write_file(common, &path, &html)?;
     }
+
     if let Some(out) = &args.scenario {
         write(out.as_deref(), ".toml", &commands_as_scenario(&recorded)?)?;
     }
+
     Ok(if recorded.index.damage.is_some() {
         exit::FAILED
     } else {
@@ -87,11 +85,13 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     })
 }
 
-/// The file to write: the named one, else one next to the recording (here, if that has no path). Only a named file is overwritten.
+/// The file to write: the named one, else one next to the recording (here, if that has no path). Only a named file is
+/// overwritten.
 fn output_path(recorded: &Recording, explicit_path: Option<&Path>, suffix: &str) -> Result<PathBuf> {
     if let Some(path) = explicit_path {
         return Ok(path.to_owned());
     }
+
     let dir = recorded
         .path
         .as_ref()
@@ -101,6 +101,7 @@ fn output_path(recorded: &Recording, explicit_path: Option<&Path>, suffix: &str)
         .file_stem()
         .map_or("recording".into(), |stem| stem.to_string_lossy());
     let path = dir.join(format!("{stem}{suffix}"));
+
     if path.exists() {
         bail!(UsageError(format!(
             "{} already exists: name the file explicitly to overwrite it",
@@ -110,11 +111,12 @@ fn output_path(recorded: &Recording, explicit_path: Option<&Path>, suffix: &str)
     Ok(path)
 }
 
-/// Writes a file, and prints its name.
+/// Writes a file, and prints its name. The path `-` means standard output.
 pub(in crate::app) fn write_file(common: &GlobalOptions, path: &Path, text: &str) -> Result<()> {
     if path.as_os_str() == STANDARD_OUTPUT {
         return Ok(print(text)?);
     }
+
     std::fs::write(path, text).wrap_err_with(|| format!("can't write {}", path.display()))?;
     if !common.quiet {
         print(&format!("{}\n", path.display()))?;
@@ -135,6 +137,7 @@ fn frame_at(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> 
             format_seconds(at)
         )));
     }
+
     let mut player = RecordingPlayer::default();
     player
         .seek(&recorded.index, &recorded.bytes, at)
@@ -147,8 +150,8 @@ fn frame_at(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> 
     ))
 }
 
-/// Renders an asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line before; in version 2 from
-/// the start.
+/// Renders an asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line
+/// before; in version 2 from the start.
 fn render_asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
     crossterm::style::force_color_output(true);
     let started = recorded
@@ -157,21 +160,25 @@ fn render_asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Sh
         .started
         .parse::<jiff::Timestamp>()
         .map_or(0, jiff::Timestamp::as_second);
-    let (title, term) = (page::title(&recorded.index), "xterm-256color");
+    let title = page::title(&recorded.index);
+    let term = "xterm-256color";
     let head = if version == 2 {
         json!({"version": 2, "width": width, "height": height, "timestamp": started, "title": title, "env": {"TERM": term}})
     } else {
         json!({"version": 3, "term": {"cols": width, "rows": height, "type": term}, "timestamp": started, "title": title})
     };
+
     let mut cast = AsciicastWriter {
         text: format!("{head}\n"),
         version,
         last_ms: 0,
     };
-    let (mut player, end) = (RecordingPlayer::default(), recorded.index.last_message_at());
-    let mut before = Buffer::empty(Rect::new(0, 0, width, height));
+    let mut player = RecordingPlayer::default();
+    let end = recorded.index.last_message_at();
+    let mut previous_frame = Buffer::empty(Rect::new(0, 0, width, height));
     cast.write_event(0, "o", "\x1b[?25l\x1b[0m\x1b[2J\x1b[H");
     let mut marks = recorded.index.marks.iter().peekable();
+
     for ms in (0..=end.0 / 1_000).step_by(FRAME_MS as usize) {
         let at = Stamp(ms * 1_000);
         player
@@ -180,20 +187,23 @@ fn render_asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Sh
         while let Some(mark) = marks.next_if(|mark| mark.at <= at) {
             cast.write_event(ms, "m", &mark.text);
         }
-        let now = render_frame(
+
+        let frame = render_frame(
             &recorded.index,
             &player.lab,
             true,
             export_view(Medium::Animation, (width, height), shade),
         );
-        let changed = before.diff(&now);
+
+        let changed = previous_frame.diff(&frame);
         if !changed.is_empty() {
             let mut drawn = Vec::new();
             CrosstermBackend::new(&mut drawn).draw(changed.into_iter())?;
             cast.write_event(ms, "o", &String::from_utf8_lossy(&drawn));
         }
-        before = now;
+        previous_frame = frame;
     }
+
     cast.write_event(end.0 / 1_000, "o", "\x1b[0m\x1b[?25h\r\n");
     // Version 2 knows no exit code.
     if version > 2 {
@@ -205,6 +215,7 @@ fn render_asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Sh
 struct AsciicastWriter {
     text: String,
     version: u8,
+    /// What the time of the next event is relative to. It stays 0 in version 2.
     last_ms: u64,
 }
 
@@ -222,8 +233,12 @@ impl AsciicastWriter {
 fn commands_as_scenario(recorded: &Recording) -> Result<String> {
     let refused = |why: String| UsageError(format!("{}: {why}", recorded.name));
     let header = &recorded.index.header;
-    let found = as_scenario::extract_scenario(header, recording::messages(&recorded.bytes[..recorded.index.valid_len]))
-        .map_err(refused)?;
+    let found = as_scenario::extract_scenario(
+        header,
+        replab_recording::messages(&recorded.bytes[..recorded.index.valid_len]),
+    )
+    .map_err(refused)?;
+
     let pauses = found
         .draft
         .entries
@@ -234,16 +249,19 @@ fn commands_as_scenario(recorded: &Recording) -> Result<String> {
     for what in omitted {
         print_message(&format!("left out: {what}"))?;
     }
+
     if let Some(lesson) = found.lesson {
         print_message(&format!(
             "the lesson {lesson} was playing too; its own commands are not in the scenario"
         ))?;
     }
+
     if paused_seconds > LONG_PAUSES_S {
         print_message(&format!(
             "the pauses are kept as recorded, {paused_seconds} s in total: shorten unneeded ones in the file"
         ))?;
     }
+
     if found.truncated {
         print_message("there were more commands than a scenario may have: the last ones are omitted")?;
     }

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, WrapErr, bail};
+use files::{FoundFile, find_files, skip};
+use replab_homework::render::{render_csv, render_html, render_text};
+use replab_homework::{GradedFile, Grades, MAX_FILE_BYTES, ReplayedHandIn, SkippedFile, TeacherLesson, replay_hand_in};
+use replab_scenario::SHIPPED;
 
 use crate::app::print::{print, print_json};
 use crate::cli::{GlobalOptions, GradeArgs, GradesFormat, UsageError, exit};
-use crate::homework::{GradedFile, Grades, MAX_FILE_BYTES, ReplayedHandIn, SkippedFile, TeacherLesson, replay_hand_in};
-use crate::report::grades::{render_csv, render_html, render_text};
-use crate::scenario::SHIPPED;
-use files::{FoundFile, find_files, skip};
 
 mod files;
 mod zip_file;
@@ -30,6 +30,7 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     if common.course.is_some() {
         names.extend(common.open_course()?.lessons.into_iter().map(|lesson| lesson.source));
     }
+
     let lessons = Lessons::load(&names)?;
     let (found, mut skipped) = find_files(&args.folders)?;
     let mut files = Vec::new();
@@ -39,22 +40,26 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
             Err(file) => skipped.push(file),
         }
     }
+
     skipped.sort_by(|a, b| a.file.cmp(&b.file));
     let built_in = lessons.shipped.iter().filter_map(|lesson| lesson.get()?.as_ref());
     let is_given = |lesson: &TeacherLesson| lessons.given.iter().any(|given| given.name == lesson.name);
     let played = built_in.filter(|lesson| Grades::is_played(lesson, &files) && !is_given(lesson));
     let columns: Vec<&TeacherLesson> = lessons.given.iter().chain(played).collect();
     let grades = Grades::new(&columns, files, skipped, args.attempt);
+
     if common.json {
         print_json(&grades)?;
     } else if !common.quiet {
         print(&render_text(&grades))?;
     }
+
     if grades.students.is_empty() {
         bail!(UsageError(
             "no hand-in was found: students write one with `replab play FILE --hand-in OUT --name NAME`".to_owned()
         ));
     }
+
     let write = |(format, path): &(GradesFormat, PathBuf)| -> Result<()> {
         let text = match format {
             GradesFormat::Csv => render_csv(&grades, if args.semicolons { ';' } else { ',' }),
@@ -63,9 +68,18 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         };
         fs::write(path, text).wrap_err_with(|| format!("can't write {}", path.display()))
     };
+
     // A failure doesn't prevent the other files from being written.
-    let written: Vec<Result<()>> = args.reports.iter().map(write).collect();
-    written.into_iter().collect::<Result<()>>().map(|()| exit::OK)
+    let mut first_error = None;
+    for report in &args.reports {
+        if let Err(error) = write(report) {
+            first_error.get_or_insert(error);
+        }
+    }
+    match first_error {
+        Some(error) => Err(error),
+        None => Ok(exit::OK),
+    }
 }
 
 struct Lessons {
@@ -86,11 +100,14 @@ impl Lessons {
                 }
                 continue;
             }
+
             if given.iter().any(|other| other.name == lesson.name) {
                 lesson.name.clone_from(name);
             }
+
             given.push(lesson);
         }
+
         Ok(Self {
             given,
             shipped: SHIPPED.iter().map(|_| OnceLock::new()).collect(),
@@ -98,15 +115,19 @@ impl Lessons {
     }
 
     fn find(&self, played: &ReplayedHandIn) -> Option<&TeacherLesson> {
-        TeacherLesson::find(&self.given, played).or_else(|| {
-            let candidates = SHIPPED
-                .iter()
-                .zip(&self.shipped)
-                .filter(|((_, text), _)| text.contains(&played.script.title));
-            let mut loaded =
-                candidates.filter_map(|((name, _), cell)| cell.get_or_init(|| TeacherLesson::load(name).ok()).as_ref());
-            loaded.find_map(|lesson| TeacherLesson::find(std::slice::from_ref(lesson), played))
-        })
+        if let Some(lesson) = TeacherLesson::find(&self.given, played) {
+            return Some(lesson);
+        }
+
+        for ((name, text), cell) in SHIPPED.iter().zip(&self.shipped) {
+            if text.contains(&played.script.title)
+                && let Some(lesson) = cell.get_or_init(|| TeacherLesson::load(name).ok())
+                && let Some(lesson) = TeacherLesson::find(std::slice::from_ref(lesson), played)
+            {
+                return Some(lesson);
+            }
+        }
+        None
     }
 }
 
@@ -123,6 +144,7 @@ fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile,
         }
         results
     };
+
     let threads = std::thread::available_parallelism()
         .map_or(1, usize::from)
         .min(MAX_THREADS);
@@ -141,6 +163,7 @@ fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, Skipped
     let bytes = file
         .read_start_or_recording()
         .map_err(|why| skip(path, true, format!("can't be read: {why}")))?;
+
     let started = Instant::now();
     let replayed = replay_hand_in(&bytes, || started.elapsed() > REPLAY_TIMEOUT);
     let mut played = replayed
@@ -149,6 +172,7 @@ fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, Skipped
     if bytes.len() as u64 == MAX_FILE_BYTES {
         played.damage = Some(format!("it is larger than {} MB", MAX_FILE_BYTES >> 20));
     }
+
     Ok(GradedFile::new(
         path.display().to_string(),
         &played,

@@ -6,18 +6,18 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
+use replab_homework::replay_hand_in;
+use replab_model::basics::text::count_with_noun;
+use replab_model::escape_control_chars;
+use replab_model::lessons::script::HandIn;
+use replab_report::learner::LearnerReport;
+use replab_scenario::{Consent, Edition, StudentCopy};
 
 use crate::app::headless::RunMode;
 use crate::app::lab_spec::LabSpec;
 use crate::app::print::{print, print_message};
 use crate::app::{files, open_lab_then_start_screen};
 use crate::cli::{GlobalOptions, HandInArgs, StudentCopyArgs, UsageError, exit};
-use crate::homework::replay_hand_in;
-use crate::model::basics::text::count_with_noun;
-use crate::model::escape_control_chars;
-use crate::model::lessons::script::HandIn;
-use crate::report::learner::LearnerReport;
-use crate::scenario::{self, Consent, Edition, StudentCopy};
 
 /// Writes a lesson without its solutions and notes.
 pub fn write_student_copy(
@@ -26,25 +26,28 @@ pub fn write_student_copy(
 ) -> Result<u8> {
     let copy = StudentCopy::load(lesson, *hints)?;
     let name = out.display().to_string();
-    if let Err(diagnostics) = scenario::parse_with(&name, &copy.text, Edition::default(), Consent::Given) {
+    if let Err(diagnostics) = replab_scenario::parse_with(&name, &copy.text, Edition::default(), Consent::Given) {
         let why = diagnostics.shown.first().map_or("", |first| first.message.as_str());
         bail!(UsageError(format!(
             "without its solutions the lesson is not valid: {why}. Later steps must not depend on a solution"
         )));
     }
+
     if fs::symlink_metadata(out).is_ok() && !is_student_copy(out) {
         bail!(UsageError(format!(
             "{name} exists, and is not a student's copy: choose another name"
         )));
     }
+
     write_atomically(out, &copy.text).wrap_err_with(|| format!("can't write {name}"))?;
     if !common.quiet {
-        let consent = if scenario::parse(&name, &copy.text).is_ok() {
+        let consent = if replab_scenario::parse(&name, &copy.text).is_ok() {
             ""
         } else {
             " --allow-shell"
         };
-        let (name, fingerprint) = (escape_control_chars(&name), &copy.fingerprint);
+        let name = escape_control_chars(&name);
+        let fingerprint = &copy.fingerprint;
         let left_out = match copy.solution_hints {
             0 => String::new(),
             count => format!(
@@ -52,6 +55,7 @@ pub fn write_student_copy(
                 count_with_noun(count as u64, "hint")
             ),
         };
+
         print(&format!(
             "Wrote {name} (fingerprint {fingerprint}), without solutions, notes and comments.\n\
              {left_out}\
@@ -63,7 +67,7 @@ pub fn write_student_copy(
 }
 
 fn is_student_copy(path: &Path) -> bool {
-    let lesson = scenario::load_with(
+    let lesson = replab_scenario::load_with(
         &Path::new(".").join(path).to_string_lossy(),
         Edition::default(),
         Consent::Given,
@@ -80,23 +84,27 @@ fn write_atomically(path: &Path, text: &str) -> std::io::Result<()> {
         .permissions(fs::Permissions::from_mode(0o666))
         .tempfile_in(dir)?;
     file.write_all(text.as_bytes())?;
-    file.persist(path).map(drop).map_err(|error| error.error)
+    file.persist(path).map_err(|error| error.error)?;
+    Ok(())
 }
 
-/// Plays a lesson. A hand-in is its recording, so it is there however the lab ends.
+/// Plays a lesson. A hand-in is the lab's recording, so it is written however the lab ends.
 pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &RunMode, args: HandInArgs) -> Result<u8> {
     let mut spec = LabSpec::lesson_with_solution(common, lesson, solution)?;
     let Some((out, name)) = args.hand_in.as_deref().zip(args.name) else {
         return Box::pin(open_lab_then_start_screen(common, spec, mode)).await;
     };
+
     if mode.headless {
         bail!(UsageError(
             "--hand-in records your own answers, so it needs a terminal: omit --json and pipes".to_owned()
         ));
     }
+
     if common.record.is_some() {
         bail!(UsageError("a hand-in is a recording itself: omit --record".to_owned()));
     }
+
     let hand_in = HandIn {
         name,
         fingerprint: StudentCopy::load(lesson, None)?.fingerprint,
@@ -104,6 +112,7 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
     for script in spec.by_version.values_mut().chain(&mut spec.script) {
         script.hand_in = Some(hand_in.clone());
     }
+
     match File::options().write(true).create_new(true).mode(0o600).open(out) {
         Ok(_) => {}
         Err(why) if why.kind() == ErrorKind::AlreadyExists => bail!(UsageError(format!(
@@ -112,20 +121,27 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
         ))),
         Err(why) => bail!(UsageError(format!("can't write {}: {why}", out.display()))),
     }
+
     let recording = GlobalOptions {
         record: Some(out.to_owned()),
         ..common.clone()
     };
     let played = Box::pin(open_lab_then_start_screen(&recording, spec, mode)).await;
     let checked = describe_or_remove_hand_in(out);
-    if let Some(text) = checked.as_ref().ok().filter(|_| !common.quiet) {
+    if !common.quiet
+        && let Ok(text) = &checked
+    {
         // The terminal may be gone.
-        drop(print_message(text));
+        let _ = print_message(text);
     }
-    played.and_then(|code| checked.map(|_| code))
+
+    let code = played?;
+    checked?;
+    Ok(code)
 }
 
-/// Replays the file as `grade` does. It is removed if the lab never started, so that the same command can be given again.
+/// Replays the file as `grade` does. It is removed if the lab never started, so that the same command can be given
+/// again.
 fn describe_or_remove_hand_in(out: &Path) -> Result<String> {
     let name = out.display();
     let bytes = files::read_regular_file(out).wrap_err_with(|| format!("can't read the hand-in {name}"))?;
@@ -138,22 +154,23 @@ fn describe_or_remove_hand_in(out: &Path) -> Result<String> {
             return Ok(format!("the lesson didn't start, so {name} was not written"));
         }
     };
+
     if let Some(why) = &played.damage {
         bail!(
             "the hand-in {name} counts only up to {}: {why}",
             played.now.format_elapsed()
         );
     }
+
     let learner = LearnerReport::from_script(&played.script, played.now);
     let mut parts = learner.summary_parts("you");
-    parts.push(
-        if learner.finished {
-            "lesson finished"
-        } else {
-            "lesson not finished"
-        }
-        .to_owned(),
-    );
+    let state = if learner.finished {
+        "lesson finished"
+    } else {
+        "lesson not finished"
+    };
+    parts.push(state.to_owned());
+
     Ok(format!(
         "wrote {name} for {}: {}. Hand in this file as it is.",
         played.hand_in.name,

@@ -1,6 +1,13 @@
 //! The available lessons and recordings: `replab list` and the start menu.
 
 use color_eyre::eyre::Result;
+use replab_model::basics::text::escape_keeping_newlines;
+use replab_model::lab::journal::Tone;
+use replab_model::lessons::script::Script;
+use replab_recording::{Header, shipped};
+use replab_scenario::Scenario;
+use replab_scenario::course::CourseLesson;
+use replab_ui::start_menu::{CORE_MARK, MenuEntry, MenuTarget, StartMenu};
 use serde_json::json;
 
 use crate::app::cmd::doctor;
@@ -8,28 +15,29 @@ use crate::app::print::{print, print_json, print_message};
 use crate::app::setup::VersionGap;
 use crate::app::{paths, progress, recorder};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::basics::text::escape_keeping_newlines;
-use crate::model::lab::journal::Tone;
-use crate::model::lessons::script::Script;
-use crate::recording::{Header, shipped};
-use crate::scenario::course::CourseLesson;
-use crate::scenario::{self, Scenario};
-use crate::ui::start_menu::{CORE_MARK, MenuEntry, MenuTarget, StartMenu};
 
 /// The lessons whose recordings ship with replab, by name.
 fn recorded_lessons() -> impl Iterator<Item = (&'static str, Script)> {
     shipped::SHIPPED
         .iter()
-        .filter_map(|(name, _)| Some((*name, scenario::load(name).ok()?.script)))
+        .filter_map(|(name, _)| Some((*name, replab_scenario::load(name).ok()?.script)))
 }
 
 fn title_of(header: &Header) -> String {
-    let untitled = || {
-        header
-            .seed
-            .map_or("Sandbox".to_owned(), |seed| format!("Chaos, seed {seed}"))
-    };
-    header.title.clone().unwrap_or_else(untitled)
+    match (&header.title, header.seed) {
+        (Some(title), _) => title.clone(),
+        (None, Some(seed)) => format!("Chaos, seed {seed}"),
+        (None, None) => "Sandbox".to_owned(),
+    }
+}
+
+/// A row of `replab list --recordings`.
+struct RecordingRow {
+    name: String,
+    title: String,
+    /// None for a shipped recording.
+    started: Option<String>,
+    runtime: String,
 }
 
 /// `replab list --recordings`: lists the recordings by name, newest first. Unreadable files are reported.
@@ -40,32 +48,45 @@ pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
             Ok(header) => {
                 let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
                 let started = header.started.chars().take(16).collect::<String>().replace('T', " ");
-                all.push((
+                all.push(RecordingRow {
                     name,
-                    title_of(&header),
-                    Some(started).filter(|started| !started.is_empty()),
-                    header.runtime,
-                ));
+                    title: title_of(&header),
+                    started: Some(started).filter(|started| !started.is_empty()),
+                    runtime: header.runtime,
+                });
             }
             Err(why) => print_message(&format!("skipped {}: {why}", path.display()))?,
         }
     }
-    all.extend(recorded_lessons().map(|(name, script)| (name[..2].to_owned(), script.title, None, String::new())));
+
+    for (name, script) in recorded_lessons() {
+        all.push(RecordingRow {
+            name: name[..2].to_owned(),
+            title: script.title,
+            started: None,
+            runtime: String::new(),
+        });
+    }
+
     if common.json {
-        let rows = all.iter().map(|(name, title, started, runtime)| {
-            json!({"name": name, "title": title, "began": started, "runtime": runtime, "shipped": started.is_none()})
+        let rows = all.iter().map(|row| {
+            json!({
+                "name": row.name,
+                "title": row.title,
+                "began": row.started,
+                "runtime": row.runtime,
+                "shipped": row.started.is_none(),
+            })
         });
         print_json(&rows.collect::<Vec<_>>())?;
     } else {
-        let rows = all.iter().map(|(name, title, started, runtime)| {
-            format!(
-                "{name:<9} {:<20} {runtime:<8} {title}\n",
-                started.as_deref().unwrap_or("built in")
-            )
-        });
-        print(&escape_keeping_newlines(
-            &(rows.collect::<String>() + "`replab replay NAME` shows one of them\n"),
-        ))?;
+        let mut text = String::new();
+        for row in &all {
+            let started = row.started.as_deref().unwrap_or("built in");
+            text += &format!("{:<9} {started:<20} {:<8} {}\n", row.name, row.runtime, row.title);
+        }
+        text += "`replab replay NAME` shows one of them\n";
+        print(&escape_keeping_newlines(&text))?;
     }
     Ok(exit::OK)
 }
@@ -79,22 +100,34 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
     if let Some(warning) = warning {
         print_message(&warning)?;
     }
+
     let gap = if only_progress && !common.json {
         None
     } else {
         VersionGap::connect_and_find(common, &files).await
     };
     let missing_major = |file: &Scenario| gap.as_ref()?.missing_major(file);
+
     if common.json {
         let row = |&(lesson, file): &(&CourseLesson, &Scenario)| {
             json!({
-                "name": lesson.name, "title": file.script.title, "summary": file.script.summary, "level": file.level,
-                "minutes": file.minutes, "progress": saved.of(lesson), "recorded": recording_number(lesson).is_some(),
-                "missing_postgres": missing_major(file), "number": lesson.number, "part": lesson.part, "core": lesson.is_core,
+                "name": lesson.name,
+                "title": file.script.title,
+                "summary": file.script.summary,
+                "level": file.level,
+                "minutes": file.minutes,
+                "progress": saved.of(lesson),
+                "recorded": recording_number(lesson).is_some(),
+                "missing_postgres": missing_major(file),
+                "number": lesson.number,
+                "part": lesson.part,
+                "core": lesson.is_core,
             })
         };
-        return print_json(&lessons.iter().map(row).collect::<Vec<_>>()).map(|()| exit::OK);
+        print_json(&lessons.iter().map(row).collect::<Vec<_>>())?;
+        return Ok(exit::OK);
     }
+
     let mut text = String::new();
     if only_progress {
         let row = |&(lesson, file): &(&CourseLesson, &Scenario)| {
@@ -123,9 +156,11 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
             format!("{:02}  {title}{minutes}{remarks}\n    {summary}\n", lesson.number)
         };
         text += &format!("{}\n\n", course.title);
-        for part in lessons.chunk_by(|a, b| a.0.part == b.0.part) {
-            text += &format!("{}\n{}\n", part[0].0.part, part.iter().map(row).collect::<String>());
+        for part in lessons.chunk_by(|(a, _), (b, _)| a.part == b.part) {
+            let (first_lesson, _) = part[0];
+            text += &format!("{}\n{}\n", first_lesson.part, part.iter().map(row).collect::<String>());
         }
+
         let core: Vec<String> = course
             .lessons
             .iter()
@@ -139,6 +174,7 @@ pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result
             text += &format!("{}: {}\n", gap.summary(&files), gap.hint);
         }
     }
+
     print(&escape_keeping_newlines(&text))?;
     Ok(exit::OK)
 }
@@ -168,7 +204,8 @@ fn menu_entry(target: MenuTarget, group: &str, title: String, line: String) -> M
 
 /// A lesson whose PostgreSQL version can't be had says so, and opens its recording if it has one.
 fn lesson_entry(lesson: &CourseLesson, file: &Scenario, gap: Option<&VersionGap>) -> MenuEntry {
-    let (mut target, mut line) = (MenuTarget::Lesson(lesson.source.clone()), file.script.summary.clone());
+    let mut target = MenuTarget::Lesson(lesson.source.clone());
+    let mut line = file.script.summary.clone();
     let missing_major = gap.and_then(|gap| gap.missing_major(file));
     if let Some(major) = missing_major {
         line += &format!(" Needs PostgreSQL {major} or newer.");
@@ -177,6 +214,7 @@ fn lesson_entry(lesson: &CourseLesson, file: &Scenario, gap: Option<&VersionGap>
             line += " Enter shows its recording.";
         }
     }
+
     let entry = menu_entry(target, &lesson.part, file.script.title.clone(), line);
     MenuEntry {
         number: Some(lesson.number),
@@ -211,6 +249,7 @@ fn user_recording_entries() -> impl Iterator<Item = MenuEntry> {
             header.started.get(..16)?.replace('T', " "),
             header.runtime
         );
+
         Some(menu_entry(
             MenuTarget::Recording(path.display().to_string()),
             "Recordings",
@@ -223,13 +262,11 @@ fn user_recording_entries() -> impl Iterator<Item = MenuEntry> {
 fn shipped_recording_entries() -> impl Iterator<Item = MenuEntry> {
     recorded_lessons().map(|(name, script)| {
         let group = "Shipped recordings: nothing needs to be installed";
-        let (opens, line) = (
-            MenuTarget::Recording(name.to_owned()),
-            format!("{} Nothing runs.", script.summary),
-        );
+        let target = MenuTarget::Recording(name.to_owned());
+        let line = format!("{} Nothing runs.", script.summary);
         MenuEntry {
             number: name[..2].parse().ok(),
-            ..menu_entry(opens, group, script.title, line)
+            ..menu_entry(target, group, script.title, line)
         }
     })
 }
@@ -244,12 +281,14 @@ pub fn recordings_menu() -> StartMenu {
     }
 }
 
-/// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `news`: the result of the previous selection.
+/// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `notices` report the
+/// result of the previous selection; if there are any, they replace the warnings.
 pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Result<StartMenu> {
     let course = common.open_course()?;
     let lessons = course.read_for_listing()?;
-    let (forecast, gap, leftovers) = doctor::survey_machine(common, &lessons).await?;
-    let group = if forecast.usable {
+    let (preview, gap, leftovers) = doctor::survey_machine(common, &lessons).await?;
+
+    let group = if preview.usable {
         ""
     } else {
         "With Docker or PostgreSQL"
@@ -261,6 +300,7 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
         "Sandbox".to_owned(),
         line.to_owned(),
     )];
+
     let (saved, warning) = progress::saved_progress_and_warning(&course);
     let entry = |(lesson, file)| MenuEntry {
         done: saved.of(lesson).is_some(),
@@ -270,19 +310,24 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
     entries.extend(by_part.iter().filter(|entry| entry.is_core).map(core_path_entry));
     entries.extend(by_part);
     let recordings = user_recording_entries().chain(shipped_recording_entries());
-    if forecast.usable {
-        entries.splice(..0, first_unplayed_lesson(&entries));
+
+    if preview.usable {
+        if let Some(next_lesson) = first_unplayed_lesson(&entries) {
+            entries.insert(0, next_lesson);
+        }
         entries.extend(recordings);
     } else {
         entries.splice(..0, recordings);
     }
+
     if !leftovers.is_empty() {
         let title = format!("Remove leftovers of earlier labs ({})", leftovers.len());
         let names: Vec<&str> = leftovers.iter().map(|l| l.name.as_str()).take(3).collect();
         entries.push(menu_entry(MenuTarget::Leftovers, "Leftovers", title, names.join(", ")));
     }
-    let problems = forecast.problems.iter().map(|why| {
-        let prefix = if forecast.usable {
+
+    let problems = preview.problems.iter().map(|why| {
+        let prefix = if preview.usable {
             "Docker isn't used"
         } else {
             &format!("Can't {}", why.what)
@@ -296,12 +341,13 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
     } else {
         notices
     };
+
     let course = course.dir.is_some().then_some(course.title);
     Ok(StartMenu {
         course,
         entries,
         notes,
-        machine: forecast.machine,
+        machine: preview.machine,
         ..StartMenu::default()
     })
 }

@@ -25,12 +25,14 @@ pub fn print_man_page() -> Result<u8> {
     man.render_synopsis_section(&mut page)?;
     man.render_description_section(&mut page)?;
     man.render_options_section(&mut page)?;
+
     for subcommand in definition
         .get_subcommands()
         .filter(|subcommand| !subcommand.is_hide_set())
     {
         add_subcommand(&mut page, subcommand, "replab")?;
     }
+
     man.render_version_section(&mut page)?;
     print(&String::from_utf8_lossy(&page))?;
     Ok(exit::OK)
@@ -40,10 +42,12 @@ pub fn print_man_page() -> Result<u8> {
 fn add_subcommand(page: &mut Vec<u8>, subcommand: &clap::Command, parent: &str) -> io::Result<()> {
     let name = format!("{parent} {}", subcommand.get_name());
     if subcommand.has_subcommands() {
-        return subcommand
-            .get_subcommands()
-            .try_for_each(|child| add_subcommand(page, child, &name));
+        for child in subcommand.get_subcommands() {
+            add_subcommand(page, child, &name)?;
+        }
+        return Ok(());
     }
+
     let has_options = subcommand.get_arguments().next().is_some();
     let man = Man::new(subcommand.clone().disable_help_flag(true).bin_name(&name));
     let mut text = Vec::new();
@@ -52,6 +56,7 @@ fn add_subcommand(page: &mut Vec<u8>, subcommand: &clap::Command, parent: &str) 
     if has_options {
         man.render_options_section(&mut text)?;
     }
+
     let text = String::from_utf8_lossy(&text)
         .replace("\n.SH DESCRIPTION\n", "\n")
         .replace("\n.SH ", "\n.SS ");

@@ -5,12 +5,12 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
 use color_eyre::eyre::{Result, bail};
+use replab_model::basics::text::{escape_control_chars, shell_quote_if_needed};
+use replab_scenario::course::{is_course_file, lesson_files_in};
 use serde_json::json;
 
 use crate::app::print::print;
 use crate::cli::{GlobalOptions, UsageError, exit};
-use crate::model::basics::text::{escape_control_chars, quote_shell_word};
-use crate::scenario::course::{is_course_file, lesson_files_in};
 
 const LESSON: &str = include_str!("../../../assets/new-lesson.toml");
 const COURSE: &str = include_str!("../../../assets/new-course.toml");
@@ -23,28 +23,31 @@ pub fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
             "{name}: name a file that ends in .toml: a lesson, or FOLDER/course.toml"
         )));
     }
+
     let dir = file
         .parent()
         .filter(|dir| !dir.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     let (text, next) = if is_course_file(file) {
-        (course_text(dir)?, format!("replab --course {}", argument(dir)))
+        (course_text(dir)?, format!("replab --course {}", as_shell_argument(dir)))
     } else {
-        (LESSON.to_owned(), format!("replab play {}", argument(file)))
+        (LESSON.to_owned(), format!("replab play {}", as_shell_argument(file)))
     };
+
     fs::create_dir_all(dir).map_err(|why| UsageError(format!("can't create the folder of {name}: {why}")))?;
     write_new_file(file, &text).map_err(|why| match why.kind() {
         ErrorKind::AlreadyExists => UsageError(format!("{name} already exists: choose another name")),
         _ => UsageError(format!("can't write {name}: {why}")),
     })?;
+
     if !common.quiet {
         print(&format!("Wrote {name}. Edit it, or try it: {next}\n"))?;
     }
     Ok(exit::OK)
 }
 
-fn argument(path: &Path) -> String {
-    escape_control_chars(&quote_shell_word(&path.display().to_string()))
+fn as_shell_argument(path: &Path) -> String {
+    escape_control_chars(&shell_quote_if_needed(&path.display().to_string()))
 }
 
 /// A course with the lessons that its folder has.
@@ -58,14 +61,18 @@ fn course_text(dir: &Path) -> Result<String, UsageError> {
         let lesson = dir.join("01-first.toml");
         return Err(UsageError(format!(
             "a course needs a lesson first: replab new {}",
-            argument(&lesson)
+            as_shell_argument(&lesson)
         )));
     }
+
     Ok(format!("{COURSE}lessons = [\n{lessons}]\n"))
 }
 
 fn write_new_file(path: &Path, text: &str) -> io::Result<()> {
     let mut file = File::create_new(path)?;
-    file.write_all(text.as_bytes())
-        .inspect_err(|_| drop(fs::remove_file(path)))
+    let written = file.write_all(text.as_bytes());
+    if written.is_err() {
+        let _ = fs::remove_file(path);
+    }
+    written
 }

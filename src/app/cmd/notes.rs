@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
+use replab_model::escape_control_chars;
+use replab_ui::keys::{Key, KeyInput};
+use replab_ui::notes::Notes;
 use tokio::time::interval;
 
 use crate::app::print::{print, print_or_exit};
@@ -12,10 +15,6 @@ use crate::app::socket_client::{self, LabConnection};
 use crate::app::terminal::screen::Screen;
 use crate::app::terminal::suspend;
 use crate::cli::{GlobalOptions, exit};
-use crate::keys::{Key, KeyInput};
-use crate::model::escape_control_chars;
-use crate::ui;
-use crate::ui::notes::Notes;
 
 /// How often to poll for the next lab.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -28,9 +27,10 @@ fn request_for_key(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody
         _ => return None,
     };
     let command = |words: &str| Some(RequestBody::Do(words.to_owned()));
-    if notes.is_some_and(|notes| notes.shows.is_some()) {
+    if notes.is_some_and(|notes| notes.overlay.is_some()) {
         return Some(RequestBody::Press(key.to_string()));
     }
+
     let chapter = notes.map_or(0, |notes| notes.chapter_number);
     match key {
         Key::Char(' ' | '.') | Key::Enter => command("next"),
@@ -46,45 +46,66 @@ fn request_for_key(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody
     }
 }
 
-/// Shows the notes until the user quits (false), or until the lab that the user named ends (true). Without such a name it waits for the next lab.
+/// Why the notes screen was closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NotesEnd {
+    UserQuit,
+    LabEnded,
+}
+
+/// Shows the notes until the user quits, or until the lab that the user named ends. Without such a name it waits for
+/// the next lab.
 async fn show_notes_until_quit_or_end(
     common: &GlobalOptions,
     lab: Option<&str>,
-    ended: &mut ShutdownSignal,
-) -> Result<bool> {
+    shutdown: &mut ShutdownSignal,
+) -> Result<NotesEnd> {
     let mut connection = if lab.is_some() {
         Some(LabConnection::open(lab, RequestBody::Notes).await?)
     } else {
         None
     };
     let mut screen = Screen::enter(common)?;
-    let (mut notes, mut why) = (None::<Notes>, String::new());
-    let (mut clock, mut polls) = (interval(Duration::from_secs(1)), interval(POLL_INTERVAL));
+    let mut notes = None::<Notes>;
+    let mut connect_error = String::new();
+    let mut clock = interval(Duration::from_secs(1));
+    let mut polls = interval(POLL_INTERVAL);
+
     loop {
         screen.draw(|frame, view| match &connection {
             Some(connection) => {
-                ui::notes::render(frame, &connection.lab, notes.as_ref(), connection.lab_age_us(), view);
+                replab_ui::notes::render(frame, &connection.lab, notes.as_ref(), connection.lab_age_us(), view);
             }
-            None => ui::notes::render_waiting(frame, &why, view),
+            None => replab_ui::notes::render_waiting(frame, &connect_error, view),
         })?;
+
         let is_connected = connection.is_some();
+        let has_overlay = notes.as_ref().is_some_and(|notes| notes.overlay.is_some());
         tokio::select! {
             received = async { connection.as_mut()?.next_presenter_notes().await }, if is_connected => match received {
-                Some(now) => notes = now,
-                None if lab.is_some() => return Ok(true),
-                None => (connection, notes) = (None, None),
+                Some(latest) => notes = latest,
+                None if lab.is_some() => return Ok(NotesEnd::LabEnded),
+                None => {
+                    connection = None;
+                    notes = None;
+                }
             },
             _ = polls.tick(), if !is_connected => match LabConnection::open(None, RequestBody::Notes).await {
                 Ok(next) => connection = Some(next),
-                Err(error) => why = error.to_string(),
+                Err(error) => connect_error = error.to_string(),
             },
             _ = clock.tick() => {}
-            input = screen.next_input_or_shutdown(ended) => match input? {
-                KeyInput::Key(Key::Ctrl('c')) => return Ok(false),
-                KeyInput::Key(Key::Ctrl('z')) => drop(suspend::suspend_process_group()?),
-                KeyInput::Key(Key::Char('q') | Key::Esc) if notes.as_ref().is_none_or(|notes| notes.shows.is_none()) => return Ok(false),
+            input = screen.next_input_or_shutdown(shutdown) => match input? {
+                KeyInput::Key(Key::Ctrl('c')) => return Ok(NotesEnd::UserQuit),
+                KeyInput::Key(Key::Ctrl('z')) => {
+                    suspend::suspend_process_group()?;
+                }
+                KeyInput::Key(Key::Char('q') | Key::Esc) if !has_overlay => return Ok(NotesEnd::UserQuit),
                 input => {
-                    if let (Some(connection), Some(request), false) = (&connection, request_for_key(input, notes.as_ref()), common.read_only) {
+                    if !common.read_only
+                        && let Some(connection) = &connection
+                        && let Some(request) = request_for_key(input, notes.as_ref())
+                    {
                         socket_client::send_request_ignoring_reply(&connection.lab, request).await;
                     }
                 }
@@ -93,20 +114,23 @@ async fn show_notes_until_quit_or_end(
     }
 }
 
-/// `replab notes`: follows the current lesson. On a screen it continues with the next lab; in plain output it exits with its lab.
+/// `replab notes`: follows the current lesson. On a screen it continues with the next lab; in plain output it exits
+/// with its lab.
 pub async fn run_notes_command(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
-    let mut ended = signals::install_shutdown_handlers();
+    let mut shutdown = signals::install_shutdown_handlers();
     let ended_lab = if !common.json && crate::app::is_interactive_terminal() {
-        show_notes_until_quit_or_end(common, lab, &mut ended)
-            .await?
-            .then(|| lab.unwrap_or_default().to_owned())
+        if show_notes_until_quit_or_end(common, lab, &mut shutdown).await? == NotesEnd::UserQuit {
+            return Ok(exit::OK);
+        }
+        lab.unwrap_or_default().to_owned()
     } else {
         let mut connection = LabConnection::open(lab, RequestBody::Notes).await?;
-        signals::run_until_shutdown(print_notes_until_lab_ends(common, &mut connection), &mut ended).await?;
-        Some(connection.lab)
+        signals::run_until_shutdown(print_notes_until_lab_ends(common, &mut connection), &mut shutdown).await?;
+        connection.lab
     };
-    if let Some(lab) = ended_lab.filter(|_| !common.json && !common.quiet) {
-        print(&format!("lab {} has ended\n", escape_control_chars(&lab)))?;
+
+    if !common.json && !common.quiet {
+        print(&format!("lab {} has ended\n", escape_control_chars(&ended_lab)))?;
     }
     Ok(exit::OK)
 }
@@ -118,14 +142,17 @@ async fn print_notes_until_lab_ends(common: &GlobalOptions, connection: &mut Lab
             print_or_exit(&socket::json_line(&notes))?;
             continue;
         }
+
         let Some(notes) = notes else {
             print_or_exit("no lesson is playing\n")?;
             continue;
         };
+
         if title.as_ref() != Some(&notes.title) {
             print_or_exit(&format!("{}\n", escape_control_chars(&notes.title)))?;
             title = Some(notes.title.clone());
         }
+
         print_or_exit(&notes.to_plain_text(connection.lab_age_us()))?;
     }
     Ok(())

@@ -1,11 +1,11 @@
 //! `replab price`: opens a lab, measures what each synchronous rule costs there, and prints only that table.
 
 use color_eyre::eyre::Result;
+use replab_model::nodes::topology::Topology;
 
 use crate::app::headless::RunMode;
 use crate::app::{LabSpec, open_lab_then_start_screen};
 use crate::cli::GlobalOptions;
-use crate::model::nodes::topology::Topology;
 
 fn rule_comparison_scenario(group: &str) -> String {
     format!(
@@ -25,6 +25,7 @@ do = "compare rules{group}"
 /// Measures on a cluster of this topology.
 pub async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
     common.refuse_if_read_only("price changes its lab")?;
+
     // With several groups, measure the first.
     let group = topology
         .groups()
@@ -36,13 +37,10 @@ pub async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
     spec.needs.min_version = topology.min_postgres_major();
     spec.needs.links = true;
     spec.topology = topology;
-    open_lab_then_start_screen(
-        common,
-        spec,
-        &RunMode {
-            table: true,
-            ..RunMode::from_args(common, true)
-        },
-    )
-    .await
+
+    let mode = RunMode {
+        table: true,
+        ..RunMode::from_args(common, true)
+    };
+    open_lab_then_start_screen(common, spec, &mode).await
 }

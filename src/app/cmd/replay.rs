@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
+use replab_model::Lab;
+use replab_recording::shipped::{self, SHIPPED};
+use replab_recording::{RecordingError, RecordingIndex, RecordingPlayer, format_1};
+use replab_report::Report;
+use replab_runtime::owner;
+use replab_ui::start_menu::MenuTarget;
 
 use crate::app::cmd::list;
 use crate::app::headless::{ProgressPrinter, RunMode};
 use crate::app::{files, paths, print, recorder, reports, signals, terminal};
 use crate::cli::{GlobalOptions, UsageError, exit};
-use crate::model::Lab;
-use crate::recording::shipped::{self, SHIPPED};
-use crate::recording::{RecordingError, RecordingIndex, RecordingPlayer, format_1};
-use crate::report::Report;
-use crate::runtime::owner;
-use crate::ui::start_menu::MenuTarget;
 
 #[derive(Debug)]
 pub struct Recording {
@@ -36,14 +36,16 @@ pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &R
             "--record is for running labs; to keep a recording, copy its file".to_owned()
         ));
     }
-    let mut ended = signals::install_shutdown_handlers();
+
+    let mut shutdown = signals::install_shutdown_handlers();
     if recording.is_none() && !mode.headless && recent_recordings()?.is_empty() {
-        let chosen = terminal::choose_from_start_menu(common, list::recordings_menu(), &mut ended).await?;
+        let chosen = terminal::choose_from_start_menu(common, list::recordings_menu(), &mut shutdown).await?;
         let Some(MenuTarget::Recording(name)) = chosen else {
             return Ok(exit::OK);
         };
         recording = Some(name);
     }
+
     let Recording {
         name,
         bytes,
@@ -51,35 +53,42 @@ pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &R
         end,
         ..
     } = find_recording(recording.as_deref())?;
+
     if let Some(why) = &index.damage {
         let until = index.last_message_at().format_elapsed();
         print::print_message(&format!("{name}: {why}; showing the part up to {until}"))?;
     }
+
     reports::write_lab_reports(&mode.reports, &Report::from_lab(&end), &end, || Some(bytes.clone()))?;
     if mode.headless {
         return replay_as_text(&bytes, &index, mode);
     }
-    terminal::show_recording(common, &bytes, &index, &end, &mut ended).await?;
+
+    terminal::show_recording(common, &bytes, &index, &end, &mut shutdown).await?;
     Ok(exit::OK)
 }
 
-/// Finds a recording: by path, by lab id, or a shipped one by its lesson's number or name. By default the last one, or the first shipped one.
+/// Finds a recording: by path, by lab id, or a shipped one by its lesson's number or name. By default the last one, or
+/// the first shipped one.
 pub fn find_recording(path_or_name: Option<&str>) -> Result<Recording> {
     let Some(name) = path_or_name else {
         return newest_readable_recording();
     };
+
     let path = Path::new(name);
     if !path.is_file()
         && let Some((lesson, bytes)) = shipped::find_shipped_recording(name)
     {
         return load_recording(lesson, None, bytes.to_vec());
     }
+
     if owner::is_lab_id(name) && !path.exists() {
         let recent = paths::recordings_dir()?.join(name).with_extension(recorder::EXTENSION);
         if recent.exists() {
             return from_file(&recent, false);
         }
     }
+
     from_file(path, true)
 }
 
@@ -91,7 +100,9 @@ fn newest_readable_recording() -> Result<Recording> {
             Err(why) => print::print_message(&format!("skipped {why}"))?,
         }
     }
-    let ((lesson, bytes), numbers) = (SHIPPED[0], shipped_lesson_numbers());
+
+    let (lesson, bytes) = SHIPPED[0];
+    let numbers = shipped_lesson_numbers();
     print::print_message(&format!(
         "no recordings yet: showing the built-in recording of {lesson} (choose from {numbers}: replab replay NUMBER)"
     ))?;
@@ -106,24 +117,24 @@ fn shipped_lesson_numbers() -> String {
         .join(", ")
 }
 
-pub(in crate::app) fn from_file(path: &Path, named: bool) -> Result<Recording> {
-    let (name, numbers) = (path.display().to_string(), shipped_lesson_numbers());
+/// Loads a recording from a file. If `is_named_by_user`, it keeps its path, so that exports are written next to it.
+pub(in crate::app) fn from_file(path: &Path, is_named_by_user: bool) -> Result<Recording> {
+    let name = path.display().to_string();
+    let numbers = shipped_lesson_numbers();
+
     // The header comes first: a file that is no recording may not fit into memory.
     if let Err(why) = recorder::read_file_header(path)
         && why.is::<RecordingError>()
     {
         bail!(UsageError(format!("{name}: {why}")));
     }
-    let unreadable = |why| {
+
+    let bytes = files::read_regular_file(path).map_err(|why| {
         UsageError(format!(
             "can't read {name}: {why}; the built-in recordings are {numbers}"
         ))
-    };
-    load_recording(
-        &name,
-        named.then(|| path.to_owned()),
-        files::read_regular_file(path).map_err(unreadable)?,
-    )
+    })?;
+    load_recording(&name, is_named_by_user.then(|| path.to_owned()), bytes)
 }
 
 fn load_recording(name: &str, path: Option<PathBuf>, bytes: Vec<u8>) -> Result<Recording> {
@@ -143,19 +154,21 @@ fn recent_recordings() -> Result<Vec<PathBuf>> {
 }
 
 fn replay_as_text(bytes: &Vec<u8>, index: &RecordingIndex, mode: &RunMode) -> Result<u8> {
-    let mut lines = ProgressPrinter::new(mode);
+    let mut printer = ProgressPrinter::new(mode);
     let mut player = RecordingPlayer::default();
     let failed = |why: String| eyre!("{why}");
     while player.step_to_next_change(index, bytes).map_err(failed)? {
-        lines.print_new_progress(&player.lab.shared)?;
+        printer.print_new_progress(&player.lab.shared)?;
     }
+
     player
         .seek(index, bytes, index.last_message_at())
         .map_err(failed)
         .wrap_err("the end")?;
-    lines.print_new_progress(&player.lab.shared)?;
+    printer.print_new_progress(&player.lab.shared)?;
+
     let report = Report::from_lab(&player.lab);
-    lines.print_final_summary(&player.lab, &report)?;
+    printer.print_final_summary(&player.lab, &report)?;
     Ok(if index.damage.is_some() || !report.is_success() {
         exit::FAILED
     } else {

@@ -1,4 +1,5 @@
-//! Client programs for a running lab (`replab env`, `run` and `psql`): they get the servers' addresses and the privileges of a lesson.
+//! Client programs for a running lab (`replab env`, `run` and `psql`): they get the servers' addresses and the
+//! privileges of a lesson.
 
 pub(in crate::app) mod environment;
 
@@ -9,6 +10,11 @@ use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail};
 use futures_util::future::BoxFuture;
+use replab_drive::Endpoint;
+use replab_model::basics::text::shell_quote;
+use replab_model::commands::Sql;
+use replab_model::{NodeName, escape_control_chars};
+use replab_pg::sql;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
@@ -19,10 +25,6 @@ use crate::app::signals::{self, ShutdownSignal};
 use crate::app::socket::Reply;
 use crate::app::socket_client;
 use crate::cli::{GlobalOptions, UsageError, exit};
-use crate::drive::Endpoint;
-use crate::model::commands::Sql;
-use crate::model::{NodeName, escape_control_chars};
-use crate::pg::sql;
 
 /// Seconds until libpq gives up on a host and tries the next one.
 const CONNECT_TIMEOUT_S: &str = "2";
@@ -33,25 +35,29 @@ const JOURNAL_QUIET_PERIOD: Duration = Duration::from_millis(1_500);
 const JOURNAL_LIMIT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The libpq environment that finds the primary (https://www.postgresql.org/docs/current/libpq-envars.html), plus one variable per address.
+/// The libpq environment that finds the primary (https://www.postgresql.org/docs/current/libpq-envars.html), plus one
+/// variable per address.
 pub fn libpq_env_variables(
-    all: &[(Endpoint, SocketAddr)],
+    addresses: &[(Endpoint, SocketAddr)],
     (user, database, passfile): (&str, &str, &str),
 ) -> Vec<[String; 2]> {
     // The address that always leads to the primary comes first: it is usually the right one.
-    let listed = |part: fn(&SocketAddr) -> String| {
-        let nodes = all.iter().filter(|(endpoint, _)| *endpoint != Endpoint::Standby);
-        nodes.map(|(_, at)| part(at)).collect::<Vec<_>>().join(",")
+    let comma_separated = |part: fn(&SocketAddr) -> String| {
+        let listed = addresses.iter().filter(|(endpoint, _)| *endpoint != Endpoint::Standby);
+        listed.map(|(_, address)| part(address)).collect::<Vec<_>>().join(",")
     };
-    let (hosts, mut ports) = (listed(|at| at.ip().to_string()), listed(|at| at.port().to_string()));
-    if let Some((first, rest)) = all.split_first()
-        && rest.iter().all(|(_, at)| at.port() == first.1.port())
+    let hosts = comma_separated(|address| address.ip().to_string());
+    let mut ports = comma_separated(|address| address.port().to_string());
+
+    if let Some(((_, first), rest)) = addresses.split_first()
+        && rest.iter().all(|(_, address)| address.port() == first.port())
     {
         // asyncpg reads PGPORT even if the address has a port, and then refuses a list.
-        ports = first.1.port().to_string();
+        ports = first.port().to_string();
     }
-    let primary = all.iter().find(|(endpoint, _)| *endpoint == Endpoint::Primary);
-    let primary = primary.map_or_else(String::new, |(_, at)| at.to_string());
+
+    let primary = addresses.iter().find(|(endpoint, _)| *endpoint == Endpoint::Primary);
+    let primary = primary.map_or_else(String::new, |(_, address)| address.to_string());
     let fixed = [
         ("PGHOST", hosts),
         ("PGPORT", ports),
@@ -63,13 +69,13 @@ pub fn libpq_env_variables(
         // One address without options: not every driver knows libpq's.
         ("DATABASE_URL", format!("postgresql://{user}@{primary}/{database}")),
     ];
-    let own = all
+    let per_address = addresses
         .iter()
-        .map(|(endpoint, at)| [address_variable(endpoint), at.to_string()]);
+        .map(|(endpoint, address)| [address_variable(endpoint), address.to_string()]);
     fixed
         .into_iter()
         .map(|(name, value)| [name.to_owned(), value])
-        .chain(own)
+        .chain(per_address)
         .collect()
 }
 
@@ -102,6 +108,7 @@ async fn request_or_fail(lab: Option<&str>, command_text: String) -> Result<Repl
     Ok(reply)
 }
 
+/// Asks the lab for the names and values of its connection variables, and for the lines of its journal.
 pub(in crate::app) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
     let Reply { journal, rows, .. } = request_or_fail(lab, "env".to_owned()).await?;
     let pair = |row: Vec<String>| <[String; 2]>::try_from(row).ok().map(|[name, value]| (name, value));
@@ -118,15 +125,16 @@ pub async fn print_env_exports(common: &GlobalOptions, lab: Option<&str>) -> Res
         }
         answer => answer?,
     };
+
     if common.json {
         print_json(&BTreeMap::from_iter(variables))?;
     } else {
-        let line = |(name, value): &(String, String)| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
-        print(&format!(
-            "unset {}\n{}",
-            environment::conflicting_variables().join(" "),
-            variables.iter().map(line).collect::<String>()
-        ))?;
+        let conflicting = environment::conflicting_variables().join(" ");
+        let exports: String = variables
+            .iter()
+            .map(|(name, value)| format!("export {name}={}\n", shell_quote(value)))
+            .collect();
+        print(&format!("unset {conflicting}\n{exports}"))?;
     }
     Ok(exit::OK)
 }
@@ -145,7 +153,8 @@ pub async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[String]) -> 
     Ok(code)
 }
 
-/// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during startup.
+/// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during
+/// startup.
 pub fn run_program_until_exit(
     argv: Vec<String>,
     lab: String,
@@ -157,23 +166,21 @@ pub fn run_program_until_exit(
         let (mut variables, _) = variables_and_journal(Some(&lab)).await?;
         add_password(&mut variables);
         for grant in sql::OWN_CLUSTER {
-            request_or_fail(
-                Some(&lab),
-                Sql {
-                    node: primary.clone(),
-                    session: None,
-                    text: grant.to_owned(),
-                }
-                .to_string(),
-            )
-            .await?;
+            let statement = Sql {
+                node: primary.clone(),
+                session: None,
+                text: grant.to_owned(),
+            };
+            request_or_fail(Some(&lab), statement.to_string()).await?;
         }
+
         Ok(environment::command(&argv, &variables, None))
     };
     run_when_prepared(Box::pin(prepared), signals)
 }
 
-/// Runs the command once the lab is ready for it. Resolves to its exit code, to that of a failed preparation, or to that of an earlier signal.
+/// Runs the command once the lab is ready for it. Resolves to its exit code, to that of a failed preparation, or to
+/// that of an earlier signal.
 pub(super) fn run_when_prepared(
     prepared: BoxFuture<'static, Result<Command>>,
     mut signals: ShutdownSignal,
@@ -183,16 +190,27 @@ pub(super) fn run_when_prepared(
             code = &mut signals => return code,
             prepared = prepared => prepared,
         };
-        let why = match async { run_program(prepared?).await }.await {
+
+        let ran = match prepared {
+            Ok(command) => run_program(command).await,
+            Err(why) => Err(why),
+        };
+        let why = match ran {
             Ok(code) => return code,
             Err(why) => why,
         };
-        // A lab that didn't start exits with its own error meanwhile.
-        let known_code = why.downcast_ref::<SchemaError>().map(|error| error.exit_code);
+
+        // A lab that didn't start exits with its own error during this delay. A schema error needs no delay.
+        let known_code = why.downcast_ref::<SchemaError>().map(SchemaError::exit_code);
+        let delay = if known_code.is_some() {
+            Duration::ZERO
+        } else {
+            JOURNAL_LIMIT
+        };
         tokio::select! {
             code = signals => code,
-            () = sleep(if known_code.is_some() { Duration::ZERO } else { JOURNAL_LIMIT }) => {
-                drop(print_message(&why.to_string()));
+            () = sleep(delay) => {
+                let _ = print_message(&why.to_string());
                 known_code.unwrap_or(exit::ENGINE)
             }
         }
@@ -212,29 +230,36 @@ pub(in crate::app) fn add_password(variables: &mut [(String, String)]) {
     }
 }
 
-/// The lab's journal since `before`. `waits`: after a failure, give the last entries time to arrive.
+/// The lines of the lab's journal that follow those in `before`. `wait_for_late_entries` gives the entries that explain
+/// a failure time to arrive.
 async fn journal_since(lab: Option<&str>, before: &[String], wait_for_late_entries: bool) -> String {
-    let (started, mut changed) = (Instant::now(), Instant::now());
-    let mut all = Vec::new();
+    let started = Instant::now();
+    let mut changed_at = Instant::now();
+    let mut journal = Vec::new();
     loop {
         // The lab may be gone by now.
-        let Ok((_, now)) = variables_and_journal(lab).await else {
+        let Ok((_, latest)) = variables_and_journal(lab).await else {
             break;
         };
-        if now.len() != all.len() || now.last() != all.last() {
-            (all, changed) = (now, Instant::now());
+        if latest.len() != journal.len() || latest.last() != journal.last() {
+            journal = latest;
+            changed_at = Instant::now();
         }
-        if !wait_for_late_entries || changed.elapsed() >= JOURNAL_QUIET_PERIOD || started.elapsed() >= JOURNAL_LIMIT {
+        if !wait_for_late_entries || changed_at.elapsed() >= JOURNAL_QUIET_PERIOD || started.elapsed() >= JOURNAL_LIMIT
+        {
             break;
         }
+
         sleep(POLL_INTERVAL).await;
     }
+
     // The journal drops its oldest entries, so look for the last known line instead of counting.
-    let known = all
+    let known = journal
         .iter()
         .rposition(|line| Some(line) == before.last())
         .map_or(0, |last| last + 1);
-    all.iter()
+    journal
+        .iter()
         .skip(known)
         .map(|line| escape_control_chars(line) + "\n")
         .collect()
@@ -251,12 +276,14 @@ pub async fn run_psql(lab: Option<&str>, node: Option<&str>, arguments: &[String
                 escape_control_chars(node)
             )));
         };
+
         variables.retain(|(name, _)| name != "PGTARGETSESSIONATTRS");
         variables.extend([
             ("PGHOST".to_owned(), host.to_owned()),
             ("PGPORT".to_owned(), port.to_owned()),
         ]);
     }
+
     let argv = [&["psql".to_owned()], arguments].concat();
     run_program(environment::command(&argv, &variables, None)).await
 }
@@ -264,7 +291,7 @@ pub async fn run_psql(lab: Option<&str>, node: Option<&str>, arguments: &[String
 /// Runs a program and returns its exit code, or 128 + signal as a shell does. The program handles signals itself.
 async fn run_program(mut command: Command) -> Result<u8> {
     // From here on Ctrl-C, which both processes get, ends only the program.
-    let mut ended = signals::install_shutdown_handlers();
+    let mut shutdown = signals::install_shutdown_handlers();
     let mut child = match command.spawn() {
         Ok(child) => child,
         Err(why) => {
@@ -273,6 +300,7 @@ async fn run_program(mut command: Command) -> Result<u8> {
             return Ok(exit::USAGE);
         }
     };
+
     loop {
         let code = tokio::select! {
             status = child.wait() => {
@@ -280,14 +308,16 @@ async fn run_program(mut command: Command) -> Result<u8> {
                 let code = status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1);
                 return Ok(u8::try_from(code).unwrap_or(u8::MAX));
             }
-            code = &mut ended => code,
+            code = &mut shutdown => code,
         };
+
         if code != exit::INTERRUPTED
             && let Some(pid) = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()))
         {
             let _ = kill_process(pid, Signal::TERM);
         }
-        ended = signals::install_shutdown_handlers();
+
+        shutdown = signals::install_shutdown_handlers();
     }
 }
 
@@ -311,6 +341,7 @@ mod tests {
                 .find(|[known, _]| known == name)
                 .map(|[_, value]| value.as_str())
         };
+
         assert_eq!(
             (value("PGHOST"), value("PGPORT")),
             (Some("127.0.0.1,127.0.0.1,127.0.0.1"), Some("1,3,4"))

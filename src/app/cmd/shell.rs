@@ -6,6 +6,9 @@ use std::io::{self, IsTerminal as _, Write};
 use std::sync::{Arc, Mutex};
 
 use color_eyre::eyre::{Result, bail};
+use edit::Editor;
+use replab_model::{NodeName, escape_control_chars, lock_ignoring_poison};
+use replab_runtime::{ShellInput, ShellOutput};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::Signal;
@@ -15,9 +18,6 @@ use crate::app::signals::{self, SignalListener};
 use crate::app::socket::ShellRequest;
 use crate::app::socket_client::{ShellConnection, open_shell};
 use crate::cli::{EarlyExit, GlobalOptions, ShellArgs, UsageError, exit};
-use crate::model::{NodeName, escape_control_chars, lock_ignoring_poison};
-use crate::runtime::{ShellInput, ShellOutput};
-use edit::Editor;
 
 /// Runs the shell, and returns its exit code.
 pub async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: ShellArgs) -> Result<u8> {
@@ -28,41 +28,38 @@ pub async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: Sh
     if let Some(file) = edit {
         return Editor::new(lab, node).edit(&file).await.map(|()| exit::OK);
     }
-    let terminal = (io::stdin().is_terminal() && io::stdout().is_terminal()).then(terminal_size);
+
+    let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
+    let terminal = has_terminal.then(terminal_size);
     let mut editor = Editor::new(lab.clone(), node.clone());
-    let term = std::env::var("TERM").ok().map(|term| ("TERM".to_owned(), term));
-    let env = terminal
-        .iter()
-        .flat_map(|_| term.clone().into_iter().chain([editor.variable()]))
-        .collect();
-    // Before the size is sent, so that no change is missed.
+    let mut env = Vec::new();
+    if has_terminal {
+        if let Ok(term) = std::env::var("TERM") {
+            env.push(("TERM".to_owned(), term));
+        }
+        env.push(editor.variable());
+    }
+
+    // Listen before the size is sent, so that no change is missed.
     let resized = SignalListener::new(Signal::WINCH);
-    let mut ended = signals::install_shutdown_handlers();
+    let mut shutdown = signals::install_shutdown_handlers();
     let attached = async {
-        let shell = open_shell(
-            lab.as_deref(),
-            ShellRequest {
-                node,
-                argv,
-                env,
-                terminal,
-            },
-        )
-        .await?;
+        let request = ShellRequest {
+            node,
+            argv,
+            env,
+            terminal,
+        };
+        let shell = open_shell(lab.as_deref(), request).await?;
         editor.lab = Some(shell.connection.lab.clone());
-        write_now(
-            io::stdout(),
-            shell
-                .banner
-                .iter()
-                .map(|line| format!("{line}\n"))
-                .collect::<String>()
-                .as_bytes(),
-        )?;
-        let _raw = terminal.map(|_| RawMode::enter()).transpose()?;
-        attach(shell, terminal.map(|_| resized), &editor).await
+
+        let banner: String = shell.banner.iter().map(|line| format!("{line}\n")).collect();
+        write_now(io::stdout(), banner.as_bytes())?;
+
+        let _raw_mode = if has_terminal { Some(RawMode::enter()?) } else { None };
+        attach(shell, has_terminal.then_some(resized), &editor).await
     };
-    signals::run_until_shutdown(attached, &mut ended).await
+    signals::run_until_shutdown(attached, &mut shutdown).await
 }
 
 fn terminal_size() -> (u16, u16) {
@@ -72,23 +69,30 @@ fn terminal_size() -> (u16, u16) {
         .unwrap_or((80, 24))
 }
 
-/// Copies both directions until the shell ends. Only a terminal is `resized`.
+/// Copies both directions until the shell ends. `resized` is None if the shell is attached to pipes, not to a terminal.
 async fn attach(mut shell: ShellConnection, resized: Option<SignalListener>, editor: &Editor) -> Result<u8> {
-    let (keyboard, has_terminal, inputs) = (Arc::new(Mutex::new(true)), resized.is_some(), shell.input.clone());
+    let owns_keyboard = Arc::new(Mutex::new(true));
+    let has_terminal = resized.is_some();
+    let inputs = shell.input.clone();
     std::thread::spawn({
-        let (keyboard, inputs) = (Arc::clone(&keyboard), inputs.clone());
-        move || forward_stdin(&keyboard, &inputs)
+        let owns_keyboard = Arc::clone(&owns_keyboard);
+        let inputs = inputs.clone();
+        move || forward_stdin(&owns_keyboard, &inputs)
     });
+
     if let Some(mut resized) = resized {
         let inputs = inputs.clone();
         tokio::spawn(async move {
-            while let (columns, rows) = terminal_size()
-                && inputs.send(ShellInput::Resize(columns, rows)).await.is_ok()
-            {
+            loop {
+                let (columns, rows) = terminal_size();
+                if inputs.send(ShellInput::Resize(columns, rows)).await.is_err() {
+                    break;
+                }
                 resized.wait_for_signal().await;
             }
         });
     }
+
     loop {
         let bytes = match shell.next_output().await {
             ShellOutput::Stdout(bytes) => bytes,
@@ -99,37 +103,65 @@ async fn attach(mut shell: ShellConnection, resized: Option<SignalListener>, edi
             ShellOutput::Exit(code) => return Ok(code),
             ShellOutput::Lost(why) => bail!("the shell has ended: {}", escape_control_chars(&why)),
         };
-        let Some((before, file)) = editor.find_request(&bytes).filter(|_| has_terminal) else {
+
+        let edit_request = if has_terminal {
+            editor.find_request(&bytes)
+        } else {
+            None
+        };
+        let Some((before, file)) = edit_request else {
             write_now(io::stdout(), &bytes)?;
             continue;
         };
+
         write_now(io::stdout(), before)?;
-        *lock_ignoring_poison(&keyboard) = false;
+        *lock_ignoring_poison(&owns_keyboard) = false;
         crossterm::terminal::disable_raw_mode()?;
         let edited = editor.edit(&file).await;
         crossterm::terminal::enable_raw_mode()?;
-        let answer = edited.map_or_else(|why| escape_control_chars(&format!("{why:#}")), |()| "ok".to_owned());
-        drop(inputs.send(ShellInput::Stdin(format!("{answer}\n").into_bytes())).await);
-        *lock_ignoring_poison(&keyboard) = true;
+
+        let answer = match edited {
+            Ok(()) => "ok".to_owned(),
+            Err(why) => escape_control_chars(&format!("{why:#}")),
+        };
+        let _ = inputs.send(ShellInput::Stdin(format!("{answer}\n").into_bytes())).await;
+        *lock_ignoring_poison(&owns_keyboard) = true;
     }
 }
 
-/// Blocks. It reads only while `is_ours` is true, because an editor may need the keyboard.
-fn forward_stdin(is_ours: &Mutex<bool>, inputs: &mpsc::Sender<ShellInput>) {
-    let (stdin, mut chunk) = (io::stdin(), vec![0; 16 * 1024]);
+/// Sends standard input to the shell until it ends, blocking the thread. It reads only while `owns_keyboard` is true,
+/// because an editor may need the keyboard.
+fn forward_stdin(owns_keyboard: &Mutex<bool>, inputs: &mpsc::Sender<ShellInput>) {
+    let stdin = io::stdin();
+    let mut chunk = vec![0; 16 * 1024];
     let is_ready =
         |limit: Option<&Timespec>| poll(&mut [PollFd::new(&stdin, PollFlags::IN)], limit).is_ok_and(|n| n > 0);
     loop {
+        // Wait for input without the lock. Then check again with it, since an editor may have taken the input.
         is_ready(None);
-        let is_ours = lock_ignoring_poison(is_ours);
-        let read = (*is_ours && is_ready(Some(&Timespec::default()))).then(|| rustix::io::read(&stdin, &mut chunk[..]));
-        drop(is_ours);
+        let may_read = lock_ignoring_poison(owns_keyboard);
+        let read = if *may_read && is_ready(Some(&Timespec::default())) {
+            Some(rustix::io::read(&stdin, &mut chunk[..]))
+        } else {
+            None
+        };
+        drop(may_read);
+
         match read {
-            Some(Ok(count @ 1..)) if inputs.blocking_send(ShellInput::Stdin(chunk[..count].to_vec())).is_ok() => {}
+            Some(Ok(count @ 1..)) => {
+                if inputs
+                    .blocking_send(ShellInput::Stdin(chunk[..count].to_vec()))
+                    .is_err()
+                {
+                    break;
+                }
+            }
             None | Some(Err(Errno::INTR | Errno::AGAIN)) => std::thread::sleep(std::time::Duration::from_millis(20)),
-            Some(_) => return drop(inputs.blocking_send(ShellInput::End)),
+            Some(_) => break,
         }
     }
+
+    let _ = inputs.blocking_send(ShellInput::End);
 }
 
 /// Writes the bytes unchanged: they are a terminal's, or a program's data.
@@ -150,6 +182,6 @@ impl RawMode {
 
 impl Drop for RawMode {
     fn drop(&mut self) {
-        drop(crossterm::terminal::disable_raw_mode());
+        let _ = crossterm::terminal::disable_raw_mode();
     }
 }

@@ -5,6 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use color_eyre::eyre::Result;
+use replab_drive::{Context, Endpoint};
+use replab_model::NodeName;
+use replab_model::nodes::topology::Topology;
+use replab_pg::sql::application::{SUPERUSER, TEST_DATABASE};
 
 use super::run::{self, environment};
 use crate::app::headless::RunMode;
@@ -13,12 +17,7 @@ use crate::app::setup::RuntimeInfo;
 use crate::app::signals::ShutdownSignal;
 use crate::app::socket_client::LAB_VARIABLE;
 use crate::app::{LabSpec, Purpose, open_and_run_lab};
-use crate::cli::{GlobalOptions, TestdbArgs, exit};
-use crate::drive::{self, Context, Endpoint};
-use crate::model::NodeName;
-use crate::model::nodes::topology::Topology;
-use crate::pg::sql::application::{SUPERUSER, TEST_DATABASE};
-use crate::runtime::Runtime;
+use crate::cli::{GlobalOptions, TestdbArgs};
 
 /// PostgreSQL's default date style, and no waiting for the disk: the data is thrown away. `--set` overrides both.
 const SETTINGS: [(&str, &str); 2] = [("datestyle", "iso, mdy"), ("fsync", "off")];
@@ -33,6 +32,7 @@ pub struct TestRun {
 pub async fn run(common: &GlobalOptions, TestdbArgs { schema, standbys, argv }: TestdbArgs) -> Result<u8> {
     common.refuse_if_read_only("tests change their database")?;
     let schema = schema.as_deref().map(Schema::read).transpose()?;
+
     let is_set = |name: &str| {
         common
             .settings
@@ -48,16 +48,19 @@ pub async fn run(common: &GlobalOptions, TestdbArgs { schema, standbys, argv }: 
         test_database: true,
         ..Topology::primary_with_standbys(standbys)
     };
+
     let mut spec = LabSpec::for_program(topology, Purpose::Test(Box::new(TestRun { argv, schema })));
     spec.needs.prefers_processes = true;
-    Ok(open_and_run_lab(common, spec, &RunMode::silent()).await?.0)
+    let (code, _) = open_and_run_lab(common, spec, &RunMode::silent()).await?;
+    Ok(code)
 }
 
 impl TestRun {
-    /// Loads the schema and runs the command. Resolves to its exit code, or to that of a signal received before it started.
-    pub fn start<R: Runtime>(
+    /// Loads the schema and runs the command. Resolves to its exit code, or to that of a signal received before it
+    /// started.
+    pub fn start(
         self,
-        lab: Arc<Context<R>>,
+        lab: Arc<Context>,
         info: &RuntimeInfo,
         primary: NodeName,
         signals: ShutdownSignal,
@@ -67,21 +70,18 @@ impl TestRun {
             // The lab answers once its servers run.
             let (mut variables, _) = run::variables_and_journal(Some(&lab.id)).await?;
             if let Some(schema) = self.schema {
-                let version = &lab.runtime.postgres_version();
-                schema
-                    .load(Target {
-                        lab: &lab.id,
-                        version,
-                        node: &primary,
-                        database: TEST_DATABASE,
-                    })
-                    .await?;
+                let target = Target {
+                    lab: &lab.id,
+                    version: &lab.runtime.postgres_version(),
+                    node: &primary,
+                    database: TEST_DATABASE,
+                };
+                schema.load(target).await?;
             }
-            let replayed = drive::wait_for_standbys_to_replay(&lab, &primary).await;
-            replayed.map_err(|why| SchemaError {
-                exit_code: exit::ENGINE,
-                message: why.to_string(),
-            })?;
+
+            let replayed = replab_drive::wait_for_standbys_to_replay(&lab, &primary).await;
+            replayed.map_err(|why| SchemaError::Lab(why.to_string()))?;
+
             run::add_password(&mut variables);
             variables.extend(environment::user_options());
             variables.extend([
@@ -93,6 +93,7 @@ impl TestRun {
                 ),
             ]);
             let mut command = environment::command(&self.argv, &variables, server_bin_dir.as_deref());
+
             // `read-write` would make libpq refuse the standby.
             command.env_remove("PGTARGETSESSIONATTRS");
             environment::append_replab_to_path(&mut command);
@@ -108,10 +109,14 @@ pub fn env_variables(all: &[(Endpoint, SocketAddr)], lab: &str, passfile: &str) 
     let Some(primary) = address(Endpoint::Primary) else {
         return Vec::new();
     };
+
     let nodes = all.iter().filter(|(endpoint, _)| matches!(endpoint, Endpoint::Node(_)));
-    let standby = address(Endpoint::Standby)
-        .filter(|_| nodes.clone().count() > 1)
-        .unwrap_or(primary);
+    let standby = match address(Endpoint::Standby) {
+        Some(standby) if nodes.clone().count() > 1 => standby,
+        _ => primary,
+    };
+    let hosts: Vec<String> = nodes.clone().map(|(_, at)| at.to_string()).collect();
+
     let url = |at: SocketAddr| format!("postgresql://{SUPERUSER}@{at}/{TEST_DATABASE}");
     let fixed = [
         ("PGHOST", primary.ip().to_string()),
@@ -123,14 +128,7 @@ pub fn env_variables(all: &[(Endpoint, SocketAddr)], lab: &str, passfile: &str) 
         ("REPLICA_DATABASE_URL", url(standby)),
         ("REPLAB_PRIMARY", primary.to_string()),
         ("REPLAB_STANDBY", standby.to_string()),
-        (
-            "REPLAB_HOSTS",
-            nodes
-                .clone()
-                .map(|(_, at)| at.to_string())
-                .collect::<Vec<_>>()
-                .join(","),
-        ),
+        ("REPLAB_HOSTS", hosts.join(",")),
         (LAB_VARIABLE, lab.to_owned()),
     ];
     let nodes = nodes.map(|(endpoint, at)| [run::address_variable(endpoint), at.to_string()]);

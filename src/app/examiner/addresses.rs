@@ -1,15 +1,16 @@
-//! The addresses and variables that a program gets in an exam: a tap for each node, one for the primary and one for a standby.
+//! The addresses and variables that a program gets in an exam: a tap for each node, one for the primary and one for a
+//! standby.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use replab_model::{Lab, LabStage, Node, NodeName};
+use replab_pg::sql::{DATABASE, LESSON_ROLE};
+use replab_relay::tap::{PRIMARY, STANDBY, Taps};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cluster::{LabHandle, all_nodes, standbys_of};
 use crate::app::cmd::run::{add_password, node_variable, value_of, variables_and_journal};
-use crate::model::{Lab, LabStage, Node, NodeName};
-use crate::pg::sql::{DATABASE, LESSON_ROLE};
-use crate::relay::tap::{PRIMARY, STANDBY, Taps};
 
 pub(super) struct ExamAddresses {
     pub taps: Arc<Taps>,
@@ -31,7 +32,9 @@ impl ExamAddresses {
                 lab.shared.stage == LabStage::Live && all_nodes(lab).all(Node::is_responding)
             })
             .await?;
-        let (lab, taps) = (cluster.lab(), Arc::new(Taps::default()));
+
+        let lab = cluster.lab();
+        let taps = Arc::new(Taps::default());
         let routes: Vec<_> = all_nodes(&lab)
             .map(|node| (node_variable(node.name.as_str()), node.name.clone()))
             .collect();
@@ -43,11 +46,10 @@ impl ExamAddresses {
                 .collect();
             network.routes = routes.iter().cloned().collect();
         });
+
         variables.retain(|(name, _)| ["PGUSER", "PGDATABASE", "PGPASSFILE"].contains(&name.as_str()));
-        let tasks = vec![AbortOnDropHandle::new(tokio::spawn(refuse_connects_to_down_nodes(
-            cluster.clone(),
-            Arc::clone(&taps),
-        )))];
+        let refusing = tokio::spawn(refuse_connects_to_down_nodes(cluster.clone(), Arc::clone(&taps)));
+        let tasks = vec![AbortOnDropHandle::new(refusing)];
         let mut addresses = Self {
             taps,
             variables,
@@ -55,27 +57,26 @@ impl ExamAddresses {
             tasks,
         };
         addresses.route_to_primary(&lab, lab.first_group().primary.as_ref().ok_or("there is no primary")?);
-        for name in [PRIMARY, STANDBY]
-            .into_iter()
-            .chain(routes.iter().map(|(variable, _)| variable.as_str()))
-        {
+
+        let node_taps = routes.iter().map(|(variable, _)| variable.as_str());
+        for name in [PRIMARY, STANDBY].into_iter().chain(node_taps) {
             addresses
                 .open_tap(name)
                 .map_err(|why| format!("can't open an address for the program: {why}"))?;
         }
+
         addresses.update_env_variables();
         Ok(addresses)
     }
 
-    /// All taps share one port if the machine has several loopback addresses: some drivers take a list of hosts, but not of ports.
+    /// All taps share one port if the machine has several loopback addresses: some drivers take a list of hosts, but
+    /// not of ports.
     fn open_tap(&mut self, name: &str) -> std::io::Result<()> {
-        let own = (
-            Ipv4Addr::new(127, 0, 1, self.listening.len() as u8 + 1),
-            self.listening.first().map_or(0, |(_, at)| at.port()),
-        );
+        let own_ip = Ipv4Addr::new(127, 0, 1, self.listening.len() as u8 + 1);
+        let shared_port = self.listening.first().map_or(0, |(_, at)| at.port());
         let (at, task) = self
             .taps
-            .open_tap(name, own.into())
+            .open_tap(name, (own_ip, shared_port).into())
             .or_else(|_| self.taps.open_tap(name, (Ipv4Addr::LOCALHOST, 0).into()))?;
         self.listening.push((name.to_owned(), at));
         self.tasks.push(task);
@@ -83,9 +84,10 @@ impl ExamAddresses {
     }
 
     fn update_env_variables(&mut self) {
-        let primary = self.listening[0].1;
+        // The first two taps are those of the primary and of a standby; the nodes' taps follow.
+        let (_, primary) = self.listening[0];
         let hosts: Vec<String> = self.listening[2..].iter().map(|(_, at)| at.to_string()).collect();
-        let more = [
+        let connection_variables = [
             ("PGHOST", primary.ip().to_string()),
             ("PGPORT", primary.port().to_string()),
             (
@@ -95,13 +97,14 @@ impl ExamAddresses {
             ("REPLAB_HOSTS", hosts.join(",")),
         ];
         self.variables
-            .extend(more.map(|(name, value)| (name.to_owned(), value)));
+            .extend(connection_variables.map(|(name, value)| (name.to_owned(), value)));
         self.variables
             .extend(self.listening.iter().map(|(name, at)| (name.clone(), at.to_string())));
         add_password(&mut self.variables);
     }
 
-    /// Routes new connections: the primary address to this node, the standby address to its first standby, or to the node itself if it has none.
+    /// Routes new connections: the primary address to this node, the standby address to its first standby, or to the
+    /// node itself if it has none.
     pub(super) fn route_to_primary(&self, lab: &Lab, primary: &NodeName) {
         let standby = standbys_of(lab, primary).into_iter().find(|node| node.is_responding());
         let routes = [
@@ -126,7 +129,10 @@ async fn refuse_connects_to_down_nodes(mut cluster: LabHandle, taps: Arc<Taps>) 
         let lab = cluster.lab();
         let down = all_nodes(&lab).filter(|node| node.is_down());
         let down = down.map(|node| node.name.clone()).collect();
-        taps.network
-            .send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);
+        taps.network.send_if_modified(|network| {
+            let has_changed = network.down != down;
+            network.down = down;
+            has_changed
+        });
     }
 }

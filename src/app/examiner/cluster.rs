@@ -1,17 +1,18 @@
-//! The examiner's handle to the lab: commands go through the control socket, as with `replab do`, and the state arrives with each tick.
+//! The examiner's handle to the lab: commands go through the control socket, as with `replab do`, and the state arrives
+//! with each tick.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use replab_model::commands::{Command, Sql};
+use replab_model::lab::messages::Msg;
+use replab_model::work::exam::{Grade, Trial};
+use replab_model::{Lab, Node, NodeName};
+use replab_pg::Control;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use crate::app::socket_client;
-use crate::model::commands::{Command, Sql};
-use crate::model::lab::messages::Msg;
-use crate::model::work::exam::{Grade, Trial};
-use crate::model::{Lab, Node, NodeName};
-use crate::pg::Control;
 
 /// How long the lab may take to reach a state.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
@@ -37,11 +38,13 @@ impl LabHandle {
     /// Runs a command to completion. The next state shows what it did.
     pub(super) async fn try_execute(&self, command: impl Into<Command>) -> Result<(), String> {
         let reply = socket_client::send_command(Some(&self.lab().shared.lab), command.into().to_string()).await;
-        reply.map_err(|why| why.to_string())?.error.map_or(Ok(()), Err)?;
+        if let Some(why) = reply.map_err(|why| why.to_string())?.error {
+            return Err(why);
+        }
         self.wait_for_next_tick().await
     }
 
-    /// Like `ask`, but names the command in the error.
+    /// Like [`Self::try_execute`], but names the command in the error.
     pub(super) async fn execute(&self, command: impl Into<Command>) -> Result<(), String> {
         let command = command.into();
         self.try_execute(command.clone())
@@ -69,11 +72,12 @@ impl LabHandle {
     /// Waits until a standby has all the WAL that its primary has written so far.
     pub(super) async fn wait_for_catchup(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
         self.wait_for_next_tick().await?;
-        let asked = Some(self.lab().shared.now);
+        let started_at = Some(self.lab().shared.now);
         self.wait_until("a sample of the primary", |lab| {
-            find_node(lab, primary).and_then(Node::sample_started_at) >= asked
+            find_node(lab, primary).and_then(Node::sample_started_at) >= started_at
         })
         .await?;
+
         let position = |lab: &Lab, name| Some(find_node(lab, name)?.sample.as_ref()?.wal);
         let written = position(&self.lab(), primary);
         self.wait_until(&format!("{standby} to catch up"), |lab| {
@@ -84,7 +88,7 @@ impl LabHandle {
 
     pub(super) async fn report_grade(&self, trial: Trial, grade: Grade, why: &str) {
         // The lab may be closing.
-        drop(self.inbox.send(Msg::Graded(trial, grade, why.replace('\n', " "))).await);
+        let _ = self.inbox.send(Msg::Graded(trial, grade, why.replace('\n', " "))).await;
     }
 }
 

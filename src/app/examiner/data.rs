@@ -3,17 +3,19 @@
 use std::io::Read as _;
 use std::path::Path;
 
+use replab_exam::TrialReport;
+use replab_exam::changes::{RowChanges, is_column_name};
+use replab_exam::commits::History;
+use replab_model::basics::text::count_with_noun;
+use replab_model::{Node, NodeName, escape_control_chars};
+use replab_pg::audit::Audit;
+use replab_pg::{Privileges, QueryLimits, ServerMessage, sql};
+use replab_scenario::regular_file;
+
 use super::cluster::{LabHandle, find_node};
+use super::trials::TrialRoles;
 use super::{ExamAbort, Examiner};
-use crate::cli::{UsageError, exit};
-use crate::exam::TrialReport;
-use crate::exam::changes::{RowChanges, is_column_name};
-use crate::exam::commits::History;
-use crate::model::basics::text::count_with_noun;
-use crate::model::{Node, NodeName, escape_control_chars};
-use crate::pg::audit::Audit;
-use crate::pg::{Privileges, QueryLimits, ServerMessage, sql};
-use crate::scenario::regular_file;
+use crate::cli::UsageError;
 
 /// How many rows of each query of `--check` are shown.
 const SHOWN_ROWS: usize = 10;
@@ -31,6 +33,7 @@ pub fn read_check(path: &Path) -> Result<String, UsageError> {
             "--check takes a few queries, 1 MB at most. A dump belongs after --schema",
         ));
     }
+
     if regular_file::is_utf16(&bytes) {
         return Err(refuse("it is UTF-16. Save it as UTF-8"));
     }
@@ -92,7 +95,8 @@ impl LabHandle {
         Ok(changes)
     }
 
-    /// Runs the user's queries in a read-only transaction. Returns the first rows as text, and how many there are; None if the server didn't answer.
+    /// Runs the user's queries in a read-only transaction. Returns the first rows as text, and how many there are; None
+    /// if the server didn't answer.
     pub(super) async fn run_check(
         &self,
         primary: &NodeName,
@@ -103,37 +107,46 @@ impl LabHandle {
             value: 200,
             ..QueryLimits::default()
         };
-        let (server, text) = ((self.control)(primary)?, sql::read_only(check));
+        let server = (self.control)(primary)?;
+        let text = sql::read_only(check);
         let Ok(response) = server.run_sql_text(Privileges::Owner, &text, limits).await else {
             return Ok(None);
         };
-        let (mut shown, mut count, mut has_query) = (Vec::new(), 0, false);
+
+        let mut shown = Vec::new();
+        let mut count = 0;
+        let mut has_query = false;
         for message in response.messages {
             match message {
                 ServerMessage::Rows { columns, rows, more } => {
                     let pair = |(column, value): (&String, &Option<String>)| {
                         format!("{column} = {}", value.as_deref().unwrap_or("NULL"))
                     };
-                    shown.extend(
-                        rows.iter()
-                            .map(|row| columns.iter().zip(row).map(pair).collect::<Vec<_>>().join(", ")),
-                    );
+                    for row in &rows {
+                        let pairs: Vec<String> = columns.iter().zip(row).map(pair).collect();
+                        shown.push(pairs.join(", "));
+                    }
                     count += rows.len() as u64 + more;
                     has_query = true;
                 }
                 // Class 57 has the statement timeout, and a server's shutdown.
                 ServerMessage::Error(error) if error.code.starts_with("57") => return Ok(None),
                 ServerMessage::Error(error) => {
-                    return Err(ExamAbort(exit::USAGE, format!("the SQL of --check failed: {error}")));
+                    return Err(ExamAbort::Usage(format!("the SQL of --check failed: {error}")));
                 }
                 ServerMessage::Tag(_) | ServerMessage::Notice(_) => {}
             }
         }
+
         if !has_query && !response.unfinished {
             let why = "the file of --check has no query. Write one that returns the rows which must not exist.";
-            return Err(ExamAbort(exit::USAGE, why.to_owned()));
+            return Err(ExamAbort::Usage(why.to_owned()));
         }
-        Ok((count > 0 || !response.unfinished).then_some((shown, count)))
+
+        if count == 0 && response.unfinished {
+            return Ok(None);
+        }
+        Ok(Some((shown, count)))
     }
 }
 
@@ -143,17 +156,13 @@ impl Examiner<'_> {
         if self.ignored_columns.is_empty() {
             return Ok(());
         }
+
         let logins = self.addresses.taps.evidence().logins.clone();
         let mut columns = Vec::new();
         for (_, database) in &logins {
             // The program may have named a database that doesn't exist.
-            columns.extend(
-                self.cluster
-                    .audit(primary, database)?
-                    .columns()
-                    .await
-                    .unwrap_or_default(),
-            );
+            let found = self.cluster.audit(primary, database)?.columns().await;
+            columns.extend(found.unwrap_or_default());
         }
 
         let is_known = |name: &str| {
@@ -161,19 +170,21 @@ impl Examiner<'_> {
                 .iter()
                 .any(|(table, column)| is_column_name(name, table, column))
         };
+
         match self.ignored_columns.iter().find(|name| !is_known(name)) {
             Some(name) => {
                 let why = format!(
                     "--ignore-column {}: the program's tables have no such column",
                     escape_control_chars(name)
                 );
-                Err(ExamAbort(exit::USAGE, why))
+                Err(ExamAbort::Usage(why))
             }
             None => Ok(()),
         }
     }
 
-    /// For a primary that another group's primary replaces: its subscribers get its rows, but not its audit table.
+    /// Reads the row changes of a primary that another group's primary is about to replace. Its subscribers get its
+    /// rows, but not its audit table.
     pub(super) async fn save_changes_of(&self, primary: &NodeName) -> Result<Vec<RowChanges>, String> {
         self.cluster
             .audit(primary, sql::DATABASE)?
@@ -184,10 +195,11 @@ impl Examiner<'_> {
         self.cluster.read_changes(primary, &history).await
     }
 
-    /// Adds what the data shows to the report of a finished trial. `changes` are those that were saved before the fault.
+    /// Adds what the data shows to the report of a finished trial. `changes` are those that were saved before the
+    /// fault.
     pub(super) async fn evaluate_data(
         &self,
-        (old, new): (&NodeName, &NodeName),
+        TrialRoles { old, new, .. }: &TrialRoles,
         mut changes: Vec<RowChanges>,
         report: &mut TrialReport,
     ) -> Result<(), ExamAbort> {
@@ -209,26 +221,26 @@ impl Examiner<'_> {
 
         match read {
             Ok(mut changes) => {
-                for one in &mut changes {
-                    one.mask_values(self.ignored_columns);
+                for change in &mut changes {
+                    change.mask_values(self.ignored_columns);
                 }
-                history.evaluate(&changes, matches!(checked, Some((_, 0))), report);
+                let check_passed = matches!(checked, Some((_, 0)));
+                history.evaluate(&changes, check_passed, report);
             }
             Err(why) => report.mark_inconclusive(&format!("The committed changes could not be read from {why}."), ""),
         }
+
         match checked {
             None if self.check.is_none() => {}
             None => report.mark_inconclusive(&format!("The SQL of --check did not finish on {new}."), ""),
             Some((_, 0)) => report.add_to_pass("--check returned no rows."),
             Some((rows, count)) => {
-                report.mark_failed(
-                    &format!(
-                        "--check returned {} on {new}:\n{}",
-                        count_with_noun(count, "row"),
-                        rows.join("\n")
-                    ),
-                    "",
+                let why = format!(
+                    "--check returned {} on {new}:\n{}",
+                    count_with_noun(count, "row"),
+                    rows.join("\n")
                 );
+                report.mark_failed(&why, "");
                 report.metrics.check_rows = rows;
             }
         }

@@ -14,12 +14,12 @@ pub fn create_output_file(dir: &Path) -> io::Result<PathBuf> {
     let mut earlier: Vec<PathBuf> = fs::read_dir(dir)?.flatten().map(|entry| entry.path()).collect();
     earlier.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     earlier.sort_by_cached_key(|path| fs::metadata(path).and_then(|file| file.modified()).ok());
-    // Another exam may have removed it.
-    earlier
-        .iter()
-        .rev()
-        .skip(RETAINED_COUNT)
-        .for_each(|path| drop(fs::remove_file(path)));
+
+    for path in earlier.iter().rev().skip(RETAINED_COUNT) {
+        // Another exam may have removed it.
+        let _ = fs::remove_file(path);
+    }
+
     let path = dir.join(format!(
         "{}-{}.log",
         jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"),

@@ -9,6 +9,9 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, io};
 
+use replab_model::escape_control_chars;
+use replab_relay::sockets;
+use replab_runtime::owner::ProcStat;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
@@ -18,14 +21,14 @@ use tokio::time::timeout;
 
 use crate::app::cmd::run::environment;
 use crate::app::print::print_message;
-use crate::model::escape_control_chars;
-use crate::relay::sockets;
-use crate::runtime::owner::ProcStat;
 
-/// Kills the program's process group when its own standard input ends: the kernel closes that pipe after `kill -9`, too.
+/// Kills the program's process group when its own standard input ends: the kernel closes that pipe after `kill -9`,
+/// too.
 const GUARD: &str = "trap '' TERM INT HUP; read _; kill -s KILL -- -$0";
-/// How many bytes and lines of the program's last output are reported.
-const OUTPUT_TAIL: (usize, usize) = (2_000, 4);
+/// How many bytes of the program's last output are kept.
+const OUTPUT_TAIL_BYTES: usize = 2_000;
+/// How many lines of them are reported.
+const OUTPUT_TAIL_LINES: usize = 4;
 
 pub(super) struct ExaminedProgram {
     child: Child,
@@ -54,6 +57,7 @@ impl ExaminedProgram {
             .id()
             .and_then(|id| Pid::from_raw(id.cast_signed()))
             .ok_or(io::ErrorKind::NotFound)?;
+
         let mut guard = Command::new("/bin/sh");
         guard
             .args(["-c", GUARD, &group.as_raw_pid().to_string()])
@@ -64,25 +68,28 @@ impl ExaminedProgram {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
-        let (last, output) = watch::channel(Vec::new());
-        let (each, chunks) = broadcast::channel(64);
+
+        let (tail_tx, output) = watch::channel(Vec::new());
+        let (chunks_tx, chunks) = broadcast::channel(64);
         let mut reader = pipe::Receiver::from_owned_fd(reader.into())?;
         tokio::spawn(async move {
             let mut chunk = vec![0; 8 << 10];
             while let Ok(count @ 1..) = reader.read(&mut chunk).await {
-                if let Some(Err(error)) = file.as_mut().map(|file| file.write_all(&chunk[..count])) {
-                    drop(print_message(&format!(
-                        "the rest of the program's output is not saved: {error}"
-                    )));
+                if let Some(open_file) = &mut file
+                    && let Err(error) = open_file.write_all(&chunk[..count])
+                {
+                    let _ = print_message(&format!("the rest of the program's output is not saved: {error}"));
                     file = None;
                 }
-                drop(each.send(chunk[..count].to_vec()));
-                last.send_modify(|last| {
-                    last.extend(&chunk[..count]);
-                    last.drain(..last.len().saturating_sub(OUTPUT_TAIL.0));
+
+                let _ = chunks_tx.send(chunk[..count].to_vec());
+                tail_tx.send_modify(|tail| {
+                    tail.extend(&chunk[..count]);
+                    tail.drain(..tail.len().saturating_sub(OUTPUT_TAIL_BYTES));
                 });
             }
         });
+
         Ok(Self {
             child,
             _guard: guard,
@@ -95,12 +102,13 @@ impl ExaminedProgram {
     /// Describes how the program exited, with its last output; None while it runs.
     pub(super) async fn exit_summary(&mut self) -> Option<String> {
         let status = self.child.try_wait().ok()??;
-        // Until the output's end, unless a child of the program holds the pipe open.
-        drop(timeout(Duration::from_millis(200), self.output.wait_for(|_| false)).await);
-        let signal = || format!("by signal {}", status.signal().unwrap_or(0));
-        let how = status
-            .code()
-            .map_or_else(signal, |code| format!("with exit code {code}"));
+        // Wait for the end of its output, but only briefly: a child of the program may hold the pipe open.
+        let _ = timeout(Duration::from_millis(200), self.output.wait_for(|_| false)).await;
+
+        let how = match status.code() {
+            Some(code) => format!("with exit code {code}"),
+            None => format!("by signal {}", status.signal().unwrap_or(0)),
+        };
         Some(format!("ended {how}.{}", self.output_tail()))
     }
 
@@ -120,7 +128,7 @@ impl ExaminedProgram {
             .map(escape_control_chars)
             .collect();
         lines.dedup();
-        let last = &lines[lines.len().saturating_sub(OUTPUT_TAIL.1)..];
+        let last = &lines[lines.len().saturating_sub(OUTPUT_TAIL_LINES)..];
         if last.is_empty() {
             String::new()
         } else {
@@ -131,17 +139,20 @@ impl ExaminedProgram {
     /// The addresses that it has TCP connections to. Only Linux reports them.
     pub(super) fn tcp_peer_addresses(&self) -> Vec<SocketAddr> {
         let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-        // Not by rustix's getpgid: it can't return the group 0 of the kernel's threads.
+        // rustix's getpgid isn't used, because it can't return the group 0 of the kernel's threads.
         let group = |process: &Path| Some(ProcStat::parse(&fs::read_to_string(process.join("stat")).ok()?)?.group);
-        let own = entries("/proc".as_ref()).filter(|process| group(&process.path()) == Some(self.group.as_raw_pid()));
-        let files = own.flat_map(|process| entries(&process.path().join("fd")));
+        let processes =
+            entries("/proc".as_ref()).filter(|process| group(&process.path()) == Some(self.group.as_raw_pid()));
+        let files = processes.flat_map(|process| entries(&process.path().join("fd")));
         let files: BTreeSet<String> = files
             .filter_map(|file| Some(fs::read_link(file.path()).ok()?.to_str()?.to_owned()))
             .collect();
-        let own = sockets::list_established_connections()
+
+        sockets::list_established_connections()
             .into_iter()
-            .filter(|socket| files.contains(&format!("socket:[{}]", socket.inode)));
-        own.map(|socket| socket.peer).collect()
+            .filter(|socket| files.contains(&format!("socket:[{}]", socket.inode)))
+            .map(|socket| socket.peer)
+            .collect()
     }
 }
 

@@ -4,6 +4,13 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use replab_exam::TrialReport;
+use replab_model::commands::{HandoverCommand, PRIMARY_HOST};
+use replab_model::lab::messages::Msg;
+use replab_model::work::exam::{Grade, Trial};
+use replab_model::work::shop::ShopActivity;
+use replab_pg::sql::DATABASE;
+use replab_relay::tap::PRIMARY;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
 
@@ -14,13 +21,6 @@ use super::{ExamAbort, Examiner};
 use crate::app::cmd::run::node_variable;
 use crate::app::setup;
 use crate::cli::ExamLimits;
-use crate::exam::TrialReport;
-use crate::model::commands::{HandoverCommand, PRIMARY_HOST};
-use crate::model::lab::messages::Msg;
-use crate::model::work::exam::{Grade, Trial};
-use crate::model::work::shop::ShopActivity;
-use crate::pg::sql::DATABASE;
-use crate::relay::tap::PRIMARY;
 
 const SCRIPT: &str = include_str!("../../../assets/exam/shop.sh");
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
@@ -33,21 +33,21 @@ const LIMITS: ExamLimits = ExamLimits {
     ttl: Duration::from_secs(2),
 };
 
-/// Runs the trial and reports the result without the advice, since finding the fix is the exercise. A `reset` cancels it.
+/// Runs the trial and reports the result without the advice, since finding the fix is the exercise. A `reset` cancels
+/// it.
 pub async fn run_trial_and_report_grade(cluster: LabHandle, trial: Trial, conninfo: Vec<(String, String)>) {
     let mut states = cluster.states.clone();
-    let is_reset = async {
-        drop(
-            states
-                .wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting())
-                .await,
-        )
+    let reset = async {
+        let _ = states
+            .wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting())
+            .await;
     };
+
     let (grade, why) = tokio::select! {
-        () = is_reset => return,
+        () = reset => return,
         tried = run_audited_trial(&cluster, trial, &conninfo) => match tried {
             Ok(report) => (report.grade, report.why),
-            Err(ExamAbort(_, why)) => (Grade::Skipped, why),
+            Err(abort) => (Grade::Skipped, abort.to_string()),
         },
     };
     cluster.report_grade(trial, grade, &why).await;
@@ -62,13 +62,18 @@ async fn run_audited_trial(
     cluster.install_audit(&[DATABASE]).await?;
     let report = run_trial(cluster, trial, conninfo).await;
     let removed = cluster.remove_audit().await;
-    report.and_then(|report| Ok(removed.map(|()| report)?))
+
+    let report = report?;
+    removed?;
+    Ok(report)
 }
 
 async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, ExamAbort> {
-    let first = cluster.lab().first_group().primary.clone();
+    let original_primary = cluster.lab().first_group().primary.clone();
     let mut addresses = ExamAddresses::open(cluster).await?;
-    if let Some(programs) = setup::client_programs().filter(|programs| programs.path("psql").is_file()) {
+    if let Some(programs) = setup::client_programs()
+        && programs.path("psql").is_file()
+    {
         let psql = programs
             .environment()
             .into_iter()
@@ -77,24 +82,22 @@ async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, Strin
             .variables
             .extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
     }
-    let words = [
-        "sh",
-        "-c",
-        SCRIPT,
-        "shop",
-        &conninfo_with_exam_addresses(conninfo, &addresses),
-    ]
-    .map(str::to_owned);
-    let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS, None)?;
+
+    let conninfo = conninfo_with_exam_addresses(conninfo, &addresses);
+    let argv = ["sh", "-c", SCRIPT, "shop", &conninfo].map(str::to_owned);
+    let mut examiner = Examiner::start(cluster, addresses, &argv, LIMITS, None)?;
     let output = examiner.program.chunks.resubscribe();
     let report = tokio::select! {
         report = examiner.run_trial(trial, Duration::ZERO) => report?,
         never = report_activity(cluster, output) => match never {},
     };
+
     examiner.repair_cluster().await?;
     drop(examiner);
-    if let Some(first) = first.filter(|first| cluster.lab().first_group().primary.as_ref() != Some(first)) {
-        cluster.execute(HandoverCommand::Switchover(first)).await?;
+    if let Some(primary) = original_primary
+        && cluster.lab().first_group().primary.as_ref() != Some(&primary)
+    {
+        cluster.execute(HandoverCommand::Switchover(primary)).await?;
         cluster.wait_until("all standbys to stream", is_healthy).await?;
     }
     Ok(report)
@@ -102,7 +105,9 @@ async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, Strin
 
 /// Counts the orders and errors in the shop's output, and reports them regularly.
 async fn report_activity(cluster: &LabHandle, mut output: broadcast::Receiver<Vec<u8>>) -> Infallible {
-    let (mut activity, mut line, mut ordered_at) = (ShopActivity::default(), Vec::new(), Instant::now());
+    let mut activity = ShopActivity::default();
+    let mut line = Vec::new();
+    let mut ordered_at = Instant::now();
     loop {
         sleep(REPORT_INTERVAL).await;
         for byte in std::iter::from_fn(|| output.try_recv().ok()).flatten() {
@@ -112,37 +117,33 @@ async fn report_activity(cluster: &LabHandle, mut output: broadcast::Receiver<Ve
                 ordered_at = Instant::now();
             }
         }
+
         activity.idle_ms = ordered_at.elapsed().as_millis() as u64;
         // The lab may be closing.
-        drop(cluster.inbox.send(Msg::Shop(activity.clone())).await);
+        let _ = cluster.inbox.send(Msg::Shop(activity.clone())).await;
     }
 }
 
+/// The connection string, with the hosts and ports of the exam's taps in place of the learner's host names.
 fn conninfo_with_exam_addresses(conninfo: &[(String, String)], addresses: &ExamAddresses) -> String {
-    let address = |host: &str| {
-        addresses.address_of(&if host == PRIMARY_HOST {
-            PRIMARY.to_owned()
+    let address_of_host = |host: &str| {
+        if host == PRIMARY_HOST {
+            addresses.address_of(PRIMARY)
         } else {
-            node_variable(host)
-        })
-    };
-    let one = |(keyword, value): &(String, String)| {
-        let each = |part: fn(SocketAddr) -> String| {
-            value
-                .split(',')
-                .filter_map(address)
-                .map(part)
-                .collect::<Vec<_>>()
-                .join(",")
-        };
-        match keyword.as_str() {
-            "host" => format!(
-                "host={} port={} ",
-                each(|at| at.ip().to_string()),
-                each(|at| at.port().to_string())
-            ),
-            _ => format!("{keyword}={value} "),
+            addresses.address_of(&node_variable(host))
         }
     };
-    conninfo.iter().map(one).collect()
+
+    let mut text = String::new();
+    for (keyword, value) in conninfo {
+        if keyword == "host" {
+            let taps: Vec<SocketAddr> = value.split(',').filter_map(address_of_host).collect();
+            let hosts: Vec<String> = taps.iter().map(|tap| tap.ip().to_string()).collect();
+            let ports: Vec<String> = taps.iter().map(|tap| tap.port().to_string()).collect();
+            text += &format!("host={} port={} ", hosts.join(","), ports.join(","));
+        } else {
+            text += &format!("{keyword}={value} ");
+        }
+    }
+    text
 }

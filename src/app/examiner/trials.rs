@@ -2,27 +2,27 @@
 
 use std::time::Duration;
 
+use replab_exam::WriteEffect;
+use replab_exam::changes::RowChanges;
+use replab_exam::evidence::{Evidence, Takeover};
+use replab_model::basics::terms::Stream;
+use replab_model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction};
+use replab_model::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
+use replab_model::replication::status::LinkStatus;
+use replab_model::work::exam::Trial;
+use replab_model::{Lab, Model, Node, NodeName};
+use replab_pg::sql;
+use replab_relay::tap::{PRIMARY, Trap};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{find_node, sql_command, standbys_of};
 use super::{Examiner, WRITE_MORE};
-use crate::exam::WriteEffect;
-use crate::exam::changes::RowChanges;
-use crate::exam::evidence::{Evidence, Takeover};
-use crate::model::basics::terms::Stream;
-use crate::model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction};
-use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
-use crate::model::replication::status::LinkStatus;
-use crate::model::work::exam::Trial;
-use crate::model::{Lab, Model, Node, NodeName};
-use crate::pg::sql;
-use crate::relay::tap::{PRIMARY, Trap};
 
 /// The time until a failover manager acts.
 const DETECTION_DELAY: Duration = Duration::from_secs(1);
 /// How long the server refuses new connections.
 const FULL_DURATION: Duration = Duration::from_secs(3);
-/// What that trial causes: `admin_shutdown` and `too_many_connections`.
+/// The SQLSTATEs that the trial `full` causes: `admin_shutdown` and `too_many_connections`.
 const FULL_ERRORS: [&str; 2] = ["57P01", "53300"];
 
 /// The primary before a trial, and after it.
@@ -33,36 +33,40 @@ pub(super) struct TrialRoles {
 }
 
 impl TrialRoles {
-    /// `read` is a standby that the program reads from. The error says why the trial can't run.
+    /// Chooses the primary after the trial. `standby_being_read` is a standby that the program reads from. The error
+    /// says why the trial can't run.
     pub(super) fn assign_for_trial(
         trial: Trial,
         lab: &Lab,
         old: NodeName,
         standby_being_read: Option<&NodeName>,
     ) -> Result<Self, String> {
+        let platform = &lab.shared.platform;
+        if trial == Trial::Cut
+            && let Some(why) = &platform.direct_links
+        {
+            return Err(format!("Links can't be cut here: {why}"));
+        }
+
         let standbys: Vec<&NodeName> = standbys_of(lab, &old).into_iter().map(|node| &node.name).collect();
-        let other = lab
+        let other_primary = lab
             .groups
             .iter()
             .filter_map(|group| group.primary.as_ref())
             .find(|primary| **primary != old);
-        // The last one: a program that takes the first host which answers must not pass by luck.
-        let last = standbys.last().copied();
-        let new = match (
-            trial,
-            &lab.shared.platform.no_freezer,
-            &lab.shared.platform.direct_links,
-        ) {
-            (Trial::Frozen, Some(why), _) => return Err(format!("Nodes can't be frozen here: {why}")),
-            (Trial::Cut, _, Some(why)) => return Err(format!("Links can't be cut here: {why}")),
-            (Trial::Cut, ..) if !cfg!(target_os = "linux") => Err("Only Linux lets replab drop packets."),
-            (Trial::Full | Trial::Restart | Trial::Disconnect, ..) => Ok(&old),
-            (Trial::Switchover | Trial::Promotion, ..) if last.is_none() => Err("The primary has no standby."),
-            (Trial::Promotion, ..) => standby_being_read
+
+        // The last standby takes over, so that a program that takes the first host which answers can't pass by luck.
+        let last_standby = standbys.last().copied();
+        let new = match trial {
+            Trial::Cut if !cfg!(target_os = "linux") => Err("Only Linux lets replab drop packets."),
+            Trial::Full | Trial::Restart | Trial::Disconnect => Ok(&old),
+            Trial::Switchover | Trial::Promotion if last_standby.is_none() => Err("The primary has no standby."),
+            Trial::Promotion => standby_being_read
                 .filter(|read| standbys.contains(read))
                 .ok_or("The program reads from no standby (REPLAB_STANDBY)."),
-            _ => last.or(other).ok_or("No other server could take over."),
+            _ => last_standby.or(other_primary).ok_or("No other server could take over."),
         }?;
+
         let takeover = if *new == old {
             Takeover::None
         } else if standbys.contains(&new) {
@@ -70,6 +74,7 @@ impl TrialRoles {
         } else {
             Takeover::OtherGroup
         };
+
         Ok(Self {
             takeover,
             new: new.clone(),
@@ -80,7 +85,7 @@ impl TrialRoles {
 
 /// The effect of a trial's fault.
 pub(super) struct Injected {
-    /// Why the program has not met it, and what helps; None if it has.
+    /// Why the fault never reached the program, and the advice for that; None if it did.
     pub missed: Option<(&'static str, &'static str)>,
     /// Row changes that only the failed server had recorded.
     pub saved_changes: Vec<RowChanges>,
@@ -90,10 +95,14 @@ impl Examiner<'_> {
     /// Waits for the point in the program's work at which the trial's fault starts. False if it doesn't come.
     pub(super) async fn await_fault_point(&self, trial: Trial, primary: &NodeName) -> bool {
         let taps = &self.addresses.taps;
-        let (effect, has_transactions) = {
+        let effect;
+        let has_transactions;
+        {
             let evidence = taps.evidence();
-            (evidence.effect, evidence.has_transactions)
-        };
+            effect = evidence.effect;
+            has_transactions = evidence.has_transactions;
+        }
+
         let mut candidates = match trial {
             Trial::Switchover => return true,
             Trial::Crash | Trial::Disconnect => vec![Trap::LoseCommit(effect), Trap::LoseCommit(WriteEffect::None)],
@@ -102,16 +111,14 @@ impl Examiner<'_> {
             Trial::Restart | Trial::Frozen | Trial::Outage | Trial::Promotion | Trial::Full => vec![Trap::HoldRequest],
         };
         candidates.dedup();
+
         for trap in candidates {
             taps.network
                 .send_modify(|network| network.trap = Some((primary.clone(), trap)));
-            drop(
-                timeout(
-                    self.limits.start,
-                    taps.network.subscribe().wait_for(|network| network.trap.is_none()),
-                )
-                .await,
-            );
+            let mut network = taps.network.subscribe();
+            let _ = timeout(self.limits.start, network.wait_for(|network| network.trap.is_none())).await;
+
+            // A tap removes the trap when it triggers. Otherwise it is removed here.
             let mut is_triggered = false;
             taps.network
                 .send_modify(|network| is_triggered = network.trap.take().is_none());
@@ -125,11 +132,13 @@ impl Examiner<'_> {
 
     /// Injects the trial's fault. Returns when the cluster accepts writes again, also at the primary address.
     pub(super) async fn inject_trial_fault(&self, trial: Trial, roles: &TrialRoles) -> Result<Injected, String> {
-        let (cluster, TrialRoles { old, new, .. }) = (self.cluster, roles);
+        let cluster = self.cluster;
+        let TrialRoles { old, new, .. } = roles;
         let mut injected = Injected {
             missed: None,
             saved_changes: Vec::new(),
         };
+
         match trial {
             Trial::Crash => {
                 if roles.takeover == Takeover::Standby {
@@ -162,6 +171,7 @@ impl Examiner<'_> {
                 cluster.wait_until("the old primary to follow", is_healthy).await?;
                 let opened = self.addresses.taps.evidence().opened;
                 sleep(self.limits.ttl).await;
+
                 // A program that rarely writes must not pass by luck.
                 let has_tried =
                     |evidence: &Evidence| evidence.opened > opened || evidence.has_tried_write_since_fault(new);
@@ -183,6 +193,7 @@ impl Examiner<'_> {
                 cluster.execute(PowerAction::Start.command_for(old.clone())).await?;
             }
         }
+
         cluster
             .wait_until("the primary to answer", |lab| {
                 find_node(lab, new).is_some_and(Node::is_responding)
@@ -192,7 +203,8 @@ impl Examiner<'_> {
         Ok(injected)
     }
 
-    /// Replay pauses meanwhile: the limit would reach the standbys too, and only this server is to be full.
+    /// Ends the program's sessions on the primary, and refuses new ones for a while. Replay pauses meanwhile, because
+    /// the connection limit would reach the standbys too.
     async fn exhaust_connections(&self, primary: &NodeName) -> Result<(), String> {
         let standbys = standbys_matching(&self.cluster.lab(), |_, _| true);
         for standby in &standbys {
@@ -234,7 +246,8 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Doesn't fence: that would close the connections that the program must abandon on its own.
+    /// Injects the fault, and promotes the new primary after this delay if it is a standby. Doesn't fence: that would
+    /// close the connections that the program must abandon on its own.
     async fn fail_over(&self, fault: Command, after: Duration, roles: &TrialRoles) -> Result<(), String> {
         self.interrupt_service(fault, after).await?;
         if roles.takeover == Takeover::Standby {
@@ -242,12 +255,12 @@ impl Examiner<'_> {
                 .execute(HandoverCommand::Promote(roles.new.clone()))
                 .await?;
             for other in standbys_of(&self.cluster.lab(), &roles.old) {
-                // One that was ahead can't follow. It still answers reads, and `repair` rejoins it.
+                // A standby that was ahead can't follow. It still answers reads, and `repair_cluster` rejoins it.
                 let follow = MemberCommand::Follow {
                     standby: other.name.clone(),
                     upstream: roles.new.clone(),
                 };
-                drop(self.cluster.try_execute(follow).await);
+                let _ = self.cluster.try_execute(follow).await;
             }
         }
         Ok(())
@@ -255,7 +268,8 @@ impl Examiner<'_> {
 
     /// Heals all faults and makes every other node follow its primary.
     pub(super) async fn repair_cluster(&self) -> Result<(), String> {
-        let (cluster, network) = (self.cluster, &self.addresses.taps.network);
+        let cluster = self.cluster;
+        let network = &self.addresses.taps.network;
         let is_up = |node: &Node| !node.is_down();
         for name in standbys_matching(&cluster.lab(), |_, node| node.upstream.is_none() && is_up(node)) {
             cluster.execute(PowerAction::Kill.command_for(name)).await?;
@@ -263,16 +277,19 @@ impl Examiner<'_> {
         if cluster.lab().iter().any(|group| !group.faults().is_empty()) {
             cluster.execute(Command::HEAL).await?;
         }
+
         network.send_modify(|network| network.cut = None);
         let needs_rejoin = |group: Model, node: &Node| {
             let upstream = node.upstream.as_ref().and_then(|upstream| group.node(upstream));
             !upstream.is_some_and(is_up) || group.standby_status(node).link == LinkStatus::Forked
         };
         while !is_healthy(&cluster.lab()) {
-            let is_due = |lab: &Lab| {
+            let is_healthy_or_stuck = |lab: &Lab| {
                 is_healthy(lab) || (lab.shared.ops.is_empty() && !standbys_matching(lab, needs_rejoin).is_empty())
             };
-            cluster.wait_until("all standbys to stream", is_due).await?;
+            cluster
+                .wait_until("all standbys to stream", is_healthy_or_stuck)
+                .await?;
             for name in standbys_matching(&cluster.lab(), needs_rejoin) {
                 cluster
                     .execute(MemberCommand::Rejoin {
@@ -282,6 +299,7 @@ impl Examiner<'_> {
                     .await?;
             }
         }
+
         let primary = network.borrow().routes[PRIMARY].clone();
         self.addresses.route_to_primary(&cluster.lab(), &primary);
         Ok(())
@@ -290,13 +308,18 @@ impl Examiner<'_> {
 
 /// The nodes that aren't their group's primary and match the predicate.
 fn standbys_matching(lab: &Lab, predicate: impl Fn(Model, &Node) -> bool) -> Vec<NodeName> {
-    let all = lab
-        .iter()
-        .flat_map(|group| group.group.nodes.iter().map(move |node| (group, node)));
-    let found = all.filter(|(group, node)| group.primary.as_ref() != Some(&node.name) && predicate(*group, node));
-    found.map(|(_, node)| node.name.clone()).collect()
+    let mut names = Vec::new();
+    for group in lab.iter() {
+        for node in &group.group.nodes {
+            if group.primary.as_ref() != Some(&node.name) && predicate(group, node) {
+                names.push(node.name.clone());
+            }
+        }
+    }
+    names
 }
 
+/// Whether no operation runs, and every standby responds and streams.
 pub(super) fn is_healthy(lab: &Lab) -> bool {
     let is_unhealthy = |group: Model, node: &Node| {
         !node.is_responding() || group.standby_status(node).link != LinkStatus::Connected(Stream::Streaming)

@@ -1,18 +1,18 @@
 //! Captures a page's frames, and records which frame each text and mark belongs to.
 //!
-//! Playback pauses while a text is read: that period has one frame. In a lesson, events that follow each other too quickly are
-//! drawn apart by repeating a frame.
+//! Playback pauses while a text is read: that period has one frame. In a lesson, events that follow each other too
+//! quickly are drawn apart by repeating a frame.
 
+use replab_model::lessons::script::{Script, Step, StepProgress};
+use replab_model::{Lab, LabStage, OpId, Stamp};
+use replab_recording::RecordingIndex;
+use replab_ui::animation::Animation;
+use replab_ui::lesson::words::{LessonText, current_lesson_text};
+use replab_ui::view::Medium;
+use replab_ui::{Panel, Shade, View};
 use serde_json::{Value, json};
 
 use crate::app::playhead::{export_view, view_of_recording};
-use crate::model::lessons::script::{Script, Step, StepProgress};
-use crate::model::{Lab, LabStage, OpId, Stamp};
-use crate::recording::RecordingIndex;
-use crate::ui::animation::Animation;
-use crate::ui::lesson::words::{LessonText, current_lesson_text};
-use crate::ui::view::Medium;
-use crate::ui::{self, Panel, Shade, View};
 
 /// How long after a text appears its frame is captured, so that the screen has caught up with the servers.
 const CAPTURE_DELAY_MS: u64 = 1_000;
@@ -37,7 +37,7 @@ pub(super) struct FrameCapture<'a> {
     frame_ms: u64,
     encoder: Animation,
     frames: Vec<Value>,
-    stops: Vec<PausePoint>,
+    pause_points: Vec<PausePoint>,
     /// The frame index of each mark of the recording.
     marks: Vec<usize>,
     /// The first and last frame of each period that is slower than it was in the lab.
@@ -50,31 +50,36 @@ pub(super) struct FrameCapture<'a> {
     /// How many steps of the lesson and entries of the journal were seen.
     steps_seen: usize,
     entries_seen: usize,
-    /// The text being read: its step, when it appeared, and the lab state for its frame.
-    reading: Option<(usize, Stamp, Lab)>,
+    reading: Option<Reading>,
+}
+
+/// The text that is being read.
+struct Reading {
+    step: usize,
+    appeared_at: Stamp,
+    /// The state for the text's frame.
+    lab: Lab,
 }
 
 impl<'a> FrameCapture<'a> {
     pub fn new(index: &'a RecordingIndex, size: (u16, u16), shades: [Shade; 2], frame_ms: u64) -> Self {
         let encoder = Animation::new(shades.map(|shade| export_view(Medium::Page, size, shade).theme));
-        let (frames, stops, marks, slowed, last_event, slowed_events, steps_seen, entries_seen, reading) =
-            Default::default();
         Self {
             index,
             size,
             shades,
             frame_ms,
             encoder,
-            frames,
-            stops,
-            marks,
-            slowed,
-            last_event,
-            slowed_events,
+            frames: Vec::new(),
+            pause_points: Vec::new(),
+            marks: Vec::new(),
+            slowed: Vec::new(),
+            last_event: None,
+            slowed_events: 0,
             last_trace: None,
-            steps_seen,
-            entries_seen,
-            reading,
+            steps_seen: 0,
+            entries_seen: 0,
+            reading: None,
         }
     }
 
@@ -86,70 +91,94 @@ impl<'a> FrameCapture<'a> {
         let picture = |shade| {
             let mut view = view_of_recording(self.index, lab, true, export_view(Medium::Page, self.size, shade));
             adjust(&mut view);
-            ui::render_page_frame(lab, &view)
+            replab_ui::render_page_frame(lab, &view)
         };
-        self.frames.push(
-            self.encoder
-                .add_frame_and_diff(&picture(self.shades[0]), || picture(self.shades[1])),
-        );
+        let frame = self
+            .encoder
+            .add_frame_and_diff(&picture(self.shades[0]), || picture(self.shades[1]));
+        self.frames.push(frame);
     }
 
     /// Captures the next frame, unless playback is paused.
     pub fn capture_frame_unless_paused(&mut self, lab: &Lab) {
-        match &mut self.reading {
-            Some((_, since, seen)) if lab.shared.now.ms_since(*since) <= CAPTURE_DELAY_MS => *seen = lab.clone(),
-            Some(_) => {}
-            None if lab
-                .shared
-                .script
-                .as_ref()
-                .is_some_and(|script| is_idle(script) || is_tracing(lab)) => {}
-            None => self.capture_frame(lab),
+        if let Some(reading) = &mut self.reading {
+            if lab.shared.now.ms_since(reading.appeared_at) <= CAPTURE_DELAY_MS {
+                reading.lab = lab.clone();
+            }
+            return;
+        }
+
+        let is_skipped = lab
+            .shared
+            .script
+            .as_ref()
+            .is_some_and(|script| is_idle(script) || is_tracing(lab));
+        if !is_skipped {
+            self.capture_frame(lab);
         }
     }
 
-    /// Handles the changes that a message made. `at_next_text` gives the lab before the actions that follow a text which was passed.
+    /// Handles the changes that a message made. `at_next_text` gives the lab before the actions that follow a text
+    /// which was passed.
     pub fn handle_lab_change(&mut self, lab: &Lab, at_next_text: impl Fn() -> Lab) {
         let Some(script) = &lab.shared.script else {
-            return self.assign_marks_to_next_frame(lab.shared.now);
+            self.assign_marks_to_next_frame(lab.shared.now);
+            return;
         };
-        let reads = matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_));
-        if let Some((step, _, seen)) = self.reading.take_if(|(step, ..)| !reads || *step != script.at) {
-            self.add_pause_point(step, &seen);
+
+        let is_reading = matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_));
+        if let Some(finished) = self.reading.take_if(|reading| !is_reading || reading.step != script.at) {
+            self.add_pause_point(finished.step, &finished.lab);
         }
+
         // The learner went back, or the lab is fast-forwarding to another step and no text is read.
         if script.at + 1 < self.steps_seen || script.is_fast_forwarding() {
             self.steps_seen = script.at;
         }
+
         let started = script.results.len().min(script.at);
-        let texts: Vec<usize> = (self.steps_seen..started)
+        let passed_texts: Vec<usize> = (self.steps_seen..started)
             .filter(|step| script.steps.get(*step).is_some_and(Step::is_text))
             .collect();
         self.steps_seen = self.steps_seen.max(started);
-        let starts_reading = reads && self.steps_seen == script.at && !script.is_fast_forwarding();
+        let starts_reading = is_reading && self.steps_seen == script.at && !script.is_fast_forwarding();
+
         let entries = lab.shared.journal.total_entries_written();
-        let is_event = std::mem::replace(&mut self.entries_seen, entries) != entries
+        let has_new_entry = self.entries_seen != entries;
+        self.entries_seen = entries;
+        let is_event = has_new_entry
             && lab.shared.stage == LabStage::Live
-            && !(reads || is_idle(script) || script.is_fast_forwarding());
-        if is_event || starts_reading || !texts.is_empty() {
+            && !(is_reading || is_idle(script) || script.is_fast_forwarding());
+        if is_event || starts_reading || !passed_texts.is_empty() {
             self.prolong_last_event();
         }
-        let early = texts.first().map(|first| (*first, at_next_text()));
-        let early = early.filter(|(first, lab)| lab.shared.script.as_ref().is_some_and(|script| script.at >= *first));
+
+        // The first text that was passed, and the lab as a reader would have seen it there.
+        let at_first_text = passed_texts.first().map(|first| (*first, at_next_text()));
+        let at_first_text =
+            at_first_text.filter(|(first, lab)| lab.shared.script.as_ref().is_some_and(|script| script.at >= *first));
         if self.reading.is_none() && !script.is_fast_forwarding() {
-            self.step_through_new_trace(early.as_ref().map_or(lab, |(_, lab)| lab));
+            self.step_through_new_trace(at_first_text.as_ref().map_or(lab, |(_, lab)| lab));
         }
+
         self.assign_marks_to_next_frame(lab.shared.now);
-        for step in texts {
-            let early = early
-                .as_ref()
-                .filter(|(first, _)| script.steps[*first..step].iter().all(Step::is_text));
-            self.add_pause_point(step, early.map_or(lab, |(_, lab)| lab));
+        for step in passed_texts {
+            let shown = match &at_first_text {
+                Some((first, earlier)) if script.steps[*first..step].iter().all(Step::is_text) => earlier,
+                _ => lab,
+            };
+            self.add_pause_point(step, shown);
         }
+
         if starts_reading {
-            self.reading = Some((script.at, lab.shared.now, lab.clone()));
+            self.reading = Some(Reading {
+                step: script.at,
+                appeared_at: lab.shared.now,
+                lab: lab.clone(),
+            });
             self.steps_seen += 1;
         }
+
         if is_event && self.slowed_events < SLOWED_EVENTS && !is_tracing(lab) {
             self.last_event = Some(self.frames.len());
             self.capture_frame(lab);
@@ -158,12 +187,14 @@ impl<'a> FrameCapture<'a> {
 
     /// A traced commit takes milliseconds. Once it is known, its arrows appear one by one.
     fn step_through_new_trace(&mut self, lab: &Lab) {
-        let Some(trace) = lab.shared.traces.last().filter(|_| !is_tracing(lab)) else {
+        let Some(trace) = lab.shared.traces.last() else {
             return;
         };
-        if self.last_trace.replace(trace.op) == Some(trace.op) {
+        if is_tracing(lab) || self.last_trace == Some(trace.op) {
             return;
         }
+        self.last_trace = Some(trace.op);
+
         self.prolong_last_event();
         let first = self.frames.len();
         for arrow in 1..=trace.events.len() {
@@ -192,7 +223,7 @@ impl<'a> FrameCapture<'a> {
     fn add_pause_point(&mut self, step: usize, lab: &Lab) {
         let lab = lab.snapshot_at_lesson_step(step);
         if let Some(words) = current_lesson_text(&lab) {
-            self.stops.push(PausePoint {
+            self.pause_points.push(PausePoint {
                 step,
                 frame: self.frames.len(),
                 words,
@@ -204,34 +235,43 @@ impl<'a> FrameCapture<'a> {
 
     /// Points all marks up to `now` at the next frame.
     fn assign_marks_to_next_frame(&mut self, now: Stamp) {
-        let new = self
-            .index
-            .marks
-            .iter()
-            .skip(self.marks.len())
-            .take_while(|mark| mark.at <= now);
-        self.marks.extend(new.map(|_| self.frames.len()));
+        let unassigned = self.index.marks.iter().skip(self.marks.len());
+        let count = unassigned.take_while(|mark| mark.at <= now).count();
+        self.marks.extend(std::iter::repeat_n(self.frames.len(), count));
     }
 
     /// Captures the lab's final state. Returns the texts, and the animation as `src/app/page/player.js` reads it.
     pub fn finish(mut self, lab: &Lab) -> (Vec<PausePoint>, Value) {
-        if let Some((step, _, seen)) = self.reading.take() {
-            self.add_pause_point(step, &seen);
+        if let Some(reading) = self.reading.take() {
+            self.add_pause_point(reading.step, &reading.lab);
         }
+
         // A lesson that ends with a text ends at that text.
-        if self.stops.last().is_none_or(|stop| stop.frame + 1 < self.frames.len()) {
+        if self
+            .pause_points
+            .last()
+            .is_none_or(|point| point.frame + 1 < self.frames.len())
+        {
             self.capture_frame(lab);
         }
+
         let marks = self.index.marks.iter().zip(&self.marks);
         let marks: Vec<_> = marks
             .map(|(mark, frame)| json!([(self.frames.len() - 1).min(*frame), mark.text, mark.is_chapter]))
             .collect();
-        let stops: Vec<usize> = self.stops.iter().map(|stop| stop.frame).collect();
+        let stops: Vec<usize> = self.pause_points.iter().map(|point| point.frame).collect();
         let animation = json!({
-            "cols": self.size.0, "rows": self.size.1, "narrow": ui::NARROW_PAGE, "ms": self.frame_ms,
-            "looks": self.encoder.style_table_json(), "frames": self.frames, "stops": stops, "marks": marks, "slowed": self.slowed,
+            "cols": self.size.0,
+            "rows": self.size.1,
+            "narrow": replab_ui::NARROW_PAGE,
+            "ms": self.frame_ms,
+            "looks": self.encoder.style_table_json(),
+            "frames": self.frames,
+            "stops": stops,
+            "marks": marks,
+            "slowed": self.slowed,
         });
-        (self.stops, animation)
+        (self.pause_points, animation)
     }
 }
 

@@ -1,15 +1,16 @@
 //! The page's HTML. All user-written text goes through [`Markup`], which escapes it.
 
+use replab_model::basics::text::count_with_noun;
+use replab_model::commands::Command;
+use replab_model::lessons::script::{QuizQuestion, Script, Step};
+use replab_report::markup::{Markup, text_direction};
+use replab_scenario::course::Language;
+use replab_scenario::recipes::Recipe;
+use replab_ui::class::Poll;
+use replab_ui::lesson::words::{ExecutedSql, LessonText};
+
 use crate::app::page::capture::PausePoint;
 use crate::app::page::{Host, describe_next_shipped_lesson};
-use crate::model::basics::text::count_with_noun;
-use crate::model::commands::Command;
-use crate::model::lessons::script::{QuizQuestion, Script, Step};
-use crate::report::markup::{Markup, text_direction};
-use crate::scenario::course::Language;
-use crate::scenario::recipes::Recipe;
-use crate::ui::class::Poll;
-use crate::ui::lesson::words::{ExecutedSql, LessonText};
 
 pub(in crate::app) const STYLE: &str = include_str!("style.css");
 const SCREEN: &str = include_str!("screen.js");
@@ -40,6 +41,7 @@ pub(in crate::app) fn page_in_language(language: &Language, title: &str, summary
             ("content", &"width=device-width, initial-scale=1"),
         ],
     );
+
     page.text_element("title", &[], title)
         .open("style", &[])
         .raw(STYLE)
@@ -58,36 +60,31 @@ pub(in crate::app) fn page_in_language(language: &Language, title: &str, summary
 
 /// The player of a recording. `animation` is compressed.
 pub(super) fn recording_player_markup(
-    stops: &[PausePoint],
+    pause_points: &[PausePoint],
     script: Option<&Script>,
     host: &Host,
     animation: &str,
 ) -> Markup {
     let mut texts = Markup::default();
-    for stop in stops {
-        let mut article = text(stop.step, &stop.words);
+    for point in pause_points {
+        let mut article = text(point.step, &point.words);
         if let Some(script) = script
             && !matches!(host, Host::Report)
         {
-            write_transcript(&mut article, script, stop.step);
-            write_hints_and_solution(&mut article, script, stop.step);
-            write_related_recipes(&mut article, script, stop.step);
+            write_transcript(&mut article, script, point.step);
+            write_hints_and_solution(&mut article, script, point.step);
+            write_related_recipes(&mut article, script, point.step);
         }
         texts.append(article);
     }
+
     texts
         .open("div", &[("id", &"end"), ("hidden", &"")])
         .text_element("p", &[("id", &"score")], "");
-    match (
-        host,
-        script.and_then(|script| describe_next_shipped_lesson(&script.name)),
-    ) {
-        (
-            Host::Course {
-                next: Some((file, title)),
-            },
-            _,
-        ) => {
+    match host {
+        Host::Course {
+            next: Some((file, title)),
+        } => {
             texts
                 .open("p", &[])
                 .text("Next lesson: ")
@@ -98,11 +95,16 @@ pub(super) fn recording_player_markup(
                 )
                 .close();
         }
-        (Host::File, Some(sentence)) => {
-            texts.block_markdown(&sentence);
+        Host::File => {
+            if let Some(script) = script
+                && let Some(sentence) = describe_next_shipped_lesson(&script.name)
+            {
+                texts.block_markdown(&sentence);
+            }
         }
-        _ => {}
+        Host::Course { next: None } | Host::Report => {}
     }
+
     let mut page = Markup::default();
     write_player(&mut page, texts);
     page.text_element("script", &[("type", &"text/plain"), ("id", &"film")], animation);
@@ -123,13 +125,14 @@ pub(in crate::app) fn live() -> String {
     page("replab", "", body)
 }
 
-/// Wraps the script in CDATA, so that a report with a player is still valid XML.
-fn write_script_element(page: &mut Markup, start: &'static str) {
+/// Writes the player's script, followed by `startup_script`. It is wrapped in CDATA, so that a report with a player is
+/// still valid XML.
+fn write_script_element(page: &mut Markup, startup_script: &'static str) {
     page.open("script", &[])
         .raw("//<![CDATA[\n")
         .raw(SCREEN)
         .raw(PLAYER)
-        .raw(start)
+        .raw(startup_script)
         .raw("//]]>")
         .close();
 }
@@ -177,6 +180,7 @@ fn write_time_controls(page: &mut Markup) {
     );
     page.text_element("div", &[("id", &"marks")], "").close();
     page.open("div", &[("id", &"controls")]);
+
     for (id, key, label, text) in [
         ("play", "Space", "Play", "▶ Play"),
         ("slower", "<", "Slower", "Slower"),
@@ -192,6 +196,7 @@ fn write_time_controls(page: &mut Markup) {
             text,
         );
     }
+
     page.text_element("span", &[("id", &"clock")], "").close();
     page.close();
 }
@@ -207,6 +212,7 @@ pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
             ("dir", &text_direction(&words.text)),
         ],
     );
+
     if let Some((question, right)) = words.answers {
         page.text_element(
             "p",
@@ -214,21 +220,21 @@ pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
             "",
         );
     }
+
     page.block_markdown(&words.text);
     if let Some(question) = &words.question {
         write_quiz_choices(&mut page, question);
     }
+
     page.open("ul", &[("class", &"figures"), ("aria-live", &"off")]);
-    for (at, metric) in words.metrics.iter().enumerate() {
-        page.text_element(
-            "li",
-            &[("class", &if words.losses.contains(&at) { "loss" } else { "" })],
-            metric,
-        );
+    for (index, metric) in words.metrics.iter().enumerate() {
+        let class = if words.losses.contains(&index) { "loss" } else { "" };
+        page.text_element("li", &[("class", &class)], metric);
     }
+
     page.close();
-    for one in &words.sql {
-        write_executed_sql(&mut page, one);
+    for executed in &words.sql {
+        write_executed_sql(&mut page, executed);
     }
     page
 }
@@ -243,6 +249,7 @@ pub(in crate::app) fn write_poll(page: &mut Markup, poll: &Poll) {
         &count_with_noun(total as u64, "vote"),
     )
     .close();
+
     for (text, votes, is_right) in poll.choices() {
         page.open("tr", &[])
             .open("td", &[])
@@ -269,6 +276,7 @@ fn write_transcript(page: &mut Markup, script: &Script, text_step: usize) {
     };
     page.open("figure", &[("class", &"transcript")])
         .text_element("figcaption", &[], caption);
+
     for entry in entries {
         page.open("pre", &[])
             .text_element("kbd", &[], &format!("{}$ {}", entry.node, entry.script))
@@ -281,12 +289,11 @@ fn write_transcript(page: &mut Markup, script: &Script, text_step: usize) {
 }
 
 fn write_related_recipes(page: &mut Markup, script: &Script, text_step: usize) {
-    let names = script
-        .steps
-        .get(text_step)
-        .into_iter()
-        .flat_map(|step| &step.related_recipes);
-    for recipe in names.filter_map(|name| Recipe::shipped(name)) {
+    let Some(step) = script.steps.get(text_step) else {
+        return;
+    };
+
+    for recipe in step.related_recipes.iter().filter_map(|name| Recipe::shipped(name)) {
         page.open("details", &[])
             .text_element("summary", &[], &recipe.title)
             .block_markdown(&recipe.markdown())
@@ -294,7 +301,7 @@ fn write_related_recipes(page: &mut Markup, script: &Script, text_step: usize) {
     }
 }
 
-/// Each stays folded until the reader asks for it.
+/// Writes the hints and the solution of a task. Each stays folded until the reader asks for it.
 fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize) {
     if script
         .steps
@@ -303,6 +310,7 @@ fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize
     {
         return;
     }
+
     let (hints, solution) = script.hints_and_solution(task_step);
     for (number, hint) in (1..).zip(hints) {
         page.open("details", &[])
@@ -310,11 +318,13 @@ fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize
             .block_markdown(hint)
             .close();
     }
+
     let commands: Vec<String> = solution
         .iter()
         .flat_map(Step::commands)
         .map(Command::as_typed)
         .collect();
+
     if !commands.is_empty() {
         page.open("details", &[("class", &"solution")])
             .text_element("summary", &[], "A solution");
@@ -334,11 +344,11 @@ fn write_quiz_choices(page: &mut Markup, question: &QuizQuestion) {
     page.close();
 }
 
-fn write_executed_sql(page: &mut Markup, ran: &ExecutedSql) {
+fn write_executed_sql(page: &mut Markup, executed: &ExecutedSql) {
     page.open("div", &[("class", &"sql")])
-        .text_element("pre", &[], &ran.statement)
+        .text_element("pre", &[], &executed.statement)
         .open("dl", &[]);
-    for (node, answer, is_error) in &ran.answers {
+    for (node, answer, is_error) in &executed.answers {
         page.text_element("dt", &[], node);
         page.text_element("dd", &[("class", &if *is_error { "error" } else { "rows" })], answer);
     }

@@ -37,8 +37,10 @@
       live.answers.push([step, choice]);
       storage[votesKey()] = JSON.stringify(live.answers);
     },
-    moved: (frame, text) => {
-      [isNow, step] = [frame === animation.frames.length - 1, Number(text?.dataset.step ?? 0)];
+    // Frames arrive before the player takes them, so only it knows whether it is at its end.
+    moved: (frame, text, isAtEnd) => {
+      isNow = isAtEnd;
+      step = Number(text?.dataset.step ?? 0);
       const [metrics = [], losses = []] = animation.metrics[frame] ?? [];
       const item = (textContent, n) =>
         Object.assign(document.createElement("li"), { textContent, className: losses.includes(n) ? "loss" : "" });

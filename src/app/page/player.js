@@ -68,7 +68,7 @@ const player = (animation, live) => {
     const action = animation.marks.findLast(([at, , isChapter]) => !isChapter && from <= at && at <= frame)?.[1] ?? "";
     const isSlowed = animation.slowed?.some(([first, end]) => first <= frame && frame <= end);
     $("act").textContent = atStop ? "" : [isSlowed && "Slowed down", action].filter(Boolean).join(" · ");
-    live?.moved(frame, texts[text]);
+    live?.moved(frame, texts[text], frame === last);
   };
 
   const stopAt = (n) => {

@@ -4,11 +4,10 @@ use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
-
-use crate::scenario::regular_file;
+use replab_scenario::regular_file;
 
 const BUFFER_BYTES: usize = 64 << 10;
-/// PostgreSQL takes no longer statement, and no longer row.
+/// PostgreSQL accepts no statement and no row that is longer than this.
 const MAX_STATEMENT_BYTES: usize = 1 << 30;
 
 type Stream = Box<dyn BufRead + Send>;
@@ -36,6 +35,7 @@ pub(super) fn open(path: &Path) -> io::Result<Content> {
             "it is a dump in directory format. Convert it: pg_restore --file schema.sql DIRECTORY",
         ));
     }
+
     let (mut start, mut stream) = peek(regular_file::open(path)?)?;
     if start.starts_with(b"\x1f\x8b") {
         (start, stream) = peek(MultiGzDecoder::new(stream))?;
@@ -48,6 +48,7 @@ pub(super) fn open(path: &Path) -> io::Result<Content> {
         [0xfe, 0xff, ..] | [0, 1..0x80, ..] => Encoding::Utf16(u16::from_be_bytes),
         _ => Encoding::Bytes,
     };
+
     Ok(Content::Sql(Lines {
         stream,
         encoding,
@@ -96,23 +97,29 @@ impl Lines {
         loop {
             let before = text.len();
             match self.encoding {
-                Encoding::Bytes => drop(self.stream.by_ref().take(BUFFER_BYTES as u64).read_until(b'\n', text)?),
+                Encoding::Bytes => {
+                    self.stream.by_ref().take(BUFFER_BYTES as u64).read_until(b'\n', text)?;
+                }
                 Encoding::Utf16(unit) => self.append_utf16_character(unit, text)?,
             }
+
             if text[before..].contains(&0) {
                 return Err(io::Error::other(
                     "it is neither SQL nor an archive of pg_dump. Write one with: pg_dump --file schema.sql",
                 ));
             }
+
             if text.len() > MAX_STATEMENT_BYTES {
                 return Err(io::Error::other(
                     "a statement or a row is longer than 1 GB: a closing quote may be missing",
                 ));
             }
+
             if text.len() == before || text.ends_with(b"\n") {
                 break;
             }
         }
+
         if text.len() == start {
             return Ok(false);
         }
@@ -122,11 +129,14 @@ impl Lines {
                 text.pop();
             }
         }
+
         text.push(b'\n');
-        let mark = "\u{feff}".as_bytes();
-        if std::mem::take(&mut self.is_at_start) && text[start..].starts_with(mark) {
-            text.drain(start..start + mark.len());
+
+        let byte_order_mark = "\u{feff}".as_bytes();
+        if self.is_at_start && text[start..].starts_with(byte_order_mark) {
+            text.drain(start..start + byte_order_mark.len());
         }
+        self.is_at_start = false;
         Ok(true)
     }
 
@@ -135,6 +145,7 @@ impl Lines {
         if self.stream.fill_buf()?.is_empty() {
             return Ok(());
         }
+
         let units = std::iter::from_fn(|| {
             let mut pair = [0; 2];
             self.stream.read_exact(&mut pair).ok().map(|()| unit(pair))
@@ -142,6 +153,7 @@ impl Lines {
         let Some(Ok(character)) = char::decode_utf16(units).next() else {
             return Err(io::Error::other("it is not valid UTF-16"));
         };
+
         text.extend(character.encode_utf8(&mut [0; 4]).as_bytes());
         Ok(())
     }

@@ -1,9 +1,11 @@
-//! Turns a `--schema` file into one script for psql, whose lines can be traced back to their files. Only a part of it is in memory at a time.
+//! Turns a `--schema` file into one script for psql, whose lines can be traced back to their files. Only a part of it
+//! is in memory at a time.
 
 use std::path::Path;
 
+use replab_pg::script::{Directive, EarlyEnd, Roles, Scanned, Scanner};
+
 use super::input::{self, Content, Lines};
-use crate::pg::script::{Directive, EarlyEnd, Roles, Scanned, Scanner};
 
 /// Deeper includes are taken for a cycle.
 const MAX_INCLUDE_DEPTH: usize = 16;
@@ -33,11 +35,13 @@ impl Script {
         Self::write(path, lines, "", &mut |_| Ok(()))
     }
 
-    /// Like [`Self::scan`], and gives `output` the text for the psql of this version, such as "15.18". Its error ends the work.
+    /// Like [`Self::scan`], and gives `output` the text for the psql of this version, such as "15.18". Its error ends
+    /// the work.
     pub fn write(path: &Path, lines: Lines, version: &str, output: Output<'_>) -> Result<Self, String> {
         let (major, minor) = version.split_once('.').unwrap_or_default();
-        let is_too_old =
-            |(of, since): &(&str, u32)| *of == major && minor.parse().is_ok_and(|minor: u32| minor < *since);
+        let is_too_old = |(listed_major, since): &(&str, u32)| {
+            *listed_major == major && minor.parse().is_ok_and(|minor: u32| minor < *since)
+        };
         let knows_restrict = !RESTRICT_SINCE.iter().any(is_too_old);
 
         let mut writer = Writer {
@@ -113,6 +117,7 @@ impl Writer<'_> {
                     .append_next(&mut text)
                     .map_err(|error| input::describe_read_error(path, &error))?;
             }
+
             let complete = scanner.scan(&text, !has_more, &mut self.script.roles);
             let part = Part {
                 path,
@@ -145,6 +150,7 @@ impl Writer<'_> {
             let Some(before) = part.text.get(copied..range.start) else {
                 continue;
             };
+
             self.append(before)?;
             copied = range.end;
 
@@ -164,6 +170,7 @@ impl Writer<'_> {
                 }
             }
         }
+
         self.append(&part.text[copied..])
     }
 
@@ -173,6 +180,7 @@ impl Writer<'_> {
         if part.depth == MAX_INCLUDE_DEPTH {
             return Err(failed("the files include each other"));
         }
+
         let content = input::open(included).map_err(|error| failed(&input::describe_read_error(included, &error)))?;
         let Content::Sql(lines) = content else {
             return Err(failed("an archive of pg_dump can't be included"));
@@ -192,6 +200,7 @@ impl Writer<'_> {
         (self.output)(bytes)
     }
 
+    /// Records that the script's next line is this line of a file.
     fn continue_with(&mut self, path: &Path, file_line: usize) {
         let file = path.display().to_string();
         self.script.origins.push(Origin {

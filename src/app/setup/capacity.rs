@@ -3,9 +3,8 @@
 use std::io::Write as _;
 use std::path::Path;
 
+use replab_runtime::{Dirs, Result, RuntimeError, free_bytes};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::runtime::{Dirs, Result, RuntimeError, free_bytes};
 
 const MIB: u64 = 1024 * 1024;
 /// A lab of three nodes takes about 200 MB, and a busy writer more.
@@ -15,36 +14,38 @@ const MIN_FREE_BYTES: u64 = 512 * MIB;
 /// Enough for a lab and all its viewers. Linux usually starts with this soft limit, macOS with 256.
 const OPEN_FILES: u64 = 1024;
 
-/// Bytes that must be free for a lab whose writer stops below this floor.
-pub fn required_free_bytes(min_free_bytes: u64) -> u64 {
-    MIN_FREE_BYTES.max(if min_free_bytes == 0 {
-        0
-    } else {
-        min_free_bytes + LAB_BYTES
-    })
+/// Bytes that must be free for a lab whose writer pauses below `disk_floor` free bytes; 0 means that it never does.
+pub fn required_free_bytes(disk_floor: u64) -> u64 {
+    if disk_floor == 0 {
+        return MIN_FREE_BYTES;
+    }
+    MIN_FREE_BYTES.max(disk_floor + LAB_BYTES)
 }
 
 /// Refuses a disk with too little free space, including one where the writer would stop immediately.
-pub fn check_disk_space(path: &Path, min_free_bytes: u64) -> Result<()> {
-    let Some(free) = free_bytes(path)
-        .ok()
-        .filter(|free| *free < required_free_bytes(min_free_bytes))
-    else {
+pub fn check_disk_space(path: &Path, disk_floor: u64) -> Result<()> {
+    let Ok(free) = free_bytes(path) else {
         return Ok(());
     };
+    if free >= required_free_bytes(disk_floor) {
+        return Ok(());
+    }
+
     let mb = |bytes: u64| bytes / 1_000_000;
     let mut why = format!("only {} MB are free at {}", mb(free), path.display());
     let mut hint = format!(
         "free at least {} MB there; replab clean --all removes old labs and templates",
-        mb(required_free_bytes(min_free_bytes))
+        mb(required_free_bytes(disk_floor))
     );
+
     if free >= MIN_FREE_BYTES {
         why += &format!(
             ", and the writer is paused while less than {} MB are free (--disk-floor)",
-            mb(min_free_bytes)
+            mb(disk_floor)
         );
         hint += &format!("; or --disk-floor {}MB", (free - LAB_BYTES) / 2 / MIB);
     }
+
     Err(RuntimeError::new("create a lab", why).with_hint(hint))
 }
 
@@ -117,22 +118,31 @@ fn raised_open_files_limit(limit: Rlimit) -> Rlimit {
 }
 
 /// Raises the soft limit on open files, then refuses limits too low for a lab.
-/// If its servers are containers (`processes` is false), only that of open files matters.
+/// If its servers are containers (`servers_are_processes` is false), only the limit on open files matters.
 pub fn raise_and_check_rlimits(servers_are_processes: bool) -> Result<()> {
     if let Err(error) = setrlimit(Resource::Nofile, raised_open_files_limit(getrlimit(Resource::Nofile))) {
         tracing::warn!(%error, "the limit on open files could not be raised");
     }
-    let ours = if servers_are_processes {
+
+    let relevant = if servers_are_processes {
         &LIMITS[..]
     } else {
         &LIMITS[..1]
     };
-    let low = |limit: &&ResourceLimit| getrlimit(limit.resource).current.is_some_and(|now| now < limit.min);
-    let Some(limit) = ours.iter().find(low) else {
+    let is_too_low = |limit: &&ResourceLimit| {
+        getrlimit(limit.resource)
+            .current
+            .is_some_and(|current| current < limit.min)
+    };
+    let Some(limit) = relevant.iter().find(is_too_low) else {
         return Ok(());
     };
-    let now = getrlimit(limit.resource).current.unwrap_or_default();
-    let why = format!("the limit on {} is {now}, and a lab needs {}", limit.what, limit.min);
+
+    let current = getrlimit(limit.resource).current.unwrap_or_default();
+    let why = format!(
+        "the limit on {} is {current}, and a lab needs {}",
+        limit.what, limit.min
+    );
     Err(RuntimeError::new("create a lab", why).with_hint(format!("raise it before starting replab: {}", limit.raise)))
 }
 

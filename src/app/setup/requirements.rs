@@ -1,29 +1,28 @@
-//! Validates the command-line options against a lesson's requirements. `--runtime auto` chooses only among the runtimes that they allow.
+//! Validates the command-line options against a lesson's requirements. `--runtime auto` chooses only among the runtimes
+//! that they allow.
 
 use std::path::Path;
 
 use color_eyre::eyre::Result;
+use replab_model::POSTGRES;
+use replab_model::nodes::topology::Topology;
+use replab_pg::versions::{self, VersionRequirement};
+use replab_runtime::RuntimeError;
+use replab_runtime::docker::{self, Engine, Image, ImageChoice};
 
 use crate::app::setup::NoRuntimeError;
 use crate::cli::{GlobalOptions, RuntimeChoice, UsageError};
-use crate::model::POSTGRES;
-use crate::model::nodes::topology::Topology;
-use crate::runtime::docker::{self, Engine, Image, ImageChoice};
-use crate::runtime::versions::{self, VersionRequirement};
-use crate::runtime::{self, RuntimeError};
 
 /// What a lab needs of its runtime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RuntimeNeeds {
     /// The oldest major version of PostgreSQL that it works with.
     pub min_version: Option<u32>,
-    /// Nodes that can be frozen.
-    pub freezer: bool,
     /// Links between nodes that can be faulted.
     pub links: bool,
     /// Per-server CPU limits, which only containers support.
     pub cpu_limits: bool,
-    /// A quick start: an installed PostgreSQL comes before Docker.
+    /// Whether an installed PostgreSQL is tried before Docker, for a quick start.
     pub prefers_processes: bool,
 }
 
@@ -33,7 +32,9 @@ pub fn validate_settings(topology: &Topology) -> Result<()> {
     if too_low.is_empty() {
         return Ok(());
     }
-    Err(UsageError(too_low.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")).into())
+
+    let lines: Vec<String> = too_low.iter().map(ToString::to_string).collect();
+    Err(UsageError(lines.join("\n")).into())
 }
 
 /// The options that choose a runtime, and what the lab needs of it.
@@ -49,16 +50,20 @@ impl<'a> Requirements<'a> {
         if let Some(why) = describe_option_conflict(common) {
             return Err(UsageError(why).into());
         }
+
         if let Some(named) = common.postgres {
             versions::check_major_with_warning(named)
                 .map_err(|why| NoRuntimeError::new(vec![format!("  --postgres {named}: {why}")]))?;
-            if let Some(min_version) = needs.min_version.filter(|min_version| named < *min_version) {
+            if let Some(min_version) = needs.min_version
+                && named < min_version
+            {
                 let why = format!(
                     "  --postgres {named}: the lesson needs PostgreSQL {min_version} or newer; ask for --postgres {min_version}"
                 );
                 return Err(NoRuntimeError::new(vec![why]).into());
             }
         }
+
         let required = Self { common, needs };
         if needs.cpu_limits && !required.allows_docker() {
             let why = "  process: the lesson limits each server's CPU time, which needs containers; omit --runtime and --pg-bin";
@@ -89,10 +94,8 @@ impl<'a> Requirements<'a> {
 
     /// The image to look for.
     pub fn image_choice(&self) -> ImageChoice {
-        let major = self
-            .common
-            .postgres
-            .unwrap_or_else(|| POSTGRES.max(self.needs.min_version.unwrap_or(POSTGRES)));
+        let default_major = POSTGRES.max(self.needs.min_version.unwrap_or(POSTGRES));
+        let major = self.common.postgres.unwrap_or(default_major);
         ImageChoice {
             explicit: self.common.image.clone(),
             major,
@@ -100,7 +103,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// The local image, if any. Rejects one with an unsuitable version.
-    pub async fn local_image(&self, engine: &Engine) -> runtime::Result<Option<Image>> {
+    pub async fn local_image(&self, engine: &Engine) -> replab_runtime::Result<Option<Image>> {
         docker::find_image(engine, &self.image_choice())
             .await?
             .map(|image| self.validate_image(image))
@@ -108,21 +111,23 @@ impl<'a> Requirements<'a> {
     }
 
     /// Rejects an image with an unsuitable version.
-    pub fn validate_image(&self, image: Image) -> runtime::Result<Image> {
+    pub fn validate_image(&self, image: Image) -> replab_runtime::Result<Image> {
         let Image { name, major, .. } = &image;
-        let (why, hint) = match self.version_requirement() {
-            wanted if wanted.accepts(*major) => return Ok(image),
-            VersionRequirement { exact: Some(exact), .. } => (
+        let wanted = self.version_requirement();
+        if wanted.accepts(*major) {
+            return Ok(image);
+        }
+
+        let (why, hint) = match wanted.exact {
+            Some(exact) => (
                 format!("it has PostgreSQL {major}, and --postgres {exact} asks for {exact}"),
                 format!("omit --image, or name an image of PostgreSQL {exact}"),
             ),
-            VersionRequirement {
-                minimum: min_version, ..
-            } => (
+            None => (
                 format!("it has PostgreSQL {major}, which is too old for the lesson"),
                 format!(
                     "name an image of PostgreSQL {} or newer",
-                    min_version.unwrap_or_default()
+                    wanted.minimum.unwrap_or_default()
                 ),
             ),
         };
@@ -130,7 +135,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// Refuses to pull or build an image of a version that replab doesn't know, unless the user named it.
-    pub fn check_may_fetch(&self, choice: &ImageChoice) -> runtime::Result<()> {
+    pub fn check_may_fetch(&self, choice: &ImageChoice) -> replab_runtime::Result<()> {
         let named = choice.explicit.is_some() || self.common.postgres.is_some();
         match versions::check_major_with_warning(choice.major) {
             Ok(Some(why)) if !named => {
@@ -143,7 +148,8 @@ impl<'a> Requirements<'a> {
 }
 
 fn describe_option_conflict(common: &GlobalOptions) -> Option<String> {
-    let (image, bin_dir) = (common.image.is_some(), common.pg_bin.is_some());
+    let image = common.image.is_some();
+    let bin_dir = common.pg_bin.is_some();
     let text = match common.runtime {
         _ if image && bin_dir => "--image is for containers and --pg-bin for processes: use only one of them",
         RuntimeChoice::Process if image => {
@@ -167,7 +173,8 @@ mod tests {
         pg_bin: Option<&str>,
         postgres: Option<u32>,
     ) -> GlobalOptions {
-        let (image, pg_bin) = (image.map(str::to_owned), pg_bin.map(Into::into));
+        let image = image.map(str::to_owned);
+        let pg_bin = pg_bin.map(Into::into);
         GlobalOptions {
             runtime,
             image,
@@ -195,6 +202,7 @@ mod tests {
                 "{common:?}"
             );
         }
+
         for (runtime, image, pg_bin) in [
             (Auto, Some("x"), Some("/x")),
             (Process, Some("x"), None),
@@ -243,6 +251,7 @@ mod tests {
             .image_choice()
             .major
         };
+
         assert_eq!(
             (major(None), major(Some(15)), major(Some(POSTGRES + 1))),
             (POSTGRES, POSTGRES, POSTGRES + 1)

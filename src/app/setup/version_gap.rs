@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use replab_runtime::docker::Engine;
+use replab_scenario::Scenario;
+
 use super::{Requirements, RuntimeNeeds, find_local_programs};
 use crate::app::paths::xdg_base_dirs;
 use crate::cli::GlobalOptions;
-use crate::runtime::docker::Engine;
-use crate::scenario::Scenario;
 
 /// Labs run here, but some lessons need a newer PostgreSQL.
 #[derive(Clone, Debug)]
@@ -18,28 +19,36 @@ pub struct VersionGap {
 }
 
 impl VersionGap {
-    /// None if none of these lessons is known to lack its version, or if no lab can run at all. `engine` is the Docker engine, if one is reachable.
+    /// None if none of these lessons is known to lack its version, or if no lab can run at all. `engine` is the Docker
+    /// engine, if one is reachable.
     pub async fn find(common: &GlobalOptions, engine: Option<&Engine>, lessons: &[Scenario]) -> Option<Self> {
         let required = Requirements::from_options(common, RuntimeNeeds::default()).ok()?;
         let minimums: BTreeSet<u32> = lessons.iter().filter_map(min_major).collect();
-        let newer_than = |major: u32, hint: &str| {
-            minimums.iter().find(|minimum| **minimum > major).map(|&from| Self {
+        let gap_above = |major: u32, hint: &str| {
+            let from = *minimums.iter().find(|minimum| **minimum > major)?;
+            Some(Self {
                 from,
                 hint: hint.to_owned(),
             })
         };
         if let Some(named) = common.postgres {
-            return newer_than(named, "omit --postgres, or name a newer version");
+            return gap_above(named, "omit --postgres, or name a newer version");
         }
-        if let Some(engine) = engine.filter(|_| required.allows_docker()) {
+
+        if let Some(engine) = engine
+            && required.allows_docker()
+        {
             // Unless an image is named, the lab pulls or builds the one that it needs.
             common.image.as_ref()?;
-            return newer_than(
-                required.local_image(engine).await.ok()??.major,
-                "omit --image, or name a newer image",
-            );
+            let image = required.local_image(engine).await.ok()??;
+            return gap_above(image.major, "omit --image, or name a newer image");
         }
-        let dirs = xdg_base_dirs().ok().filter(|_| required.allows_process_runtime())?;
+
+        if !required.allows_process_runtime() {
+            return None;
+        }
+
+        let dirs = xdg_base_dirs().ok()?;
         let find = |min_version| {
             let needs = RuntimeNeeds {
                 min_version,
@@ -47,12 +56,12 @@ impl VersionGap {
             };
             find_local_programs(&Requirements { common, needs }, &dirs)
         };
+
+        // Without any usable programs, no lab can run at all.
         find(None).ok()?;
         minimums.iter().find_map(|&from| {
-            Some(Self {
-                from,
-                hint: find(Some(from)).err()?.hint?,
-            })
+            let hint = find(Some(from)).err()?.hint?;
+            Some(Self { from, hint })
         })
     }
 

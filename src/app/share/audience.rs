@@ -1,13 +1,13 @@
-//! Feedback from the class: votes, who is stuck, and the pairs' progress. Participants are identified only by a random number.
+//! Feedback from the class: votes, who is stuck, and the pairs' progress. Participants are identified only by a random
+//! number.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use replab_model::Lab;
+use replab_model::lessons::script::QuizQuestion;
+use replab_ui::class::{ClassStatus, PairProgress, Poll};
 use serde::{Deserialize, Serialize};
-
-use crate::model::Lab;
-use crate::model::lessons::script::QuizQuestion;
-use crate::ui::class::{ClassStatus, PairProgress, Poll};
 
 /// The maximum number of votes per question, of stuck viewers, and of pairs.
 const MAX_PARTICIPANTS: usize = 1_000;
@@ -58,25 +58,34 @@ pub(super) struct Audience {
     pub plan: Vec<String>,
     lab: String,
     lesson: String,
-    /// The number of the text of each step.
+    /// The number of the text that each step belongs to.
     texts: Vec<usize>,
     /// The lesson's questions by step.
     questions: BTreeMap<usize, QuizQuestion>,
     /// The step of the question that is asked now, and how many choices it has.
     open_question: Option<(usize, usize)>,
+    /// Each viewer's choice, by the step of the question.
     votes: BTreeMap<usize, BTreeMap<u32, usize>>,
     /// The polls of earlier labs, each with its lesson.
     earlier_polls: Vec<(String, Poll)>,
-    /// The text that each is stuck at.
+    /// The number of the text that each viewer is stuck at.
     stuck: BTreeMap<u32, usize>,
-    pairs: Vec<(u32, Instant, PairProgress)>,
+    pairs: Vec<ListedPair>,
+}
+
+#[derive(Debug)]
+struct ListedPair {
+    sender: u32,
+    reported_at: Instant,
+    progress: PairProgress,
 }
 
 impl Audience {
     pub(super) fn sync_with_lab(&mut self, lab: &Lab) {
         if self.lab != lab.shared.lab {
             let earlier_polls = self.polls();
-            let (plan, pairs) = (std::mem::take(&mut self.plan), std::mem::take(&mut self.pairs));
+            let plan = std::mem::take(&mut self.plan);
+            let pairs = std::mem::take(&mut self.pairs);
             *self = Self {
                 plan,
                 lab: lab.shared.lab.clone(),
@@ -84,6 +93,7 @@ impl Audience {
                 pairs,
                 ..Self::default()
             };
+
             if let Some(script) = lab.shared.lesson() {
                 let question = |at: usize| Some((at, script.question_at_step(at)?.clone()));
                 script.file_stem().clone_into(&mut self.lesson);
@@ -93,6 +103,7 @@ impl Audience {
                 self.questions = (0..script.steps.len()).filter_map(question).collect();
             }
         }
+
         let asking = lab.shared.script.as_ref().filter(|script| script.is_awaiting_answer());
         self.open_question =
             asking.and_then(|script| Some((script.at, script.question_at_step(script.at)?.choices.len())));
@@ -105,45 +116,63 @@ impl Audience {
             feedback,
             wants_plan,
         } = message;
-        let keep =
-            |all: &mut BTreeMap<u32, usize>, value| (all.len() < MAX_PARTICIPANTS).then(|| all.insert(sender, value));
+
         match feedback {
             Feedback::Vote { step, choice } => {
-                self.open_question
-                    .filter(|(asked, choices)| *asked == step && choice < *choices)?;
-                keep(self.votes.entry(step).or_default(), choice)?
+                let (open_step, choices) = self.open_question?;
+                if step != open_step || choice >= choices {
+                    return None;
+                }
+
+                let votes = self.votes.entry(step).or_default();
+                if votes.len() >= MAX_PARTICIPANTS && !votes.contains_key(&sender) {
+                    return None;
+                }
+                votes.insert(sender, choice);
             }
-            Feedback::Stuck(Some(step)) => keep(&mut self.stuck, self.texts.get(step).copied().unwrap_or(0))?,
-            Feedback::Stuck(None) => self.stuck.remove(&sender),
+            Feedback::Stuck(Some(step)) => {
+                if self.stuck.len() >= MAX_PARTICIPANTS && !self.stuck.contains_key(&sender) {
+                    return None;
+                }
+                self.stuck.insert(sender, self.texts.get(step).copied().unwrap_or(0));
+            }
+            Feedback::Stuck(None) => {
+                self.stuck.remove(&sender);
+            }
             Feedback::Pair(pair) => {
                 let number = self.update_pair(sender, pair)?;
+                if !wants_plan {
+                    return Some(number.to_string());
+                }
+
                 let reply = PairReply {
                     number,
                     plan: self.plan.clone(),
                     current: self.lesson.clone(),
                 };
-                return if wants_plan {
-                    serde_json::to_string(&reply).ok()
-                } else {
-                    Some(number.to_string())
-                };
+                return serde_json::to_string(&reply).ok();
             }
-        };
+        }
         Some(String::new())
     }
 
     /// Returns the pair's number; None if the list is full.
     fn update_pair(&mut self, sender: u32, report: PairProgress) -> Option<usize> {
-        let at = self
-            .pairs
-            .iter()
-            .position(|(other, ..)| *other == sender)
-            .unwrap_or(self.pairs.len());
-        if at == self.pairs.len() && at < MAX_PARTICIPANTS {
-            self.pairs.push((sender, Instant::now(), PairProgress::default()));
-        }
-        let (_, seen, pair) = self.pairs.get_mut(at)?;
-        let mut results = std::mem::take(&mut pair.results);
+        let index = match self.pairs.iter().position(|pair| pair.sender == sender) {
+            Some(index) => index,
+            None if self.pairs.len() >= MAX_PARTICIPANTS => return None,
+            None => {
+                self.pairs.push(ListedPair {
+                    sender,
+                    reported_at: Instant::now(),
+                    progress: PairProgress::default(),
+                });
+                self.pairs.len() - 1
+            }
+        };
+
+        let pair = &mut self.pairs[index];
+        let mut results = std::mem::take(&mut pair.progress.results);
         if report.reached > 0 {
             let result = PairProgress {
                 is_stuck: false,
@@ -156,20 +185,20 @@ impl Audience {
                 _ => {}
             }
         }
-        (*seen, *pair) = (Instant::now(), PairProgress { results, ..report });
-        Some(at + 1)
+
+        pair.reported_at = Instant::now();
+        pair.progress = PairProgress { results, ..report };
+        Some(index + 1)
     }
 
     /// Every question that got votes, in order, each with its lesson.
     fn polls(&self) -> Vec<(String, Poll)> {
         let current = self.votes.iter().filter_map(|(step, votes)| {
-            Some((
-                self.lesson.clone(),
-                Poll {
-                    question: self.questions.get(step)?.clone(),
-                    votes: counted(votes),
-                },
-            ))
+            let poll = Poll {
+                question: self.questions.get(step)?.clone(),
+                votes: count_by_value(votes),
+            };
+            Some((self.lesson.clone(), poll))
         });
         self.earlier_polls.iter().cloned().chain(current).collect()
     }
@@ -177,8 +206,9 @@ impl Audience {
     /// What the class prints at its end: the votes, and the list of pairs. Empty without either.
     pub(super) fn summary_lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        for polls in self.polls().chunk_by(|a, b| a.0 == b.0) {
-            lines.push(format!("Votes in {}", polls[0].0));
+        for polls in self.polls().chunk_by(|(a, _), (b, _)| a == b) {
+            let (lesson, _) = &polls[0];
+            lines.push(format!("Votes in {lesson}"));
             lines.extend(
                 polls
                     .iter()
@@ -186,7 +216,10 @@ impl Audience {
                     .map(|line| format!("  {line}")),
             );
         }
-        lines.extend((!self.pairs.is_empty()).then(|| "Pairs".to_owned()));
+
+        if !self.pairs.is_empty() {
+            lines.push("Pairs".to_owned());
+        }
         lines.extend(self.class_status().pair_lines().map(|line| format!("  {line}")));
         lines
     }
@@ -194,14 +227,18 @@ impl Audience {
     /// The class status, without the address and viewer count.
     pub(super) fn class_status(&self) -> ClassStatus {
         ClassStatus {
-            votes: self.votes.iter().map(|(step, votes)| (*step, counted(votes))).collect(),
-            stuck: counted(&self.stuck),
+            votes: self
+                .votes
+                .iter()
+                .map(|(step, votes)| (*step, count_by_value(votes)))
+                .collect(),
+            stuck: count_by_value(&self.stuck),
             pairs: self
                 .pairs
                 .iter()
-                .map(|(_, at, pair)| PairProgress {
-                    is_away: at.elapsed() > AWAY_TIMEOUT,
-                    ..pair.clone()
+                .map(|pair| PairProgress {
+                    is_away: pair.reported_at.elapsed() > AWAY_TIMEOUT,
+                    ..pair.progress.clone()
                 })
                 .collect(),
             ..ClassStatus::default()
@@ -210,10 +247,44 @@ impl Audience {
 }
 
 /// How many participants have each value.
-fn counted(all: &BTreeMap<u32, usize>) -> BTreeMap<usize, usize> {
+fn count_by_value(all: &BTreeMap<u32, usize>) -> BTreeMap<usize, usize> {
     let mut counts = BTreeMap::new();
     for value in all.values() {
         *counts.entry(*value).or_default() += 1;
     }
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn participant_limit_rejects_only_new_viewers() {
+        let mut audience = Audience {
+            open_question: Some((0, 2)),
+            texts: vec![1, 2],
+            ..Audience::default()
+        };
+        let mut is_accepted = |sender, feedback| {
+            let message = AudienceMessage {
+                sender,
+                feedback,
+                wants_plan: false,
+            };
+            audience.handle_message(message).is_some()
+        };
+
+        let limit = MAX_PARTICIPANTS as u32;
+        for sender in 0..limit {
+            assert!(is_accepted(sender, Feedback::Vote { step: 0, choice: 0 }));
+            assert!(is_accepted(sender, Feedback::Stuck(Some(0))));
+        }
+
+        assert!(!is_accepted(limit, Feedback::Vote { step: 0, choice: 1 }));
+        assert!(!is_accepted(limit, Feedback::Stuck(Some(1))));
+        assert!(is_accepted(0, Feedback::Vote { step: 0, choice: 1 }));
+        assert!(is_accepted(0, Feedback::Stuck(Some(1))));
+        assert_eq!((audience.votes[&0][&0], audience.stuck[&0]), (1, 2));
+    }
 }

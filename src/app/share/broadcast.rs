@@ -1,23 +1,23 @@
-//! What viewers receive: the lab's screen without dialogs, and the current lesson text. `src/app/page/live.js` consumes these events.
+//! What viewers receive: the lab's screen without dialogs, and the current lesson text. `src/app/page/live.js` consumes
+//! these events.
 //!
 //! Nothing else is sent, so notes, unused hints and the answer to an open question stay private.
 
+use replab_model::commands::ShellCommand;
+use replab_model::{Lab, Stamp};
+use replab_pg::secret::Secret;
+use replab_recording::keyframes::Mark;
+use replab_ui::View;
+use replab_ui::animation::Animation;
+use replab_ui::class::ClassStatus;
+use replab_ui::lesson::words::current_lesson_text;
+use replab_ui::view::Medium;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::server::ShareServer;
 use crate::app::page::{SHADES, SIZE, html};
 use crate::app::playhead::export_view;
-use crate::model::commands::ShellCommand;
-use crate::model::lessons::script::Script;
-use crate::model::{Lab, Stamp};
-use crate::pg::secret::Secret;
-use crate::recording::keyframes::Mark;
-use crate::ui::animation::Animation;
-use crate::ui::class::ClassStatus;
-use crate::ui::lesson::words::current_lesson_text;
-use crate::ui::view::Medium;
-use crate::ui::{self, View};
 
 /// The time between two frames.
 const FRAME_MS: u64 = 200;
@@ -80,20 +80,27 @@ impl Broadcast {
     }
 
     pub(super) fn mirror_presenter_focus(&mut self, presenter: &View) {
-        self.views.iter_mut().for_each(|view| view.copy_focus_from(presenter));
+        for view in &mut self.views {
+            view.copy_focus_from(presenter);
+        }
     }
 
     /// Adds the next event, if one is due.
     pub(super) fn send_event_if_due(&mut self, lab: &Lab, marks: &[Mark], secrets: &[&Secret], server: &ShareServer) {
         let events = &server.site.events;
-        let is_new = self.sent.lab != lab.shared.lab;
+        let is_new_lab = self.sent.lab != lab.shared.lab;
         let frame_number = |at: Stamp| at.0 / 1_000 / FRAME_MS;
-        if !is_new && frame_number(lab.shared.now) == frame_number(self.sent.at) {
+        if !is_new_lab && frame_number(lab.shared.now) == frame_number(self.sent.at) {
             return;
         }
-        let (is_keyframe, mut event) = (is_new || events.is_full(), BroadcastEvent::default());
+
+        if is_new_lab {
+            self.labs += 1;
+        }
+
+        let is_keyframe = is_new_lab || events.is_full();
+        let mut event = BroadcastEvent::default();
         if is_keyframe {
-            self.labs += usize::from(is_new);
             self.sent = SentState {
                 lab: lab.shared.lab.clone(),
                 marks: marks.len(),
@@ -101,50 +108,73 @@ impl Broadcast {
             };
             self.encoder.forget_last_frame();
             let title = lab.shared.lesson().map_or("replab", |script| &script.title);
-            event.lab = Some(
-                json!({"number": self.labs, "title": title, "cols": SIZE.0, "rows": SIZE.1, "narrow": ui::NARROW_PAGE, "ms": FRAME_MS}),
-            );
+            event.lab = Some(json!({
+                "number": self.labs,
+                "title": title,
+                "cols": SIZE.0,
+                "rows": SIZE.1,
+                "narrow": replab_ui::NARROW_PAGE,
+                "ms": FRAME_MS,
+            }));
         }
+
         self.sent.at = lab.shared.now;
         let is_secret = |text: &str| may_reveal_password(text, secrets) || ShellCommand::is_shown_in(text);
         let lab = lab.redacted(is_secret);
         self.add_frame(&lab, &mut event);
         self.add_lesson_text(&lab, &server.class_status(), &mut event);
+
         // A lesson's own actions are not sent as marks: they could reveal an incident's cause.
-        let new = marks.iter().skip(std::mem::replace(&mut self.sent.marks, marks.len()));
-        let public = new.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
+        let unsent = marks.iter().skip(self.sent.marks);
+        let public = unsent.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
         event.marks = public.map(|mark| (mark.text.as_str(), mark.is_chapter)).collect();
+        self.sent.marks = marks.len();
+
         events.push_event(&json!(event).to_string(), is_keyframe);
     }
 
     fn add_frame(&mut self, lab: &Lab, event: &mut BroadcastEvent<'_>) {
-        self.views.iter_mut().for_each(|view| view.sync_with_lesson(lab));
+        for view in &mut self.views {
+            view.sync_with_lesson(lab);
+        }
+
         let [dark, light] = &self.views;
         event.frame = self
             .encoder
-            .add_frame_and_diff(&ui::render_page_frame(lab, dark), || ui::render_page_frame(lab, light));
+            .add_frame_and_diff(&replab_ui::render_page_frame(lab, dark), || {
+                replab_ui::render_page_frame(lab, light)
+            });
+
         let styles = self.encoder.style_table_json();
-        if std::mem::replace(&mut self.sent.styles, styles.len()) != styles.len() {
+        if self.sent.styles != styles.len() {
+            self.sent.styles = styles.len();
             event.styles = styles;
         }
     }
 
     fn add_lesson_text(&mut self, lab: &Lab, class: &ClassStatus, event: &mut BroadcastEvent<'_>) {
-        let script = lab.shared.script.as_ref().filter(|script| !script.is_fast_forwarding());
-        let Some((step, mut words)) = script
-            .and_then(Script::displayed_text_index)
-            .zip(current_lesson_text(lab))
-        else {
+        let Some(script) = &lab.shared.script else { return };
+        if script.is_fast_forwarding() {
+            return;
+        }
+        let Some(step) = script.displayed_text_index() else {
             return;
         };
-        event.asks = script
-            .filter(|script| script.is_awaiting_answer())
-            .map(|script| script.at);
-        (event.metrics, event.losses) = (std::mem::take(&mut words.metrics), std::mem::take(&mut words.losses));
+        let Some(mut words) = current_lesson_text(lab) else {
+            return;
+        };
+
+        event.asks = script.is_awaiting_answer().then_some(script.at);
+        event.metrics = std::mem::take(&mut words.metrics);
+        event.losses = std::mem::take(&mut words.losses);
+
         let mut article = html::text(step, &words);
-        if let Some((poll, true)) = script.and_then(|script| class.current_poll(script)) {
+        if let Some((poll, is_revealed)) = class.current_poll(script)
+            && is_revealed
+        {
             html::write_poll(&mut article, &poll);
         }
+
         let text = Some(article.finish());
         if self.sent.text != text {
             self.sent.text.clone_from(&text);
@@ -155,6 +185,7 @@ impl Broadcast {
 
 /// Whether a text contains one of the lab's passwords, or mentions a password: the presenter may type their own.
 fn may_reveal_password(text: &str, secrets: &[&Secret]) -> bool {
-    let has = |secret: &&Secret| text.contains(secret.reveal().get(..SECRET_PREFIX_LEN).unwrap_or(secret.reveal()));
-    secrets.iter().any(has) || text.contains("SCRAM-SHA-256$") || text.to_ascii_lowercase().contains("password")
+    let is_in_text =
+        |secret: &&Secret| text.contains(secret.reveal().get(..SECRET_PREFIX_LEN).unwrap_or(secret.reveal()));
+    secrets.iter().any(is_in_text) || text.contains("SCRAM-SHA-256$") || text.to_ascii_lowercase().contains("password")
 }

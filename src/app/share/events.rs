@@ -1,4 +1,5 @@
-//! The event stream of a shared lab. It is stored once for all viewers; each viewer holds only the number of its next event.
+//! The event stream of a shared lab. It is stored once for all viewers; each viewer holds only the number of its next
+//! event.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use tokio::time::timeout;
 
 /// Bytes of events that are kept for viewers who join late or reconnect.
 const RETAINED_BYTES: usize = 16 << 20;
-/// After this long without an event a viewer gets an empty one, meaning that the connection is alive but no lab is running.
+/// After this long without an event a viewer gets an empty one, meaning that the connection is alive but no lab is
+/// running.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The events since the last keyframe.
@@ -34,6 +36,7 @@ impl EventFeed {
                     ..EventLog::default()
                 };
             }
+
             log.bytes += data.len();
             log.events.push(Bytes::copy_from_slice(
                 format!("id: {number}\ndata: {data}\n\n").as_bytes(),
@@ -66,14 +69,11 @@ pub(super) struct Viewer {
 impl Viewer {
     pub(super) async fn next_event_or_keepalive(&mut self) -> Option<Bytes> {
         let next = self.next;
-        let Ok(log) = timeout(
-            KEEPALIVE_INTERVAL,
-            self.log.wait_for(|log| log.first + log.events.len() > next),
-        )
-        .await
-        else {
+        let has_next = self.log.wait_for(|log| log.first + log.events.len() > next);
+        let Ok(log) = timeout(KEEPALIVE_INTERVAL, has_next).await else {
             return Some(Bytes::from_static(b"data: {}\n\n"));
         };
+
         let log = log.ok()?;
         let at = next.saturating_sub(log.first);
         self.next = log.first + at + 1;
@@ -91,6 +91,7 @@ mod tests {
         for (data, is_keyframe) in [("a", true), ("b", false), ("c", true), ("d", false)] {
             events.push_event(data, is_keyframe);
         }
+
         for (next, gets) in [
             (1, "id: 2\ndata: c\n\n"),
             (3, "id: 3\ndata: d\n\n"),

@@ -4,8 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
+use replab_runtime::hash::{FNV_BASIS, fnv};
+
 use crate::app::paths;
-use crate::runtime::hash::{FNV_BASIS, fnv};
 
 /// How many pairs may work in one account on one machine at once, and still be recognised.
 const SLOTS: usize = 100;
@@ -18,7 +19,8 @@ pub(super) struct PairIdentity {
 }
 
 impl PairIdentity {
-    /// The identity in the class at `address`; it differs between classes. Without a writable state directory it is new each time.
+    /// The identity in the class at `address`; it differs between classes. Without a writable state directory it is new
+    /// each time.
     pub(super) fn for_class(address: &str) -> Self {
         // Pairs that log in to one account are distinguished by the machines that they come from.
         let ssh = std::env::var("SSH_CONNECTION").unwrap_or_default();
@@ -49,13 +51,16 @@ fn take_slot(dir: &Path, machine: u64) -> io::Result<(File, Vec<u8>)> {
         if file.try_lock().is_err() {
             continue;
         }
+
         let mut seed = Vec::new();
         file.read_to_end(&mut seed)?;
         if seed.is_empty() {
             seed = fastrand::u64(..).to_string().into_bytes();
             file.write_all(&seed)?;
         }
+
         return Ok((file, seed));
     }
+
     Err(io::ErrorKind::ResourceBusy.into())
 }

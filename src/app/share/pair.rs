@@ -1,4 +1,5 @@
-//! `--join`: a pair reports its exercise progress and commands to the teacher's list. No names and no SQL text are sent.
+//! `--join`: a pair reports its exercise progress and commands to the teacher's list. No names and no SQL text are
+//! sent.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,6 +9,12 @@ use color_eyre::eyre::{Result, eyre};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, header};
 use hyper_util::rt::TokioIo;
+use replab_model::commands::Command;
+use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_model::{Lab, escape_control_chars};
+use replab_scenario::course::{BUILT_IN, Course};
+use replab_ui::class::PairProgress;
+use replab_ui::next_lesson::NextLesson;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -15,12 +22,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::audience::{AudienceMessage, Feedback, PairReply};
 use super::identity::PairIdentity;
-use crate::model::commands::Command;
-use crate::model::lessons::script::{Script, Step, StepKind};
-use crate::model::{Lab, escape_control_chars};
-use crate::scenario::course::{BUILT_IN, Course};
-use crate::ui::class::PairProgress;
-use crate::ui::next_lesson::NextLesson;
 
 /// A pair reports on each change, and at least this often. Also the request timeout.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,7 +32,7 @@ const MAX_REPLY_LEN: usize = 32 << 10;
 
 #[derive(Debug)]
 pub(super) struct PairReporter {
-    pair: watch::Sender<PairProgress>,
+    progress: watch::Sender<PairProgress>,
     /// The teacher's last reply, and whether the last report got it.
     reply: watch::Receiver<(PairReply, bool)>,
     /// The lab that it plays in.
@@ -49,20 +50,28 @@ impl PairReporter {
         let id = identity.id;
         let first = send_progress_to_teacher(&address, id, PairProgress::default()).await;
         let first = first.map_err(|why| escape_control_chars(&format!("can't join {address}: {why}")))?;
-        let ((pair, mut changes), (answered, reply)) =
-            (watch::channel(PairProgress::default()), watch::channel((first, true)));
+
+        let (progress, mut changes) = watch::channel(PairProgress::default());
+        let (reply_tx, reply) = watch::channel((first, true));
         let sending = tokio::spawn(async move {
-            while !matches!(timeout(REPORT_INTERVAL, changes.changed()).await, Ok(Err(_))) {
-                let pair = changes.borrow_and_update().clone();
-                match send_progress_to_teacher(&address, id, pair).await {
-                    Ok(reply) => drop(answered.send_replace((reply, true))),
-                    Err(_) => answered.send_modify(|(_, is_connected)| *is_connected = false),
+            loop {
+                let reporter_is_gone = matches!(timeout(REPORT_INTERVAL, changes.changed()).await, Ok(Err(_)));
+                if reporter_is_gone {
+                    break;
+                }
+
+                let progress = changes.borrow_and_update().clone();
+                match send_progress_to_teacher(&address, id, progress).await {
+                    Ok(reply) => {
+                        reply_tx.send_replace((reply, true));
+                    }
+                    Err(_) => reply_tx.send_modify(|(_, is_connected)| *is_connected = false),
                 }
             }
         });
         let sending = AbortOnDropHandle::new(sending);
         Ok(Self {
-            pair,
+            progress,
             reply,
             lab: String::new(),
             has_task: false,
@@ -71,27 +80,31 @@ impl PairReporter {
         })
     }
 
-    /// The lesson after this one in the teacher's plan; the one on the projector if this one isn't in the plan. None without a plan.
+    /// The lesson after this one in the teacher's plan; the one on the projector if this one isn't in the plan. None
+    /// without a plan.
     pub(super) fn planned_lesson_after(&self, script: &Script, course: &Course) -> Option<NextLesson> {
         let PairReply { plan, current, .. } = self.reply.borrow().0.clone();
         let next = match plan.iter().position(|name| name == script.file_stem()) {
             Some(at) => plan.get(at + 1),
             None => Some(plan.iter().find(|name| **name == current)?),
         };
-        let last = || NextLesson::Missing("this was the last lesson of the class".to_owned());
-        Some(next.map_or_else(last, |name| find_planned_lesson(name, script, course)))
+        Some(match next {
+            Some(name) => find_planned_lesson(name, script, course),
+            None => NextLesson::Missing("this was the last lesson of the class".to_owned()),
+        })
     }
 
     pub(super) fn sync_lesson_progress(&mut self, lab: &Lab) {
         let Some(script) = lab.shared.lesson() else { return };
-        let mut now = self.pair.borrow().clone();
+        let mut progress = self.progress.borrow().clone();
         if self.lab != lab.shared.lab || script.jump.is_some() {
             self.lab.clone_from(&lab.shared.lab);
-            now = PairProgress {
+            progress = PairProgress {
                 lesson: script.file_stem().to_owned(),
                 ..PairProgress::default()
             };
         }
+
         let goals = |steps: &[Step]| {
             steps
                 .iter()
@@ -100,12 +113,20 @@ impl PairReporter {
         };
         let reached = goals(&script.steps[..script.current_index().min(script.steps.len())]);
         self.has_task = script.has_open_task();
-        now.is_stuck &= reached == now.reached;
+        if reached != progress.reached {
+            progress.is_stuck = false;
+        }
+
         // A jump makes the lab complete the goals that it passes.
-        now.saw_solution |= script.showing_solution || (reached > 0 && script.skipped && now.commands.is_empty());
-        (now.text, now.reached, now.goals) = (script.page_number_and_total().0, reached, goals(&script.steps));
-        if *self.pair.borrow() != now {
-            self.pair.send_replace(now);
+        progress.saw_solution |=
+            script.showing_solution || (reached > 0 && script.skipped && progress.commands.is_empty());
+
+        let (text_number, _) = script.page_number_and_total();
+        progress.text = text_number;
+        progress.reached = reached;
+        progress.goals = goals(&script.steps);
+        if *self.progress.borrow() != progress {
+            self.progress.send_replace(progress);
         }
     }
 
@@ -113,37 +134,44 @@ impl PairReporter {
         if !self.has_task {
             return;
         }
+
         let text = command.to_string();
-        // These have free text.
-        let words = match text.split(' ').next() {
+        // These commands end in free text, which is not sent.
+        let kept_words = match text.split(' ').next() {
             Some("ddl") => 1,
             Some("sql" | "file" | "set" | "shell") => 2,
             _ => usize::MAX,
         };
-        self.pair.send_modify(|pair| {
-            pair.commands
-                .push(text.split(' ').take(words).collect::<Vec<_>>().join(" "));
-            pair.commands.drain(..pair.commands.len().saturating_sub(MAX_COMMANDS));
+
+        let reported = text.split(' ').take(kept_words).collect::<Vec<_>>().join(" ");
+        self.progress.send_modify(|progress| {
+            progress.commands.push(reported);
+            progress
+                .commands
+                .drain(..progress.commands.len().saturating_sub(MAX_COMMANDS));
         });
     }
 
     pub(super) fn toggle_stuck_flag(&self) {
-        self.pair.send_modify(|pair| pair.is_stuck = !pair.is_stuck);
+        self.progress
+            .send_modify(|progress| progress.is_stuck = !progress.is_stuck);
     }
 
     /// A few words for the pair's own screen.
     pub(super) fn status_text(&self) -> String {
         let (PairReply { number, .. }, is_connected) = &*self.reply.borrow();
-        match (*is_connected, self.pair.borrow().is_stuck) {
-            (false, _) => "no teacher".to_owned(),
-            (true, true) => format!("pair {number} is stuck"),
-            (true, false) => format!("pair {number} (u: stuck)"),
+        if !is_connected {
+            "no teacher".to_owned()
+        } else if self.progress.borrow().is_stuck {
+            format!("pair {number} is stuck")
+        } else {
+            format!("pair {number} (u: stuck)")
         }
     }
 }
 
-/// Finds the teacher's lesson on this machine: in the pair's course, next to its present lesson, or among the built-in ones.
-/// The name comes from the network, so it is never taken as a path.
+/// Finds the teacher's lesson on this machine: in the pair's course, next to its present lesson, or among the built-in
+/// ones. The name comes from the network, so it is never taken as a path.
 fn find_planned_lesson(name: &str, present: &Script, course: &Course) -> NextLesson {
     let in_course = |course: &Course| Some(course.lessons.iter().find(|lesson| lesson.name == name)?.source.clone());
     let file = Path::new(&present.name).with_file_name(format!("{name}.toml"));
@@ -151,11 +179,14 @@ fn find_planned_lesson(name: &str, present: &Script, course: &Course) -> NextLes
     let found = in_course(course)
         .or_else(next_to_present)
         .or_else(|| in_course(&BUILT_IN));
-    let missing = || format!("the class continues with {name:.80}.toml: copy it next to this lesson's file");
-    found.map_or_else(
-        || NextLesson::Missing(escape_control_chars(&missing())),
-        NextLesson::Named,
-    )
+
+    match found {
+        Some(source) => NextLesson::Named(source),
+        None => {
+            let why = format!("the class continues with {name:.80}.toml: copy it next to this lesson's file");
+            NextLesson::Missing(escape_control_chars(&why))
+        }
+    }
 }
 
 async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) -> Result<PairReply> {
@@ -171,6 +202,7 @@ async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) ->
     let request = Request::post(format!("/{code}/say"))
         .header(header::HOST, host)
         .body(body)?;
+
     let exchange = async {
         let stream = TokioIo::new(TcpStream::connect(host).await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
@@ -182,17 +214,19 @@ async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) ->
             .map_err(|_| eyre!("the server at that address is not replab"))?
             .to_bytes();
         let answer = String::from_utf8_lossy(&answer);
+
+        if let Ok(reply) = serde_json::from_str(&answer) {
+            return Ok(reply);
+        }
+
         // An older teacher sends only the number.
-        let only_number = || {
-            answer.parse().ok().map(|number| PairReply {
+        match answer.parse() {
+            Ok(number) => Ok(PairReply {
                 number,
                 ..PairReply::default()
-            })
-        };
-        serde_json::from_str(&answer)
-            .ok()
-            .or_else(only_number)
-            .ok_or_else(|| eyre!("{answer:.200}"))
+            }),
+            Err(_) => Err(eyre!("{answer:.200}")),
+        }
     };
     timeout(REPORT_INTERVAL, exchange)
         .await

@@ -1,4 +1,5 @@
-//! The HTTP server of a shared lab: `/WORD` is the page, `/WORD/events/N` the event stream from N on, and `/WORD/say` takes votes.
+//! The HTTP server of a shared lab: `/WORD` is the page, `/WORD/events/N` the event stream from N on, and `/WORD/say`
+//! takes votes.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -17,6 +18,9 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use replab_model::lock_ignoring_poison;
+use replab_pg::secret::random_bytes;
+use replab_ui::class::ClassStatus;
 use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Notify;
@@ -28,9 +32,6 @@ use super::audience::Audience;
 use super::default_route_ip;
 use super::events::EventFeed;
 use crate::app::page::html;
-use crate::model::lock_ignoring_poison;
-use crate::pg::secret::random_bytes;
-use crate::ui::class::ClassStatus;
 
 /// The default port, used unless another is given or it is in use.
 const DEFAULT_PORT: u16 = 7432;
@@ -41,8 +42,10 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes buffered per viewer, both in this process and in the kernel; also the request size limit.
 const BUFFER_BYTES: usize = 16 << 10;
 const SYLLABLES: usize = 4;
-/// After this many distinct wrong codes within this period, a client is refused for the rest of it. A stale tab repeats one code.
-const GUESS_LIMIT: (usize, Duration) = (30, Duration::from_mins(1));
+/// After this many distinct wrong codes within [`GUESS_PERIOD`], a client is refused for the rest of that period. A
+/// repeated code counts once, because a stale tab repeats its code.
+const MAX_GUESSES: usize = 30;
+const GUESS_PERIOD: Duration = Duration::from_mins(1);
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; frame-ancestors 'none'";
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
@@ -63,11 +66,12 @@ pub(super) struct Site {
     host: String,
     access_code: String,
     page: Bytes,
+    /// Each client's wrong access codes, and when it sent the first.
     guesses: Mutex<HashMap<IpAddr, (HashSet<String>, Instant)>>,
 }
 
 impl ShareServer {
-    /// Listens at `HOST` or `HOST:DEFAULT_PORT`. The error says why not, and what would work.
+    /// Listens at `HOST` or `HOST:PORT`. The error says why not, and what would work.
     pub(super) fn start(address: &str, audience: Arc<Mutex<Audience>>) -> Result<Self, String> {
         let refused = |why: &str| {
             format!(
@@ -76,16 +80,16 @@ impl ShareServer {
             )
         };
         let (host, port) = host_and_port(address).ok_or_else(|| refused("expected HOST or HOST:PORT"))?;
-        let found = format!("{host}:{}", port.unwrap_or(DEFAULT_PORT))
+        let resolved = format!("{host}:{}", port.unwrap_or(DEFAULT_PORT))
             .to_socket_addrs()
-            .into_iter()
-            .flatten();
-        let at = found
-            .min_by_key(SocketAddr::is_ipv6)
+            .ok();
+        let at = resolved
+            .and_then(|addresses| addresses.min_by_key(SocketAddr::is_ipv6))
             .ok_or_else(|| refused("the name doesn't resolve"))?;
         if at.ip().is_unspecified() {
             return Err(refused("that means every network, so choose one"));
         }
+
         let listener = match listen(at) {
             Err(why) if why.kind() == ErrorKind::AddrInUse && port.is_none() => listen(SocketAddr::new(at.ip(), 0)),
             listener => listener,
@@ -96,18 +100,16 @@ impl ShareServer {
             _ => refused(&why.to_string()),
         };
         let listener = listener.map_err(failed)?;
-        let (at, access_code) = (
-            listener.local_addr().map_err(failed)?,
-            random_access_code().map_err(failed)?,
-        );
-        let (events, guesses) = Default::default();
+        let at = listener.local_addr().map_err(failed)?;
+        let access_code = random_access_code().map_err(failed)?;
+
         let site = Arc::new(Site {
-            events,
+            events: EventFeed::default(),
             audience,
             host,
             access_code,
             page: html::live().into(),
-            guesses,
+            guesses: Mutex::default(),
         });
         let accepting = AbortOnDropHandle::new(tokio::spawn(accept_connections(listener, Arc::clone(&site))));
         Ok(Self {
@@ -144,7 +146,10 @@ fn host_and_port(address: &str) -> Option<(String, Option<u16>)> {
         return Some((format!("[{ip}]"), None));
     }
     let parsed: Authority = address.parse().ok()?;
-    (parsed.port().is_some() || parsed.host() == address).then(|| (parsed.host().to_lowercase(), parsed.port_u16()))
+    if parsed.port().is_none() && parsed.host() != address {
+        return None;
+    }
+    Some((parsed.host().to_lowercase(), parsed.port_u16()))
 }
 
 /// A pronounceable access code, one of 16 million.
@@ -176,14 +181,18 @@ fn listen(at: SocketAddr) -> io::Result<TcpListener> {
 
 async fn accept_connections(listener: TcpListener, site: Arc<Site>) {
     // Under a low hard limit, the lab keeps half of the file descriptors.
-    let half = getrlimit(Resource::Nofile)
+    let half_of_descriptors = getrlimit(Resource::Nofile)
         .current
         .map_or(usize::MAX, |files| (files / 2) as usize);
+    let max_connections = MAX_CONNECTIONS.min(half_of_descriptors);
+
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS.min(half) => match accepted {
-                Ok((stream, from)) => drop(connections.spawn(serve_connection(stream, from.ip(), Arc::clone(&site)))),
+            accepted = listener.accept(), if connections.len() < max_connections => match accepted {
+                Ok((stream, from)) => {
+                    connections.spawn(serve_connection(stream, from.ip(), Arc::clone(&site)));
+                }
                 // Out of file descriptors, most likely.
                 Err(_) => sleep(Duration::from_millis(50)).await,
             },
@@ -193,7 +202,7 @@ async fn accept_connections(listener: TcpListener, site: Arc<Site>) {
 }
 
 async fn serve_connection(stream: TcpStream, from: IpAddr, site: Arc<Site>) {
-    // hyper asks for the next event only when it has buffer space.
+    // hyper asks for the next event only when it has buffer space, so each such request shows that the viewer reads.
     let progress = Arc::new(Notify::new());
     let service = service_fn(|request| async { Ok::<_, Infallible>(site.respond(request, from, &progress).await) });
     let mut http = http1::Builder::new();
@@ -216,10 +225,12 @@ impl Site {
                 "Use the address that the presenter shows.",
             );
         }
+
         let path: Vec<&str> = head.uri.path().trim_matches('/').split('/').collect();
         if let Some(refusal) = self.refuse_if_bad_access_code(path[0], from) {
             return refusal;
         }
+
         match (head.method, &path[1..]) {
             (Method::GET, []) => {
                 response_with_headers("text/html; charset=utf-8", Full::new(self.page.clone()).boxed_unsync())
@@ -231,10 +242,8 @@ impl Site {
                 );
                 let events = futures_util::stream::unfold(viewer, |(mut viewer, progress)| async {
                     progress.notify_one();
-                    Some((
-                        Ok(Frame::data(viewer.next_event_or_keepalive().await?)),
-                        (viewer, progress),
-                    ))
+                    let event = viewer.next_event_or_keepalive().await?;
+                    Some((Ok(Frame::data(event)), (viewer, progress)))
                 });
                 response_with_headers("text/event-stream", StreamBody::new(events).boxed_unsync())
             }
@@ -242,7 +251,7 @@ impl Site {
                 let body = Limited::new(body, BUFFER_BYTES).collect().await.ok();
                 let message = body.and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
                 match message.and_then(|message| lock_ignoring_poison(&self.audience).handle_message(message)) {
-                    Some(respond) => text_response(StatusCode::OK, &respond),
+                    Some(reply) => text_response(StatusCode::OK, &reply),
                     None => text_response(StatusCode::BAD_REQUEST, "That message can't be accepted now."),
                 }
             }
@@ -252,27 +261,24 @@ impl Site {
 
     fn refuse_if_bad_access_code(&self, given_code: &str, from: IpAddr) -> Option<Response<Body>> {
         let mut guesses = lock_ignoring_poison(&self.guesses);
-        guesses.retain(|_, (_, since)| since.elapsed() < GUESS_LIMIT.1);
-        if guesses
-            .get(&from)
-            .is_some_and(|(wrong, _)| wrong.len() >= GUESS_LIMIT.0)
-        {
+        guesses.retain(|_, (_, since)| since.elapsed() < GUESS_PERIOD);
+        if guesses.get(&from).is_some_and(|(wrong, _)| wrong.len() >= MAX_GUESSES) {
             return Some(text_response(
                 StatusCode::TOO_MANY_REQUESTS,
                 "Too many wrong access codes. Try again in a minute.",
             ));
         }
+
         if given_code.eq_ignore_ascii_case(&self.access_code) {
             return None;
         }
-        // Browsers request icons automatically.
+
+        // A path of another length is no guess: browsers request icons automatically.
         if given_code.len() == self.access_code.len() {
-            guesses
-                .entry(from)
-                .or_insert_with(|| (HashSet::new(), Instant::now()))
-                .0
-                .insert(given_code.to_owned());
+            let (wrong, _) = guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now()));
+            wrong.insert(given_code.to_owned());
         }
+
         Some(text_response(
             StatusCode::NOT_FOUND,
             "The address must end with the access code that the presenter shows.",
@@ -308,7 +314,9 @@ mod tests {
     #[tokio::test]
     async fn stalled_viewer_is_dropped() {
         let server = ShareServer::start("127.0.0.1:0", Arc::default()).unwrap();
-        (0..200).for_each(|_| server.site.events.push_event(&"x".repeat(50_000), false));
+        for _ in 0..200 {
+            server.site.events.push_event(&"x".repeat(50_000), false);
+        }
         let mut viewer = TcpStream::connect(server.at).await.unwrap();
         let request = format!(
             "GET /{}/events/0 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n",
@@ -331,9 +339,13 @@ mod tests {
                 .refuse_if_bad_access_code(code, [127, 0, 0, from].into())
                 .map(|r| r.status().as_u16())
         };
-        (0..GUESS_LIMIT.0).for_each(|_| assert_eq!(status("aaaaaaaa", 1), Some(404)));
+        for _ in 0..MAX_GUESSES {
+            assert_eq!(status("aaaaaaaa", 1), Some(404));
+        }
         assert_eq!(status(&server.site.access_code, 1), None);
-        (1..GUESS_LIMIT.0).for_each(|n| assert_eq!(status(&format!("{n:08}"), 1), Some(404)));
+        for n in 1..MAX_GUESSES {
+            assert_eq!(status(&format!("{n:08}"), 1), Some(404));
+        }
         assert_eq!(
             (status(&server.site.access_code, 1), status(&server.site.access_code, 2)),
             (Some(429), None)

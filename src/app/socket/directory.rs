@@ -1,13 +1,15 @@
-//! The socket directory: which of this user's labs respond, and which sockets are leftovers. Several machines may share the directory.
+//! The socket directory: which of this user's labs respond, and which sockets are leftovers. Several machines may share
+//! the directory.
 
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use replab_runtime::{Leftover, Owner, owner};
+
 use super::{EXTENSION, OWNER_EXTENSION, PASSFILE_EXTENSION};
 use crate::app::files;
-use crate::runtime::{Leftover, Owner, owner};
 
 /// The leftover kind for sockets.
 pub const KIND: &str = "socket";
@@ -20,14 +22,16 @@ pub fn list_reachable_labs(dir: &Path) -> Vec<(String, PathBuf)> {
         .collect()
 }
 
+/// The lab id and the path of each socket in the directory, sorted by id.
 fn list_lab_sockets(dir: &Path) -> Vec<(String, PathBuf)> {
-    let paths = fs::read_dir(dir)
-        .into_iter()
+    let Ok(entries) = fs::read_dir(dir) else {
+        return Vec::new();
+    };
+
+    let mut found: Vec<(String, PathBuf)> = entries
         .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    let named = paths.filter(|path| path.extension().is_some_and(|e| e == EXTENSION));
-    let mut found: Vec<(String, PathBuf)> = named
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == EXTENSION))
         .filter_map(|path| Some((path.file_stem()?.to_str()?.to_owned(), path)))
         .filter(|(lab, _)| owner::is_lab_id(lab))
         .collect();
@@ -39,33 +43,35 @@ fn accepts_connections(path: &Path) -> bool {
     std::os::unix::net::UnixStream::connect(path).is_ok()
 }
 
-/// All sockets. One that doesn't respond may belong to another machine's lab, so it counts as a leftover only if its owner file shows that.
+/// All sockets, each marked as alive or not. One that doesn't respond may belong to another machine's lab, so it counts
+/// as dead only if its owner file shows that.
 pub fn list_socket_leftovers(dir: &Path) -> Vec<Leftover> {
-    let all = list_lab_sockets(dir).into_iter();
-    let left = all.filter_map(|(lab, path)| {
-        let recorded = fs::read_to_string(path.with_extension(OWNER_EXTENSION)).ok();
-        let recorded = recorded.and_then(|text| serde_json::from_str::<Owner>(&text).ok());
-        let alive = accepts_connections(&path) || recorded.as_ref().is_none_or(owner::is_alive);
-        let uid = fs::symlink_metadata(&path).ok()?.uid();
-        let owner = Owner {
-            lab: lab.clone(),
-            uid,
-            ..recorded.unwrap_or_else(|| Owner::of_user(uid))
-        };
-        let (kind, id, name) = (
-            KIND.to_owned(),
-            path.to_string_lossy().into_owned(),
-            format!("of lab {lab}"),
-        );
-        Some(Leftover {
-            kind,
-            id,
-            name,
-            owner: Some(owner),
-            alive,
-        })
-    });
-    left.collect()
+    list_lab_sockets(dir)
+        .into_iter()
+        .filter_map(|(lab, path)| socket_as_leftover(&lab, &path))
+        .collect()
+}
+
+/// None if the socket was removed in the meantime.
+fn socket_as_leftover(lab: &str, path: &Path) -> Option<Leftover> {
+    let recorded = fs::read_to_string(path.with_extension(OWNER_EXTENSION)).ok();
+    let recorded = recorded.and_then(|text| serde_json::from_str::<Owner>(&text).ok());
+    let alive = accepts_connections(path) || recorded.as_ref().is_none_or(owner::is_alive);
+
+    let uid = fs::symlink_metadata(path).ok()?.uid();
+    let owner = Owner {
+        lab: lab.to_owned(),
+        uid,
+        ..recorded.unwrap_or_else(|| Owner::of_user(uid))
+    };
+
+    Some(Leftover {
+        kind: KIND.to_owned(),
+        id: path.to_string_lossy().into_owned(),
+        name: format!("of lab {lab}"),
+        owner: Some(owner),
+        alive,
+    })
 }
 
 /// Removes a socket, unless a lab listens on it again.
@@ -79,7 +85,7 @@ pub fn remove_stale_socket(leftover: &Leftover) -> io::Result<()> {
 
 pub(super) fn remove_socket_and_its_files(path: &Path) -> io::Result<()> {
     for extension in [PASSFILE_EXTENSION, OWNER_EXTENSION] {
-        drop(fs::remove_file(path.with_extension(extension)));
+        let _ = fs::remove_file(path.with_extension(extension));
     }
     files::remove_if_exists(path)
 }
@@ -102,6 +108,7 @@ mod tests {
             machine: "another".to_owned(),
             ..gone.clone()
         };
+
         for (lab, owner) in [
             ("0000000a", Some(here)),
             ("0000000b", Some(gone)),
@@ -114,6 +121,7 @@ mod tests {
                 fs::write(path.with_extension(OWNER_EXTENSION), super::super::json_line(&owner)).expect("a file");
             }
         }
+
         let left = list_socket_leftovers(dir.path());
         let lab = |left: &Leftover| left.owner.as_ref().map(|owner| owner.lab.clone());
         let gone: Vec<_> = left.iter().filter(|left| !left.alive).filter_map(lab).collect();
@@ -121,6 +129,7 @@ mod tests {
         for left in &left {
             remove_stale_socket(left).expect("removed");
         }
+
         assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 0);
     }
 }

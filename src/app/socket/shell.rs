@@ -4,16 +4,16 @@
 use std::io;
 use std::sync::Arc;
 
+use replab_drive::Context;
+use replab_model::commands::{ShellCommand, admit};
+use replab_model::{Lab, NodeName};
+use replab_runtime::{Shell, ShellOutput, ShellSpec};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::mpsc;
 
 use super::{PendingRequest, Reply, SocketResponse, json_line};
-use crate::drive::{self, Context};
-use crate::model::commands::{ShellCommand, admit};
-use crate::model::{Lab, NodeName};
-use crate::runtime::{Runtime, Shell, ShellOutput, ShellSpec};
 
 /// Asks for a shell on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,11 +30,11 @@ pub struct ShellRequest {
     pub terminal: Option<(u16, u16)>,
 }
 
-/// Opens the shell if the command `shell` could run on that node now. It goes to `opened`; the answer has its banner, or the error.
-/// Returns false if the lab refused it.
-pub fn open_requested_shell<R: Runtime>(
+/// Opens the shell if the command `shell` could run on that node now. The shell is sent to `opened`, and `request` is
+/// answered with its banner or with the error. Returns false if the lab refused it.
+pub fn open_requested_shell(
     lab: &Lab,
-    context: &Arc<Context<R>>,
+    context: &Arc<Context>,
     ShellRequest {
         node,
         argv,
@@ -53,26 +53,24 @@ pub fn open_requested_shell<R: Runtime>(
         script: "sh".to_owned(),
     }
     .into();
+
     if let Err(why) = admit::admit_by_latest_samples(group, &command) {
         request.answer(Reply::failed(why));
         return false;
     }
+
     let context = Arc::clone(context);
     let banner = if argv.is_empty() && terminal.is_some() {
-        drive::shell_banner(&context, &node)
+        replab_drive::shell_banner(&context, &node)
     } else {
         Vec::new()
     };
+
     tokio::spawn(async move {
-        let spec = ShellSpec {
-            argv,
-            env,
-            terminal,
-            ..ShellSpec::default()
-        };
-        match drive::open_shell(&context, &node, spec).await {
+        let spec = ShellSpec { argv, env, terminal };
+        match replab_drive::open_shell(&context, &node, spec).await {
             Ok(shell) => {
-                drop(opened.send(shell).await);
+                let _ = opened.send(shell).await;
                 request.answer(Reply {
                     journal: banner,
                     ..Reply::empty_success()
@@ -94,10 +92,11 @@ pub(super) async fn relay_shell(
         let mut lines = from_client.lines();
         while let Some(line) = lines.next_line().await? {
             // A shell that takes no more input may still have output.
-            drop(input.send(serde_json::from_str(&line)?).await);
+            let _ = input.send(serde_json::from_str(&line)?).await;
         }
         io::Result::Ok(())
     };
+
     let forward = async {
         while let Some(next) = output.recv().await {
             let is_last = matches!(next, ShellOutput::Exit(_) | ShellOutput::Lost(_));
@@ -110,6 +109,7 @@ pub(super) async fn relay_shell(
         }
         io::Result::Ok(())
     };
+
     tokio::select! {
         ended = feed => ended,
         ended = forward => ended,

@@ -1,8 +1,8 @@
-//! Terminal input, read on a dedicated thread: crossterm 0.29 never returns from a closed terminal, because it treats end of
-//! file as "nothing yet" and reads again. On the lab's thread that would block everything, including signals.
+//! Terminal input, read on a dedicated thread: crossterm 0.29 never returns from a closed terminal, because it treats
+//! end of file as "nothing yet" and reads again. On the lab's thread that would block everything, including signals.
 //!
-//! Keys that arrive faster than a user can type are not commands: text pasted without bracketed paste, and the key right after
-//! an Escape, which is how Alt with a key is sent.
+//! Keys that arrive faster than a user can type are not commands: text pasted without bracketed paste, and the key
+//! right after an Escape, which is how Alt with a key is sent.
 
 use std::collections::VecDeque;
 use std::io;
@@ -12,12 +12,11 @@ use std::time::Duration;
 
 use crossterm::event::{Event, EventStream, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use futures_util::{Stream, StreamExt};
+use replab_model::lock_ignoring_poison;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
-
-use crate::model::lock_ignoring_poison;
 
 /// The reading thread is ready long before this, unless the terminal is gone.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,7 +33,8 @@ pub enum InputEvent {
     Event(Event),
     /// Printable keys that came at once, like pasted text.
     Burst(String),
-    /// Printable keys right after an Escape. For the lab that is Alt with a key; an editor in the shell pane needs them.
+    /// Printable keys right after an Escape. For the lab that is Alt with a key; an editor in the shell pane needs
+    /// them.
     AfterEscape(String),
 }
 
@@ -54,7 +54,8 @@ impl InputReader {
     pub fn start() -> Self {
         // Forget that an earlier terminal was gone: there may be another one now.
         lock_ignoring_poison(&UNREAD.typed).retain(io::Result::is_ok);
-        let (stop, runtime) = (CancellationToken::new(), Handle::current());
+        let stop = CancellationToken::new();
+        let runtime = Handle::current();
         let cancel = stop.clone();
         let (ready, is_ready) = std::sync::mpsc::channel();
         thread::spawn(move || {
@@ -99,7 +100,7 @@ impl InputQueue {
     }
 }
 
-/// Reads until `over` is cancelled or the terminal is gone. A burst in progress is read to its end.
+/// Reads until `cancel` is cancelled or the terminal is gone. A burst in progress is read to its end.
 async fn read_events_into_queue(
     mut events: impl Stream<Item = io::Result<Event>> + Unpin,
     queue: &InputQueue,
@@ -109,8 +110,9 @@ async fn read_events_into_queue(
     while let Some(event) = cancel.run_until_cancelled(events.next()).await {
         let mut together = Vec::new();
         let mut last = event.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
-        // When the last key of the burst came.
-        let mut at = Instant::now();
+
+        let mut last_key_at = Instant::now();
+
         // Only a printable key can start a burst.
         while let Ok(event) = &last
             && printable_char(event).is_some()
@@ -119,13 +121,14 @@ async fn read_events_into_queue(
                 Ok(Some(next)) => together.push(std::mem::replace(&mut last, next)),
                 Ok(None) | Err(_) => break,
             }
-            at = Instant::now();
+            last_key_at = Instant::now();
         }
-        let gone = last.is_err();
+
+        let is_terminal_gone = last.is_err();
         together.push(last);
-        timing.classify_as_typed_or_pasted(together, at);
+        timing.classify_as_typed_or_pasted(together, last_key_at);
         queue.push(timing.ready.drain(..));
-        if gone {
+        if is_terminal_gone {
             return;
         }
     }
@@ -135,8 +138,9 @@ async fn read_events_into_queue(
 #[derive(Default)]
 struct KeyTiming {
     ready: VecDeque<io::Result<InputEvent>>,
-    escaped: Option<Instant>,
-    burst: Option<Instant>,
+    /// When the last Escape came, or the last key that belongs to one.
+    escaped_at: Option<Instant>,
+    burst_at: Option<Instant>,
 }
 
 impl KeyTiming {
@@ -144,23 +148,28 @@ impl KeyTiming {
     fn classify_as_typed_or_pasted(&mut self, events: Vec<io::Result<Event>>, now: Instant) {
         let text: String = events.iter().flatten().map_while(printable_char).collect();
         let mut events = events.into_iter();
-        let soon = |since: Option<Instant>, limit| since.is_some_and(|at| now.saturating_duration_since(at) < limit);
-        let mut letters = text.chars();
-        let first = letters.next();
-        // Key repeat is not a paste.
-        let many = letters.any(|c| Some(c) != first);
-        if first.is_some() && soon(self.escaped, ESCAPE_TIMEOUT) {
-            events.nth(text.chars().count() - 1);
-            self.escaped = Some(now);
-            self.ready.push_back(Ok(InputEvent::AfterEscape(text)));
-        } else if many || (first.is_some() && soon(self.burst, PASTE_CHUNK_GAP)) {
-            events.nth(text.chars().count() - 1);
-            self.burst = Some(now);
-            self.ready.push_back(Ok(InputEvent::Burst(text)));
+        let is_within =
+            |since: Option<Instant>, limit| since.is_some_and(|at| now.saturating_duration_since(at) < limit);
+
+        if let Some(first) = text.chars().next() {
+            // Key repeat is not a paste.
+            let has_different_keys = text.chars().any(|c| c != first);
+            // The events up to this index are consumed if they are passed on as text.
+            let last_printable = text.chars().count() - 1;
+            if is_within(self.escaped_at, ESCAPE_TIMEOUT) {
+                events.nth(last_printable);
+                self.escaped_at = Some(now);
+                self.ready.push_back(Ok(InputEvent::AfterEscape(text)));
+            } else if has_different_keys || is_within(self.burst_at, PASTE_CHUNK_GAP) {
+                events.nth(last_printable);
+                self.burst_at = Some(now);
+                self.ready.push_back(Ok(InputEvent::Burst(text)));
+            }
         }
+
         for event in events {
             if let Ok(Event::Key(KeyEvent { code: KeyCode::Esc, .. })) = &event {
-                self.escaped = Some(now);
+                self.escaped_at = Some(now);
             }
             self.ready.push_back(event.map(InputEvent::Event));
         }
@@ -172,6 +181,7 @@ fn printable_char(event: &Event) -> Option<char> {
     if key.kind == KeyEventKind::Release || !(key.modifiers - KeyModifiers::SHIFT).is_empty() {
         return None;
     }
+
     match key.code {
         KeyCode::Char(c) => Some(c),
         KeyCode::Enter => Some('\n'),
@@ -190,7 +200,8 @@ mod tests {
 
     /// Classifies keys. Each group arrives at once, the given number of milliseconds after the first.
     fn classify(groups: &[(u64, &str)]) -> Vec<String> {
-        let (mut timing, started) = (KeyTiming::default(), Instant::now());
+        let mut timing = KeyTiming::default();
+        let started = Instant::now();
         for (ms, keys) in groups {
             let events = keys.chars().map(|c| {
                 Ok(key(match c {
@@ -202,6 +213,7 @@ mod tests {
             });
             timing.classify_as_typed_or_pasted(events.collect(), started + Duration::from_millis(*ms));
         }
+
         let describe = |typed: io::Result<InputEvent>| match typed.unwrap() {
             InputEvent::Burst(text) => format!("burst {text:?}"),
             InputEvent::AfterEscape(_) => "alt".to_owned(),
@@ -226,6 +238,7 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(ms)).await;
             type_in.send(Ok(key(code))).expect("it reads");
         }
+
         tokio::time::sleep(Duration::from_secs(2)).await;
         let mut received = Vec::new();
         for _ in 0..3 {
@@ -233,6 +246,7 @@ mod tests {
             // It draws meanwhile.
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
+
         let alt = InputEvent::AfterEscape("k".to_owned());
         assert_eq!(
             received,
@@ -247,6 +261,7 @@ mod tests {
             let end = timeout(Duration::from_secs(1), QUEUE.next_event()).await;
             assert_eq!(end.expect("every call returns"), None, "the terminal is gone");
         }
+
         reading.await.expect("it has ended");
     }
 
@@ -259,8 +274,10 @@ mod tests {
             ["burst \"kill p\\n\"", "burst \"k\"", "f"]
         );
         assert_eq!(classify(&[(0, "kf<"), (300, "k")]), ["burst \"kf\"", "Left", "k"]);
+
         // A key that is held down.
         assert_eq!(classify(&[(0, "++"), (30, "+")]), ["+", "+", "+"]);
+
         // An escape and a key, as Alt with the key sends them; or a sequence in two pieces.
         assert_eq!(classify(&[(0, "\x1b"), (3, "k"), (200, "k")]), ["Esc", "alt", "k"]);
         assert_eq!(classify(&[(0, "\x1b"), (3, "[A"), (200, "k")]), ["Esc", "alt", "k"]);

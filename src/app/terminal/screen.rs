@@ -1,4 +1,5 @@
-//! Sets up the terminal for the TUI and restores it afterwards. A signal or a hangup ends the screen with an [`EarlyExit`].
+//! Sets up the terminal for the TUI and restores it afterwards. A signal or a hangup ends the screen with an
+//! [`EarlyExit`].
 
 use std::io::{self, BufWriter};
 use std::path::Path;
@@ -14,6 +15,10 @@ use crossterm::{execute, queue};
 use ratatui::backend::CrosstermBackend;
 use ratatui::layout::Rect;
 use ratatui::{Frame, Terminal};
+use replab_model::Lab;
+use replab_model::lab::journal::Tone;
+use replab_ui::keys::{self, Intent, Key, KeyInput};
+use replab_ui::{ColourMode, Glyphs, Shade, View};
 
 use crate::app::cmd::eject;
 use crate::app::panics;
@@ -23,10 +28,6 @@ use crate::app::terminal::shells::{Routed, Shells};
 use crate::app::terminal::suspend::{self, JobControl, JobEvent};
 use crate::app::terminal::tty::Tty;
 use crate::cli::{EarlyExit, GlobalOptions, exit};
-use crate::keys::{self, Intent, Key, KeyInput};
-use crate::model::Lab;
-use crate::model::lab::journal::Tone;
-use crate::ui::{self, ColourMode, Glyphs, Shade, View};
 
 /// A terminal that can't be read or written to is gone: SIGHUP may come later.
 const HANGUP: EarlyExit = EarlyExit(exit::HUNG_UP);
@@ -55,7 +56,10 @@ impl Screen {
         panics::set_before_report(Some(Box::new(move || restore_terminal(&panic_tty, ""))));
         set_up_terminal(&tty).wrap_err("can't set up the terminal")?;
         let terminal = Terminal::new(CrosstermBackend::new(BufWriter::new(tty.clone())))?;
-        let (view, inputs, jobs) = (view_from_options(common), InputReader::start(), JobControl::start());
+
+        let view = view_from_options(common);
+        let inputs = InputReader::start();
+        let jobs = JobControl::start();
         let mut screen = Self {
             view,
             shells: Shells::default(),
@@ -72,8 +76,8 @@ impl Screen {
     }
 
     /// The user's next input. Cancel safe.
-    pub async fn next_input_or_shutdown(&mut self, ended: &mut ShutdownSignal) -> Result<KeyInput> {
-        signals::run_until_shutdown(async { Ok(self.next_input().await.ok_or(HANGUP)?) }, ended).await
+    pub async fn next_input_or_shutdown(&mut self, shutdown: &mut ShutdownSignal) -> Result<KeyInput> {
+        signals::run_until_shutdown(async { Ok(self.next_input().await.ok_or(HANGUP)?) }, shutdown).await
     }
 
     /// None when the terminal is gone.
@@ -123,14 +127,13 @@ impl Screen {
         if !suspend::shell_can_resume_job() {
             return Ok(());
         }
+
         self.suspended = true;
-        restore_terminal(
-            &self.tty,
-            &format!(
-                "replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n",
-                std::process::id()
-            ),
+        let message = format!(
+            "replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n",
+            std::process::id()
         );
+        restore_terminal(&self.tty, &message);
         suspend::suspend_process()
     }
 
@@ -148,7 +151,8 @@ impl Screen {
         self.terminal.resize(Rect::new(0, 0, width, height))
     }
 
-    /// Draws, unless the terminal is restored or hasn't accepted the last frame yet; [`Self::input`] then signals when to draw again.
+    /// Draws, unless the terminal is restored or hasn't accepted the last frame yet; [`Self::next_input_or_shutdown`]
+    /// then signals when to draw again.
     pub fn draw(&mut self, render: impl FnOnce(&mut Frame, &View)) -> Result<()> {
         self.is_behind = !self.tty.is_output_drained().or(Err(HANGUP))?;
         if !self.suspended && !self.is_behind {
@@ -160,12 +164,16 @@ impl Screen {
     pub fn draw_lab(&mut self, lab: &Lab) -> Result<()> {
         self.view.sync_with_lesson(lab);
         self.shells.sync_with_layout(lab, &mut self.view);
-        self.draw(|frame, view| ui::render(frame, lab, view))
+        self.draw(|frame, view| replab_ui::render(frame, lab, view))
     }
 
     /// Passes a key to the lab's view, and handles the intents that need no running lab. Returns any other intent.
     pub fn handle_key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
-        panics::inject_if_requested("key");
+        // A frame that was skipped for a slow terminal arrives here too, as a resize.
+        if matches!(input, KeyInput::Key(_)) {
+            panics::inject_if_requested("key");
+        }
+
         match self.view.handle_input(lab, input) {
             Some(Intent::Redraw) => self.redraw().or(Err(HANGUP))?,
             Some(Intent::Copy(text)) => execute!(self.tty, CopyToClipboard::to_clipboard_from(text))?,
@@ -217,12 +225,13 @@ fn set_up_terminal(tty: &Tty) -> io::Result<()> {
     )
 }
 
-/// Restores the terminal, continuing past errors. `message` goes into the same write: a stalled terminal may have no buffer space for another.
+/// Restores the terminal, continuing past errors. `message` goes into the same write: a stalled terminal may have no
+/// buffer space for another.
 fn restore_terminal(tty: &Tty, message: &str) {
     let mut last = Vec::new();
     // The last frame may have been cut off before its colours were reset.
     let plain = SetAttribute(Attribute::Reset);
-    drop(queue!(
+    let _ = queue!(
         last,
         plain,
         DisableBracketedPaste,
@@ -230,27 +239,28 @@ fn restore_terminal(tty: &Tty, message: &str) {
         LeaveAlternateScreen,
         Show,
         Print(message)
-    ));
+    );
     tty.write_final_bytes(&last);
-    drop(disable_raw_mode());
+    let _ = disable_raw_mode();
 }
 
 fn view_from_options(common: &GlobalOptions) -> View {
-    let set = |name: &str| std::env::var(name).unwrap_or_default();
-    let colours = if common.no_color || !set("NO_COLOR").is_empty() {
+    let variable = |name: &str| std::env::var(name).unwrap_or_default();
+    let colours = if common.no_color || !variable("NO_COLOR").is_empty() {
         ColourMode::None
     } else {
-        ColourMode::of_terminal(&set("TERM"), &set("COLORTERM"))
+        ColourMode::of_terminal(&variable("TERM"), &variable("COLORTERM"))
     };
+
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"]
-        .map(set)
+        .map(variable)
         .into_iter()
         .find(|v| !v.is_empty())
         .unwrap_or_default();
     let utf8 = locale.to_ascii_lowercase().replace('-', "").contains("utf8");
-    let shade = common.theme.shade_or(Shade::of_terminal(&set("COLORFGBG")));
+    let shade = common.theme.shade_or(Shade::of_terminal(&variable("COLORFGBG")));
     View {
-        glyphs: Glyphs::of_terminal(&set("TERM"), utf8 && !common.ascii),
+        glyphs: Glyphs::of_terminal(&variable("TERM"), utf8 && !common.ascii),
         ..View::new(colours, shade)
     }
 }

@@ -1,9 +1,10 @@
-//! What input means while a shell has the keys: nearly all of it is encoded again as a terminal of type [`TERM`] sends it.
+//! What input means while a shell has the keys: nearly all of it is encoded again as a terminal of type [`TERM`] sends
+//! it.
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+use replab_ui::shell::{ExpectedKey, ShellScreen};
 
 use crate::app::terminal::inputs::InputEvent;
-use crate::ui::shell::{ExpectedKey, ShellScreen};
 
 /// The value of `TERM` in the pane. That of xterm promises sequences that the emulator lacks.
 pub const TERM: &str = "screen-256color";
@@ -38,10 +39,13 @@ pub fn interpret(input: &InputEvent, shell: &ShellScreen, expected: ExpectedKey)
             as_typed(text)
         }
         InputEvent::Event(Event::Key(key)) if key.kind != KeyEventKind::Release => {
-            match pane_key(key, terminal).or_else(|| lesson_key(key, shell, expected).map(ShellInput::LabKey)) {
-                Some(own) => return Some(own),
-                None => encode_key(key, terminal.application_cursor()),
+            if let Some(pane_input) = pane_key(key, terminal) {
+                return Some(pane_input);
             }
+            if let Some(lab_key) = lesson_key(key, shell, expected) {
+                return Some(ShellInput::LabKey(lab_key));
+            }
+            encode_key(key, terminal.application_cursor())
         }
         InputEvent::Event(_) => return None,
     };
@@ -69,6 +73,7 @@ fn lesson_key(key: &KeyEvent, shell: &ShellScreen, expected: ExpectedKey) -> Opt
     if expected == ExpectedKey::NoLesson || has_modifier || shell.terminal().alternate_screen() {
         return None;
     }
+
     match (key.code, expected) {
         // In a shell, `$` means the next shell.
         (KeyCode::F(2), _) => Some('$'),
@@ -80,17 +85,21 @@ fn lesson_key(key: &KeyEvent, shell: &ShellScreen, expected: ExpectedKey) -> Opt
     }
 }
 
-/// Empty for a key that a terminal has no code for.
+/// The text that a terminal sends for a key; empty for a key that it has no code for.
 fn encode_key(key: &KeyEvent, application_cursor: bool) -> String {
-    let [shift, alt, ctrl] =
-        [KeyModifiers::SHIFT, KeyModifiers::ALT, KeyModifiers::CONTROL].map(|m| key.modifiers.contains(m));
+    let shift = key.modifiers.contains(KeyModifiers::SHIFT);
+    let alt = key.modifiers.contains(KeyModifiers::ALT);
+    let ctrl = key.modifiers.contains(KeyModifiers::CONTROL);
+    // The modifier parameter of xterm's control sequences: 1 plus a bit mask.
     let modifiers = 1 + u8::from(shift) + 2 * u8::from(alt) + 4 * u8::from(ctrl);
+
     let plain = |c: char| if alt { format!("\x1b{c}") } else { c.to_string() };
     let lettered = |letter: char, is_application: bool| match modifiers {
         1 if is_application => format!("\x1bO{letter}"),
         1 => format!("\x1b[{letter}"),
         _ => format!("\x1b[1;{modifiers}{letter}"),
     };
+
     let numbered = |n: u8| {
         if modifiers == 1 {
             format!("\x1b[{n}~")
@@ -98,6 +107,7 @@ fn encode_key(key: &KeyEvent, application_cursor: bool) -> String {
             format!("\x1b[{n};{modifiers}~")
         }
     };
+
     match key.code {
         KeyCode::Char(c @ '4'..='7') if ctrl => plain(char::from(c as u8 - b'4' + 0x1c)),
         KeyCode::Char(c) if ctrl && c.is_ascii() => plain(char::from(c as u8 & 0x1f)),

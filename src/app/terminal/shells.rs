@@ -1,10 +1,15 @@
-//! The programs behind the shell pane: `replab shell NODE` in a pseudo-terminal for each node. `ui::shell` has their screens.
+//! The programs behind the shell pane: `replab shell NODE` in a pseudo-terminal for each node. `replab_ui::shell` has
+//! their screens.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::process::ExitStatus;
 
 use pty_process::{OwnedReadPty, OwnedWritePty, Size};
+use replab_model::{Lab, NodeName};
+use replab_ui::View;
+use replab_ui::keys::Key;
+use replab_ui::shell::ShellScreen;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Child;
 use tokio::sync::{mpsc, watch};
@@ -13,10 +18,6 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::app::panics;
 use crate::app::terminal::inputs::InputEvent;
 use crate::app::terminal::shell_keys::{self, ShellInput};
-use crate::keys::Key;
-use crate::model::{Lab, NodeName};
-use crate::ui::View;
-use crate::ui::shell::ShellScreen;
 
 /// Reads that may wait for the screen. A program that prints faster is blocked, as by any terminal.
 const OUTPUT_QUEUE: usize = 8;
@@ -70,9 +71,12 @@ impl Shells {
             view.group = group;
             view.node = Some(node.clone());
         }
+
         if self.running.contains_key(&node) {
-            return view.enter_shell(node);
+            view.enter_shell(node);
+            return;
         }
+
         view.close_shell(&node);
         view.shell.screens.push(ShellScreen::new(node.clone()));
         view.enter_shell(node.clone());
@@ -80,8 +84,11 @@ impl Shells {
         let Some(screen) = view.shell.screen_mut(&node) else {
             return;
         };
+
         match self.spawn(lab_id, screen) {
-            Ok(shell) => drop(self.running.insert(node, shell)),
+            Ok(shell) => {
+                self.running.insert(node, shell);
+            }
             Err(why) => {
                 screen.process_output(format!("can't run `replab shell {node}`: {why}").as_bytes());
                 screen.ended = Some("did not start".to_owned());
@@ -98,8 +105,10 @@ impl Shells {
             .env_remove("COLUMNS")
             .env_remove("LINES")
             .spawn(pts)?;
+
         let (reader, writer) = pty.into_split();
-        let ((input, typed), (size, sizes)) = (mpsc::channel(INPUT_QUEUE), watch::channel(size_of_screen(screen)));
+        let (input, typed) = mpsc::channel(INPUT_QUEUE);
+        let (size, sizes) = watch::channel(size_of_screen(screen));
         let tasks = [
             tokio::spawn(forward_output(
                 reader,
@@ -109,6 +118,7 @@ impl Shells {
             )),
             tokio::spawn(forward_input(writer, typed, sizes)),
         ];
+
         Ok(RunningShell {
             input,
             size,
@@ -124,10 +134,12 @@ impl Shells {
         let Some(size) = view.focused_shell_size(lab) else {
             return;
         };
+
         let Some(node) = view.shell.shown.clone() else { return };
         let Some(screen) = view.shell.screen_mut(&node) else {
             return;
         };
+
         if self.emulate(screen, |screen| screen.resize(size)) == Some(true)
             && let Some(shell) = self.running.get(&node)
         {
@@ -146,13 +158,16 @@ impl Shells {
         result
     }
 
-    /// Passes an input to the shell that has the keys. None if no shell has them, or if the input is the mouse or a resize.
+    /// Passes an input to the shell that has the keys. None if no shell has them, or if the input is the mouse or a
+    /// resize.
     pub fn handle_input(&mut self, input: &InputEvent, view: &mut View) -> Option<Routed> {
         let focused = view.focused_shell()?;
         let input = shell_keys::interpret(input, focused, view.shell.expected_key)?;
-        let (node, has_ended) = (focused.node.clone(), focused.ended.is_some());
+        let node = focused.node.clone();
+        let has_ended = focused.ended.is_some();
         view.toast = None;
         let screen = view.shell.screen_mut(&node)?;
+
         match input {
             // Other keys are dropped: what was being typed when the shell ended must not become the lab's commands.
             ShellInput::Send(bytes) if has_ended && matches!(bytes[..], [b'\r' | b'\x1b']) => view.close_shell(&node),
@@ -166,15 +181,21 @@ impl Shells {
             ShellInput::LabKey(key) => return Some(Routed::ToLab(Key::Char(key))),
             ShellInput::Leave => view.leave_shell(),
             ShellInput::Zoom => view.zoom = !view.zoom,
-            ShellInput::ScrollBack(pages) => screen.scroll_back(pages * (screen.terminal().size().0 as isize - 1)),
+            ShellInput::ScrollBack(pages) => {
+                let (rows, _) = screen.terminal().size();
+                screen.scroll_back(pages * (rows as isize - 1));
+            }
             ShellInput::ScrollLesson(lines) => self.lesson_scroll += lines,
         }
+
         Some(Routed::ToShell)
     }
 
     fn send(&self, node: &NodeName, bytes: Vec<u8>) {
-        if let Some(shell) = self.running.get(node).filter(|_| !bytes.is_empty()) {
-            drop(shell.input.try_send(bytes));
+        if !bytes.is_empty()
+            && let Some(shell) = self.running.get(node)
+        {
+            let _ = shell.input.try_send(bytes);
         }
     }
 
@@ -186,6 +207,7 @@ impl Shells {
         let Some(screen) = view.shell.screen_mut(&node) else {
             return;
         };
+
         match event {
             _ if screen.ended.is_some() => {}
             ShellEvent::Output(bytes) => {
@@ -225,22 +247,21 @@ async fn forward_output(
     let copy = async {
         // Linux reports an error, not the end of the file, when the last program has closed the terminal.
         while let Ok(count @ 1..) = reader.read(&mut buffer).await {
-            drop(
-                events
-                    .send((node.clone(), ShellEvent::Output(buffer[..count].to_vec())))
-                    .await,
-            );
+            let output = ShellEvent::Output(buffer[..count].to_vec());
+            let _ = events.send((node.clone(), output)).await;
         }
     };
+
     let exited = async {
-        drop(child.wait().await);
+        let _ = child.wait().await;
         tokio::time::sleep(LAST_OUTPUT).await;
     };
     tokio::select! {
         () = copy => {}
         () = exited => {}
     }
-    drop(events.send((node, ShellEvent::Ended(child.wait().await))).await);
+
+    let _ = events.send((node, ShellEvent::Ended(child.wait().await))).await;
 }
 
 async fn forward_input(
@@ -252,8 +273,12 @@ async fn forward_input(
         // A command that is typed after a resize must see the new size.
         tokio::select! {
             biased;
-            Ok(()) = sizes.changed() => drop(writer.resize(*sizes.borrow())),
-            Some(bytes) = typed.recv() => drop(writer.write_all(&bytes).await),
+            Ok(()) = sizes.changed() => {
+                let _ = writer.resize(*sizes.borrow());
+            }
+            Some(bytes) = typed.recv() => {
+                let _ = writer.write_all(&bytes).await;
+            }
             else => return,
         }
     }

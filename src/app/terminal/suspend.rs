@@ -1,15 +1,15 @@
-//! Job control: the program stops at SIGTSTP (Ctrl-Z) and continues at SIGCONT. A screen restores the terminal before, and sets it up again after.
-//! SIGSTOP can't be caught, but the SIGCONT after it can.
+//! Job control: the program stops at SIGTSTP (Ctrl-Z) and continues at SIGCONT. A screen restores the terminal before,
+//! and sets it up again after. SIGSTOP can't be caught, but the SIGCONT after it can.
 
 use std::io;
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+#[cfg(target_os = "linux")]
+use replab_runtime::owner::ProcStat;
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
 use crate::app::signals::SignalListener;
-#[cfg(target_os = "linux")]
-use crate::runtime::owner::ProcStat;
 
 /// Whether a screen has the terminal, and must restore it before a stop.
 static SCREEN_ACTIVE: AtomicBool = AtomicBool::new(false);
@@ -18,7 +18,7 @@ static WATCHER: Once = Once::new();
 /// What a screen must do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobEvent {
-    /// Restore the terminal, then [`stop`].
+    /// Restore the terminal, then call [`suspend_process`].
     Stop,
     /// Set the terminal up again.
     Continue,
@@ -34,7 +34,9 @@ impl JobControl {
     /// Marks the terminal as owned by a screen. Must be called inside a tokio runtime.
     pub fn start() -> Self {
         SCREEN_ACTIVE.store(true, Ordering::SeqCst);
-        WATCHER.call_once(|| drop(tokio::spawn(handle_sigtstp_without_screen())));
+        WATCHER.call_once(|| {
+            tokio::spawn(handle_sigtstp_without_screen());
+        });
         Self {
             stop: SignalListener::new(Signal::TSTP),
             cont: SignalListener::new(Signal::CONT),
@@ -62,12 +64,13 @@ async fn handle_sigtstp_without_screen() {
     loop {
         signal.wait_for_signal().await;
         if !SCREEN_ACTIVE.load(Ordering::SeqCst) {
-            drop(suspend_process());
+            let _ = suspend_process();
         }
     }
 }
 
-/// Stops the whole job as Ctrl-Z does, including a program that started this one in it (`cargo run`). Returns why it can't, if so.
+/// Stops the whole job as Ctrl-Z does, including a program that started this one in it (`cargo run`). Returns why it
+/// can't, if so.
 pub fn suspend_process_group() -> io::Result<Option<&'static str>> {
     if !shell_can_resume_job() {
         return Ok(Some(
@@ -78,7 +81,8 @@ pub fn suspend_process_group() -> io::Result<Option<&'static str>> {
     Ok(None)
 }
 
-/// Stops this process until SIGCONT. If no shell could resume it, returns immediately, like a program that doesn't handle SIGTSTP.
+/// Stops this process until SIGCONT. If no shell could resume it, returns immediately, like a program that doesn't
+/// handle SIGTSTP.
 pub fn suspend_process() -> io::Result<()> {
     if shell_can_resume_job() {
         Ok(kill_process(getpid(), Signal::STOP)?)
@@ -87,8 +91,9 @@ pub fn suspend_process() -> io::Result<()> {
     }
 }
 
-/// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a process group without one
-/// orphaned: that of `xterm -e replab`, or of the first process of a container. Only this process's own ancestors are checked.
+/// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a
+/// process group without one orphaned: that of `xterm -e replab`, or of the first process of a container. Only this
+/// process's own ancestors are checked.
 pub fn shell_can_resume_job() -> bool {
     Parentage::of_current_process().is_none_or(|me| has_job_control_ancestor(me, Parentage::of_pid))
 }
@@ -97,16 +102,17 @@ pub fn shell_can_resume_job() -> bool {
 fn has_job_control_ancestor(me: Parentage, parentage_of: impl Fn(i32) -> Option<Parentage>) -> bool {
     let mut parent = me.parent;
     while parent != Some(0) {
-        let Some(one) = parent.and_then(&parentage_of) else {
+        let Some(ancestor) = parent.and_then(&parentage_of) else {
             return true;
         };
-        if one.session != me.session {
+        if ancestor.session != me.session {
             return false;
         }
-        if one.group != me.group {
+        if ancestor.group != me.group {
             return true;
         }
-        parent = one.parent;
+
+        parent = ancestor.parent;
     }
     false
 }
@@ -149,7 +155,8 @@ impl Parentage {
     #[cfg(not(target_os = "linux"))]
     fn of_pid(pid: i32) -> Option<Self> {
         let pid = rustix::process::Pid::from_raw(pid);
-        let (group, session) = (rustix::process::getpgid(pid).ok()?, rustix::process::getsid(pid).ok()?);
+        let group = rustix::process::getpgid(pid).ok()?;
+        let session = rustix::process::getsid(pid).ok()?;
         Some(Self {
             parent: None,
             group: group.as_raw_pid(),
@@ -183,12 +190,14 @@ mod tests {
                 group,
                 session,
             };
+
             let of = |pid| {
                 [(8, eight), (7, seven)]
                     .into_iter()
                     .find(|(id, _)| *id == pid)
                     .map(|(_, one)| parentage(one))
             };
+
             assert_eq!(
                 has_job_control_ancestor(parentage(me), of),
                 continued,

@@ -1,4 +1,5 @@
-//! Terminal output, written on a dedicated thread, so that a stalled terminal (screen's copy mode, a stalled ssh) blocks nothing else.
+//! Terminal output, written on a dedicated thread, so that a stalled terminal (screen's copy mode, a stalled ssh)
+//! blocks nothing else.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -10,12 +11,11 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use replab_model::lock_ignoring_poison;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::termios::{QueueSelector, tcflush, tcgetpgrp, ttyname};
 use tokio::sync::Notify;
-
-use crate::model::lock_ignoring_poison;
 
 /// Time for a terminal to accept the last output.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,7 +49,9 @@ struct OutputQueue {
 impl Tty {
     /// Opens the terminal of standard output.
     pub fn open() -> io::Result<Self> {
-        let (queue, changed, written) = (Mutex::default(), Condvar::new(), Notify::new());
+        let queue = Mutex::default();
+        let changed = Condvar::new();
+        let written = Notify::new();
         let shared = Arc::new(TtyShared {
             file: reopen_terminal_nonblocking()?,
             queue,
@@ -66,7 +68,10 @@ impl Tty {
     /// Whether the terminal has accepted everything; an error if it is gone.
     pub fn is_output_drained(&self) -> io::Result<bool> {
         let queue = lock_ignoring_poison(&self.0.queue);
-        queue.error.map_or(Ok(queue.bytes.is_empty()), |kind| Err(kind.into()))
+        match queue.error {
+            Some(kind) => Err(kind.into()),
+            None => Ok(queue.bytes.is_empty()),
+        }
     }
 
     /// Waits until the terminal has accepted everything, or is gone.
@@ -82,6 +87,7 @@ impl Tty {
         if self.0.drain_with_timeout() {
             return;
         }
+
         lock_ignoring_poison(&self.0.queue).bytes.clear();
         let _ = tcflush(&self.0.file, QueueSelector::OFlush);
         self.0.enqueue(last);
@@ -116,12 +122,14 @@ impl TtyShared {
         }
     }
 
+    /// Waits until the queue is empty (true), or until [`DRAIN_TIMEOUT`] has passed (false).
     fn drain_with_timeout(&self) -> bool {
-        let waits = |queue: &mut OutputQueue| !queue.bytes.is_empty();
-        let waited = self
+        let has_output = |queue: &mut OutputQueue| !queue.bytes.is_empty();
+        let (queue, _) = self
             .changed
-            .wait_timeout_while(lock_ignoring_poison(&self.queue), DRAIN_TIMEOUT, waits);
-        waited.unwrap_or_else(PoisonError::into_inner).0.bytes.is_empty()
+            .wait_timeout_while(lock_ignoring_poison(&self.queue), DRAIN_TIMEOUT, has_output)
+            .unwrap_or_else(PoisonError::into_inner);
+        queue.bytes.is_empty()
     }
 
     fn write_until_closed(&self) {
@@ -131,8 +139,11 @@ impl TtyShared {
                 queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
+
             match (&self.file).write(&queue.bytes) {
-                Ok(count) => drop(queue.bytes.drain(..count)),
+                Ok(count) => {
+                    queue.bytes.drain(..count);
+                }
                 Err(err) if err.kind() == io::ErrorKind::Interrupted => {}
                 Err(err) if err.kind() == io::ErrorKind::WouldBlock => {
                     drop(queue);
@@ -149,6 +160,7 @@ impl TtyShared {
                     queue.bytes.clear();
                 }
             }
+
             if queue.bytes.is_empty() {
                 self.changed.notify_all();
                 self.written.notify_one();
@@ -157,7 +169,8 @@ impl TtyShared {
     }
 }
 
-/// Some CI systems have a terminal of 0 by 0. So does Docker before 23, but it sets the size shortly after the program starts.
+/// Some CI systems have a terminal of 0 by 0. So does Docker before 23, but it sets the size shortly after the program
+/// starts.
 pub fn terminal_has_nonzero_size() -> bool {
     for _ in 0..20 {
         if crossterm::terminal::size().is_ok_and(|(width, height)| width > 0 && height > 0) {
@@ -168,12 +181,14 @@ pub fn terminal_has_nonzero_size() -> bool {
     false
 }
 
-/// Reopens the terminal: non-blocking mode on the inherited descriptor would affect the shell too. If that fails, writes block.
+/// Reopens the terminal: non-blocking mode on the inherited descriptor would affect the shell too. If that fails,
+/// writes block.
 fn reopen_terminal_nonblocking() -> io::Result<File> {
     let stdout = io::stdout();
     let named = ttyname(&stdout, Vec::new())
         .ok()
         .map(|name| OsString::from_vec(name.into_bytes()));
+
     // After `su` the name may belong to another user.
     let controlling = tcgetpgrp(&stdout).ok().map(|_| OsString::from("/dev/tty"));
     let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();

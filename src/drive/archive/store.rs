@@ -5,22 +5,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use replab_model::archive::listing::{StoreListing, StoredBackup};
+use replab_model::lab::messages::Msg;
+use replab_model::nodes::sample::Observation;
+use replab_model::{NodeName, escape_control_chars};
+use replab_observe::{skipping_interval, tick_unless_stopped};
+use replab_pg::control::Control;
+use replab_pg::{archive, sql};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::drive::{Context, Failure, Result};
-use crate::model::archive::listing::{StoreListing, StoredBackup};
-use crate::model::lab::messages::Msg;
-use crate::model::nodes::sample::Observation;
-use crate::model::{NodeName, escape_control_chars};
-use crate::observe::{skipping_interval, tick_unless_stopped};
-use crate::pg::control::Control;
-use crate::pg::{archive, sql};
-use crate::runtime::{Nodes, Provision};
+use crate::{Context, Failure, Result, shell};
 
 const LIST_INTERVAL: Duration = Duration::from_millis(250);
 /// After this time another node is asked.
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for a script that moves or creates one file in the store.
+pub const SCRIPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A backup that didn't change between two listings is measured again after this time.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -28,7 +29,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub struct StoreWatch {
     /// Set by whatever may write to the store. Until then it isn't listed.
-    pub(in crate::drive) is_used: Arc<AtomicBool>,
+    pub(crate) is_used: Arc<AtomicBool>,
     /// Whether the model wants it marked as full.
     is_full: AtomicBool,
     /// Locked while the store is listed, so that listings reach the model in order.
@@ -46,9 +47,9 @@ struct Known {
     is_marked_full: bool,
 }
 
-impl<R: Nodes> Context<R> {
+impl Context {
     /// From now on the model learns what the store contains.
-    pub(in crate::drive) fn use_store(&self) {
+    pub(crate) fn use_store(&self) {
         self.cluster.store.is_used.store(true, Ordering::Relaxed);
     }
 
@@ -59,7 +60,7 @@ impl<R: Nodes> Context<R> {
 }
 
 /// Lists the store while it is in use, until the lab ends.
-pub fn watch_store<R: Nodes>(lab: &Arc<Context<R>>) {
+pub fn watch_store(lab: &Arc<Context>) {
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
         let mut clock = skipping_interval(LIST_INTERVAL);
@@ -75,11 +76,15 @@ pub fn watch_store<R: Nodes>(lab: &Arc<Context<R>>) {
     });
 }
 
-/// Lists the store now, and tells the model if it has changed. Returns the node that was asked; fails if none answers.
-pub async fn refresh(lab: &Context<impl Nodes>) -> Result<(NodeName, StoreListing)> {
+/// Lists the store now, and notifies the model if it has changed. Returns the node that was asked; fails if none
+/// answers.
+pub async fn refresh(lab: &Context) -> Result<(NodeName, StoreListing)> {
     lab.use_store();
     let mut known = lab.cluster.store.known.lock().await;
-    let (store, mut names) = (lab.runtime.store_path(), lab.node_names());
+    let store = lab.runtime.store_path();
+
+    // The node that answered last is asked first.
+    let mut names = lab.node_names();
     names.sort_by_key(|name| Some(name) != known.via.as_ref());
     for name in names {
         let Ok(control) = lab.control_connection(&name) else {
@@ -88,36 +93,39 @@ pub async fn refresh(lab: &Context<impl Nodes>) -> Result<(NodeName, StoreListin
         let Ok(Ok(listing)) = timeout(LIST_TIMEOUT, known.list(&control, &store)).await else {
             continue;
         };
+
         known.via = Some(name.clone());
         known.publish(lab, listing.clone()).await;
+
         let is_full = lab.cluster.store.is_full.load(Ordering::Relaxed);
         if known.is_marked_full != is_full {
-            control
-                .execute(&sql::archive::run_program(&archive::mark_full_script(&store, is_full)))
-                .await?;
+            let script = archive::mark_full_script(&store, is_full);
+            shell::run_checked(lab, &name, &script, SCRIPT_TIMEOUT).await?;
             known.is_marked_full = is_full;
             wake_archivers(lab);
         }
+
         return Ok((name, listing));
     }
-    Err(Failure(
+
+    Err(Failure::Other(
         "the archive is read through a server, and none answers; start one".to_owned(),
     ))
 }
 
 /// An archiver that has failed three times sleeps for a minute, or until a reload.
-fn wake_archivers(lab: &Context<impl Nodes>) {
-    for control in lab
-        .node_names()
-        .iter()
-        .filter_map(|name| lab.control_connection(name).ok())
-    {
-        tokio::spawn(async move { drop(control.execute(sql::RELOAD).await) });
+fn wake_archivers(lab: &Context) {
+    for name in lab.node_names() {
+        if let Ok(control) = lab.control_connection(&name) {
+            tokio::spawn(async move {
+                let _ = control.execute(sql::RELOAD).await;
+            });
+        }
     }
 }
 
 /// Empties the store of a lab without nodes.
-pub async fn empty(lab: &Context<impl Provision>) -> Result<()> {
+pub async fn empty(lab: &Context) -> Result<()> {
     let mut known = lab.cluster.store.known.lock().await;
     lab.runtime.empty_store().await?;
     lab.set_store_full(false);
@@ -132,12 +140,14 @@ impl Known {
         self.backups.retain(|name, _| names.contains(name));
         for name in names {
             let before = self.backups.get(&name).copied();
-            let backup = if let Some((backup, _)) = before.filter(|(_, due)| Instant::now() < *due) {
+            let backup = if let Some((backup, due)) = before
+                && Instant::now() < due
+            {
                 backup
             } else {
                 let backup = control.measure_backup(store, &name).await?;
-                // pg_basebackup may wait for a checkpoint, with an empty directory.
-                let is_final = before.is_some_and(|(before, _)| before == backup) && backup.bytes > 1 << 20;
+                // An incomplete backup may stand still: pg_basebackup waits for a checkpoint, and for the disk.
+                let is_final = before.is_some_and(|(before, _)| before == backup) && backup.start.is_some();
                 let due = Instant::now() + if is_final { MEASURE_INTERVAL } else { Duration::ZERO };
                 self.backups.insert(name.clone(), (backup, due));
                 backup
@@ -147,7 +157,7 @@ impl Known {
         Ok(listing)
     }
 
-    async fn publish(&mut self, lab: &Context<impl Nodes>, listing: StoreListing) {
+    async fn publish(&mut self, lab: &Context, listing: StoreListing) {
         if self.listing != listing {
             self.listing.clone_from(&listing);
             lab.send_to_model(Msg::Observed(Observation::Store(Box::new(listing))))

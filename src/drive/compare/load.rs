@@ -5,18 +5,19 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use replab_model::lock_ignoring_poison;
+use replab_pg::driver::{Driver, Statement};
+use replab_pg::secret::Secret;
+use replab_pg::sql::compare;
 use tokio::time::sleep;
 
-use crate::drive::Result;
-use crate::model::lock_ignoring_poison;
-use crate::pg::driver::{Driver, Statement};
-use crate::pg::secret::Secret;
-use crate::pg::sql::compare;
+use crate::Result;
 
 /// What a client repeats: a statement with two parameters, and their values in its n-th run.
 #[derive(Clone, Copy)]
 pub struct BenchStatement {
     pub text: &'static str,
+    /// Makes the parameters from the client's number and the number of the run.
     pub params: fn(i32, i32) -> [i32; 2],
 }
 
@@ -43,13 +44,14 @@ pub struct BenchClient {
 /// The throughput and the latency of some clients.
 pub struct LoadMetrics {
     pub per_second: f64,
-    /// In milliseconds, and so is `p99`.
+    /// The median latency, in milliseconds.
     pub median: f64,
+    /// The 99th percentile of the latency, in milliseconds.
     pub p99: f64,
 }
 
 impl BenchClient {
-    /// Logs in; `level` is the session's `synchronous_commit`.
+    /// Logs in and prepares the statement. `commit_level` is the session's `synchronous_commit`.
     pub async fn open(
         address: SocketAddr,
         password: &Secret,
@@ -68,7 +70,7 @@ impl BenchClient {
         })
     }
 
-    /// Runs the statement once; the number of rows that it returned or changed.
+    /// Runs the statement once. Returns the number of rows that it returned or changed.
     pub async fn run_once(&self) -> Result<u64> {
         let numbers = (self.job.params)(self.number, self.last_completed_run() + 1);
         let started = Instant::now();
@@ -94,7 +96,7 @@ pub async fn run_load(clients: &[BenchClient], length: Duration) -> Result<LoadM
     run_load_then(clients, length, || ()).await
 }
 
-/// Like [`run_load`], but calls `end` before any further response is read.
+/// Like [`run_load`], but calls `on_time_up` at the end, before any further response is read.
 pub async fn run_load_then(
     clients: &[BenchClient],
     length: Duration,
@@ -104,18 +106,21 @@ pub async fn run_load_then(
         Err(why) = try_join_all(clients.iter().map(BenchClient::run_until_error)) => return Err(why),
         () = sleep(length) => on_time_up(),
     }
-    let mut took: Vec<Duration> = clients
+
+    let mut latencies: Vec<Duration> = clients
         .iter()
         .flat_map(|client| lock_ignoring_poison(&client.latencies).clone())
         .collect();
-    took.sort_unstable();
-    let ms = |percent: usize| {
-        took.get(took.len() * percent / 100)
+    latencies.sort_unstable();
+
+    let percentile_ms = |percent: usize| {
+        latencies
+            .get(latencies.len() * percent / 100)
             .map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
     };
     Ok(LoadMetrics {
-        per_second: took.len() as f64 / length.as_secs_f64(),
-        median: ms(50),
-        p99: ms(99),
+        per_second: latencies.len() as f64 / length.as_secs_f64(),
+        median: percentile_ms(50),
+        p99: percentile_ms(99),
     })
 }

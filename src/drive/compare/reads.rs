@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::drive::Result;
-use crate::drive::compare::ComparisonRun;
-use crate::drive::compare::load::{BenchClient, BenchStatement, WRITE, run_load};
-use crate::model::NodeName;
-use crate::model::work::comparison::ComparisonColumn;
-use crate::pg::sql::compare;
-use crate::runtime::Power;
+use replab_model::NodeName;
+use replab_model::work::comparison::ComparisonColumn;
+use replab_pg::sql::compare;
+
+use crate::Result;
+use crate::compare::ComparisonRun;
+use crate::compare::load::{BenchClient, BenchStatement, WRITE, run_load};
 
 /// CPU limit per server, in thousandths of a core: three servers and their clients fit on two cores.
 const CPU_LIMIT_MILLICORES: u32 = 100;
@@ -26,34 +26,40 @@ const READ: BenchStatement = BenchStatement {
     params: |_, run| [run % 7, 0],
 };
 
-pub async fn measure_read_scaling(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
-    let (lab, bench) = (comparing.lab, comparing.bench);
+pub async fn measure_read_scaling(comparing: &mut ComparisonRun<'_>) -> Result<()> {
+    let lab = comparing.lab;
+    let bench = comparing.bench;
     comparing.run_and_show_sql(&bench.primary, compare::FILL).await?;
     comparing.wait_for_catch_up().await?;
+
     let servers: Vec<NodeName> = std::iter::once(&bench.primary)
         .chain(&bench.standbys)
         .take(CASES.len())
         .cloned()
         .collect();
-    let mut shared = true;
+
+    let mut has_cpu_limits = true;
     for server in &servers {
-        shared &= lab.runtime.try_limit_cpu(server, Some(CPU_LIMIT_MILLICORES)).await?;
+        has_cpu_limits &= lab.runtime.try_limit_cpu(server, Some(CPU_LIMIT_MILLICORES)).await?;
     }
-    comparing.add_note(cpu_limit_note(shared));
-    for (count, (name, label)) in CASES.into_iter().enumerate().take(servers.len()) {
-        let readers = connect_clients_round_robin(comparing, &servers[..=count], READERS, READ).await?;
+    comparing.add_note(cpu_limit_note(has_cpu_limits));
+
+    for (index, (name, label)) in CASES.into_iter().enumerate().take(servers.len()) {
+        let readers = connect_clients_round_robin(comparing, &servers[..=index], READERS, READ).await?;
         let read = run_load(&readers, DURATION).await?;
         let writers = connect_clients_round_robin(comparing, &servers[..1], WRITERS, WRITE).await?;
         let written = run_load(&writers, DURATION / 2).await?;
-        let alone = comparing
+
+        let one_server_rate = comparing
             .results
             .cases
             .first()
             .and_then(|case| case.get(ComparisonColumn::Rate))
             .unwrap_or(read.per_second);
+
         let metrics = vec![
             (ComparisonColumn::Rate, read.per_second),
-            (ComparisonColumn::Times, read.per_second / alone),
+            (ComparisonColumn::Times, read.per_second / one_server_rate),
             (ComparisonColumn::Writes, written.per_second),
             (ComparisonColumn::Median, read.median),
             (ComparisonColumn::Slowest, read.p99),
@@ -78,7 +84,7 @@ fn cpu_limit_note(has_cpu_limits: bool) -> String {
 }
 
 async fn connect_clients_round_robin(
-    comparing: &ComparisonRun<'_, impl Power>,
+    comparing: &ComparisonRun<'_>,
     servers: &[NodeName],
     count: i32,
     job: BenchStatement,

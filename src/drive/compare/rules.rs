@@ -1,22 +1,24 @@
 //! The cost and durability of each synchronous rule, and of logical replication to other primaries, if any.
 
-use crate::drive::compare::trial::{self, Replica};
-use crate::drive::compare::{ComparisonRun, query_with_local_commit};
-use crate::drive::{Context, Failure, Result, link, rule};
-use crate::model::NodeName;
-use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::work::comparison::BenchTarget;
-use crate::pg::quote::ident;
-use crate::pg::sql::{compare, ddl};
-use crate::runtime::Power;
+use replab_model::NodeName;
+use replab_model::primaries::subscriptions::ResolvedSubscription;
+use replab_model::replication::sync_rule::SyncRule;
+use replab_model::work::comparison::BenchTarget;
+use replab_pg::quote::ident;
+use replab_pg::sql::{compare, ddl};
 
-/// A rule to try; `min_standbys`: how many standbys it needs; `level`: the commits' `synchronous_commit`.
+use crate::compare::trial::{self, Replica};
+use crate::compare::{ComparisonRun, query_with_local_commit};
+use crate::{Context, Failure, Result, link, rule};
+
+/// A rule to try.
 struct RuleCandidate {
     name: &'static str,
     label: &'static str,
+    /// The rule without its list of standbys.
     rule: Option<&'static str>,
     min_standbys: usize,
+    /// The `synchronous_commit` of the commits.
     level: &'static str,
 }
 
@@ -73,22 +75,25 @@ const CANDIDATES: [RuleCandidate; 7] = [
 ];
 const FIRST_1: Option<&str> = Some("FIRST 1");
 
-pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
     let ComparisonRun { lab, bench, .. } = *comparing;
     query_with_local_commit(lab, &bench.primary, &[compare::INDEX]).await?;
     let peers = find_subscribing_primaries(lab, &bench.primary).await;
+
     comparing.add_note(
         "4 clients write. Then all standbys are cut off at once. Lost: acknowledged writes that no standby has. Without a rule a 0 is luck: no commit waited.",
     );
     if let Some(first) = bench.standbys.first() {
         comparing.add_note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 down: commits a second while {first} is gone, and the primary knows it."));
     }
+
     if let Some(peer) = peers.first() {
         comparing.add_note(format!(
             "Other primaries: no rule, and {} in place of a standby.",
             peer.node
         ));
     }
+
     measure_rules(comparing).await?;
     if peers.is_empty() {
         Ok(())
@@ -97,41 +102,41 @@ pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_, impl Pow
     }
 }
 
-async fn measure_rules(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+async fn measure_rules(comparing: &mut ComparisonRun<'_>) -> Result<()> {
     let BenchTarget { primary, standbys, .. } = comparing.bench;
     let mut replicas = Vec::new();
     for node in standbys {
-        let source = comparing
-            .lab
-            .control_connection(node)?
-            .sample()
-            .await?
-            .setup
-            .and_then(|setup| setup.source);
+        let sample = comparing.lab.control_connection(node)?.sample().await?;
+        let source = sample.setup.and_then(|setup| setup.source);
         replicas.push(Replica {
             node: node.clone(),
-            sender: source.map_or(node.to_string(), |s| s.application_name),
+            sender: source.map_or(node.to_string(), |source| source.application_name),
         });
     }
+
     let names: Vec<String> = replicas.iter().map(|replica| ident(&replica.sender)).collect();
-    for (n, choice) in CANDIDATES
-        .iter()
-        .enumerate()
-        .filter(|(_, choice)| choice.min_standbys <= names.len())
-    {
-        let rule = choice
+    for (trial_number, candidate) in CANDIDATES.iter().enumerate() {
+        if candidate.min_standbys > names.len() {
+            continue;
+        }
+
+        let rule = candidate
             .rule
             .map_or(String::new(), |rule| format!("{rule} ({})", names.join(", ")));
-        let rule = SyncRule::from_setting(&rule).ok_or_else(|| Failure(format!("no rule: {rule}")))?;
+        let rule = SyncRule::from_setting(&rule).ok_or_else(|| Failure::Other(format!("no rule: {rule}")))?;
         rule::apply_sync_rule(comparing.op, primary, &rule, true).await?;
-        let metrics = trial::measure_sync_rule(comparing, &replicas, n, choice.level).await?;
-        comparing.add_case_result(choice.name, choice.label, metrics).await?;
+
+        let metrics = trial::measure_sync_rule(comparing, &replicas, trial_number, candidate.level).await?;
+        comparing
+            .add_case_result(candidate.name, candidate.label, metrics)
+            .await?;
     }
     Ok(())
 }
 
-/// The primaries of other groups that subscribe to this one, with their subscriptions. Those that don't answer are left out.
-async fn find_subscribing_primaries(lab: &Context<impl Power>, primary: &NodeName) -> Vec<Replica> {
+/// The primaries of other groups that subscribe to this one, with their subscriptions. Those that don't answer are left
+/// out.
+async fn find_subscribing_primaries(lab: &Context, primary: &NodeName) -> Vec<Replica> {
     let mut found = Vec::new();
     for ResolvedSubscription { plan, subscriber, .. } in lab.subscriptions.published_by(primary) {
         if let Ok(control) = lab.control_connection(&subscriber)
@@ -147,9 +152,11 @@ async fn find_subscribing_primaries(lab: &Context<impl Power>, primary: &NodeNam
 }
 
 /// Measures without a rule, while the other primaries have the table, too.
-async fn measure_with_subscribers(comparing: &mut ComparisonRun<'_, impl Power>, peers: &[Replica]) -> Result<()> {
-    let (lab, primary) = (comparing.lab, &comparing.bench.primary);
+async fn measure_with_subscribers(comparing: &mut ComparisonRun<'_>, peers: &[Replica]) -> Result<()> {
+    let lab = comparing.lab;
+    let primary = &comparing.bench.primary;
     lab.control_connection(primary)?.set_sync_standby_names("").await?;
+
     let done = async {
         for peer in peers {
             query_with_local_commit(lab, &peer.node, &[compare::CREATE, compare::INDEX]).await?;
@@ -161,19 +168,16 @@ async fn measure_with_subscribers(comparing: &mut ComparisonRun<'_, impl Power>,
         trial::measure_sync_rule(comparing, peers, CANDIDATES.len(), "on").await
     };
     let done = done.await;
+
     // Every server is cleaned up, even if another one fails.
     let mut undone = query_with_local_commit(lab, primary, &[compare::UNSHARE]).await;
     for peer in peers {
         link::set_link_severed(lab, &peer.node, primary, false);
-        undone = undone.and(
-            query_with_local_commit(
-                lab,
-                &peer.node,
-                &[&ddl::refresh_publication(&peer.sender), compare::DROP],
-            )
-            .await,
-        );
+        let refresh = ddl::refresh_publication(&peer.sender);
+        let dropped = query_with_local_commit(lab, &peer.node, &[&refresh, compare::DROP]).await;
+        undone = undone.and(dropped);
     }
+
     let metrics = done?;
     undone?;
     comparing

@@ -1,15 +1,15 @@
-//! Writes and reads the same 100 rows with different methods and latencies. Each method has its own connection and a relay that counts its traffic.
+//! Writes and reads the same 100 rows with different methods and latencies. Each method has its own connection and a
+//! relay that counts its traffic.
 
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use replab_model::work::comparison::ComparisonColumn;
+use replab_pg::driver::{Driver, TECHNIQUES, Technique};
+use replab_relay::RelayStats;
 
-use crate::drive::Result;
-use crate::drive::compare::ComparisonRun;
-use crate::model::work::comparison::ComparisonColumn;
-use crate::pg::driver::{Driver, TECHNIQUES, Technique};
-use crate::relay::RelayStats;
-use crate::runtime::Power;
+use crate::Result;
+use crate::compare::ComparisonRun;
 
 /// Round trips in milliseconds, and their columns.
 const LINKS: [(u64, ComparisonColumn); 3] = [
@@ -26,11 +26,13 @@ struct MethodMeasurement {
     bytes: u64,
 }
 
-pub async fn run_statement_comparison(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+pub async fn run_statement_comparison(comparing: &mut ComparisonRun<'_>) -> Result<()> {
     comparing.add_note("Each method has its own connection. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
+
     let [near, mid, far] = LINKS.map(|(ms, _)| ms * 1_000);
     let mut all = vec![measure_each_technique(comparing, near).await?];
     show_technique_results(comparing, &all).await?;
+
     // Over the longer links they mostly wait, so they can run at once without disturbing each other.
     let (mid, far) = tokio::try_join!(
         measure_each_technique(comparing, mid),
@@ -40,19 +42,16 @@ pub async fn run_statement_comparison(comparing: &mut ComparisonRun<'_, impl Pow
     show_technique_results(comparing, &all).await
 }
 
-async fn measure_each_technique(
-    comparing: &ComparisonRun<'_, impl Power>,
-    round_trip_us: u64,
-) -> Result<Vec<MethodMeasurement>> {
-    let mut taken = Vec::new();
+async fn measure_each_technique(comparing: &ComparisonRun<'_>, round_trip_us: u64) -> Result<Vec<MethodMeasurement>> {
+    let mut measurements = Vec::new();
     for (method, ..) in TECHNIQUES {
-        taken.push(measure_method(comparing, method, round_trip_us).await?);
+        measurements.push(measure_method(comparing, method, round_trip_us).await?);
     }
-    Ok(taken)
+    Ok(measurements)
 }
 
 async fn show_technique_results(
-    comparing: &mut ComparisonRun<'_, impl Power>,
+    comparing: &mut ComparisonRun<'_>,
     measurements_by_link: &[Vec<MethodMeasurement>],
 ) -> Result<()> {
     comparing.results.cases.clear();
@@ -64,43 +63,57 @@ async fn show_technique_results(
     Ok(())
 }
 
-/// The metrics of one method, over the links that are measured. The counts are those of the first link: they are the same over all.
+/// The metrics of one method, over the links that are measured. The counts are those of the first link: they are the
+/// same over all.
 fn method_metrics(
     measurements_by_link: &[Vec<MethodMeasurement>],
     technique_index: usize,
 ) -> Vec<(ComparisonColumn, f64)> {
-    let ms = |taken: &MethodMeasurement| taken.time.as_secs_f64() * 1e3;
+    let ms = |measurement: &MethodMeasurement| measurement.time.as_secs_f64() * 1e3;
     let first = &measurements_by_link[0][technique_index];
     let mut times = measurements_by_link
         .iter()
         .zip(LINKS)
-        .map(|(taken, (_, column))| (column, ms(&taken[technique_index])))
+        .map(|(measurements, (_, column))| (column, ms(&measurements[technique_index])))
         .rev();
-    let mut metrics: Vec<(ComparisonColumn, f64)> = times.next().into_iter().collect();
+
+    // The time over the longest link comes first.
+    let mut metrics = Vec::new();
+    if let Some(longest) = times.next() {
+        metrics.push(longest);
+    }
     metrics.push((ComparisonColumn::Trips, first.trips as f64));
+
     if measurements_by_link.len() == LINKS.len() {
         metrics.push((
             ComparisonColumn::Expected,
             first.trips as f64 * LINKS[2].0 as f64 + ms(first),
         ));
     }
+
     metrics.extend(times);
     metrics.push((ComparisonColumn::Bytes, first.bytes as f64));
-    metrics.extend(first.messages.map(|count| (ComparisonColumn::Messages, count as f64)));
+    if let Some(count) = first.messages {
+        metrics.push((ComparisonColumn::Messages, count as f64));
+    }
     metrics
 }
 
 async fn measure_method(
-    comparing: &ComparisonRun<'_, impl Power>,
+    comparing: &ComparisonRun<'_>,
     method: Technique,
     round_trip_us: u64,
 ) -> Result<MethodMeasurement> {
     let link = comparing.start_relay_to(&comparing.bench.primary).await?;
     let driver = Driver::connect(link.relay.address(), &comparing.lab.passwords.lesson, "local").await?;
     link.set_round_trip(round_trip_us);
-    let (before, started) = (link.relay.synced_stats().await, Instant::now());
+
+    let before = link.relay.synced_stats().await;
+    let started = Instant::now();
     let _prepared = driver.run_technique(method).await?;
-    let (time, after) = (started.elapsed(), link.relay.synced_stats().await);
+    let time = started.elapsed();
+    let after = link.relay.synced_stats().await;
+
     let messages = |reading: &RelayStats| Some(reading.up.messages? + reading.down.messages?);
     Ok(MethodMeasurement {
         time,

@@ -1,20 +1,20 @@
-//! Tries one rule: clients write as fast as they are answered, then all replicas are cut off as if the primary had lost its
-//! power, and the acknowledged writes that no replica has are counted. After that one replica stays away while clients write.
+//! Tries one rule: clients write as fast as they are answered, then all replicas are cut off as if the primary had lost
+//! its power, and the acknowledged writes that no replica has are counted. After that one replica stays away while
+//! clients write.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use replab_model::NodeName;
+use replab_model::nodes::sample::Role;
+use replab_model::work::comparison::ComparisonColumn;
+use replab_pg::sql::compare;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::compare::load::{BenchClient, READ_BACK, WRITE, run_load, run_load_then};
-use crate::drive::compare::{ComparisonRun, query_with_local_commit};
-use crate::drive::polling::poll_until_true;
-use crate::drive::{Context, Result, link};
-use crate::model::NodeName;
-use crate::model::nodes::sample::Role;
-use crate::model::work::comparison::ComparisonColumn;
-use crate::pg::sql::compare;
-use crate::runtime::Power;
+use crate::compare::load::{BenchClient, READ_BACK, WRITE, run_load, run_load_then};
+use crate::compare::{ComparisonRun, query_with_local_commit};
+use crate::polling::poll_until_true;
+use crate::{Context, Result, link};
 
 const WRITERS: i32 = 4;
 const DURATION: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ const QUIET_PERIOD: Duration = Duration::from_millis(150);
 /// The client numbers of each trial: no two trials share one.
 const CLIENT_IDS_PER_TRIAL: i32 = 20;
 
-/// The last write of each client.
+/// The number of each client's last write, by the client's number.
 type LastWrites = BTreeMap<i32, i32>;
 
 /// A server that receives the writes.
@@ -37,22 +37,23 @@ pub struct Replica {
     pub sender: String,
 }
 
-struct RuleTrial<'a, R: Power> {
-    comparing: &'a ComparisonRun<'a, R>,
+struct RuleTrial<'a> {
+    comparing: &'a ComparisonRun<'a>,
     primary: &'a NodeName,
     replicas: &'a [Replica],
     first_client: i32,
     level: &'a str,
 }
 
-/// `number`: the trial's own, so that its clients have other numbers than those of other trials.
+/// Measures the rule that is in force. Each trial needs its own `trial_number`, which keeps its rows apart from those
+/// of other trials.
 pub async fn measure_sync_rule(
-    comparing: &ComparisonRun<'_, impl Power>,
+    comparing: &ComparisonRun<'_>,
     replicas: &[Replica],
-    number: usize,
+    trial_number: usize,
     commit_level: &str,
 ) -> Result<Vec<(ComparisonColumn, f64)>> {
-    let first_client = number as i32 * CLIENT_IDS_PER_TRIAL + 1;
+    let first_client = trial_number as i32 * CLIENT_IDS_PER_TRIAL + 1;
     let trial = RuleTrial {
         comparing,
         primary: &comparing.bench.primary,
@@ -60,14 +61,17 @@ pub async fn measure_sync_rule(
         first_client,
         level: commit_level,
     };
+
     let writers = trial.connect_writers(first_client).await?;
-    let (mut reads, mut missing) = (0, 0);
+    let mut reads = 0;
+    let mut missing = 0;
     let commits = tokio::select! {
         done = run_load_then(&writers, DURATION, || trial.set_replica_links_severed(replicas, true)) => done?,
         Err(why) = trial.count_stale_reads(&mut reads, &mut missing) => return Err(why),
     };
+
     // No response was read since the cut, so every counted write was acknowledged before it.
-    let answered = writers
+    let acknowledged = writers
         .into_iter()
         .map(|writer| (writer.number, writer.last_completed_run()))
         .collect();
@@ -76,9 +80,10 @@ pub async fn measure_sync_rule(
     } else {
         f64::NAN
     };
+
     Ok(vec![
         (ComparisonColumn::Median, commits.median),
-        (ComparisonColumn::Lost, trial.count_lost_writes(&answered).await?),
+        (ComparisonColumn::Lost, trial.count_lost_writes(&acknowledged).await?),
         (
             ComparisonColumn::WithoutOne,
             trial.commit_rate_without_first_replica().await?,
@@ -89,7 +94,7 @@ pub async fn measure_sync_rule(
     ])
 }
 
-impl<R: Power> RuleTrial<'_, R> {
+impl RuleTrial<'_> {
     fn set_replica_links_severed(&self, replicas: &[Replica], severed: bool) {
         for replica in replicas {
             link::set_link_severed(self.comparing.lab, &replica.node, self.primary, severed);
@@ -119,9 +124,12 @@ impl<R: Power> RuleTrial<'_, R> {
             .comparing
             .connect_bench_client(&self.replicas[0].node, self.level, READ_BACK, number)
             .await?;
+
         loop {
             writer.run_once().await?;
-            *missing += i32::from(reader.run_once().await? == 0);
+            if reader.run_once().await? == 0 {
+                *missing += 1;
+            }
             *reads += 1;
         }
     }
@@ -130,10 +138,10 @@ impl<R: Power> RuleTrial<'_, R> {
     async fn count_lost_writes(&self, acknowledged: &LastWrites) -> Result<f64> {
         let mut least = f64::INFINITY;
         for replica in self.replicas {
-            let there = last_writes_once_applied(self.comparing.lab, &replica.node).await?;
+            let applied = last_writes_once_applied(self.comparing.lab, &replica.node).await?;
             let missing = acknowledged
                 .iter()
-                .map(|(client, last)| (last - there.get(client).unwrap_or(&0)).max(0));
+                .map(|(client, last)| (last - applied.get(client).unwrap_or(&0)).max(0));
             least = least.min(f64::from(missing.sum::<i32>()));
         }
         Ok(least)
@@ -146,6 +154,7 @@ impl<R: Power> RuleTrial<'_, R> {
         self.wait_for_streaming(others).await?;
         let writers = self.connect_writers(self.first_client + WRITERS + 1).await?;
         let commits = run_load(&writers, OUTAGE_DURATION).await?;
+
         self.set_replica_links_severed(away, false);
         drop(writers);
         self.wait_for_streaming(self.replicas).await?;
@@ -164,26 +173,29 @@ impl<R: Power> RuleTrial<'_, R> {
     }
 }
 
-/// A server's rows once it has applied all it received. A standby knows what it still has to replay; a subscriber doesn't, so its rows must stop changing.
-async fn last_writes_once_applied(lab: &Context<impl Power>, node: &NodeName) -> Result<LastWrites> {
+/// The last writes that a server has, once it has applied all that it received. A standby knows what it still has to
+/// replay; a subscriber doesn't, so its rows must stop changing.
+async fn last_writes_once_applied(lab: &Context, node: &NodeName) -> Result<LastWrites> {
     let number = |cell: Option<&Option<String>>| cell?.as_ref()?.parse().ok();
     let end = Instant::now() + RECONNECT_TIMEOUT;
-    let mut before = None;
+    let mut previous = None;
     loop {
         let sample = lab.control_connection(node)?.sample().await?;
         let rows = query_with_local_commit(lab, node, &[compare::LAST]).await?;
-        let now: LastWrites = rows
+        let current: LastWrites = rows
             .iter()
             .filter_map(|row| number(row.first()).zip(number(row.get(1))))
             .collect();
+
         let (is_complete, pause) = match sample.role {
             Role::Standby => (sample.replayed >= Some(sample.wal), POLL_INTERVAL),
-            Role::Primary => (before.as_ref() == Some(&now), QUIET_PERIOD),
+            Role::Primary => (previous.as_ref() == Some(&current), QUIET_PERIOD),
         };
         if is_complete || Instant::now() >= end {
-            return Ok(now);
+            return Ok(current);
         }
-        before = Some(now);
+
+        previous = Some(current);
         sleep(pause).await;
     }
 }

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use replab_model::NodeName;
+use replab_model::failover::election::PollAnswer;
+use replab_model::lab::messages::OpOutput;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::drive::{ActionResult, Context, Failure, Operation};
-use crate::model::NodeName;
-use crate::model::failover::election::PollAnswer;
-use crate::model::lab::messages::OpOutput;
-use crate::runtime::{Nodes, Power};
+use crate::{ActionResult, Context, Failure, Operation};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// A stream that is stalled for this long counts as ended: over a cut link it would never end.
@@ -18,9 +17,9 @@ const STREAM_END_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Fences the old primary, if asked to, and asks the standbys for their positions, once they have
-/// all that it sent. With `counts` it matters only which standbys answer, so they are asked at once.
+/// all that it sent. With `only_count_responders` it matters only which standbys answer, so they are asked at once.
 pub async fn fence_and_poll_positions(
-    op: &Operation<impl Power>,
+    op: &Operation,
     standbys: &[NodeName],
     fence: Option<&NodeName>,
     only_count_responders: bool,
@@ -30,8 +29,9 @@ pub async fn fence_and_poll_positions(
         op.steps
             .record_container_command(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
         let killed = lab.runtime.kill(old).await;
-        killed.map_err(|why| Failure(format!("{old} could not be fenced, so no node is promoted: {why}")))?;
+        killed.map_err(|why| Failure::Other(format!("{old} could not be fenced, so no node is promoted: {why}")))?;
     }
+
     // A position is final only when no more WAL can come, so after the fence.
     let to_ask = if only_count_responders {
         standbys.to_vec()
@@ -45,49 +45,57 @@ pub async fn fence_and_poll_positions(
             "{node}: received or replayed up to {wal} on timeline {timeline} (self-reported)"
         ));
     }
+
     Ok(OpOutput::StandbysPolled(answers))
 }
 
 /// Waits until the standbys have all that the old primary sent; returns those that answer.
-async fn responders_after_streams_end(lab: &Context<impl Nodes>, standbys: &[NodeName]) -> Vec<NodeName> {
-    let ended = join_all(standbys.iter().map(|node| wait_for_stream_end(lab, node))).await;
+async fn responders_after_streams_end(lab: &Context, standbys: &[NodeName]) -> Vec<NodeName> {
+    let responded = join_all(standbys.iter().map(|node| wait_for_stream_end(lab, node))).await;
     standbys
         .iter()
-        .zip(ended)
-        .filter(|(_, answers)| *answers)
+        .zip(responded)
+        .filter(|(_, has_responded)| *has_responded)
         .map(|(node, _)| node.clone())
         .collect()
 }
 
-/// Waits until a standby's stream ends or stalls; false if it doesn't respond. A cascading standby keeps streaming, so it isn't waited for.
-async fn wait_for_stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
-    if lab
+/// Waits until a standby's stream ends or stalls; false if it doesn't respond. A cascading standby keeps streaming, so
+/// it isn't waited for.
+async fn wait_for_stream_end(lab: &Context, node: &NodeName) -> bool {
+    let is_cascading = lab
         .upstream_of(node)
-        .is_some_and(|upstream| lab.upstream_of(&upstream).is_some())
-    {
+        .is_some_and(|upstream| lab.upstream_of(&upstream).is_some());
+    if is_cascading {
         return true;
     }
+
     let Ok(control) = lab.control_connection(node) else {
         return false;
     };
+
     let started = Instant::now();
-    let (mut last, mut moved) = (None, started);
+    let mut last_lsn = None;
+    let mut last_progress = started;
     loop {
         let Ok(Ok(stream)) = timeout(RESPONSE_TIMEOUT, control.streamed_lsn()).await else {
             return false;
         };
-        let Some(at) = stream else { return true };
-        if last != Some(at) {
-            (last, moved) = (Some(at), Instant::now());
+
+        let Some(lsn) = stream else { return true };
+        if last_lsn != Some(lsn) {
+            last_lsn = Some(lsn);
+            last_progress = Instant::now();
         }
-        if moved.elapsed() >= STALL_THRESHOLD || started.elapsed() >= STREAM_END_TIMEOUT {
+        if last_progress.elapsed() >= STALL_THRESHOLD || started.elapsed() >= STREAM_END_TIMEOUT {
             return true;
         }
+
         sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn query_position(lab: &Context<impl Nodes>, node: &NodeName) -> Option<PollAnswer> {
+async fn query_position(lab: &Context, node: &NodeName) -> Option<PollAnswer> {
     let control = lab.control_connection(node).ok()?;
     let sample = timeout(RESPONSE_TIMEOUT, control.sample()).await.ok()?.ok()?;
     Some(PollAnswer {

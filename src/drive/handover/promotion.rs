@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
+use replab_model::NodeName;
+use replab_model::lab::messages::{Milestone, OpOutput};
+use replab_model::nodes::sample::{Role, Sample};
+use replab_model::replication::sync_rule::SyncRule;
+use replab_pg::control::Control;
+use replab_pg::sql;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::polling::sample_until;
-use crate::drive::subscriptions::failover;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, rule};
-use crate::model::NodeName;
-use crate::model::lab::messages::{Milestone, OpOutput};
-use crate::model::nodes::sample::{Role, Sample};
-use crate::model::replication::sync_rule::SyncRule;
-use crate::pg::control::Control;
-use crate::pg::sql;
-use crate::runtime::Nodes;
+use crate::polling::sample_until;
+use crate::subscriptions::failover;
+use crate::{ActionResult, Context, Failure, Operation, Result, link, rule};
 
 /// Promotion of a lab's small server takes some 20 ms; a checkpoint may delay it.
 const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,18 +20,21 @@ const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// After this long the startup process of a promoted server may be asleep.
 const WAKE_INTERVAL: Duration = Duration::from_millis(20);
-/// While the checkpointer syncs files it doesn't read a new rule (docs/facts.md). A promotion waits for that no longer than this.
+/// While the checkpointer syncs files it doesn't read a new rule (docs/facts.md, "Lag and detection"). A promotion
+/// waits for that no longer than this.
 const RULE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `promote`: nothing is done for the other nodes.
-pub async fn promote_manually(op: &Operation<impl Nodes>, node: &NodeName) -> ActionResult {
+/// Runs the `promote` command: it promotes one node, and does nothing for the others.
+pub async fn promote_manually(op: &Operation, node: &NodeName) -> ActionResult {
     let control = op.lab.control_connection(node)?;
     let before = control.sample().await?;
     op.run_and_show_sql(node, sql::PROMOTE).await?;
     wait_for_promotion(op, node, &control).await?;
     failover::create_subscriber_slots(op, node).await?;
-    let is_promoted = |now: &Sample| now.role == Role::Primary && now.timeline != before.timeline;
+
+    let is_promoted = |sample: &Sample| sample.role == Role::Primary && sample.timeline != before.timeline;
     let after = sample_until(&control, PROMOTE_TIMEOUT, is_promoted).await?;
+
     detach_from_upstream(&op.lab, node);
     op.lab.sample_node(node).await;
     report_unlogged_tables(op, node, &control).await;
@@ -43,9 +45,10 @@ pub async fn promote_manually(op: &Operation<impl Nodes>, node: &NodeName) -> Ac
     })
 }
 
-/// Promotes a standby, and reports when it accepts writes. The rule is set first: else it would acknowledge writes that no standby has.
+/// Promotes a standby, and reports when it accepts writes. The rule is set first: else it would acknowledge writes that
+/// no standby has.
 pub async fn promote(
-    op: &Operation<impl Nodes>,
+    op: &Operation,
     node: &NodeName,
     rule: Option<&SyncRule>,
     standbys: &[NodeName],
@@ -64,15 +67,18 @@ pub async fn promote(
             ));
         }
     }
+
     let slots: Vec<&str> = standbys.iter().map(NodeName::as_str).collect();
     let create_slots = sql::create_slots(&slots);
     op.steps.record_sql(node, sql::PROMOTE);
     if !slots.is_empty() {
         op.steps.record_sql(node, &create_slots);
     }
+
     // On one connection, one after the other: the slots are created while the server leaves recovery.
     let (started, created) = tokio::join!(control.execute(sql::PROMOTE), control.execute(&create_slots));
     started.and(created)?;
+
     wait_for_promotion(op, node, &control).await?;
     failover::create_subscriber_slots(op, node).await?;
     report_writable(op, node).await;
@@ -80,13 +86,13 @@ pub async fn promote(
 }
 
 /// Reports that a node accepts writes.
-pub async fn report_writable(op: &Operation<impl Nodes>, node: &NodeName) {
+pub async fn report_writable(op: &Operation, node: &NodeName) {
     op.report_progress(Milestone::Open(node.clone())).await;
     detach_from_upstream(&op.lab, node);
 }
 
 /// Reports the unlogged tables of a node that was just promoted: they are all empty (manual, CREATE TABLE, UNLOGGED).
-pub async fn report_unlogged_tables(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) {
+pub async fn report_unlogged_tables(op: &Operation, node: &NodeName, control: &Control) {
     let tables = control
         .with_long_timeout()
         .unlogged_tables()
@@ -98,35 +104,40 @@ pub async fn report_unlogged_tables(op: &Operation<impl Nodes>, node: &NodeName,
     }
 }
 
-fn detach_from_upstream(lab: &Context<impl Nodes>, node: &NodeName) {
+fn detach_from_upstream(lab: &Context, node: &NodeName) {
     if let Some(old) = lab.set_upstream(node, None) {
         link::remove_link(lab, node, &old);
     }
 }
 
-/// Waits until a promoted server has left recovery. Its startup process may have asked for a WAL receiver that doesn't run yet: then it
-/// first waits out wal_retrieve_retry_interval (500 ms here; facts, "A promotion that takes half a second more"). A reload wakes it.
-async fn wait_for_promotion(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) -> Result<()> {
+/// Waits until a promoted server has left recovery. Its startup process may have asked for a WAL receiver that doesn't
+/// run yet: then it first waits out wal_retrieve_retry_interval (500 ms here; docs/facts.md, "Startup and
+/// promotion"). A reload wakes it.
+async fn wait_for_promotion(op: &Operation, node: &NodeName, control: &Control) -> Result<()> {
     let started = Instant::now();
     // The pauses grow: each reload is a line in the log, and a promotion that has much to replay takes its time.
-    let mut every = WAKE_INTERVAL;
-    let mut wake = started + every;
+    let mut wake_interval = WAKE_INTERVAL;
+    let mut next_wake = started + wake_interval;
     while control.is_in_recovery().await? {
         if started.elapsed() >= PROMOTE_TIMEOUT {
             let limit = PROMOTE_TIMEOUT.as_secs();
-            return Err(Failure(format!("{node} is not promoted after {limit} s; see its log")));
+            return Err(Failure::Other(format!(
+                "{node} is not promoted after {limit} s; see its log"
+            )));
         }
-        if Instant::now() >= wake {
-            if every == WAKE_INTERVAL {
+
+        if Instant::now() >= next_wake {
+            if wake_interval == WAKE_INTERVAL {
                 op.steps.record_sql(node, sql::RELOAD);
                 op.steps.record_note(
                     "(the reload wakes the startup process, which may wait for wal_retrieve_retry_interval)",
                 );
             }
             control.execute(sql::RELOAD).await?;
-            every *= 2;
-            wake = Instant::now() + every;
+            wake_interval *= 2;
+            next_wake = Instant::now() + wake_interval;
         }
+
         sleep(PROMOTION_POLL_INTERVAL).await;
     }
     Ok(())

@@ -1,28 +1,27 @@
 //! Runs SQL from the user or a lesson, on a new connection or in a persistent session.
 //!
-//! A persistent session opens with its first statement and is one connection until it is closed: by the end of the lesson
-//! or of the lab, by a reset, by an answer that came too late, or by the server, which may do that at any time.
-//! If the server ends it while it is idle, its next statement fails with the server's error, as for any client; the one after that opens it again.
-//! A lesson that has seen the session close is spared that error.
+//! A persistent session opens with its first statement and is one connection until it is closed: by the end of the
+//! lesson or of the lab, by a reset, by an answer that came too late, or by the server, which may do that at any time.
+//! If the server ends it while it is idle, its next statement fails with the server's error, as for any client; the one
+//! after that opens it again. A lesson that has seen the session close is spared that error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use replab_model::commands::Sql;
+use replab_model::commands::action::SqlRights;
+use replab_model::lab::messages::{Msg, OpOutput};
+use replab_model::nodes::sql_result::{SessionState, SqlResult};
+use replab_model::{NodeName, lock_ignoring_poison};
+use replab_pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
+use replab_pg::control::ControlError;
+use replab_pg::sql::learner;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::drive::{ActionResult, Context, Failure, Operation, Result};
-use crate::model::commands::Sql;
-use crate::model::commands::action::SqlRights;
-use crate::model::lab::messages::{Msg, OpOutput};
-use crate::model::nodes::sql_result::{SessionState, SqlResult};
-use crate::model::{NodeName, lock_ignoring_poison};
-use crate::pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
-use crate::pg::control::ControlError;
-use crate::pg::sql::learner;
-use crate::runtime::Nodes;
+use crate::{ActionResult, Context, Failure, Operation, Result};
 
 /// How long a statement in a persistent session may run: some sessions are there to show a commit that waits.
 const SESSION_STATEMENT_TIMEOUT: Duration = Duration::from_mins(10);
@@ -33,20 +32,18 @@ pub struct Consoles {
     open: BTreeMap<NodeName, mpsc::Sender<StatementRequest>>,
     /// Sessions that ended while idle, until their next statement: the node, and why.
     ended: BTreeMap<NodeName, (NodeName, ControlError)>,
+    /// Cancelled when all sessions are closed.
     end: CancellationToken,
 }
 
 /// A statement, and where its answer goes.
 type StatementRequest = (String, oneshot::Sender<Result<QueryResponse>>);
 
-/// `opens_session`: the session isn't there yet, and is opened now.
-pub async fn run_console_sql(
-    op: &Operation<impl Nodes>,
-    sql: &Sql,
-    opens_session: bool,
-    rights: SqlRights,
-) -> ActionResult {
-    let (lab, Sql { node, session, text }) = (&op.lab, sql);
+/// Runs SQL on a new connection, or in the persistent session that it names. With `opens_session` that session doesn't
+/// exist yet, and is opened now.
+pub async fn run_console_sql(op: &Operation, sql: &Sql, opens_session: bool, rights: SqlRights) -> ActionResult {
+    let lab = &op.lab;
+    let Sql { node, session, text } = sql;
     op.steps.record_sql(node, text);
     let privileges = match rights {
         SqlRights::Superuser => Privileges::Owner,
@@ -55,23 +52,25 @@ pub async fn run_console_sql(
         SqlRights::Learner if session.is_none() && learner::is_safe_for_superuser(text) => Privileges::Owner,
         SqlRights::Learner => Privileges::Learner(&lab.passwords.lesson),
     };
+
     let result = match session {
         None => {
             let limits = QueryLimits::default();
-            require_outcome(
-                lab.control_connection(node)?
-                    .run_sql_text(privileges, text, limits)
-                    .await?,
-                limits.time,
-            )?
+            let answer = lab
+                .control_connection(node)?
+                .run_sql_text(privileges, text, limits)
+                .await?;
+            require_outcome(answer, limits.time)?
         }
         Some(session) => run_sql_in_session(lab, sql, session, opens_session.then_some(privileges)).await?,
     };
+
     lab.sample_node(node).await;
     Ok(OpOutput::Sql(result))
 }
 
-/// The result, or an error if the server has neither finished nor refused the statement. A lesson doesn't repeat a statement after such an error.
+/// The result, or an error if the server has neither finished nor refused the statement. A lesson doesn't repeat a
+/// statement after such an error.
 fn require_outcome(answer: QueryResponse, limit: Duration) -> Result<SqlResult> {
     let is_refused = answer
         .messages
@@ -80,31 +79,34 @@ fn require_outcome(answer: QueryResponse, limit: Duration) -> Result<SqlResult> 
     if !answer.unfinished || is_refused {
         return Ok(to_sql_result(answer));
     }
+
     let why = answer
         .lost
         .unwrap_or_else(|| format!("timed out after {} s without an answer", limit.as_secs()));
-    Err(Failure(format!(
+    Err(Failure::Other(format!(
         "{why}. The statement may still run or have committed: check before you run it again"
     )))
 }
 
 /// Lets this statement open a new session, if the server has ended its old one.
-pub fn forget_session_end(lab: &Context<impl Nodes>, sql: &Sql) {
+pub fn forget_session_end(lab: &Context, sql: &Sql) {
     if let Some(session) = &sql.session {
         lock_ignoring_poison(&lab.consoles).ended.remove(session);
     }
 }
 
-/// What a statement gets if its session has ended on its node since the last one; each end is reported once.
-fn take_session_end(lab: &Context<impl Nodes>, sql: &Sql, session: &NodeName) -> Option<Result<SqlResult>> {
+/// The result for a statement whose session has ended on its node since the last statement. Each end is reported once.
+fn take_session_end(lab: &Context, sql: &Sql, session: &NodeName) -> Option<Result<SqlResult>> {
     let (_, why) = lock_ignoring_poison(&lab.consoles)
         .ended
         .remove(session)
         .filter(|(node, _)| *node == sql.node)?;
+
     let not_run = format!("session {session} had ended, so this statement was not run");
     let ControlError::Server(error) = why else {
-        return Some(Err(Failure(format!("{not_run}: {why}"))));
+        return Some(Err(Failure::Other(format!("{not_run}: {why}"))));
     };
+
     let error = Some((error.code, error.message));
     Some(Ok(SqlResult {
         error,
@@ -114,9 +116,9 @@ fn take_session_end(lab: &Context<impl Nodes>, sql: &Sql, session: &NodeName) ->
     }))
 }
 
-/// `opening`: the rights of a session that is opened now.
-async fn run_sql_in_session<R: Nodes>(
-    lab: &Arc<Context<R>>,
+/// Runs a statement in a persistent session. If `opening` is given, the session is opened now, with these privileges.
+async fn run_sql_in_session(
+    lab: &Arc<Context>,
     sql: &Sql,
     session: &NodeName,
     opening: Option<Privileges<'_>>,
@@ -124,12 +126,13 @@ async fn run_sql_in_session<R: Nodes>(
     if let Some(ended) = take_session_end(lab, sql, session) {
         return ended;
     }
-    let (kept, end) = {
+
+    let (existing, end) = {
         let consoles = lock_ignoring_poison(&lab.consoles);
         (consoles.open.get(session).cloned(), consoles.end.clone())
     };
     let work = async {
-        let sender = match (opening, kept) {
+        let sender = match (opening, existing) {
             (Some(rights), _) => open_session(lab, &sql.node, session, rights).await?,
             (None, Some(sender)) => sender,
             (None, None) => return Ok(None),
@@ -138,6 +141,7 @@ async fn run_sql_in_session<R: Nodes>(
         drop(sender.send((sql.text.clone(), reply)).await);
         answer.await.ok().transpose()
     };
+
     let answer = tokio::select! {
         answer = work => answer?,
         () = end.cancelled() => {
@@ -148,19 +152,23 @@ async fn run_sql_in_session<R: Nodes>(
             });
         }
     };
+
+    if let Some(answer) = answer {
+        return require_outcome(answer, SESSION_STATEMENT_TIMEOUT);
+    }
+
     // The session was gone, or ended before it took the statement.
-    let answer = answer.map(|answer| require_outcome(answer, SESSION_STATEMENT_TIMEOUT));
-    let answer = answer.or_else(|| take_session_end(lab, sql, session));
-    answer.unwrap_or_else(|| {
-        Err(Failure(format!(
+    match take_session_end(lab, sql, session) {
+        Some(ended) => ended,
+        None => Err(Failure::Other(format!(
             "session {session} had just ended, so this was not run"
-        )))
-    })
+        ))),
+    }
 }
 
 /// Opens a session. Its own task also receives server messages while it is idle.
-async fn open_session<R: Nodes>(
-    lab: &Arc<Context<R>>,
+async fn open_session(
+    lab: &Arc<Context>,
     node: &NodeName,
     session: &NodeName,
     rights: Privileges<'_>,
@@ -171,34 +179,42 @@ async fn open_session<R: Nodes>(
             .open_console(rights, SESSION_STATEMENT_TIMEOUT),
     )
     .await;
-    let console = opened.map_err(|_| Failure(format!("{node} accepts no connections")))??;
+    let console = opened.map_err(|_| Failure::Other(format!("{node} accepts no connections")))??;
+
     let (sender, mut requests) = mpsc::channel(1);
     let mut consoles = lock_ignoring_poison(&lab.consoles);
     consoles.open.insert(session.clone(), sender.clone());
-    let (lab, node, session, end) = (Arc::clone(lab), node.clone(), session.clone(), consoles.end.clone());
+
+    let lab = Arc::clone(lab);
+    let node = node.clone();
+    let session = session.clone();
+    let end = consoles.end.clone();
     tokio::spawn(async move {
         let Some(Some((why, state))) = end.run_until_cancelled(run_statements(console, &mut requests)).await else {
             return;
         };
+
         let message = if let ControlError::Lost(_) = why {
             String::new()
         } else {
             why.to_string()
         };
+
         // After a crash, a session outside a transaction has no error to report and no work to lose.
         if !message.is_empty() || state != SessionState::Idle {
             let mut consoles = lock_ignoring_poison(&lab.consoles);
-            consoles
-                .ended
-                .extend((!end.is_cancelled()).then(|| (session.clone(), (node, why))));
+            if !end.is_cancelled() {
+                consoles.ended.insert(session.clone(), (node, why));
+            }
         }
+
         drop(requests);
         lab.send_to_model(Msg::SessionEnded(session, message)).await;
     });
     Ok(sender)
 }
 
-/// Runs a session's statements until it ends. If it ended while nothing ran: why, and its state then.
+/// Runs a session's statements until it ends. If it ends between statements, returns why, and the state that it had.
 async fn run_statements(
     mut console: Console,
     requests: &mut mpsc::Receiver<StatementRequest>,
@@ -214,18 +230,22 @@ async fn run_statements(
             why = console.wait_for_session_end() => return Some((why, state)),
         };
         let answer = console.run(&text, limits).await;
-        let over = answer.as_ref().map_or(true, |a| a.unfinished);
-        state = answer.as_ref().map_or(SessionState::Closed, |a| a.session_state);
+        let has_ended = answer.as_ref().map_or(true, |answer| answer.unfinished);
+        state = answer
+            .as_ref()
+            .map_or(SessionState::Closed, |answer| answer.session_state);
+
         // The caller may have gone.
         drop(reply.send(answer.map_err(Failure::from)));
-        if over {
+        if has_ended {
             return None;
         }
     }
 }
 
-/// Closes all sessions; the callers of running statements learn that. A commit that waits on its server keeps waiting there.
-pub fn close_all_sessions<R: Nodes>(lab: &Context<R>) {
+/// Closes all sessions; the callers of running statements learn that. A commit that waits on its server keeps waiting
+/// there.
+pub fn close_all_sessions(lab: &Context) {
     std::mem::take(&mut *lock_ignoring_poison(&lab.consoles)).end.cancel();
 }
 
@@ -234,13 +254,16 @@ pub fn to_sql_result(answer: QueryResponse) -> SqlResult {
     for message in answer.messages {
         match message {
             ServerMessage::Rows { columns, rows, more } => {
-                (result.columns, result.rows, result.more) = (columns, rows, more);
+                result.columns = columns;
+                result.rows = rows;
+                result.more = more;
             }
             ServerMessage::Tag(tag) => result.tag = tag,
-            ServerMessage::Notice(n) => result.notices.push(format!("{}: {}", n.severity, n.message)),
-            ServerMessage::Error(e) => result.error = Some((e.code, e.message)),
+            ServerMessage::Notice(notice) => result.notices.push(format!("{}: {}", notice.severity, notice.message)),
+            ServerMessage::Error(error) => result.error = Some((error.code, error.message)),
         }
     }
+
     result.session_state = answer.session_state;
     if answer.unfinished {
         result.timed_out = answer.lost.is_none();

@@ -1,21 +1,26 @@
-//! Keeps the servers when replab ends: standbys then follow their upstreams directly, because the relays end with replab.
+//! Keeps the servers when replab ends: standbys then follow their upstreams directly, because the relays end with
+//! replab.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use crate::drive::compare::cleanup;
-use crate::drive::member::standby;
-use crate::drive::{Context, Result};
-use crate::model::NodeName;
-use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::pg::conf::{self, Upstream};
-use crate::pg::sql::{self, CONTROL_ROLE, DATABASE};
-use crate::runtime::{Nodes, Runtime};
+use replab_model::NodeName;
+use replab_model::basics::text::shell_quote_if_needed;
+use replab_model::primaries::subscriptions::ResolvedSubscription;
+use replab_pg::conf::{self, Upstream};
+use replab_pg::sql::{self, CONTROL_ROLE, DATABASE};
 
-/// Shuts down the lab except for its servers. Returns instructions for connecting to and removing them. The password file is written to `dir`.
-pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &Path) -> Result<Vec<String>> {
+use crate::compare::cleanup;
+use crate::member::standby;
+use crate::{Context, Result};
+
+/// Shuts down the lab except for its servers. Returns instructions for connecting to and removing them. The password
+/// file is written to `dir`.
+pub async fn close_lab_keeping_servers(lab: &Arc<Context>, dir: &Path) -> Result<Vec<String>> {
     lab.stop_writers().await;
+
     let nodes = lab.nodes().clone();
     let mut lines = Vec::new();
     for (name, handle) in &nodes {
@@ -27,6 +32,7 @@ pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &
             ));
         }
     }
+
     for subscription in lab.subscriptions.all() {
         if let Err(why) = repoint_subscription(lab, &subscription).await {
             let ResolvedSubscription {
@@ -37,10 +43,12 @@ pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &
             ));
         }
     }
+
     lab.shutdown.cancel();
     if let Err(why) = cleanup::undo_pending_comparison(lab).await {
         lines.push(format!("what `compare` had changed could not be undone: {why}"));
     }
+
     let passfile = write_passfile(lab, dir)?;
     lines.push(format!("lab {} keeps running without replab; connect with:", lab.id));
     for (name, handle) in &nodes {
@@ -51,25 +59,31 @@ pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &
         if let Some(command) = lab.runtime.psql_command(name) {
             lines.push(format!("  {command} {DATABASE}   # {name}, {role}"));
         } else if let Ok(address) = lab.runtime.control_address(name).await {
-            let (host, port, file) = (address.ip(), address.port(), passfile.display());
-            lines.push(format!(
-                "  PGPASSFILE={file} psql -h {host} -p {port} -U {CONTROL_ROLE} {DATABASE}   # {name}, {role}"
-            ));
+            let command = psql_command_with_passfile(&passfile, address);
+            lines.push(format!("  {command} {DATABASE}   # {name}, {role}"));
         }
     }
+
     lines.push(format!("remove it with: replab clean {}", lab.id));
     lab.runtime.keep_nodes_running_on_drop();
     Ok(lines)
 }
 
-async fn repoint_standby_without_relay(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Result<()> {
+fn psql_command_with_passfile(passfile: &Path, address: SocketAddr) -> String {
+    let file = shell_quote_if_needed(&passfile.to_string_lossy());
+    let host = address.ip();
+    let port = address.port();
+    format!("PGPASSFILE={file} psql -h {host} -p {port} -U {CONTROL_ROLE}")
+}
+
+async fn repoint_standby_without_relay(lab: &Context, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let (host, port) = lab.runtime.direct_address(upstream).await?;
     standby::set_primary_conninfo(lab, name, &Upstream { host, port, slot: None })
         .await
         .map(drop)
 }
 
-async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
+async fn repoint_subscription(lab: &Context, subscription: &ResolvedSubscription) -> Result<()> {
     let ResolvedSubscription {
         plan,
         publisher,
@@ -77,16 +91,16 @@ async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &Resolved
     } = subscription;
     let (host, port) = lab.runtime.direct_address(publisher).await?;
     let conninfo = conf::subscription_conninfo(&Upstream { host, port, slot: None }, &lab.passfile_path(subscriber));
-    Ok(lab
-        .control_connection(subscriber)?
-        .execute(&sql::set_subscription_conninfo(&plan.name(), &conninfo))
-        .await?)
+    let statement = sql::set_subscription_conninfo(&plan.name(), &conninfo);
+    lab.control_connection(subscriber)?.execute(&statement).await?;
+    Ok(())
 }
 
 /// Writes the control role's password to a file that only its owner can read (manual, "The Password File").
-fn write_passfile(lab: &Context<impl Nodes>, dir: &Path) -> io::Result<PathBuf> {
+fn write_passfile(lab: &Context, dir: &Path) -> io::Result<PathBuf> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
+
     fs::create_dir_all(dir)?;
     let path = dir.join(format!("{}.pgpass", lab.id));
     let mut file = fs::OpenOptions::new()
@@ -96,4 +110,18 @@ fn write_passfile(lab: &Context<impl Nodes>, dir: &Path) -> io::Result<PathBuf> 
         .open(&path)?;
     writeln!(file, "127.0.0.1:*:*:{CONTROL_ROLE}:{}", lab.passwords.control.reveal())?;
     Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passfile_path_with_a_space_is_quoted() {
+        let passfile = Path::new("/Application Support/a.pgpass");
+        assert_eq!(
+            psql_command_with_passfile(passfile, SocketAddr::from(([127, 0, 0, 1], 7001))),
+            "PGPASSFILE='/Application Support/a.pgpass' psql -h 127.0.0.1 -p 7001 -U replab"
+        );
+    }
 }

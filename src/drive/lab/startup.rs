@@ -1,35 +1,38 @@
 //! Brings up a new cluster: every node in its own task, in an order that minimises waiting.
 //!
-//! The primary has the most to do, so it starts first. But starting containers takes longest, so standbys don't wait until it answers: their
-//! links stay closed until their upstream has its passwords and slots, so the first thing that they receive is the stream. Where links are
-//! direct, a standby starts only when its upstream is open: a host name that doesn't exist yet would stall it for a second (facts, "Speed").
+//! The primary has the most to do, so it starts first. But starting containers takes longest, so standbys don't wait
+//! until it answers: their links stay closed until their upstream has its passwords and slots, so the first thing that
+//! they receive is the stream. Where links are direct, a standby starts only when its upstream is open: a host name
+//! that doesn't exist yet would stall it for a second (docs/decisions/06-bring-up.md).
 //!
-//! Servers are asked only what is necessary: each try at a server that isn't ready costs it a process, and for its first answer it has
-//! to read half of its catalogs. So a standby without downstream nodes is left alone until all standbys stream: the last ones need the machine.
+//! Servers are asked only what is necessary: each try at a server that isn't ready costs it a process, and for its
+//! first answer it has to read half of its catalogs. So a standby without downstream nodes is left alone until all
+//! standbys stream: the last ones need the machine.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{try_join, try_join_all};
+use replab_model::NodeName;
+use replab_model::nodes::topology::{NodePlan, Topology, lab_identity_text};
+use replab_pg::control::Control;
+use replab_pg::secret::Secret;
+use replab_pg::{conf, sql};
+use replab_runtime::DataOrigin;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::member;
-use crate::drive::member::standby::{self, STREAM_TIMEOUT};
-use crate::drive::polling::POLL_INTERVAL;
-use crate::drive::{Context, Failure, Result, link, node};
-use crate::model::NodeName;
-use crate::model::nodes::topology::{NodePlan, Topology, lab_identity_text};
-use crate::pg::control::Control;
-use crate::pg::secret::Secret;
-use crate::pg::{conf, sql};
-use crate::runtime::{DataOrigin, Runtime};
+use crate::member;
+use crate::member::standby::{self, STREAM_TIMEOUT};
+use crate::polling::POLL_INTERVAL;
+use crate::{Context, Failure, Result, link, node};
 
-/// A standby that was started streams long before this; if not, the lab checks whether it runs, and then this often whether it reaches its upstream.
+/// A started standby normally streams long before this. If it doesn't, the lab checks whether it runs, and then, at
+/// this interval, whether it reaches its upstream.
 const CHECK_AFTER: Duration = Duration::from_secs(1);
 
-pub struct Startup<'a, R: Runtime> {
-    lab: &'a Context<R>,
+pub struct Startup<'a> {
+    lab: &'a Context,
     topology: &'a Topology,
     pub standbys: Vec<&'a NodePlan>,
     /// Whether a primary is being started.
@@ -41,71 +44,74 @@ pub struct Startup<'a, R: Runtime> {
     streaming: StageBarrier,
 }
 
-impl<'a, R: Runtime> Startup<'a, R> {
+impl<'a> Startup<'a> {
     /// Fails if the upstreams form a cycle.
-    pub fn new(lab: &'a Context<R>, topology: &'a Topology) -> Result<Self> {
-        let (mut left, mut below): (Vec<_>, Vec<_>) = topology.nodes.iter().partition(|n| n.upstream.is_some());
-        let standbys = left.clone();
-        while !left.is_empty() {
-            let follows = |plan: &&NodePlan| below.iter().any(|up| Some(&up.name) == plan.upstream.as_ref());
-            let (now, later): (Vec<_>, Vec<_>) = left.into_iter().partition(follows);
-            if now.is_empty() {
-                return Err(Failure("the topology has a cycle".to_owned()));
+    pub fn new(lab: &'a Context, topology: &'a Topology) -> Result<Self> {
+        let (standbys, primaries): (Vec<_>, Vec<_>) = topology.nodes.iter().partition(|plan| plan.upstream.is_some());
+
+        // Walk down from the primaries, one level of cascading at a time. A standby that is never reached is in a
+        // cycle, or below one.
+        let mut level = primaries;
+        let mut unreached = standbys.clone();
+        while !unreached.is_empty() {
+            let follows_level = |plan: &&NodePlan| {
+                level
+                    .iter()
+                    .any(|upstream| Some(&upstream.name) == plan.upstream.as_ref())
+            };
+            let (next_level, rest): (Vec<_>, Vec<_>) = unreached.into_iter().partition(follows_level);
+            if next_level.is_empty() {
+                return Err(Failure::Other("the topology has a cycle".to_owned()));
             }
-            (left, below) = (later, now);
+            level = next_level;
+            unreached = rest;
         }
-        let (begun, started, open, streaming) = Default::default();
+
         Ok(Self {
             lab,
             topology,
             standbys,
-            primary_starting: begun,
-            started,
-            open,
-            streaming,
+            primary_starting: watch::Sender::default(),
+            started: StageBarrier::default(),
+            open: StageBarrier::default(),
+            streaming: StageBarrier::default(),
         })
     }
 
     fn template_origin(&self, plan: &NodePlan) -> DataOrigin {
-        DataOrigin::Template(
-            self.topology
-                .groups()
-                .iter()
-                .position(|group| *group == plan.group)
-                .unwrap_or(0),
-        )
+        let group_index = self.topology.groups().iter().position(|group| *group == plan.group);
+        DataOrigin::Template(group_index.unwrap_or(0))
     }
 
     /// Starts a primary, and waits until all its standbys stream; returns the system identifier.
     pub async fn bring_up_primary(&self, plan: &NodePlan) -> Result<u64> {
-        let (lab, primary) = (self.lab, &plan.name);
+        let lab = self.lab;
+        let primary = &plan.name;
         lab.show_node_activity(primary, "copying the template").await;
         let files = conf::primary_files(primary, &lab.passwords, &lab.settings(), &[]);
         lab.runtime.create(primary, self.template_origin(plan), &files).await?;
+
         lab.show_node_activity(primary, "starting").await;
         self.primary_starting.send_replace(true);
         let control = self.launch_node(plan, lab.template_passwords()).await?;
         node::wait_until_ready(lab, primary, &control).await?;
-        let marker = lab_identity_text(
-            &lab.id,
-            plan.group.as_ref().filter(|_| self.topology.groups().len() > 1),
-        );
+
+        let has_groups = self.topology.groups().len() > 1;
+        let group = if has_groups { plan.group.as_ref() } else { None };
+        let marker = lab_identity_text(&lab.id, group);
+
         let mut statements = lab.passwords.set_passwords_sql()?;
-        statements.extend(
-            self.topology
-                .test_database
-                .then_some(sql::application::SET_SUPERUSER_PASSWORD),
-        );
-        // `lc_messages` for user sessions, where it is set.
-        statements.extend(
-            self.topology
-                .settings
-                .get(conf::LANGUAGE)
-                .map(|language| sql::set_message_language(language)),
-        );
+        if self.topology.test_database {
+            statements.push_str(sql::application::SET_SUPERUSER_PASSWORD);
+        }
+        // `lc_messages` is set for the sessions of users only.
+        if let Some(language) = self.topology.settings.get(conf::LANGUAGE) {
+            statements.push_str(&sql::set_message_language(language));
+        }
         control
             .initialize_cluster(&statements, &lab.passwords, &marker, &self.slots_to_create(primary))
             .await?;
+
         self.open_links_to(primary).await?;
         let identifier = control
             .query_value::<i64>(sql::SYSTEM_IDENTIFIER)
@@ -116,11 +122,14 @@ impl<'a, R: Runtime> Startup<'a, R> {
         Ok(identifier)
     }
 
-    /// Starts a standby, and waits until all its own standbys stream. Its upstream checks that the standby itself streams.
+    /// Starts a standby, and waits until all its own standbys stream. Its upstream checks that the standby itself
+    /// streams.
     pub async fn bring_up_standby(&self, plan: &NodePlan) -> Result<()> {
-        let (lab, name) = (self.lab, &plan.name);
+        let lab = self.lab;
+        let name = &plan.name;
         let Some(upstream) = &plan.upstream else { return Ok(()) };
         lab.show_node_activity(name, "copying the template").await;
+
         // Meanwhile the engine creates the lab's network: the link needs it, the container doesn't yet.
         let created = async { Ok(lab.runtime.create(name, self.template_origin(plan), &[]).await?) };
         let (from, ()) = try_join(link::prepare_link_to_upstream(lab, name, upstream), created).await?;
@@ -131,12 +140,14 @@ impl<'a, R: Runtime> Startup<'a, R> {
             lab.show_node_activity(name, &format!("waiting for {upstream}")).await;
             self.open.wait_for_all(&[upstream]).await;
         }
+
         // This can't fail: both ends of the channel live as long as `self`.
         drop(self.primary_starting.subscribe().wait_for(|begun| *begun).await);
         lab.show_node_activity(name, "starting").await;
+
         let slots = self.slots_to_create(name);
         if slots.is_empty() {
-            // When it is asked, it has replayed the lab's passwords, or will within a moment.
+            // By the time that it is asked, it has replayed the lab's passwords, or will within a moment.
             let control = self.launch_node(plan, lab.control_passwords()).await?;
             let all: Vec<&NodeName> = self.standbys.iter().map(|plan| &plan.name).collect();
             tokio::select! {
@@ -145,6 +156,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
             }
             return node::wait_until_ready(lab, name, &control).await;
         }
+
         let control = self.launch_node(plan, lab.template_passwords()).await?;
         node::wait_until_ready(lab, name, &control).await?;
         control.execute(&sql::create_slots(&slots)).await?;
@@ -177,16 +189,20 @@ impl<'a, R: Runtime> Startup<'a, R> {
         Ok(())
     }
 
-    /// Waits until all standbys of this node stream. It is polled only once they are all started, which is what takes long.
+    /// Waits until all standbys of this node stream. It is polled only once they are all started, which is what takes
+    /// long.
     async fn wait_for_standbys(&self, node: &NodeName, control: &Control) -> Result<()> {
         let mut waiting = self.standbys_of(node);
         self.started.wait_for_all(&waiting).await;
+
         let mut since = Instant::now();
-        let (mut all_run, mut next_check) = (false, since + CHECK_AFTER);
+        let mut all_running = false;
+        let mut next_check = since + CHECK_AFTER;
         while let Some(name) = waiting.first() {
             if since.elapsed() >= STREAM_TIMEOUT {
                 return Err(standby::stream_timeout_error(name, node, STREAM_TIMEOUT));
             }
+
             let streaming = control.query_column(sql::STREAMING).await?;
             let streams = |name: &&NodeName| streaming.iter().any(|sender| sender == name.as_str());
             let (arrived, late): (Vec<_>, Vec<_>) = waiting.into_iter().partition(streams);
@@ -194,23 +210,29 @@ impl<'a, R: Runtime> Startup<'a, R> {
                 self.lab.show_node_activity(name, "").await;
                 self.streaming.mark_reached(name);
             }
+
             waiting = late;
             if waiting.is_empty() {
                 break;
             }
+
             if Instant::now() >= next_check {
-                if self.diagnose_late_standbys(&waiting, node, all_run).await? {
-                    // Restart the timeout: the time that a server took to start says nothing about the time that it takes to connect.
+                if self.diagnose_late_standbys(&waiting, node, all_running).await? {
+                    // Restart the timeout: the time that a server took to start says nothing about the time that it
+                    // takes to connect.
                     since = Instant::now();
                 }
-                (all_run, next_check) = (true, Instant::now() + CHECK_AFTER);
+                all_running = true;
+                next_check = Instant::now() + CHECK_AFTER;
             }
+
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Checks standbys that don't stream: on a busy machine they may not run yet, or they can't reach this host. True if something has changed.
+    /// Checks standbys that don't stream. On a busy machine they may not run yet, so it waits for them first. Once they
+    /// are `all_running`, it checks whether they can reach this host. Returns whether something has changed.
     async fn diagnose_late_standbys(&self, late: &[&NodeName], upstream: &NodeName, all_running: bool) -> Result<bool> {
         if !all_running {
             try_join_all(late.iter().map(|name| async {
@@ -219,10 +241,11 @@ impl<'a, R: Runtime> Startup<'a, R> {
             .await?;
             return Ok(true);
         }
+
         let mut changed = false;
         for name in late {
-            changed |=
-                link::move_relays_if_firewalled(self.lab, &self.open_probe_connection(name)?, name, upstream).await?;
+            let probe = self.open_probe_connection(name)?;
+            changed |= link::move_relays_if_firewalled(self.lab, &probe, name, upstream).await?;
         }
         Ok(changed)
     }
@@ -246,10 +269,10 @@ impl StageBarrier {
     }
 
     async fn wait_for_all(&self, all: &[&NodeName]) {
+        let mut reached = self.0.subscribe();
         // This can't fail: the sender lives as long as this call.
         drop(
-            self.0
-                .subscribe()
+            reached
                 .wait_for(|nodes| all.iter().all(|node| nodes.contains(*node)))
                 .await,
         );

@@ -1,19 +1,20 @@
-//! Addresses for external applications: one for each node, one that always leads to the primary, and one to a standby. All
-//! are relays on this machine, so faults of the clients' links apply to them too. They are created on first request.
+//! Addresses for external applications: one for each node, one that always leads to the primary, and one to a standby.
+//! All are relays on this machine, so faults of the clients' links apply to them too. They are created on first
+//! request.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::MutexGuard;
 
-use crate::drive::link::{Link, NetworkConditions, client_link_ends, current_address};
-use crate::drive::{Context, Result};
-use crate::model::network::links::Traffic;
-use crate::model::nodes::topology::RegionName;
-use crate::model::{NodeName, lock_ignoring_poison};
-use crate::pg::conf;
-use crate::relay::{DialTarget, ListenAddress};
-use crate::runtime::Nodes;
+use replab_model::network::links::Traffic;
+use replab_model::nodes::topology::RegionName;
+use replab_model::{NodeName, lock_ignoring_poison};
+use replab_pg::conf;
+use replab_relay::{DialTarget, ListenAddress};
+
+use crate::link::{Link, NetworkConditions, client_link_ends, current_address};
+use crate::{Context, Result};
 
 /// What an address leads to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,15 +66,21 @@ impl EndpointRoute {
 
 pub(super) type Endpoints = BTreeMap<Endpoint, EndpointRoute>;
 
-/// Starts a relay for applications, at `at` if possible. On a machine with only one loopback address any port of that one must do.
-fn start_relay(at: Option<SocketAddr>) -> Result<Link> {
+/// Starts a relay for applications, at the `preferred` address if possible. Otherwise, as on a machine with only one
+/// loopback address, it takes any port of 127.0.0.1.
+fn start_relay(preferred: Option<SocketAddr>) -> Result<Link> {
     // Refuse connections while the server is down: a multi-host client then tries the next one.
-    let relay = |at: SocketAddr| Link::start(ListenAddress::on_loopback(at).close_when_down());
-    at.and_then(|at| relay(at).ok())
-        .map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
+    let start_at = |address: SocketAddr| Link::start(ListenAddress::on_loopback(address).close_when_down());
+    if let Some(address) = preferred
+        && let Ok(link) = start_at(address)
+    {
+        return Ok(link);
+    }
+    start_at((Ipv4Addr::LOCALHOST, 0).into())
 }
 
-/// A free loopback address with the port of the primary's endpoint: some drivers take a list of hosts, but not of ports.
+/// A free loopback address with the port of the primary's endpoint: some drivers take a list of hosts, but not of
+/// ports.
 fn free_loopback_address(endpoints: &Endpoints) -> Option<SocketAddr> {
     let port = endpoints.get(&Endpoint::Primary)?.link.relay.address().port();
     let is_free = |at: &SocketAddr| endpoints.values().all(|route| route.link.relay.address() != *at);
@@ -82,7 +89,7 @@ fn free_loopback_address(endpoints: &Endpoints) -> Option<SocketAddr> {
         .find(is_free)
 }
 
-impl<R: Nodes> Context<R> {
+impl Context {
     /// The text of a password file for external applications.
     pub fn application_passfile_text(&self) -> String {
         conf::application_passfile(&self.passwords.lesson, self.has_test_database())
@@ -99,9 +106,11 @@ impl<R: Nodes> Context<R> {
             Endpoint::Primary | Endpoint::Standby => true,
             Endpoint::Node(name) | Endpoint::From(_, name) => nodes.contains(name),
         });
+
         let wanted = [Endpoint::Primary, Endpoint::Standby]
             .into_iter()
             .chain(nodes.into_iter().map(Endpoint::Node));
+
         for endpoint in wanted {
             let free = free_loopback_address(&self.endpoints());
             if let Entry::Vacant(entry) = self.endpoints().entry(endpoint) {
@@ -111,7 +120,9 @@ impl<R: Nodes> Context<R> {
                 });
             }
         }
+
         self.route_endpoints(roles).await;
+
         let all = self.endpoints();
         let external = all.iter().filter(|(endpoint, _)| endpoint.is_external());
         Ok(external
@@ -125,6 +136,7 @@ impl<R: Nodes> Context<R> {
         if let Some(route) = self.endpoints().get(&endpoint) {
             return Ok(route.link.relay.address());
         }
+
         let route = EndpointRoute {
             link: Link::start_on_localhost()?,
             to: Some(node.clone()),
@@ -137,20 +149,17 @@ impl<R: Nodes> Context<R> {
     }
 
     pub(super) fn application_traffic(&self) -> Vec<Traffic> {
-        let is_used = |(endpoint, route): &(&Endpoint, &EndpointRoute)| {
-            endpoint.is_external() && route.link.relay.stats().opened > 0
-        };
-        let traffic = |route: &EndpointRoute| {
-            Some(Traffic {
-                external: true,
-                ..route.link.traffic(client_link_ends(route.to.as_ref()?))
-            })
-        };
-        self.endpoints()
-            .iter()
-            .filter(is_used)
-            .filter_map(|(_, route)| traffic(route))
-            .collect()
+        let mut traffic = Vec::new();
+        for (endpoint, route) in self.endpoints().iter() {
+            let is_used = endpoint.is_external() && route.link.relay.stats().opened > 0;
+            if is_used && let Some(node) = &route.to {
+                traffic.push(Traffic {
+                    external: true,
+                    ..route.link.traffic(client_link_ends(node))
+                });
+            }
+        }
+        traffic
     }
 
     /// Points each address to the node that has its role now, with the faults of the link to that node.
@@ -158,8 +167,11 @@ impl<R: Nodes> Context<R> {
         let _guard = self.network.dialling.lock().await;
         let mut addresses = BTreeMap::new();
         for node in self.node_names() {
-            addresses.extend(current_address(self, &node).await.map(|address| (node, address)));
+            if let Some(address) = current_address(self, &node).await {
+                addresses.insert(node, address);
+            }
         }
+
         let mut all = self.endpoints();
         let conditions = self.network_conditions().clone();
         for (endpoint, route) in all.iter_mut() {
@@ -173,13 +185,15 @@ impl<R: Nodes> Context<R> {
                 // Connections to the old node would get the new one's faults.
                 route.link.relay.close_all_connections();
             }
-            if let Some(address) = route
-                .to
-                .as_ref()
-                .map_or(Some(&DialTarget::Down), |node| addresses.get(node))
-            {
+
+            let address = match &route.to {
+                Some(node) => addresses.get(node),
+                None => Some(&DialTarget::Down),
+            };
+            if let Some(address) = address {
                 route.link.set_target(address.clone());
             }
+
             route.apply_network_conditions(endpoint, &conditions);
         }
     }
@@ -188,15 +202,17 @@ impl<R: Nodes> Context<R> {
     pub(super) fn apply_faults_to_endpoints(&self) {
         let all = self.endpoints();
         let conditions = self.network_conditions().clone();
-        all.iter()
-            .for_each(|(endpoint, route)| route.apply_network_conditions(endpoint, &conditions));
+        for (endpoint, route) in all.iter() {
+            route.apply_network_conditions(endpoint, &conditions);
+        }
     }
 
     pub(super) fn for_each_endpoint_to(&self, node: &NodeName, apply: impl Fn(&Link)) {
-        self.endpoints()
-            .values()
-            .filter(|route| route.to.as_ref() == Some(node))
-            .for_each(|route| apply(&route.link));
+        for route in self.endpoints().values() {
+            if route.to.as_ref() == Some(node) {
+                apply(&route.link);
+            }
+        }
     }
 
     pub(super) fn has_endpoints_to(&self, node: &NodeName) -> bool {

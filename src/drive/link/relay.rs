@@ -1,16 +1,15 @@
 //! The relay of one link, and the faults and distances that it applies.
 
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicBool, Ordering};
 
+use replab_model::network::links::{DirectionFaults, LinkDelay, LinkEnd, LinkFaultKind, Links, Traffic};
+use replab_model::network::regions::Regions;
+use replab_model::nodes::topology::RegionName;
+use replab_model::{NodeName, OpId};
+use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite, RelayStats};
 use tokio::sync::watch;
 
-use crate::drive::Result;
-use crate::model::network::links::{DirectionFaults, LinkDelay, LinkEnd, LinkFaultKind, Links, Traffic};
-use crate::model::network::regions::Regions;
-use crate::model::nodes::topology::RegionName;
-use crate::model::{NodeName, OpId};
-use crate::relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite, RelayStats};
+use crate::Result;
 
 /// The end that connects, and the end that it connects to.
 pub type LinkEnds = (LinkEnd, LinkEnd);
@@ -20,7 +19,7 @@ pub type LinkEnds = (LinkEnd, LinkEnd);
 pub struct Link {
     pub relay: Relay,
     upstream: watch::Sender<Option<DialTarget>>,
-    needs_tcp: AtomicBool,
+    needs_tcp: bool,
 }
 
 impl Link {
@@ -29,7 +28,7 @@ impl Link {
         Ok(Self {
             relay: Relay::listen_at(site, address)?,
             upstream,
-            needs_tcp: AtomicBool::new(false),
+            needs_tcp: false,
         })
     }
 
@@ -38,21 +37,17 @@ impl Link {
         Self::start(ListenAddress::on_loopback((Ipv4Addr::LOCALHOST, 0).into()))
     }
 
-    /// Reaches the upstream by TCP from now on, so that the `host` lines that a user writes into its `pg_hba.conf` apply.
-    pub fn require_tcp(&self) {
-        self.needs_tcp.store(true, Ordering::Relaxed);
-        self.upstream.send_if_modified(|target| {
-            let tcp = target.clone().map(DialTarget::into_tcp);
-            std::mem::replace(target, tcp.clone()) != tcp
-        });
+    /// A relay from one node to another. It never uses a Unix socket, so that the `host` lines of the upstream's
+    /// `pg_hba.conf` apply, as they do between real servers.
+    pub fn start_between_nodes(site: RelaySite) -> Result<Self> {
+        Ok(Self {
+            needs_tcp: true,
+            ..Self::start(site)?
+        })
     }
 
     pub fn set_target(&self, address: DialTarget) {
-        let address = if self.needs_tcp.load(Ordering::Relaxed) {
-            address.into_tcp()
-        } else {
-            address
-        };
+        let address = if self.needs_tcp { address.into_tcp() } else { address };
         self.upstream
             .send_if_modified(|before| before.replace(address.clone()) != Some(address));
     }
@@ -70,23 +65,27 @@ impl Link {
 
     /// Sets this round trip between the two ends, in microseconds, and no fault.
     pub fn set_round_trip(&self, round_trip_us: u64) {
-        let lane = DirectionFaults {
+        let one_way = DirectionFaults {
             slow: LinkDelay::new(round_trip_us / 2, 0),
             ..DirectionFaults::default()
         };
-        self.relay.set_faults(RelayFaults { up: lane, down: lane });
+        self.relay.set_faults(RelayFaults {
+            up: one_way,
+            down: one_way,
+        });
     }
 
     /// Applies the faults of its pair and the distance between its ends; true where that changes anything.
     pub fn apply_network_conditions(&self, (from, to): &LinkEnds, conditions: &NetworkConditions) -> bool {
-        let lane = |from: &LinkEnd, to: &LinkEnd| {
+        let direction = |from: &LinkEnd, to: &LinkEnd| {
             conditions
                 .regions
                 .add_distance(conditions.faults.direction_faults(from, to), (from, to))
         };
+
         let faults = RelayFaults {
-            up: lane(from, to),
-            down: lane(to, from),
+            up: direction(from, to),
+            down: direction(to, from),
         };
         let differs = self.relay.faults() != faults;
         self.relay.set_faults(faults);
@@ -124,28 +123,33 @@ pub struct NetworkConditions {
 }
 
 impl NetworkConditions {
+    /// The conditions as they would be if the clients of `node` were in `region`.
     pub fn with_clients_in_region(&self, region: &RegionName, node: &NodeName) -> Self {
         let mut moved = self.clone();
         moved.regions.move_clients(node, region);
-        let lanes = [
+        let directions = [
             (LinkEnd::Client, LinkEnd::Node(node.clone())),
             (LinkEnd::Node(node.clone()), LinkEnd::Client),
         ];
-        let borders: Vec<_> = self
+        let isolated: Vec<_> = self
             .regions
             .isolated_regions(&self.faults)
             .into_iter()
             .flat_map(|(regions, _)| regions)
             .collect();
-        if !borders.is_empty() {
-            // A region that is cut off is cut at its border: these clients may cross it where the writers don't, and the other way round.
-            moved.faults.heal(&lanes);
-            let there = self.regions.region(node);
-            if borders
-                .iter()
-                .any(|border| (*border == region) != (Some(*border) == there))
-            {
-                moved.faults.inject(lanes.into(), LinkFaultKind::Cut);
+
+        if !isolated.is_empty() {
+            // A region that is cut off is cut at its border: these clients may cross it where the writers don't, and
+            // the other way round.
+            moved.faults.heal(&directions);
+            let node_region = self.regions.region(node);
+            let crosses_border = isolated.iter().any(|cut_off| {
+                let has_clients = *cut_off == region;
+                let has_node = Some(*cut_off) == node_region;
+                has_clients != has_node
+            });
+            if crosses_border {
+                moved.faults.inject(directions.into(), LinkFaultKind::Cut);
             }
         }
         moved

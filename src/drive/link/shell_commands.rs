@@ -1,36 +1,47 @@
 //! Linux shell commands that would make the same change to a link between real servers. The lab's own relays need none.
 
-use crate::model::network::links::{DirectionFaults, LinkEnd, Links};
+use replab_model::network::links::{DirectionFaults, LinkEnd, Links};
 
-pub(crate) fn commands_for_fault_change(pair: &(LinkEnd, LinkEnd), before: &Links, now: &Links) -> Vec<String> {
+pub(crate) fn commands_for_fault_change(pair: &(LinkEnd, LinkEnd), before: &Links, after: &Links) -> Vec<String> {
     let (a, b) = pair;
-    let lane = |from: &LinkEnd, to: &LinkEnd| {
+    let direction = |from: &LinkEnd, to: &LinkEnd| {
         commands_for_direction(
             from,
             to,
             before.direction_faults(from, to),
-            now.direction_faults(from, to),
+            after.direction_faults(from, to),
         )
     };
-    lane(a, b).into_iter().chain(lane(b, a)).collect()
+
+    let mut commands = direction(a, b);
+    commands.extend(direction(b, a));
+    commands
 }
 
 /// Packets are dropped where they arrive, and slowed where they leave.
-fn commands_for_direction(from: &LinkEnd, to: &LinkEnd, before: DirectionFaults, now: DirectionFaults) -> Vec<String> {
-    let rule = |was: bool, is: bool, what: &str| {
-        let flag = if is { "-I" } else { "-D" };
-        (was != is).then(|| format!("on {to}: iptables {flag} INPUT -s {from} {what}"))
+fn commands_for_direction(
+    from: &LinkEnd,
+    to: &LinkEnd,
+    before: DirectionFaults,
+    after: DirectionFaults,
+) -> Vec<String> {
+    let iptables_command = |is_active: bool, what: &str| {
+        let flag = if is_active { "-I" } else { "-D" };
+        format!("on {to}: iptables {flag} INPUT -s {from} {what}")
     };
-    let refuse = "-p tcp --dport 5432 -j REJECT --reject-with tcp-reset";
-    let slowed = ((before.slow, before.rate) != (now.slow, now.rate)).then(|| netem_command(from, now));
-    [
-        rule(before.cut, now.cut, "-j DROP"),
-        rule(before.refuse, now.refuse, refuse),
-        slowed,
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+
+    let mut commands = Vec::new();
+    if before.cut != after.cut {
+        commands.push(iptables_command(after.cut, "-j DROP"));
+    }
+    if before.refuse != after.refuse {
+        let reject = "-p tcp --dport 5432 -j REJECT --reject-with tcp-reset";
+        commands.push(iptables_command(after.refuse, reject));
+    }
+    if before.slow != after.slow || before.rate != after.rate {
+        commands.push(netem_command(from, after));
+    }
+    commands
 }
 
 fn netem_command(from: &LinkEnd, faults: DirectionFaults) -> String {
@@ -46,8 +57,9 @@ fn netem_command(from: &LinkEnd, faults: DirectionFaults) -> String {
 
 #[cfg(test)]
 mod tests {
+    use replab_model::network::links::LinkFaultKind;
+
     use super::*;
-    use crate::model::network::links::LinkFaultKind;
 
     #[test]
     fn link_changes_map_to_shell_commands() {
@@ -59,7 +71,9 @@ mod tests {
             }
             links
         };
-        let (healthy, slow) = (link(&[]), LinkFaultKind::Slow("80ms".parse().unwrap()));
+        let healthy = link(&[]);
+        let slow = LinkFaultKind::Slow("80ms".parse().unwrap());
+
         for (before, now, command) in [
             (
                 &healthy,

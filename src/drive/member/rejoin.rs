@@ -9,25 +9,26 @@ use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use futures_util::future::try_join;
+use futures_util::future::{try_join, try_join3};
+use replab_model::basics::terms::Stream;
+use replab_model::commands::RejoinMethod;
+use replab_model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
+use replab_model::lab::messages::{Milestone, OpOutput};
+use replab_model::nodes::sample::Sample;
+use replab_model::work::ledger::{self, WriteIds};
+use replab_model::work::node_rows::NodeReading;
+use replab_model::{Lsn, NodeName};
+use replab_pg::conf::{self, Setting, Upstream};
+use replab_pg::control::Control;
+use replab_pg::programs;
+use replab_pg::sql;
+use replab_runtime::{NodeFile, NodeJob, NodePath};
 use tokio::time::{Instant, sleep};
 
-use crate::drive::member::{slots, standby};
-use crate::drive::polling::poll_until_accepted;
-use crate::drive::subscriptions::failover;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, node};
-use crate::model::basics::terms::Stream;
-use crate::model::commands::RejoinMethod;
-use crate::model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
-use crate::model::lab::messages::{Milestone, OpOutput};
-use crate::model::nodes::sample::Sample;
-use crate::model::work::ledger::{self, WriteIds};
-use crate::model::work::node_rows::NodeReading;
-use crate::model::{Lsn, NodeName};
-use crate::pg::conf::{self, Setting, Upstream};
-use crate::pg::control::Control;
-use crate::pg::sql;
-use crate::runtime::{NodeFile, NodeJob, NodePath, Runtime};
+use crate::member::{slots, standby};
+use crate::polling::poll_until_accepted;
+use crate::subscriptions::failover;
+use crate::{ActionResult, Context, Failure, Operation, Result, link, node};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A rewound node that doesn't stream after this won't: its source lacks the WAL.
@@ -48,10 +49,12 @@ pub struct Rejoin<'a> {
     pub clients: &'a RangeInclusive<u32>,
 }
 
-/// What was found on the node: rows that only this node has, its timeline, and the end of its WAL.
+/// What was found on the node.
 struct LocalData {
-    only: WriteIds,
+    /// The rows that the source doesn't have.
+    diverged_rows: WriteIds,
     timeline: u32,
+    /// The end of its WAL.
     end: Lsn,
 }
 
@@ -79,21 +82,30 @@ impl RemainingData {
     }
 }
 
+/// What a node's files say before it rejoins.
+struct StoredState {
+    node_settings: Vec<Setting>,
+    /// Why it has no complete database, if so.
+    damage: Option<String>,
+}
+
 /// A rejoin in progress.
-struct RejoinRun<'a, R: Runtime> {
-    op: &'a Operation<R>,
+struct RejoinRun<'a> {
+    op: &'a Operation,
     node: &'a NodeName,
     source: &'a NodeName,
     histories: &'a HistoryPair,
-    from: Upstream,
-    own: Vec<Setting>,
+    /// The node's link to its source.
+    upstream: Upstream,
+    /// The settings of this server alone.
+    node_settings: Vec<Setting>,
     /// Why it has no complete database, if so.
     damage: Option<String>,
     /// The slots of other programs that the node had when its rows were counted.
     other_slots: OnceLock<Vec<String>>,
 }
 
-pub async fn rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> ActionResult {
+pub async fn rejoin(op: &Operation, request: Rejoin<'_>) -> ActionResult {
     let done = run_rejoin(op, request).await;
     op.lab.show_node_activity(request.node, "").await;
     let done = done?;
@@ -103,16 +115,18 @@ pub async fn rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Action
 }
 
 /// Makes a cleanly stopped primary follow its successor, which has everything, without a rewind.
-pub async fn follow_without_rewind(op: &Operation<impl Runtime>, node: &NodeName, source: &NodeName) -> Result<()> {
+pub async fn follow_without_rewind(op: &Operation, node: &NodeName, source: &NodeName) -> Result<()> {
     let histories = HistoryPair::default();
-    let back = RejoinRun::new(op, node, source, &histories, read_settings(&op.lab, node).await?).await?;
-    back.write_standby_config_files().await?;
-    let done = back.start_and_wait_for_streaming().await;
+    let stored = read_stored_state(&op.lab, node).await?;
+    let run = RejoinRun::new(op, node, source, &histories, stored).await?;
+    run.write_standby_config_files().await?;
+
+    let done = run.start_and_wait_for_streaming().await;
     op.lab.show_node_activity(node, "").await;
     done
 }
 
-async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result<Rejoined> {
+async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
     let Rejoin {
         node,
         source,
@@ -122,62 +136,72 @@ async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result
     } = request;
     op.lab.show_node_activity(node, "stopping").await;
     stop_node(op, node).await?;
+
     let source_control = op.lab.control_connection(source)?;
-    let slot = sql::create_slots(&[node.as_str()]);
+    let create_slot = sql::create_slots(&[node.as_str()]);
     op.steps.record_sql(source, sql::CHECKPOINT);
-    op.steps.record_sql(source, &slot);
+    op.steps.record_sql(source, &create_slot);
     let prepare_source = async {
         source_control.checkpoint().await?;
-        Ok(source_control.execute(&slot).await?)
+        Ok(source_control.execute(&create_slot).await?)
     };
-    let is_down = |why: Failure| Failure(format!("{why}; {node} is down now, and `rejoin {node}` tries again"));
-    // Reading a file from a container takes about 125 ms, so prepare the source concurrently.
-    let (settings, ()) = try_join(read_settings(&op.lab, node), prepare_source)
+    let with_retry_advice =
+        |why: Failure| Failure::Other(format!("{why}; {node} is down now, and `rejoin {node}` tries again"));
+
+    // The node will be started and stopped several times. In a container, preparing that and reading a file each take a
+    // while, so all three happen at once.
+    let hold_node = async { Ok(op.lab.runtime.hold(node).await?) };
+    let (_hold, stored, ()) = try_join3(hold_node, read_stored_state(&op.lab, node), prepare_source)
         .await
-        .map_err(is_down)?;
-    let back = RejoinRun::new(op, node, source, histories, settings)
+        .map_err(with_retry_advice)?;
+    let run = RejoinRun::new(op, node, source, histories, stored)
         .await
-        .map_err(is_down)?;
-    let found = match back.count_diverged_rows(clients).await {
+        .map_err(with_retry_advice)?;
+
+    let found = match run.count_diverged_rows(clients).await {
         Ok(found) => found,
-        Err(Failure(why)) if method == Some(RejoinMethod::Rebuild) => Err(why),
+        Err(why) if method == Some(RejoinMethod::Rebuild) => Err(why.to_string()),
         // The rows may be fine though they could not be counted: only `rejoin NODE rebuild` may discard them.
         Err(why) => {
             // If the user starts the node, it is a normal standby.
-            back.write_standby_config_files().await?;
-            return Err(Failure(format!(
+            run.write_standby_config_files().await?;
+            return Err(Failure::Other(format!(
                 "its rows could not be counted: {why}; {node} stays down with its data intact. `rejoin {node}` tries again, \
                  `rejoin {node} rebuild` discards its rows uncounted"
             )));
         }
     };
+
     // These rows can still be inspected now; the next steps may discard them.
     if let Ok(found) = &found {
-        op.report_progress(Milestone::Counted(found.only.clone())).await;
+        op.report_progress(Milestone::Counted(found.diverged_rows.clone()))
+            .await;
     }
+
     let (source_end, divergence) = find_divergence(&source_control, histories, &found)
         .await
-        .map_err(is_down)?;
+        .map_err(with_retry_advice)?;
     let fork = match divergence {
         Ok(Divergence::SourceSwitched(at) | Divergence::Diverged(at)) => at,
         _ => None,
     };
-    let (route, detour) = back
+
+    let (rejoined_by, fallback_reason) = run
         .rejoin_by_best_method(&found, divergence, source_end, method)
         .await?;
     let end = found.as_ref().ok().map(|found| found.end);
     Ok(Rejoined {
-        method: route,
-        fallback_reason: detour,
+        method: rejoined_by,
+        fallback_reason,
         source: source.clone(),
         fork,
         end,
-        only: found.map(|found| found.only),
+        discarded_rows: found.map(|found| found.diverged_rows),
     })
 }
 
-/// The end of the source's WAL, and where the two histories diverge. The lab knows them; the
-/// source's history file says where it left a common timeline. Inner error: it can't be known.
+/// Returns the end of the source's WAL, and where the two histories diverge, or why that can't be known. If the source
+/// has left the node's timeline, its history file says where.
 async fn find_divergence(
     source: &Control,
     histories: &HistoryPair,
@@ -188,12 +212,8 @@ async fn find_divergence(
         Ok(found) => match histories.divergence(found.timeline, sample.timeline) {
             Ok(Divergence::SourceSwitched(_)) => {
                 let forks = source.ancestor_fork_points(sample.timeline).await?;
-                Ok(Divergence::SourceSwitched(
-                    forks
-                        .into_iter()
-                        .find(|(left, _)| *left == found.timeline)
-                        .map(|(_, at)| at),
-                ))
+                let fork = forks.into_iter().find(|(timeline, _)| *timeline == found.timeline);
+                Ok(Divergence::SourceSwitched(fork.map(|(_, at)| at)))
             }
             known => known,
         },
@@ -210,11 +230,12 @@ fn running_program_file(program: &str) -> NodeFile {
     }
 }
 
-async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> {
+async fn stop_node(op: &Operation, node: &NodeName) -> Result<()> {
     let runtime = &op.lab.runtime;
     if !runtime.is_up(node).await? {
         return Ok(());
     }
+
     op.steps.record_container_command(node, "stop", "pg_ctl stop -m fast");
     if runtime.stop(node, STOP_TIMEOUT).await.is_err() {
         op.steps
@@ -224,79 +245,92 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> 
     Ok(())
 }
 
-/// The node's own settings, from its files, and why its rows can't be read, if so.
-async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(Vec<Setting>, Option<String>)> {
-    let (settings, marker) = (
-        NodePath::Data(conf::AUTO_CONF.to_owned()),
-        running_program_file("").path,
-    );
+async fn read_stored_state(lab: &Context, node: &NodeName) -> Result<StoredState> {
+    let settings = NodePath::Data(conf::AUTO_CONF.to_owned());
+    let marker = running_program_file("").path;
     let (text, program) = try_join(lab.runtime.read(node, &settings), lab.runtime.read(node, &marker)).await?;
-    let own = |text: &str| failover::settings_without_sync_pause(lab, node, conf::parse_own_settings(text));
+
+    let parse_settings = |text: &str| failover::settings_without_sync_pause(lab, node, conf::parse_own_settings(text));
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
         (None, _) => "there is no database in it".to_owned(),
         (_, Some(program)) => {
             format!("{program} was interrupted and may have changed part of it, so its rows aren't read any more")
         }
-        (Some(text), None) => return Ok((own(text), None)),
+        (Some(text), None) => {
+            return Ok(StoredState {
+                node_settings: parse_settings(text),
+                damage: None,
+            });
+        }
     };
+
     // By now the data directory may have its source's settings, or none.
-    let kept = lab
-        .runtime
-        .read(node, &conf::saved_settings_file(&[]).path)
-        .await?
-        .or(text);
-    Ok((kept.map(|text| own(&text)).unwrap_or_default(), Some(damage)))
+    let saved = lab.runtime.read(node, &conf::saved_settings_file(&[]).path).await?;
+    let node_settings = match saved.or(text) {
+        Some(text) => parse_settings(&text),
+        None => Vec::new(),
+    };
+    Ok(StoredState {
+        node_settings,
+        damage: Some(damage),
+    })
 }
 
+/// Samples a standby until its WAL position has not changed for [`QUIET_PERIOD`].
 async fn sample_when_stable(control: &Control) -> Result<Sample> {
     let mut last = control.sample().await?;
     let mut since = Instant::now();
     while since.elapsed() < QUIET_PERIOD {
         sleep(QUIET_PERIOD / 5).await;
-        let now = control.sample().await?;
-        if now.wal != last.wal {
+        let sample = control.sample().await?;
+        if sample.wal != last.wal {
             since = Instant::now();
         }
-        last = now;
+        last = sample;
     }
     Ok(last)
 }
 
-impl<'a, R: Runtime> RejoinRun<'a, R> {
+impl<'a> RejoinRun<'a> {
     /// Raises the node's own settings to the source's limits, and opens its link.
     async fn new(
-        op: &'a Operation<R>,
+        op: &'a Operation,
         node: &'a NodeName,
         source: &'a NodeName,
         histories: &'a HistoryPair,
-        (own, damage): (Vec<Setting>, Option<String>),
+        stored: StoredState,
     ) -> Result<Self> {
-        let own = conf::raise_limits_to(own, &op.lab.control_connection(source)?.altered_limit_settings().await?);
-        let from = link::open_link_to_upstream(&op.lab, node, source).await?;
+        let source_limits = op.lab.control_connection(source)?.altered_limit_settings().await?;
+        let node_settings = conf::raise_limits_to(stored.node_settings, &source_limits);
+        let upstream = link::open_link_to_upstream(&op.lab, node, source).await?;
         Ok(Self {
             op,
             node,
             source,
             histories,
-            from,
-            own,
-            damage,
+            upstream,
+            node_settings,
+            damage: stored.damage,
             other_slots: OnceLock::new(),
         })
     }
 
-    /// Starts the node as a standby without an upstream, reads its rows, and stops it. The outer error says nothing about the rows.
+    /// Starts the node as a standby without an upstream, reads its rows, and stops it. The outer error says nothing
+    /// about the rows.
     async fn count_diverged_rows(&self, clients: &RangeInclusive<u32>) -> Result<CountResult> {
         if let Some(damage) = &self.damage {
             return Ok(Err(damage.clone()));
         }
-        let (lab, node) = (&self.op.lab, self.node);
+
+        let lab = &self.op.lab;
+        let node = self.node;
         lab.show_node_activity(node, "counting, cut off").await;
-        let files = conf::isolated_standby_files(node, &lab.settings(), &self.own);
+        let files = conf::isolated_standby_files(node, &lab.settings(), &self.node_settings);
         self.op.steps.record_written_files(node, &files);
         self.op.steps.record_note(format!(
             "{node}: started, as a standby with no upstream that accepts only the lab's connections"
         ));
+
         let found = self.compare_rows(&files, clients).await;
         if lab.runtime.stop(node, STOP_TIMEOUT).await.is_err() {
             lab.runtime.kill(node).await?;
@@ -305,31 +339,38 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
     }
 
     async fn compare_rows(&self, files: &[NodeFile], clients: &RangeInclusive<u32>) -> Result<CountResult> {
-        let (lab, node) = (&self.op.lab, self.node);
-        lab.runtime.start_temporarily(node, files).await?;
-        let (sample, own) = match self.read_rejoining_node_rows(&lab.refresh_control(node).await?).await {
-            Ok(own) => own,
-            // A server that ended with an error of its own has no rows to read. One that was killed, or lost its container, still has them.
-            Err(Failure(why)) if lab.runtime.has_server_exited_with_error(node).await? => return Ok(Err(why)),
+        let lab = &self.op.lab;
+        let node = self.node;
+        lab.runtime.write_files(node, files).await?;
+        lab.runtime.start(node).await?;
+
+        let control = lab.refresh_control(node).await?;
+        let (sample, node_reading) = match self.read_rejoining_node_rows(&control).await {
+            Ok(read) => read,
+            // A server that ended with an error of its own has no rows to read. One that was killed, or lost its
+            // container, still has them.
+            Err(why) if lab.runtime.has_server_exited_with_error(node).await? => return Ok(Err(why.to_string())),
             Err(why) => return Err(why),
         };
-        match (own, lab.control_connection(self.source)?.read_visible_writes().await?) {
+
+        let source_reading = lab.control_connection(self.source)?.read_visible_writes().await?;
+        match (node_reading, source_reading) {
             (
                 NodeReading::Rows {
-                    present: own,
+                    present: node_rows,
                     system_identifier,
                     ..
                 },
                 NodeReading::Rows {
-                    present: source,
-                    system_identifier: wanted,
+                    present: source_rows,
+                    system_identifier: source_identifier,
                     ..
                 },
-            ) if system_identifier == wanted => {
-                let mut only = ledger::ids_difference(&own, &source);
-                only.retain(|client, _| clients.contains(client));
+            ) if system_identifier == source_identifier => {
+                let mut diverged_rows = ledger::ids_difference(&node_rows, &source_rows);
+                diverged_rows.retain(|client, _| clients.contains(client));
                 Ok(Ok(LocalData {
-                    only,
+                    diverged_rows,
                     timeline: sample.timeline,
                     end: sample.wal,
                 }))
@@ -348,7 +389,8 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         Ok((sample, control.read_visible_writes().await?))
     }
 
-    /// Rejoins the node with the fastest method that works, or the requested one. The text says why a faster method failed.
+    /// Rejoins the node with the fastest method that works, or the requested one. The text says why a faster method
+    /// failed.
     async fn rejoin_by_best_method(
         &self,
         found: &CountResult,
@@ -356,76 +398,81 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         source_end: Lsn,
         method: Option<RejoinMethod>,
     ) -> Result<(RejoinedBy, Option<String>)> {
-        let had = if self.damage.is_none() {
+        let data_before = if self.damage.is_none() {
             RemainingData::Intact
         } else {
             RemainingData::Nothing
         };
-        let (detour, has) = match (found, divergence, method) {
-            (_, _, Some(RejoinMethod::Rebuild)) => (None, had),
+
+        let (fallback_reason, remaining_data) = match (found, divergence, method) {
+            (_, _, Some(RejoinMethod::Rebuild)) => (None, data_before),
             (Err(why), _, Some(RejoinMethod::Rewind)) => return Err(self.stays_down_error(why)),
-            (Err(why), _, None) => (Some(why.clone()), had),
+            (Err(why), _, None) => (Some(why.clone()), data_before),
             // Where the histories diverged is unknown: neither streaming nor pg_rewind can be trusted.
             (_, Err(why), Some(RejoinMethod::Rewind)) => return Err(self.stays_down_error(&why)),
-            (_, Err(why), None) => (Some(why), had),
+            (_, Err(why), None) => (Some(why), data_before),
             (Ok(found), Ok(divergence), method) => {
                 let diverged = match divergence {
                     Divergence::Identical => found.end > source_end,
                     Divergence::SourceSwitched(at) => at.is_none_or(|at| found.end > at),
                     Divergence::Diverged(_) => true,
                 };
-                let route = if diverged {
+
+                let rejoined_by = if diverged {
                     RejoinedBy::Rewound
                 } else {
                     RejoinedBy::Straight
                 };
-                match self.rewind_and_follow(route).await {
-                    Ok(()) => return Ok((route, None)),
+
+                match self.rewind_and_follow(rejoined_by).await {
+                    Ok(()) => return Ok((rejoined_by, None)),
                     Err(why) if method == Some(RejoinMethod::Rewind) => {
-                        let rows = ledger::count(&found.only);
+                        let rows = ledger::count(&found.diverged_rows);
                         return Err(self.stays_down_error(&format!("{rows} rows were only there; {why}")));
                     }
-                    Err(Failure(why)) => (
-                        Some(why),
-                        if diverged {
-                            RemainingData::Changed
-                        } else {
-                            RemainingData::Intact
-                        },
-                    ),
+                    Err(why) if diverged => (Some(why.to_string()), RemainingData::Changed),
+                    Err(why) => (Some(why.to_string()), RemainingData::Intact),
                 }
             }
         };
-        self.rebuild_from_base_backup(has).await?;
-        Ok((RejoinedBy::Rebuilt, detour))
+
+        self.rebuild_from_base_backup(remaining_data).await?;
+        Ok((RejoinedBy::Rebuilt, fallback_reason))
     }
 
     fn stays_down_error(&self, why: &str) -> Failure {
-        Failure(format!(
+        Failure::Other(format!(
             "{why}; {0} stays down, `rejoin {0} rebuild` rebuilds it",
             self.node
         ))
     }
 
-    /// Rewinds the node if necessary, and makes it follow its source. Whatever fails, the node is no primary afterwards.
-    async fn rewind_and_follow(&self, route: RejoinedBy) -> Result<()> {
-        if route == RejoinedBy::Rewound {
+    /// Rewinds the node if necessary, and makes it follow its source. Whatever fails, the node is no primary
+    /// afterwards.
+    async fn rewind_and_follow(&self, rejoined_by: RejoinedBy) -> Result<()> {
+        if rejoined_by == RejoinedBy::Rewound {
             self.op.lab.show_node_activity(self.node, "pg_rewind").await;
             // The data directory is overwritten: the node's own settings may exist nowhere else then.
-            let before = vec![running_program_file("pg_rewind"), conf::saved_settings_file(&self.own)];
+            let before = vec![
+                running_program_file("pg_rewind"),
+                conf::saved_settings_file(&self.node_settings),
+            ];
             let job = NodeJob {
                 before,
                 after: self.config_files_after_program()?,
-                ..conf::rewind_job(&self.from)
+                ..programs::rewind_job(&self.upstream)
             };
+
             if let Err(failure) = standby::run_postgres_program(self.op, self.node, &job).await {
-                // pg_rewind may have removed standby.signal and copied the source's settings, even if it failed half-way.
+                // pg_rewind may have removed standby.signal and copied the source's settings, even if it failed
+                // half-way.
                 self.write_standby_config_files().await?;
                 return Err(failure);
             }
         } else {
             self.write_standby_config_files().await?;
         }
+
         let started = self.start_and_wait_for_streaming().await;
         if started.is_err() {
             stop_node(self.op, self.node).await?;
@@ -435,7 +482,7 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
 
     /// The files of a normal standby.
     fn standby_config_files(&self) -> Result<Vec<NodeFile>> {
-        let mut files = standby::build_config_files(&self.op.lab, self.node, &self.from, &self.own)?;
+        let mut files = standby::build_config_files(&self.op.lab, self.node, &self.upstream, &self.node_settings)?;
         files.push(conf::hba_file(self.op.lab.has_test_database()));
         Ok(files)
     }
@@ -445,48 +492,49 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
     }
 
     async fn write_standby_config_files(&self) -> Result<()> {
-        Ok(self
-            .op
-            .lab
-            .runtime
-            .write_files(self.node, &self.standby_config_files()?)
-            .await?)
+        let files = self.standby_config_files()?;
+        Ok(self.op.lab.runtime.write_files(self.node, &files).await?)
     }
 
     async fn rebuild_from_base_backup(&self, remaining_data: RemainingData) -> Result<()> {
-        let (lab, node) = (&self.op.lab, self.node);
+        let lab = &self.op.lab;
+        let node = self.node;
         lab.show_node_activity(node, "pg_basebackup").await;
+
         // The slot may have been lost while another method was tried.
         lab.control_connection(self.source)?
             .execute(&sql::create_slots(&[node.as_str()]))
             .await?;
-        let (before, after) = (
-            vec![conf::saved_settings_file(&self.own)],
-            self.config_files_after_program()?,
-        );
+
+        let before = vec![conf::saved_settings_file(&self.node_settings)];
+        let after = self.config_files_after_program()?;
         let job = NodeJob {
             before,
             after,
             replaces_data: true,
-            ..conf::base_backup_job(&self.from)
+            ..programs::base_backup_job(&self.upstream)
         };
+
         if let Err(why) = standby::run_postgres_program(self.op, node, &job).await {
             // The job may have failed while the copy replaced the old data directory.
-            let gone = lab
-                .runtime
-                .read(node, &NodePath::Data(conf::AUTO_CONF.to_owned()))
-                .await?
-                .is_none();
-            let has = if gone { RemainingData::Nothing } else { remaining_data };
-            if has != RemainingData::Nothing {
+            let auto_conf = NodePath::Data(conf::AUTO_CONF.to_owned());
+            let is_data_gone = lab.runtime.read(node, &auto_conf).await?.is_none();
+            let remaining_data = if is_data_gone {
+                RemainingData::Nothing
+            } else {
+                remaining_data
+            };
+            if remaining_data != RemainingData::Nothing {
                 // Its files let only the lab in: if the user starts it, it must be a normal standby.
                 self.write_standby_config_files().await?;
             }
-            let left = has.describe(node);
-            return Err(Failure(format!(
+
+            let left = remaining_data.describe(node);
+            return Err(Failure::Other(format!(
                 "{why}; {left}. {node} stays down, `rejoin {node}` tries again"
             )));
         }
+
         self.op
             .steps
             .record_note(format!("{node}: the copy replaces its data directory"));
@@ -501,18 +549,23 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         op.steps.record_note(format!(
             "{node}: standby.signal, its own name and settings, primary_conninfo to {source}; started"
         ));
+
         lab.runtime.start(node).await?;
         let control = lab.refresh_control(node).await?;
         link::point_relays_at_node(lab, node).await?;
         node::wait_until_ready(lab, node, &control).await?;
+
         standby::wait_for_streaming(lab, node, source, STREAM_TIMEOUT).await?;
         self.wait_for_timeline(&control).await?;
+
         standby::change_upstream(op, node, source).await;
         control.alter_system(standby::RETRY_INTERVAL, None).await?;
-        slots::drop_stale_standby_slots(lab, node, source, self.other_slots.get().map_or(&[], Vec::as_slice)).await
+        let other_slots = self.other_slots.get().map_or(&[][..], Vec::as_slice);
+        slots::drop_stale_standby_slots(lab, node, source, other_slots).await
     }
 
-    /// Waits for the source's timeline: right after a promotion a rewind that did nothing streams, too, for a moment (facts, "Speed").
+    /// Waits until the node streams on the source's timeline. Right after a promotion, `pg_rewind` may wrongly do
+    /// nothing (docs/facts.md, "Rejoining the old primary"), and such a node also streams for a moment.
     async fn wait_for_timeline(&self, control: &Control) -> Result<()> {
         let Self {
             op,
@@ -522,22 +575,27 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
             ..
         } = *self;
         let wanted = op.lab.control_connection(source)?.sample().await?.timeline;
-        let streams = |now: &Sample| {
-            now.receiver
+        let streams = |sample: &Sample| {
+            sample
+                .receiver
                 .as_ref()
                 .is_some_and(|receiver| receiver.status == Stream::Streaming)
         };
-        let follows = |now: &Sample| now.timeline == wanted && streams(now);
+        let follows = |sample: &Sample| sample.timeline == wanted && streams(sample);
         let sample = poll_until_accepted(STREAM_TIMEOUT, QUIET_PERIOD / 5, || control.sample(), follows).await?;
-        let own = histories.describe_timeline(sample.timeline);
+        let current = histories.describe_timeline(sample.timeline);
+
         if sample.timeline != wanted {
             let wanted = histories.describe_timeline(wanted);
-            return Err(Failure(format!(
-                "{node} stays on {own} and doesn't follow {source} to {wanted}"
+            return Err(Failure::Other(format!(
+                "{node} stays on {current} and doesn't follow {source} to {wanted}"
             )));
         }
+
         if !streams(&sample) {
-            return Err(Failure(format!("{node} is on {own} and doesn't stream from {source}")));
+            return Err(Failure::Other(format!(
+                "{node} is on {current} and doesn't stream from {source}"
+            )));
         }
         Ok(())
     }

@@ -1,36 +1,39 @@
-//! The slots of a node that is a standby again: the lab drops its own where they are not used any more, and keeps those of other programs.
+//! The slots of a node that is a standby again: the lab drops its own where they are not used any more, and keeps those
+//! of other programs.
 
-use crate::drive::member::standby;
-use crate::drive::{Context, Result};
-use crate::model::lab::messages::Msg;
-use crate::model::nodes::sample::{OtherSlots, Sample};
-use crate::model::{NodeName, lock_ignoring_poison};
-use crate::pg::control::{Control, ControlError};
-use crate::pg::sql;
-use crate::runtime::Nodes;
+use replab_model::lab::messages::Msg;
+use replab_model::nodes::sample::{OtherSlots, Sample};
+use replab_model::{NodeName, lock_ignoring_poison};
+use replab_pg::control::{Control, ControlError};
+use replab_pg::sql;
 
-/// The names of a node's slots: the lab's own, and those of other programs. Copies don't count: PostgreSQL created them.
-pub fn lab_and_foreign_slot_names(lab: &Context<impl Nodes>, sample: &Sample) -> (Vec<String>, Vec<String>) {
-    let own = lock_ignoring_poison(&lab.cluster.own_slots);
+use crate::member::standby;
+use crate::{Context, Result};
+
+/// The names of a node's slots: the lab's own, and those of other programs. Copies don't count: PostgreSQL created
+/// them.
+pub fn lab_and_foreign_slot_names(lab: &Context, sample: &Sample) -> (Vec<String>, Vec<String>) {
+    let lab_slots = lock_ignoring_poison(&lab.cluster.own_slots);
     let names = sample
         .slots
         .iter()
         .filter(|slot| slot.copy.is_none())
         .map(|slot| slot.name.clone());
-    names.partition(|name| own.contains(name))
+    names.partition(|name| lab_slots.contains(name))
 }
 
-/// Drops slots of standbys that no longer follow `node`: they would keep WAL for ever. Reports what became
-/// of the slots of other programs; `before`: those that were there before the node's data was changed.
+/// Drops slots of standbys that no longer follow `node`: they would keep WAL for ever. Reports what became of the slots
+/// of other programs. `earlier_foreign_slots` are those that were there before the node's data was changed.
 pub async fn drop_stale_standby_slots(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     node: &NodeName,
     source: &NodeName,
     earlier_foreign_slots: &[String],
 ) -> Result<()> {
-    let (control, source_control) = (lab.control_connection(node)?, lab.control_connection(source)?);
-    let (own, others) = lab_and_foreign_slot_names(lab, &control.sample().await?);
-    for slot in own {
+    let control = lab.control_connection(node)?;
+    let source_control = lab.control_connection(source)?;
+    let (lab_slots, foreign_slots) = lab_and_foreign_slot_names(lab, &control.sample().await?);
+    for slot in lab_slots {
         let follows = lab
             .nodes()
             .get(slot.as_str())
@@ -39,26 +42,30 @@ pub async fn drop_stale_standby_slots(
             standby::drop_slot(&control, &slot).await?;
         }
     }
+
     let gone = earlier_foreign_slots
         .iter()
-        .filter(|slot| !others.contains(slot))
+        .filter(|slot| !foreign_slots.contains(slot))
         .cloned()
         .collect();
+
     let mut report = OtherSlots {
         source: source.clone(),
         kept: Vec::new(),
         moved: Vec::new(),
         gone,
     };
-    for slot in others {
+
+    for slot in foreign_slots {
         let has_moved = source_control.has_row(&sql::is_synced_slot(&slot)).await?
             && drop_slot_if_inactive(&control, &slot).await?;
         if has_moved {
-            report.moved.push(slot)
+            report.moved.push(slot);
         } else {
-            report.kept.push(slot)
+            report.kept.push(slot);
         }
     }
+
     if !report.is_empty() {
         lab.send_to_model(Msg::OtherSlots(node.clone(), report)).await;
     }

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeObservation;
+use replab_pg::conf::{self, Setting, Upstream};
+use replab_pg::control::Control;
+use replab_pg::sql;
+use replab_runtime::{NodeFile, NodeJob};
 use tokio::time::{Instant, sleep};
 
-use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
-use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Failure, Operation, Result, link};
-use crate::model::NodeName;
-use crate::model::nodes::sample::NodeObservation;
-use crate::pg::conf::{self, Setting, Upstream};
-use crate::pg::control::Control;
-use crate::pg::sql;
-use crate::runtime::{NodeFile, NodeJob, Nodes, Provision};
+use crate::polling::{POLL_INTERVAL, poll_until_true};
+use crate::subscriptions::failover;
+use crate::{Context, Failure, Operation, Result, link};
 
 pub const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A standby that doesn't stream yet is asked at this interval whether its replay is held.
@@ -20,69 +20,69 @@ const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const CONNINFO: &str = "primary_conninfo";
 const SLOT_NAME: &str = "primary_slot_name";
 pub const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
-/// While starting, a standby that finds its upstream not ready tries again after this long (facts, "Speed").
+/// While starting, a standby that finds its upstream not ready tries again after this long.
 const STARTUP_RETRY_INTERVAL: &str = "20ms";
 /// The SQLSTATE for a slot that something is connected to.
 pub const OBJECT_IN_USE: &str = "55006";
 const SLOT_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
-/// If a new standby accepts no connections for so long, a transaction may be the cause. After [`BLOCKED_TIMEOUT`] the lab gives up.
+/// If a new standby accepts no connections for so long, a transaction may be the cause. After [`BLOCKED_TIMEOUT`] the
+/// lab gives up.
 const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Settings that were changed on a server, with their new values.
 pub type Changes = Vec<(&'static str, String)>;
 
+/// The files of a standby that is about to start. `node_settings` are the settings of this server alone.
 pub fn build_config_files(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     node: &NodeName,
-    from: &Upstream,
-    own: &[Setting],
+    upstream: &Upstream,
+    node_settings: &[Setting],
 ) -> Result<Vec<NodeFile>> {
-    let mut own = failover::settings_with_slot_sync_paused(lab, node, own.to_vec());
-    own.push(Setting::new(RETRY_INTERVAL, STARTUP_RETRY_INTERVAL)?);
+    let mut node_settings = failover::settings_with_slot_sync_paused(lab, node, node_settings.to_vec());
+    node_settings.push(Setting::new(RETRY_INTERVAL, STARTUP_RETRY_INTERVAL)?);
     Ok(conf::standby_files(
         node,
-        from,
+        upstream,
         &lab.passfile_path(node),
         &lab.passwords,
         &lab.settings(),
-        &own,
+        &node_settings,
     ))
 }
 
 /// Runs a PostgreSQL program for a node, and shows it among the steps.
-pub async fn run_postgres_program(op: &Operation<impl Provision>, node: &NodeName, job: &NodeJob) -> Result<()> {
+pub async fn run_postgres_program(op: &Operation, node: &NodeName, job: &NodeJob) -> Result<()> {
     op.steps.record_program_run(node, job);
     let done = op.lab.runtime.run(node, job).await?;
     if done.code == Some(0) {
         return Ok(());
     }
+
     let lines: Vec<&str> = done.output.lines().collect();
-    Err(Failure(format!(
-        "{}: {}",
-        job.program,
-        lines[lines.len().saturating_sub(3)..].join(" ")
-    )))
+    let last_lines = lines[lines.len().saturating_sub(3)..].join(" ");
+    Err(Failure::Other(format!("{}: {last_lines}", job.program)))
 }
 
-/// Points a standby to an upstream; returns the settings that this changed. It keeps its `application_name`, which a rule may list. The lab's
-/// slots have one name on every upstream, so `primary_slot_name` changes only on a standby that was set up by hand.
-pub async fn set_primary_conninfo(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstream) -> Result<Changes> {
+/// Points a standby to an upstream; returns the settings that this changed. It keeps its `application_name`, which a
+/// rule may list. The lab's slots have one name on every upstream, so `primary_slot_name` changes only on a standby
+/// that was set up by hand.
+pub async fn set_primary_conninfo(lab: &Context, standby: &NodeName, upstream: &Upstream) -> Result<Changes> {
     let control = lab.control_connection(standby)?;
     let source = control.sample().await?.setup.and_then(|setup| setup.source);
+
     let mut changes = Changes::new();
-    if let Some(slot) = from
-        .slot
-        .clone()
-        .filter(|_| source.as_ref().is_some_and(|now| now.slot != from.slot))
-    {
-        control.execute(&sql::alter_system(SLOT_NAME, Some(&slot))).await?;
-        changes.push((SLOT_NAME, slot));
+    let uses_other_slot = source.as_ref().is_some_and(|source| source.slot != upstream.slot);
+    if uses_other_slot && let Some(slot) = &upstream.slot {
+        control.execute(&sql::alter_system(SLOT_NAME, Some(slot))).await?;
+        changes.push((SLOT_NAME, slot.clone()));
     }
+
     let name = source
         .as_ref()
         .map_or(standby.as_str(), |source| &source.application_name);
-    let conninfo = conf::primary_conninfo_named(name, from, &lab.passfile_path(standby));
+    let conninfo = conf::primary_conninfo_named(name, upstream, &lab.passfile_path(standby));
     control.alter_system(CONNINFO, Some(&conninfo)).await?;
     changes.push((CONNINFO, conninfo));
     Ok(changes)
@@ -90,14 +90,16 @@ pub async fn set_primary_conninfo(lab: &Context<impl Nodes>, standby: &NodeName,
 
 /// Records a standby's new upstream, and drops its link and its slot on the old one, which would
 /// keep WAL for it. If that server is down, the slot is dropped when it rejoins as a standby.
-pub async fn change_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) {
+pub async fn change_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) {
     let Some(old) = op.lab.set_upstream(standby, Some(upstream)) else {
         return;
     };
+
     link::remove_link(&op.lab, standby, &old);
     let Ok(control) = op.lab.control_connection(&old) else {
         return;
     };
+
     op.steps.record_sql(&old, sql::drop_slot(standby.as_str()));
     if let Err(why) = drop_slot(&control, standby.as_str()).await {
         op.steps.record_note(format!("{old} keeps the slot {standby}: {why}"));
@@ -120,46 +122,43 @@ pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
 }
 
 /// Waits until a standby streams. The error names a cause only if the standby shows it.
-pub async fn wait_for_streaming(
-    lab: &Context<impl Nodes>,
-    standby: &NodeName,
-    upstream: &NodeName,
-    limit: Duration,
-) -> Result<()> {
-    let (control, streams) = (
-        lab.control_connection(upstream)?,
-        sql::streams_through_slot(standby.as_str()),
-    );
-    let (arrivals, end) = (link::connection_count(lab, standby, upstream), Instant::now() + limit);
+pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &NodeName, limit: Duration) -> Result<()> {
+    let control = lab.control_connection(upstream)?;
+    let streams = sql::streams_through_slot(standby.as_str());
+    let connections_before = link::connection_count(lab, standby, upstream);
+    let end = Instant::now() + limit;
     loop {
         if poll_until_true(HOLD_CHECK_INTERVAL, POLL_INTERVAL, || control.has_row(&streams)).await? {
             return Ok(());
         }
+
         if let Some(hold) = hold_before_streaming(lab, standby, limit).await {
-            return Err(Failure(format!(
+            return Err(Failure::Other(format!(
                 "PostgreSQL connects only after it has replayed the WAL that it has, and {hold}"
             )));
         }
+
         if Instant::now() >= end {
             break;
         }
     }
-    let is_trying = link::firewall_check::is_connecting_to_relay(lab, standby, upstream).await;
-    let firewall = link::firewall_failure(lab, standby, upstream, arrivals).filter(|_| is_trying);
-    Err(firewall.unwrap_or_else(|| stream_timeout_error(standby, upstream, limit)))
+
+    let is_connecting = link::firewall_check::is_connecting_to_relay(lab, standby, upstream).await;
+    match link::firewall_failure(lab, standby, upstream, connections_before) {
+        Some(failure) if is_connecting => Err(failure),
+        _ => Err(stream_timeout_error(standby, upstream, limit)),
+    }
 }
 
-/// What keeps a standby from starting a WAL receiver within `limit`: its startup process does that, once it needs more WAL.
-async fn hold_before_streaming(lab: &Context<impl Nodes>, standby: &NodeName, limit: Duration) -> Option<String> {
-    if !lab
-        .control_connection(standby)
-        .ok()?
-        .has_row(sql::HELD_WITHOUT_RECEIVER)
-        .await
-        .ok()?
-    {
+/// What keeps a standby from starting a WAL receiver within `limit`: its startup process does that, once it needs more
+/// WAL.
+async fn hold_before_streaming(lab: &Context, standby: &NodeName, limit: Duration) -> Option<String> {
+    let control = lab.control_connection(standby).ok()?;
+    let is_held = control.has_row(sql::HELD_WITHOUT_RECEIVER).await.ok()?;
+    if !is_held {
         return None;
     }
+
     let sample = lab.read_sample(standby).await?;
     let hold = sample.describe_replay_hold(standby, limit.as_millis() as u64)?;
     lab.report_observation(standby, NodeObservation::Sample(Box::new(sample)))
@@ -168,15 +167,16 @@ async fn hold_before_streaming(lab: &Context<impl Nodes>, standby: &NodeName, li
 }
 
 pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {
-    Failure(format!(
+    Failure::Other(format!(
         "{standby} does not stream from {upstream} after {} s; its log says why",
         limit.as_secs()
     ))
 }
 
-/// Returns when a new standby has accepted no connections for long, because of an open transaction on its upstream: with many subtransactions
-/// it can't tell which rows are visible before that has ended (manual, "Hot Standby"). Reports such a transaction early; without one it never returns.
-pub async fn detect_blocked_startup(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Failure {
+/// Returns when a new standby has accepted no connections for long, because of an open transaction on its upstream:
+/// with many subtransactions it can't tell which rows are visible before that has ended (manual, "Hot Standby").
+/// Reports such a transaction early; without one it never returns.
+pub async fn detect_blocked_startup(lab: &Context, name: &NodeName, upstream: &NodeName) -> Failure {
     let started = Instant::now();
     loop {
         sleep(BLOCKED_CHECK_INTERVAL).await;
@@ -186,10 +186,12 @@ pub async fn detect_blocked_startup(lab: &Context<impl Nodes>, name: &NodeName, 
         let Ok(writer) = control.query_value::<String>(sql::OPEN_WRITER).await else {
             continue;
         };
+
         let why = format!("{name} accepts no connections until a transaction on {upstream} has ended: {writer}");
         if started.elapsed() >= BLOCKED_TIMEOUT {
-            return Failure(why);
+            return Failure::Other(why);
         }
+
         lab.show_node_activity(name, &why).await;
     }
 }

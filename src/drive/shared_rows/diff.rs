@@ -5,19 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join;
+use replab_model::NodeName;
+use replab_model::primaries::shared_rows::{DiffResult, OtherRowDifference};
+use replab_pg::sql::fingerprints::{Fingerprint, SESSION, Slice};
+use replab_pg::sql::rows::{TextRows, decode_selected_rows};
+use replab_pg::sql::tables::Table;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::session::{self, Session};
-use crate::drive::shared_rows::MAX_ROWS_SHOWN;
-use crate::drive::shared_rows::markers::{self, DRAIN_TIMEOUT, DiffRounds};
-use crate::drive::shared_rows::tables::Catalogs;
-use crate::drive::{Context, Failure, Operation, Result};
-use crate::model::NodeName;
-use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference};
-use crate::pg::sql::fingerprints::{Fingerprint, SESSION, Slice};
-use crate::pg::sql::rows::{TextRows, decode_selected_rows};
-use crate::pg::sql::tables::Table;
-use crate::runtime::Nodes;
+use crate::session::{self, Session};
+use crate::shared_rows::MAX_ROWS_SHOWN;
+use crate::shared_rows::markers::{self, DRAIN_TIMEOUT, DiffRounds};
+use crate::shared_rows::tables::Catalogs;
+use crate::{Context, Failure, Operation, Result};
 
 /// `diff` ends the search after this many differing rows; the result then says "at least".
 const MAX_DIFFERENCES: u64 = 10_000;
@@ -27,7 +26,8 @@ const REREAD_TIMEOUT: Duration = Duration::from_secs(5);
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Parts that are read at once while clients write.
 const PARTS_PER_BATCH: usize = 50;
-/// Then the comparison sleeps for this multiple of its read time: else the clients would complete a fifth fewer writes (bench `diff`).
+/// While clients write, the comparison sleeps between batches for this multiple of its read time. Otherwise the clients
+/// would complete a fifth fewer writes (bench `diff`).
 const THROTTLE_FACTOR: u32 = 5;
 const ROWS_PER_SLICE: u64 = 10_000;
 
@@ -40,14 +40,15 @@ type PartChecksums = BTreeMap<usize, (u64, String)>;
 pub struct TableDiff<'a> {
     pub table: &'a Table,
     pub fingerprint: Fingerprint,
+    /// The keys that divide the table into parts.
     pub bounds: Vec<String>,
     /// The hashes of the keys that differ, by part.
     pub differing_keys: Vec<(usize, Vec<i64>)>,
 }
 
 /// A comparison of two servers.
-pub struct Comparison<'a, R: Nodes> {
-    pub op: &'a Operation<R>,
+pub struct Comparison<'a> {
+    pub op: &'a Operation,
     pub nodes: &'a [NodeName; 2],
     /// Whether the writers are held for a repair: then it finds every difference, and doesn't pause.
     pub is_held: bool,
@@ -55,7 +56,7 @@ pub struct Comparison<'a, R: Nodes> {
 }
 
 /// Compares tables once all writes in flight have arrived. `selection`: see [`Catalogs::select`].
-pub async fn diff_tables(op: &Operation<impl Nodes>, nodes: &[NodeName; 2], selection: &str) -> Result<DiffResult> {
+pub async fn diff_tables(op: &Operation, nodes: &[NodeName; 2], selection: &str) -> Result<DiffResult> {
     let tables = Catalogs::read(&op.lab, nodes).await?.select(selection)?;
     let mut comparison = Comparison {
         op,
@@ -63,26 +64,30 @@ pub async fn diff_tables(op: &Operation<impl Nodes>, nodes: &[NodeName; 2], sele
         is_held: false,
         result: DiffResult::default(),
     };
+
     let differing = comparison.compare(&tables).await?;
     let mut result = comparison.result;
     if tables.len() > 1 {
         result.differing_tables = differing.iter().map(|diff| diff.table.name.clone()).collect();
     }
-    let filtered = differing
-        .iter()
-        .map(|diff| diff.table)
-        .filter(|table| !table.filters.is_empty());
-    result.notes.extend(filtered.map(|Table { name, .. }| {
-        format!("The publication has a row filter or column list for {name}, so its rows may differ on purpose")
-    }));
+
+    for TableDiff { table, .. } in &differing {
+        if !table.filters.is_empty() {
+            let name = &table.name;
+            result.notes.push(format!(
+                "The publication has a row filter or column list for {name}, so its rows may differ on purpose"
+            ));
+        }
+    }
     Ok(result)
 }
 
-impl<R: Nodes> Comparison<'_, R> {
+impl Comparison<'_> {
     /// Counts the rows of these tables in the result, and returns the tables that differ.
     pub async fn compare<'t>(&mut self, tables: &'t [Table]) -> Result<Vec<TableDiff<'t>>> {
         let mut differing = Vec::new();
         self.result.drained = wait_which_writes_arrive(&self.op.lab, self.nodes).await;
+
         // Reading a lesson's table may call its functions: they get no more privileges than the lesson has.
         for as_lesson in [false, true] {
             let mut sides = Vec::new();
@@ -93,9 +98,13 @@ impl<R: Nodes> Comparison<'_, R> {
                 if sides.is_empty() {
                     sides = session::open_all(&self.op.lab, self.nodes, as_lesson, SESSION).await?;
                 }
+
                 let diff = self.compare_table(&mut sides, table).await;
-                let diff = diff.map_err(|why| Failure(format!("not all rows of {} can be read: {why}", table.name)))?;
-                differing.extend(Some(diff).filter(|diff| !diff.differing_keys.is_empty()));
+                let diff =
+                    diff.map_err(|why| Failure::Other(format!("not all rows of {} can be read: {why}", table.name)))?;
+                if !diff.differing_keys.is_empty() {
+                    differing.push(diff);
+                }
             }
         }
         Ok(differing)
@@ -104,7 +113,7 @@ impl<R: Nodes> Comparison<'_, R> {
     async fn compare_table<'t>(&mut self, sides: &mut [Session], table: &'t Table) -> Result<TableDiff<'t>> {
         let fingerprint = Fingerprint::new(table);
         let bounds = decode_selected_rows(&sides[0].query(&fingerprint.part_bounds_query()).await?);
-        let bounds = bounds.ok_or_else(|| Failure("its keys are not valid text".to_owned()))?;
+        let bounds = bounds.ok_or_else(|| Failure::Other("its keys are not valid text".to_owned()))?;
         let bounds: Vec<String> = bounds.into_iter().flatten().flatten().collect();
         if !self.is_held {
             for node in self.nodes {
@@ -113,6 +122,7 @@ impl<R: Nodes> Comparison<'_, R> {
                     .record_sql(node, fingerprint.part_checksums_query(&bounds, &(0..bounds.len() + 1)));
             }
         }
+
         let mut diff = TableDiff {
             table,
             fingerprint,
@@ -131,25 +141,29 @@ impl<R: Nodes> Comparison<'_, R> {
         sides: &mut [Session],
         diff: &TableDiff<'_>,
     ) -> Result<Vec<(usize, Slice)>> {
-        let (mut here, mut there) = (PartChecksums::new(), PartChecksums::new());
-        let at_once = if self.op.lab.has_write_load() && !self.is_held {
+        let mut on_a = PartChecksums::new();
+        let mut on_b = PartChecksums::new();
+        let batch_size = if self.op.lab.has_write_load() && !self.is_held {
             PARTS_PER_BATCH
         } else {
             usize::MAX
         };
         let mut took = Duration::ZERO;
-        for parts in diff.fingerprint.part_batches(&diff.bounds, at_once) {
+
+        for parts in diff.fingerprint.part_batches(&diff.bounds, batch_size) {
             sleep(took * THROTTLE_FACTOR).await;
             let started = Instant::now();
             let both = session::query_all(sides, &diff.fingerprint.part_checksums_query(&diff.bounds, &parts)).await?;
-            here.extend(parse_part_checksums(&both[0]));
-            there.extend(parse_part_checksums(&both[1]));
+            on_a.extend(parse_part_checksums(&both[0]));
+            on_b.extend(parse_part_checksums(&both[1]));
             took = started.elapsed();
         }
+
         let mut suspects = Vec::new();
-        for part in here.keys().chain(there.keys()).copied().collect::<BTreeSet<usize>>() {
-            let rows = [&here, &there].map(|of| of.get(&part).map_or(0, |(count, _)| *count));
-            if here.get(&part) == there.get(&part) {
+        let all_parts: BTreeSet<usize> = on_a.keys().chain(on_b.keys()).copied().collect();
+        for part in all_parts {
+            let rows = [&on_a, &on_b].map(|checksums| checksums.get(&part).map_or(0, |(count, _)| *count));
+            if on_a.get(&part) == on_b.get(&part) {
                 self.result.identical += rows[0];
             } else {
                 let count = rows[0].max(rows[1]) / ROWS_PER_SLICE + 1;
@@ -159,7 +173,8 @@ impl<R: Nodes> Comparison<'_, R> {
         Ok(suspects)
     }
 
-    /// Reads these slices in rounds, with markers sent both ways in between, until each of their rows is known to be equal or not.
+    /// Reads these slices in rounds, with markers sent both ways in between, until each of their rows is known to be
+    /// equal or not.
     async fn compare_rows(
         &mut self,
         sides: &mut [Session],
@@ -167,23 +182,27 @@ impl<R: Nodes> Comparison<'_, R> {
         suspects: Vec<(usize, Slice)>,
     ) -> Result<()> {
         let mut pending: Vec<_> = suspects.into_iter().map(|(part, slice)| (part, slice, None)).collect();
-        let (started, mut unequal) = (Instant::now(), self.result.differing);
+        let started = Instant::now();
+        let mut unequal = self.result.differing;
         while !pending.is_empty() {
             for (part, slice, readings) in std::mem::take(&mut pending) {
                 let is_first = readings.is_none();
                 if is_first && !self.is_held && (unequal >= MAX_DIFFERENCES || started.elapsed() > TOTAL_TIMEOUT) {
-                    self.result.more = true;
+                    self.result.is_incomplete = true;
                     break;
                 }
+
                 let both =
                     session::query_all(sides, &diff.fingerprint.row_hashes_query(&diff.bounds, part, slice)).await?;
-                let (mut here, mut there) = (parse_row_hashes(&both[0]), parse_row_hashes(&both[1]));
-                let keys: BTreeSet<i64> = here.keys().chain(there.keys()).copied().collect();
+                let mut on_a = parse_row_hashes(&both[0]);
+                let mut on_b = parse_row_hashes(&both[1]);
+                let keys: BTreeSet<i64> = on_a.keys().chain(on_b.keys()).copied().collect();
                 let mut rows: Vec<_> = keys
                     .into_iter()
-                    .map(|key| (key, here.remove(&key), there.remove(&key)))
+                    .map(|key| (key, on_a.remove(&key), on_b.remove(&key)))
                     .collect();
-                let identical = rows.extract_if(.., |(_, mine, theirs)| mine == theirs).count() as u64;
+
+                let identical = rows.extract_if(.., |(_, of_a, of_b)| of_a == of_b).count() as u64;
                 let mut readings = readings.unwrap_or_else(|| DiffRounds::with_time_limit(REREAD_TIMEOUT));
                 let changing = readings.drop_and_count_changing_rows(&mut rows, Clone::clone);
                 if !readings.is_finished(changing) {
@@ -191,6 +210,7 @@ impl<R: Nodes> Comparison<'_, R> {
                     pending.push((part, slice, Some(readings)));
                     continue;
                 }
+
                 self.result.identical += identical;
                 self.result.differing += rows.len() as u64;
                 self.result.changing += changing;
@@ -199,9 +219,12 @@ impl<R: Nodes> Comparison<'_, R> {
                         .push((part, rows.into_iter().map(|(key, ..)| key).collect()));
                 }
             }
+
             if !pending.is_empty() {
                 self.result.drained = wait_which_writes_arrive(&self.op.lab, self.nodes).await;
-                pending.retain(|_| self.result.drained == [true; 2]);
+                if self.result.drained != [true; 2] {
+                    break;
+                }
             }
         }
         Ok(())
@@ -215,6 +238,7 @@ impl<R: Nodes> Comparison<'_, R> {
             if keys.is_empty() {
                 break;
             }
+
             let both = session::query_all(sides, &diff.fingerprint.row_texts_query(&diff.bounds, *part, keys)).await?;
             for key in keys {
                 let sides = [0, 1].map(|side| find_key_and_row_by_hash(&both[side], *key));
@@ -237,10 +261,10 @@ impl<R: Nodes> Comparison<'_, R> {
 }
 
 /// For each side, whether its writes have reached the other.
-async fn wait_which_writes_arrive(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2]) -> [bool; 2] {
+async fn wait_which_writes_arrive(lab: &Context, [a, b]: &[NodeName; 2]) -> [bool; 2] {
     let arrive = |from, to| markers::wait_until_writes_arrive(lab, from, to, DRAIN_TIMEOUT);
-    let (there, back) = join(arrive(a, b), arrive(b, a)).await;
-    [there.is_ok(), back.is_ok()]
+    let (a_to_b, b_to_a) = join(arrive(a, b), arrive(b, a)).await;
+    [a_to_b.is_ok(), b_to_a.is_ok()]
 }
 
 fn parse_part_checksums(rows: &TextRows) -> PartChecksums {
@@ -267,7 +291,11 @@ fn parse_row_hashes(rows: &TextRows) -> RowHashes {
 /// The texts of the key with this hash and of its row.
 fn find_key_and_row_by_hash(rows: &TextRows, hash: i64) -> Option<(String, String)> {
     let row = rows.iter().find(|row| row[0] == Some(hash.to_string()))?;
-    let times = row[3].as_deref().filter(|times| *times != "1");
-    let times = times.map_or(String::new(), |times| format!(", {times} times"));
-    Some((row[1].clone()?, row[2].clone()? + &times))
+    let times = match row[3].as_deref() {
+        None | Some("1") => String::new(),
+        Some(times) => format!(", {times} times"),
+    };
+    let key = row[1].clone()?;
+    let text = row[2].clone()?;
+    Some((key, text + &times))
 }

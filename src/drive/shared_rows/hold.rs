@@ -1,16 +1,16 @@
-//! Keeps clients from writing to some tables on several servers, while replication continues. `ddl` and `resolve` work under such a hold.
-//! Clients get SQLSTATE 40001. They can't wait instead, because they would keep the table locks that a schema change needs.
+//! Keeps clients from writing to some tables on several servers, while replication continues. `ddl` and `resolve` work
+//! under such a hold. Clients get SQLSTATE 40001. They can't wait instead, because they would keep the table locks that
+//! a schema change needs.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use replab_model::NodeName;
+use replab_pg::sql::{fingerprints, hold, waits};
 use tokio::time::Instant;
 
-use crate::drive::session::{self, Session};
-use crate::drive::{Context, Result};
-use crate::model::NodeName;
-use crate::pg::sql::{fingerprints, hold, waits};
-use crate::runtime::Nodes;
+use crate::session::{self, Session};
+use crate::{Context, Result};
 
 /// How long the removal of the triggers waits for transactions that use their tables.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
@@ -23,7 +23,7 @@ pub struct Hold {
 
 impl Hold {
     /// Prepares the servers. No writer is stopped yet.
-    pub async fn prepare(lab: &Context<impl Nodes>, nodes: &[NodeName]) -> Result<Self> {
+    pub async fn prepare(lab: &Context, nodes: &[NodeName]) -> Result<Self> {
         let mut hold = Self {
             guards: session::open_all(lab, nodes, false, waits::SHORT_LOCK_TIMEOUT).await?,
         };
@@ -36,7 +36,7 @@ impl Hold {
 
     /// Sessions whose writes pass the hold, and aren't replicated. `as_replica`: see [`hold::stop_replicating`].
     pub async fn open_unreplicated_sessions(
-        lab: &Context<impl Nodes>,
+        lab: &Context,
         nodes: &[NodeName],
         as_lesson: bool,
         as_replica: bool,
@@ -45,8 +45,9 @@ impl Hold {
         session::open_all(lab, nodes, as_lesson, &setup).await
     }
 
-    /// Stops the writers of these tables, and of those from earlier calls. Afterwards no open transaction of a client has written to them. If such
-    /// a transaction doesn't end within a second, this fails with a lock error, and all writers continue.
+    /// Stops the writers of these tables, and of those from earlier calls. Afterwards no open transaction of a client
+    /// has written to them. If such a transaction doesn't end within a second, this fails with a lock error, and all
+    /// writers continue.
     pub async fn stop_writers(&mut self, tables: &[&str]) -> Result<()> {
         let stopped = async {
             session::all_or_first_error(self.guards.iter_mut().map(|guard| create_triggers(guard, tables))).await?;
@@ -70,12 +71,17 @@ impl Hold {
     pub async fn remove(mut self) -> Vec<String> {
         self.resume_writers().await;
         let results = join_all(self.guards.iter_mut().map(drop_triggers)).await;
-        let left = self.guards.iter().zip(results).filter(|(_, result)| result.is_err());
+
         let drop = hold::DROP_TRIGGER_FUNCTION;
-        left.map(|(Session { node, .. }, _)| {
-            format!("The triggers replab_hold may remain on {node}. They stop nobody; `sql {node} {drop}` removes them")
-        })
-        .collect()
+        let mut leftovers = Vec::new();
+        for (Session { node, .. }, result) in self.guards.iter().zip(results) {
+            if result.is_err() {
+                leftovers.push(format!(
+                    "The triggers replab_hold may remain on {node}. They stop nobody; `sql {node} {drop}` removes them"
+                ));
+            }
+        }
+        leftovers
     }
 }
 
@@ -87,15 +93,11 @@ async fn create_triggers(guard: &mut Session, tables: &[&str]) -> Result<()> {
 }
 
 async fn drop_triggers(guard: &mut Session) -> Result<()> {
-    let (statements, deadline) = (
-        guard.column(hold::BEGIN_REMOVAL).await?,
-        Instant::now() + REMOVAL_PATIENCE,
-    );
-    for statement in statements
-        .iter()
-        .map(String::as_str)
-        .chain([hold::DROP_TRIGGER_FUNCTION])
-    {
+    let mut statements = guard.column(hold::BEGIN_REMOVAL).await?;
+    statements.push(hold::DROP_TRIGGER_FUNCTION.to_owned());
+
+    let deadline = Instant::now() + REMOVAL_PATIENCE;
+    for statement in &statements {
         while let Err(failure) = guard.query(statement).await {
             session::pause_if_locked(failure, deadline).await?;
         }

@@ -6,35 +6,26 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use replab_model::NodeName;
 use tokio::time::Instant;
 
-use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
-use crate::drive::{Context, Failure, Result};
-use crate::model::NodeName;
-use crate::runtime::Nodes;
+use crate::polling::{POLL_INTERVAL, poll_until_true};
+use crate::{Context, Failure, Result};
 
 /// Writes that have not arrived within this are reported as missing.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Waits until everything that one server has written by now has reached another.
-pub async fn wait_until_writes_arrive(
-    lab: &Context<impl Nodes>,
-    from: &NodeName,
-    to: &NodeName,
-    limit: Duration,
-) -> Result<()> {
-    let (source, target, started) = (
-        lab.control_connection(from)?,
-        lab.control_connection(to)?,
-        Instant::now(),
-    );
-    let mark = source.write_catch_up_token(from).await?;
-    if !poll_until_true(limit.saturating_sub(started.elapsed()), POLL_INTERVAL, || {
-        target.has_catch_up_token(from, &mark)
-    })
-    .await?
-    {
-        return Err(Failure(format!(
+pub async fn wait_until_writes_arrive(lab: &Context, from: &NodeName, to: &NodeName, limit: Duration) -> Result<()> {
+    let source = lab.control_connection(from)?;
+    let target = lab.control_connection(to)?;
+    let started = Instant::now();
+    let token = source.write_catch_up_token(from).await?;
+
+    let remaining = limit.saturating_sub(started.elapsed());
+    let has_arrived = poll_until_true(remaining, POLL_INTERVAL, || target.has_catch_up_token(from, &token)).await?;
+    if !has_arrived {
+        return Err(Failure::Other(format!(
             "writes of {from} did not arrive at {to} within {} s",
             limit.as_secs()
         )));
@@ -42,8 +33,9 @@ pub async fn wait_until_writes_arrive(
     Ok(())
 }
 
-/// Readings of two copies, with markers sent both ways between them. A row differs only if both
-/// sides still have the versions `V` of the reading before: else a change may still be in transit.
+/// Repeated readings of two copies, with markers sent both ways between them. A row counts as different only if both
+/// sides still have the versions (`V`) that they had in the previous reading. Otherwise a change may still be in
+/// transit.
 pub struct DiffRounds<V> {
     end: Instant,
     before: BTreeSet<V>,
@@ -57,7 +49,8 @@ impl<V: Ord> DiffRounds<V> {
         }
     }
 
-    /// Of the rows that are unequal in this reading, keeps those that differ. Returns the number of the others: they are still changing.
+    /// Keeps only those `unequal` rows whose versions are the same as in the previous reading. Returns the number of
+    /// the others, which are still changing.
     pub fn drop_and_count_changing_rows<T>(&mut self, unequal: &mut Vec<T>, versions: impl Fn(&T) -> V) -> u64 {
         let before = std::mem::replace(&mut self.before, unequal.iter().map(&versions).collect());
         unequal.extract_if(.., |row| !before.contains(&versions(row))).count() as u64

@@ -1,29 +1,29 @@
-//! Gives two servers the same rows. It holds the writers, finds the rows that differ, and replaces only these, each in the table that holds it.
-//! That is one transaction, which isn't replicated. Foreign keys don't cascade in it; they are checked before it commits.
+//! Gives two servers the same rows. It holds the writers, finds the rows that differ, and replaces only these, each in
+//! the table that holds it. That is one transaction, which isn't replicated. Foreign keys don't cascade in it; they are
+//! checked before it commits.
 
 use std::collections::BTreeSet;
 
+use replab_model::basics::text::joined;
+use replab_model::primaries::shared_rows::{DiffResult, ReplicationPair};
+use replab_pg::sql::rows::{RowSelection, TextRows, decode_selected_rows};
+use replab_pg::sql::tables::Table;
+use replab_pg::sql::{self, constraints, fingerprints, shared_rows};
 use tokio::time::Instant;
 
-use crate::drive::session::{self, LOCK_PATIENCE, Session};
-use crate::drive::shared_rows::diff::{Comparison, TableDiff};
-use crate::drive::shared_rows::hold::Hold;
-use crate::drive::shared_rows::tables::{Catalogs, select_rows};
-use crate::drive::shared_rows::{peer_servers_of, read_rows_of_both_sides, wait_for_mutual_replication};
-use crate::drive::{Failure, Operation, Result};
-use crate::model::basics::text::joined;
-use crate::model::primaries::shared_rows::{DiffResult, ReplicationPair};
-use crate::pg::sql::rows::{RowSelection, TextRows, decode_selected_rows};
-use crate::pg::sql::tables::Table;
-use crate::pg::sql::{self, constraints, fingerprints, shared_rows};
-use crate::runtime::Nodes;
+use crate::session::{self, LOCK_PATIENCE, Session};
+use crate::shared_rows::diff::{Comparison, TableDiff};
+use crate::shared_rows::hold::Hold;
+use crate::shared_rows::tables::{Catalogs, select_rows};
+use crate::shared_rows::{peer_servers_of, read_rows_of_both_sides, wait_for_mutual_replication};
+use crate::{Failure, Operation, Result};
 
 /// Longer statements are left out of the steps.
 const MAX_SHOWN_SQL_BYTES: usize = 20_000;
 
 /// A repair of two servers' copies.
-pub struct Repair<'a, R: Nodes> {
-    pub op: &'a Operation<R>,
+pub struct Repair<'a> {
+    pub op: &'a Operation,
     pub pair: &'a ReplicationPair,
     /// The server whose rows stay: 0 or 1.
     pub keep: usize,
@@ -42,7 +42,7 @@ struct Constraint {
     violations: String,
 }
 
-impl<R: Nodes> Repair<'_, R> {
+impl Repair<'_> {
     /// Returns sentences about what it could not clean up.
     pub async fn run(&self) -> Result<Vec<String>> {
         let catalogs = Catalogs::read(&self.op.lab, &self.pair.nodes).await?;
@@ -52,30 +52,35 @@ impl<R: Nodes> Repair<'_, R> {
         let leftovers = hold.remove().await;
         match repaired {
             Ok(()) => Ok(leftovers),
-            Err(Failure(why)) => Err(Failure(joined([why].into_iter().chain(leftovers), ". "))),
+            Err(why) => {
+                let sentences = [why.to_string()].into_iter().chain(leftovers);
+                Err(Failure::Other(joined(sentences, ". ")))
+            }
         }
     }
 
     async fn run_under(&self, hold: &mut Hold, catalogs: &Catalogs<'_>, tables: &[Table]) -> Result<()> {
-        let unchanged = |why: Failure| Failure(format!("nothing was changed: {why}"));
+        let unchanged = |why: Failure| Failure::Other(format!("nothing was changed: {why}"));
         let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
         let constraints = self.read_constraints(&names).await.map_err(unchanged)?;
-        let (held_tables, deadline) = (
-            with_related_tables(catalogs, names, &constraints),
-            Instant::now() + LOCK_PATIENCE,
-        );
+        let held_tables = with_related_tables(catalogs, names, &constraints);
+
+        let deadline = Instant::now() + LOCK_PATIENCE;
         while let Err(failure) = hold.stop_writers(&held_tables).await {
             session::pause_if_locked(failure, deadline).await.map_err(unchanged)?;
         }
+
         if !self.is_blocked {
             return self.replace_differing_rows(catalogs, tables).await.map_err(unchanged);
         }
+
         for table in tables {
             self.unblock_replication(table).await?;
         }
+
         let replaced = self.replace_differing_rows(catalogs, tables).await;
         replaced.map_err(|why| {
-            Failure(format!(
+            Failure::Other(format!(
                 "replication continues, but each server keeps its own rows: {why}"
             ))
         })
@@ -93,11 +98,12 @@ impl<R: Nodes> Repair<'_, R> {
             })
         };
         let all: Option<Vec<Constraint>> = rows.into_iter().map(parse).collect();
-        all.ok_or_else(|| Failure("the constraints can't be read".to_owned()))
+        all.ok_or_else(|| Failure::Other("the constraints can't be read".to_owned()))
     }
 
     async fn replace_differing_rows(&self, catalogs: &Catalogs<'_>, tables: &[Table]) -> Result<()> {
-        let (lab, nodes) = (&self.op.lab, &self.pair.nodes);
+        let lab = &self.op.lab;
+        let nodes = &self.pair.nodes;
         let mut comparison = Comparison {
             op: self.op,
             nodes,
@@ -105,23 +111,29 @@ impl<R: Nodes> Repair<'_, R> {
             result: DiffResult::default(),
         };
         let differing = comparison.compare(tables).await?;
+
         if comparison.result.drained != [true; 2] {
             let [a, b] = nodes;
-            return Err(Failure(format!(
+            return Err(Failure::Other(format!(
                 "writes between {a} and {b} have not all arrived. If one of them can't apply a change, `skip` skips it; then run `resolve` again"
             )));
         }
+
         if differing.is_empty() {
             return Ok(());
         }
+
         let names: Vec<&str> = differing.iter().map(|diff| diff.table.name.as_str()).collect();
         let constraints = self.read_constraints(&names).await?;
+
         // A lesson's table may call its functions: they get no more privileges than the lesson has.
         let as_lesson = with_related_tables(catalogs, names, &constraints)
             .iter()
             .any(|name| catalogs.is_lesson_owned(name));
+
         // Two rows may have swapped the values of a unique column: so all are deleted before any is inserted.
-        let (mut deletes, mut inserts) = (Vec::new(), Vec::new());
+        let mut deletes = Vec::new();
+        let mut inserts = Vec::new();
         let mut source = Session::open(lab, &nodes[self.keep], as_lesson).await?;
         source.query(fingerprints::SESSION).await?;
         for TableDiff {
@@ -138,21 +150,26 @@ impl<R: Nodes> Repair<'_, R> {
                 inserts.push(rows.insert_sql(&fetch_rows(&mut source, &rows).await?));
             }
         }
+
         let text = joined(deletes.iter().chain(&inserts).filter(|text| !text.is_empty()), "; ");
         let other = std::slice::from_ref(&nodes[1 - self.keep]);
         let mut sessions = Hold::open_unreplicated_sessions(lab, other, as_lesson, true).await?;
         let target = &mut sessions[0];
+
         target.query("BEGIN").await?;
         let before = read_violations(target, &constraints).await?;
         self.run_and_show(target, &text).await?;
-        if let Some((number, key)) = read_violations(target, &constraints).await?.difference(&before).next() {
+        let after = read_violations(target, &constraints).await?;
+        if let Some((number, key)) = after.difference(&before).next() {
             return Err(self.describe_violation(&constraints[*number], key));
         }
+
         target.query("COMMIT").await.map(drop)
     }
 
     fn describe_violation(&self, Constraint { name, tables, .. }: &Constraint, key: &str) -> Failure {
-        let (kept, other) = (&self.pair.nodes[self.keep], &self.pair.nodes[1 - self.keep]);
+        let kept = &self.pair.nodes[self.keep];
+        let other = &self.pair.nodes[1 - self.keep];
         let together = if tables[0] == tables[1] {
             String::new()
         } else {
@@ -162,34 +179,38 @@ impl<R: Nodes> Repair<'_, R> {
             )
         };
         let advice = if together.is_empty() { "Correct" } else { "correct" };
-        Failure(format!(
+        Failure::Other(format!(
             "on {other}, the key {key} would violate {name}. {together}{advice} the rows on {kept} first"
         ))
     }
 
-    /// Lets changes arrive that clash with rows of `replab.items`: the rows are taken out on both sides until then, and put back. Those that differ
-    /// go first. The others follow if that doesn't help: a third server may have sent the row that a change clashes with.
+    /// Unblocks changes that clash with rows of `replab.items`. The rows are deleted on both sides until the changes
+    /// have arrived, and then restored. The rows that differ are deleted first. The identical ones follow if that
+    /// doesn't help: a third server may have sent the row that a change clashes with.
     async fn unblock_replication(&self, items: &Table) -> Result<()> {
-        let (lab, sides) = (&self.op.lab, peer_servers_of(&self.op.lab, self.pair)?);
+        let lab = &self.op.lab;
+        let sides = peer_servers_of(&self.op.lab, self.pair)?;
         let rows = read_rows_of_both_sides(lab, &self.pair.nodes).await?;
         let (differing, identical): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.sides[0] != row.sides[1]);
         let mut sessions = Hold::open_unreplicated_sessions(lab, &self.pair.nodes, items.is_lesson_owned, true).await?;
-        let (mut restores, mut arrived) = ([Vec::new(), Vec::new()], Ok(()));
+
+        let mut restores = [Vec::new(), Vec::new()];
+        let mut arrived = Ok(());
+
         for (round, rows) in [differing, identical].into_iter().enumerate() {
             if rows.is_empty() && (round == 0 || arrived.is_err()) {
                 continue;
             }
-            let rows = select_rows(
-                items,
-                shared_rows::ids_condition(&rows.iter().map(|row| row.id).collect::<Vec<_>>()),
-            );
+
+            let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
+            let rows = select_rows(items, shared_rows::ids_condition(&ids));
             arrived = async {
                 for ((session, side), restore) in sessions.iter_mut().zip(&sides).zip(&mut restores) {
-                    let own = fetch_rows(session, &rows).await?;
+                    let saved = fetch_rows(session, &rows).await?;
                     restore.insert(0, rows.delete_sql());
-                    restore.push(rows.insert_sql(&own));
+                    restore.push(rows.insert_sql(&saved));
                     self.run_and_show(session, &rows.delete_sql()).await?;
-                    // `disable_on_error` may have disabled it.
+                    // `disable_on_error` may have disabled the subscription.
                     session::run_apart(lab, side.name, &sql::enable_subscription(side.subscription, true)).await?;
                 }
                 wait_for_mutual_replication(lab, self.pair).await
@@ -199,13 +220,14 @@ impl<R: Nodes> Repair<'_, R> {
                 break;
             }
         }
+
         let texts = restores.map(|restore| restore.join("; "));
         let restoring = sessions
             .iter_mut()
             .zip(&texts)
             .map(|(session, text)| self.run_and_show(session, text));
         session::all_or_first_error(restoring).await.map_err(|why| {
-            Failure(format!(
+            Failure::Other(format!(
                 "rows of {} were taken out, and could not be put back: {why}. The steps show them",
                 items.name
             ))
@@ -249,7 +271,7 @@ fn require_repairable(table: &Table) -> Result<()> {
     } else {
         return Ok(());
     };
-    Err(Failure(format!(
+    Err(Failure::Other(format!(
         "{} can't be repaired row by row: {why}. Change its rows with `sql`",
         table.name
     )))
@@ -257,20 +279,17 @@ fn require_repairable(table: &Table) -> Result<()> {
 
 async fn fetch_rows(session: &mut Session, rows: &RowSelection) -> Result<TextRows> {
     let answer = session.query(&rows.select_sql()).await?;
-    decode_selected_rows(&answer).ok_or_else(|| Failure(format!("{}: its rows could not be read", session.node)))
+    decode_selected_rows(&answer).ok_or_else(|| Failure::Other(format!("{}: its rows could not be read", session.node)))
 }
 
-/// The keys that violate these constraints, each with its constraint's index. Apply workers skip the same checks, so there may be some already.
+/// The keys that violate these constraints, each with its constraint's index. Apply workers skip the same checks, so
+/// there may be some already.
 async fn read_violations(session: &mut Session, constraints: &[Constraint]) -> Result<BTreeSet<(usize, String)>> {
     let mut all = BTreeSet::new();
     for (number, constraint) in constraints.iter().enumerate() {
-        all.extend(
-            session
-                .column(&constraint.violations)
-                .await?
-                .into_iter()
-                .map(|key| (number, key)),
-        );
+        for key in session.column(&constraint.violations).await? {
+            all.insert((number, key));
+        }
     }
     Ok(all)
 }

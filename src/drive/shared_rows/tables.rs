@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use crate::drive::session::{self, Session};
-use crate::drive::{Context, Failure, Result};
-use crate::model::NodeName;
-use crate::model::basics::text::joined;
-use crate::model::primaries::shared_rows::ALL_TABLES;
-use crate::pg::sql::rows::RowSelection;
-use crate::pg::sql::tables::{self, Table, Tables, tables_holding_rows_of};
-use crate::runtime::Nodes;
+use replab_model::NodeName;
+use replab_model::basics::text::joined;
+use replab_model::primaries::shared_rows::ALL_TABLES;
+use replab_pg::sql::rows::RowSelection;
+use replab_pg::sql::tables::{self, Table, Tables, tables_holding_rows_of};
+
+use crate::session::{self, Session};
+use crate::{Context, Failure, Result};
 
 pub async fn read_tables(session: &mut Session) -> Result<Tables> {
     let rows = session.query(tables::ALL).await?;
-    tables::parse_tables(&rows).map_err(|why| Failure(format!("{}: its catalogs can't be read: {why}", session.node)))
+    tables::parse_tables(&rows)
+        .map_err(|why| Failure::Other(format!("{}: its catalogs can't be read: {why}", session.node)))
 }
 
 /// The tables of two servers.
@@ -23,7 +24,7 @@ pub struct Catalogs<'a> {
 }
 
 impl<'a> Catalogs<'a> {
-    pub async fn read(lab: &Context<impl Nodes>, nodes: &'a [NodeName; 2]) -> Result<Self> {
+    pub async fn read(lab: &Context, nodes: &'a [NodeName; 2]) -> Result<Self> {
         let each = nodes
             .iter()
             .map(|node| async move { read_tables(&mut Session::open(lab, node, false).await?).await });
@@ -33,28 +34,24 @@ impl<'a> Catalogs<'a> {
         })
     }
 
-    /// The tables that hold the rows of those in `selection`: names with commas between them, or [`ALL_TABLES`]. Each has what is true of it on
-    /// both servers. An error if one of them is missing on a server, or has other columns there.
+    /// The tables that hold the rows of those in `selection`: names with commas between them, or [`ALL_TABLES`]. Each
+    /// has what is true of it on both servers. An error if one of them is missing on a server, or has other columns
+    /// there.
     pub fn select(&self, selection: &str) -> Result<Vec<Table>> {
         let mut names = BTreeSet::new();
         if selection == ALL_TABLES {
-            let published = self
-                .tables
-                .iter()
-                .flat_map(Tables::values)
-                .filter(|table| table.is_published);
-            names.extend(
-                published
-                    .filter(|table| table.holds_rows)
-                    .map(|table| table.name.as_str()),
-            );
+            let all = self.tables.iter().flat_map(Tables::values);
+            let published = all.filter(|table| table.is_published && table.holds_rows);
+            names.extend(published.map(|table| table.name.as_str()));
         } else if let Some(name) = self.full_name(selection) {
             names = self.tables_holding_rows_of(name);
         } else {
             for name in selection.split(',') {
-                names.extend(self.tables_holding_rows_of(self.full_name(name).ok_or_else(|| self.missing(0, name))?));
+                let full_name = self.full_name(name).ok_or_else(|| self.missing_table_error(0, name))?;
+                names.extend(self.tables_holding_rows_of(full_name));
             }
         }
+
         names.into_iter().map(|name| self.common_table(name)).collect()
     }
 
@@ -73,6 +70,7 @@ impl<'a> Catalogs<'a> {
             .any(|all| all.get(name).is_some_and(|table| table.is_lesson_owned))
     }
 
+    /// Finds a table by its name as given, or in the schemas `public` and `replab`.
     fn full_name(&self, name: &str) -> Option<&str> {
         let candidates = [name.to_owned(), format!("public.{name}"), format!("replab.{name}")];
         let found = candidates
@@ -81,40 +79,45 @@ impl<'a> Catalogs<'a> {
         found.map(|table| table.name.as_str())
     }
 
-    fn missing(&self, side: usize, name: &str) -> Failure {
+    fn missing_table_error(&self, side: usize, name: &str) -> Failure {
         let known = joined(self.tables[side].keys(), ", ");
-        Failure(format!(
+        Failure::Other(format!(
             "{} has no ordinary table {name}; it has {known}",
             self.nodes[side]
         ))
     }
 
+    /// Describes a table with what is true of it on both servers.
     fn common_table(&self, name: &str) -> Result<Table> {
-        let on = |side: usize| {
+        let table_on = |side: usize| {
             self.tables[side]
                 .get(name)
                 .filter(|table| table.holds_rows)
-                .ok_or_else(|| self.missing(side, name))
+                .ok_or_else(|| self.missing_table_error(side, name))
         };
-        let (mine, theirs) = (on(0)?, on(1)?);
-        let [here, there] = [mine, theirs].map(|table| BTreeSet::from_iter(table.column_names()));
-        if let Some(column) = here.symmetric_difference(&there).next() {
+        let on_a = table_on(0)?;
+        let on_b = table_on(1)?;
+
+        let columns_a = BTreeSet::from_iter(on_a.column_names());
+        let columns_b = BTreeSet::from_iter(on_b.column_names());
+        if let Some(column) = columns_a.symmetric_difference(&columns_b).next() {
             let [a, b] = self.nodes;
-            let (has, lacks) = if here.contains(column) { (a, b) } else { (b, a) };
-            return Err(Failure(format!(
+            let (has, lacks) = if columns_a.contains(column) { (a, b) } else { (b, a) };
+            return Err(Failure::Other(format!(
                 "{name} has the column {column} on {has}, not on {lacks}"
             )));
         }
+
         Ok(Table {
             // A server without the key may have NULLs in its columns.
-            key: if mine.key == theirs.key {
-                mine.key.clone()
+            key: if on_a.key == on_b.key {
+                on_a.key.clone()
             } else {
                 Vec::new()
             },
-            filters: &mine.filters | &theirs.filters,
+            filters: &on_a.filters | &on_b.filters,
             is_lesson_owned: self.is_lesson_owned(name),
-            ..mine.clone()
+            ..on_a.clone()
         })
     }
 }

@@ -1,49 +1,50 @@
-//! Changes the schema of all primaries. Logical replication sends rows and no DDL, and a subscriber stops at a row that doesn't fit its table.
+//! Changes the schema of all primaries. Logical replication sends rows and no DDL, and a subscriber stops at a row that
+//! doesn't fit its table.
 //!
 //! 1. Hold the writers of the tables that the change touches, and wait until their rows have arrived everywhere.
-//! 2. Run the change in a transaction on each server, under a replication origin, so that its row changes aren't sent to the others.
+//! 2. Run the change in a transaction on each server, under a replication origin, so that its row changes aren't sent
+//!    to the others.
 //! 3. Compare definitions, publications and rows within these transactions (`comparison`).
 //! 4. Commit on all servers or on none, refresh the subscriptions, and let the writers continue.
 //!
-//! The statement is never parsed: its locks and the catalogs show what it touches. So the first attempt holds no table, and is rolled back if it
-//! touched any.
+//! The statement is never parsed: its locks and the catalogs show what it touches. So the first attempt holds no table,
+//! and is rolled back if it touched any.
 
 mod comparison;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use comparison::{Attempt, ServerChange, Snapshot};
 use futures_util::future::{join_all, try_join_all};
+use replab_model::NodeName;
+use replab_model::basics::text::joined;
+use replab_model::lab::messages::OpOutput;
+use replab_model::primaries::schema_change::SchemaChange;
+use replab_model::primaries::subscriptions::ResolvedSubscription;
+use replab_pg::sql::tables::Table;
+use replab_pg::sql::{ddl, hold, shared_rows, waits};
 use tokio::time::Instant;
 
-use crate::drive::session::{self, LOCK_PATIENCE, Session};
-use crate::drive::shared_rows::hold::Hold;
-use crate::drive::shared_rows::markers;
-use crate::drive::shared_rows::tables::read_tables;
-use crate::drive::{ActionResult, Failure, Operation, Result};
-use crate::model::NodeName;
-use crate::model::basics::text::joined;
-use crate::model::lab::messages::OpOutput;
-use crate::model::primaries::schema_change::SchemaChange;
-use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::pg::sql::tables::Table;
-use crate::pg::sql::{ddl, hold, shared_rows, waits};
-use crate::runtime::Nodes;
-use comparison::{Attempt, ServerChange, Snapshot};
+use crate::session::{self, LOCK_PATIENCE, Session};
+use crate::shared_rows::hold::Hold;
+use crate::shared_rows::markers;
+use crate::shared_rows::tables::read_tables;
+use crate::{ActionResult, Failure, Operation, Result};
 
 /// Even a busy server's last rows arrive within this.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A schema change, and the servers that get it.
-pub struct Ddl<'a, R: Nodes> {
-    pub op: &'a Operation<R>,
+pub struct Ddl<'a> {
+    pub op: &'a Operation,
     pub text: &'a str,
     /// The groups' primaries.
     pub nodes: &'a [NodeName],
     /// The subscriptions between them.
-    pub placed: &'a [ResolvedSubscription],
+    pub subscriptions: &'a [ResolvedSubscription],
     /// Whether it runs with a lesson's privileges.
-    pub lesson: bool,
+    pub as_lesson: bool,
 }
 
 /// A change that all servers have run, and none has committed.
@@ -54,19 +55,22 @@ struct Prepared {
     transaction_ids: Vec<String>,
 }
 
-impl<R: Nodes> Ddl<'_, R> {
+impl Ddl<'_> {
     pub async fn apply_to_all(&self) -> ActionResult {
         let mut hold = Hold::prepare(&self.op.lab, self.nodes).await.map_err(nothing_changed)?;
         let result = self.apply_under(&mut hold).await;
         let leftovers = hold.remove().await;
         match result {
             Ok(report) => Ok(OpOutput::SchemaChanged(SchemaChange { leftovers, ..report })),
-            Err(Failure(why)) => Err(Failure(joined([why].into_iter().chain(leftovers), ". "))),
+            Err(why) => {
+                let sentences = [why.to_string()].into_iter().chain(leftovers);
+                Err(Failure::Other(joined(sentences, ". ")))
+            }
         }
     }
 
     async fn apply_under(&self, hold: &mut Hold) -> Result<SchemaChange> {
-        let sessions = Hold::open_unreplicated_sessions(&self.op.lab, self.nodes, self.lesson, false);
+        let sessions = Hold::open_unreplicated_sessions(&self.op.lab, self.nodes, self.as_lesson, false);
         let mut sessions = sessions.await.map_err(nothing_changed)?;
         let prepared = self.prepare(hold, &mut sessions).await.map_err(nothing_changed)?;
         self.commit(&mut sessions, &prepared).await?;
@@ -76,7 +80,8 @@ impl<R: Nodes> Ddl<'_, R> {
 
     /// Repeats the change until it has got its locks, and all tables that it touches are held.
     async fn prepare(&self, hold: &mut Hold, sessions: &mut [Session]) -> Result<Prepared> {
-        let (mut held_tables, deadline) = (BTreeSet::new(), Instant::now() + LOCK_PATIENCE);
+        let mut held_tables = BTreeSet::new();
+        let deadline = Instant::now() + LOCK_PATIENCE;
         session::query_all(sessions, waits::SHORT_LOCK_TIMEOUT).await?;
         loop {
             let failure = match self.attempt(hold, sessions, &mut held_tables).await {
@@ -84,6 +89,7 @@ impl<R: Nodes> Ddl<'_, R> {
                 Ok(None) => None,
                 Err(failure) => Some(failure),
             };
+
             // A session that has ended is rolled back too, and fails the next attempt.
             drop(session::query_all(sessions, "ROLLBACK").await);
             hold.resume_writers().await;
@@ -93,37 +99,43 @@ impl<R: Nodes> Ddl<'_, R> {
         }
     }
 
-    /// Leaves a transaction open in each session. None: the change touched tables that weren't held, and they are in `held_tables` now.
+    /// Runs the change once, and leaves a transaction open in each session. Returns None if the change touched tables
+    /// that weren't held; they are added to `held_tables` for the next attempt.
     async fn attempt(
         &self,
         hold: &mut Hold,
         sessions: &mut [Session],
         held_tables: &mut BTreeSet<String>,
     ) -> Result<Option<Prepared>> {
-        hold.stop_writers(&held_tables.iter().map(String::as_str).collect::<Vec<_>>())
-            .await?;
+        let names: Vec<&str> = held_tables.iter().map(String::as_str).collect();
+        hold.stop_writers(&names).await?;
         self.drain_subscriptions().await?;
+
         let servers = sessions
             .iter_mut()
             .map(|session| run_change(session, self.text, held_tables));
         let mut attempt = Attempt {
             servers: session::all_or_first_error(servers).await?,
         };
-        attempt.refuse_row_changes_and_lost_filters().map_err(Failure)?;
+        attempt.refuse_row_changes_and_lost_filters().map_err(Failure::Other)?;
+
         let needed = attempt.tables_to_hold();
         if !needed.is_subset(held_tables) {
             held_tables.extend(needed);
             return Ok(None);
         }
-        let (added, touched) = (attempt.tables_to_publish(), attempt.touched_tables());
+
+        let added = attempt.tables_to_publish();
+        let touched = attempt.touched_tables();
         let servers = sessions.iter_mut().zip(&mut attempt.servers);
         session::all_or_first_error(
             servers.map(|(session, server)| publish_and_check(session, server, &added, &touched)),
         )
         .await?;
-        let report = attempt.compare(&touched).map_err(Failure)?;
+
+        let report = attempt.compare(&touched).map_err(Failure::Other)?;
         let outdated = self
-            .placed
+            .subscriptions
             .iter()
             .filter(|one| attempt.is_outdated(one, &touched))
             .cloned()
@@ -147,6 +159,7 @@ impl<R: Nodes> Ddl<'_, R> {
                 "(a trigger rejects writes to {tables}, and the subscriptions catch up)"
             ));
         }
+
         let [create_origin, use_origin, _] = shared_rows::SET_UP_ORIGIN;
         let start = [create_origin, use_origin, "BEGIN", self.text.trim_end_matches(';')].map(str::to_owned);
         let text = joined(
@@ -156,30 +169,29 @@ impl<R: Nodes> Ddl<'_, R> {
         for node in self.nodes {
             self.op.steps.record_sql(node, &text);
         }
+
         self.op
             .steps
             .record_note("(definitions, publications and rows are compared; then all commit)");
     }
 
-    /// Where a commit fails, the server is asked what became of its transaction.
+    /// Commits on all servers. Where a commit fails, the server is asked what became of its transaction.
     async fn commit(&self, sessions: &mut [Session], prepared: &Prepared) -> Result<()> {
         let results = join_all(sessions.iter_mut().map(|session| session.query("COMMIT"))).await;
-        let (mut errors, mut committed, mut aborted, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut errors = Vec::new();
+        let mut committed = Vec::new();
+        let mut aborted = Vec::new();
+        let mut unknown = Vec::new();
         for ((node, result), id) in self.nodes.iter().zip(results).zip(&prepared.transaction_ids) {
             let Err(failure) = result else {
                 committed.push(node);
                 continue;
             };
+
             errors.push(failure);
             let status = ddl::transaction_status(id);
-            match self
-                .op
-                .lab
-                .control_connection(node)?
-                .query_value::<String>(&status)
-                .await
-                .as_deref()
-            {
+            let control = self.op.lab.control_connection(node)?;
+            match control.query_value::<String>(&status).await.as_deref() {
                 Ok("committed") => committed.push(node),
                 Ok("aborted") => aborted.push(node),
                 _ => unknown.push(format!(
@@ -187,13 +199,16 @@ impl<R: Nodes> Ddl<'_, R> {
                 )),
             }
         }
+
         if committed.len() == self.nodes.len() {
             return Ok(());
         }
-        let why = Failure(joined(errors, "; "));
+
+        let why = Failure::Other(joined(errors, "; "));
         if aborted.len() == self.nodes.len() {
             return Err(nothing_changed(why));
         }
+
         let states = committed.iter().map(|node| format!("{node} has the change"));
         let states = states
             .chain(aborted.iter().map(|node| format!("{node} doesn't have it")))
@@ -203,32 +218,37 @@ impl<R: Nodes> Ddl<'_, R> {
             .published
             .iter()
             .map(|table| format!("; {}", ddl::publish(table)));
+
         let repair = format!(
             "`sql NODE {}{}`",
             self.text.trim_end_matches(';'),
             publish.collect::<String>()
         );
-        let then = if prepared.outdated.is_empty() {
+
+        let advice = if prepared.outdated.is_empty() {
             String::new()
         } else {
             refresh_advice(&prepared.outdated)
         };
-        Err(Failure(format!(
-            "{why}. {}. Where it is missing, run {repair}{then}",
+
+        Err(Failure::Other(format!(
+            "{why}. {}. Where it is missing, run {repair}{advice}",
             joined(states, "; ")
         )))
     }
 
-    /// The subscriptions catch up first: one with `origin = any` would otherwise get the rows that the change put into a new table.
+    /// Makes the outdated subscriptions replicate the new tables. They catch up first: one with `origin = any` would
+    /// otherwise get the rows that the change put into a new table.
     async fn refresh_subscriptions(&self, outdated: &[ResolvedSubscription]) -> Result<()> {
-        let unfinished = |why: Failure, left: &[ResolvedSubscription]| {
-            let then = if left.is_empty() {
+        let unfinished = |why: Failure, remaining: &[ResolvedSubscription]| {
+            let advice = if remaining.is_empty() {
                 String::new()
             } else {
-                refresh_advice(left)
+                refresh_advice(remaining)
             };
-            Failure(format!("every server has the change, but {why}{then}"))
+            Failure::Other(format!("every server has the change, but {why}{advice}"))
         };
+
         self.drain_subscriptions()
             .await
             .map_err(|why| unfinished(why, outdated))?;
@@ -242,13 +262,14 @@ impl<R: Nodes> Ddl<'_, R> {
 
     /// Waits until every subscriber has all that its publisher has written by now, and what others forward to it.
     async fn drain_subscriptions(&self) -> Result<()> {
-        let hops = if self.placed.iter().any(|one| one.plan.forwards) {
+        let hops = if self.subscriptions.iter().any(|one| one.plan.forwards) {
             self.nodes.len() - 1
         } else {
             1
         };
+
         for _ in 0..hops {
-            let all = self.placed.iter().map(|one| {
+            let all = self.subscriptions.iter().map(|one| {
                 markers::wait_until_writes_arrive(&self.op.lab, &one.publisher, &one.subscriber, ARRIVAL_TIMEOUT)
             });
             try_join_all(all).await?;
@@ -261,18 +282,26 @@ impl<R: Nodes> Ddl<'_, R> {
 async fn run_change(session: &mut Session, text: &str, held_tables: &BTreeSet<String>) -> Result<ServerChange> {
     let mut before = read_snapshot(session).await?;
     read_checksums(session, &mut before, held_tables).await?;
-    let locks = session.try_query(&ddl::begin_and_run(text)).await?.map_err(|error| {
-        let Failure(why) = session.describe_error(&error);
-        // This SQLSTATE has other causes, too; the message only chooses a hint here.
-        let is_transaction = error.code == ddl::FEATURE_NOT_SUPPORTED && why.contains("transaction commands");
-        Failure(if is_transaction {
-            why + ". Leave BEGIN and COMMIT out: on each server it is one transaction"
-        } else {
-            why
-        })
-    })?;
-    let lock = |row: &Vec<Option<String>>| Some((row[0].as_ref()?.parse().ok()?, row[1].as_deref() == Some("t")));
-    let locked = locks.iter().filter_map(lock).collect();
+
+    let locks = match session.try_query(&ddl::begin_and_run(text)).await? {
+        Ok(locks) => locks,
+        Err(error) => {
+            let failure = session.describe_error(&error);
+            // This SQLSTATE has other causes, too; the message only chooses a hint here.
+            if error.code == ddl::FEATURE_NOT_SUPPORTED && error.message.contains("transaction commands") {
+                let hint = "Leave BEGIN and COMMIT out: on each server it is one transaction";
+                return Err(Failure::Other(format!("{failure}. {hint}")));
+            }
+            return Err(failure);
+        }
+    };
+
+    let parse_lock = |row: &Vec<Option<String>>| {
+        let oid = row[0].as_ref()?.parse().ok()?;
+        let has_written = row[1].as_deref() == Some("t");
+        Some((oid, has_written))
+    };
+    let locked = locks.iter().filter_map(parse_lock).collect();
     Ok(ServerChange {
         node: session.node.clone(),
         before,
@@ -281,7 +310,8 @@ async fn run_change(session: &mut Session, text: &str, held_tables: &BTreeSet<St
     })
 }
 
-/// Within the change's transaction: holds and publishes its new tables, checks that PostgreSQL can replicate what it altered, and reads the result.
+/// Within the change's transaction: holds and publishes its new tables, checks that PostgreSQL can replicate what it
+/// altered, and reads the result.
 async fn publish_and_check(
     session: &mut Session,
     server: &mut ServerChange,
@@ -294,17 +324,18 @@ async fn publish_and_check(
             session.query(&hold::publish(&table.name)).await?;
         }
     }
+
     if !added.is_empty() {
         server.after = read_snapshot(session).await?;
     }
+
     let altered = server.altered_tables();
-    for table in server
-        .after
-        .published_tables()
-        .filter(|table| altered.contains(&table.oid))
-    {
-        check_replicable(session, table).await?;
+    for table in server.after.published_tables() {
+        if altered.contains(&table.oid) {
+            check_replicable(session, table).await?;
+        }
     }
+
     read_checksums(session, &mut server.after, touched).await
 }
 
@@ -322,13 +353,13 @@ async fn check_replicable(session: &mut Session, table: &Table) -> Result<()> {
         )
     } else {
         match session.query(&ddl::check_replica_identity(table)).await {
-            Err(failure) if !session::is_lock_error(&failure) => {
+            Err(failure @ Failure::Other(_)) => {
                 format!("{failure}. It needs a primary key that isn't deferrable, or another usable REPLICA IDENTITY")
             }
             checked => return checked.map(drop),
         }
     };
-    Err(Failure(format!("{} can't be replicated: {why}", table.name)))
+    Err(Failure::Other(format!("{} can't be replicated: {why}", table.name)))
 }
 
 async fn read_snapshot(session: &mut Session) -> Result<Snapshot> {
@@ -344,14 +375,16 @@ async fn read_snapshot(session: &mut Session) -> Result<Snapshot> {
 /// Adds the checksums of those of these tables that PostgreSQL replicates.
 async fn read_checksums(session: &mut Session, snapshot: &mut Snapshot, names: &BTreeSet<String>) -> Result<()> {
     let mut checksums = BTreeMap::new();
-    for table in snapshot
-        .published_tables()
-        .filter(|table| names.contains(&table.name) && !table.restricts_owner)
-    {
+    for table in snapshot.published_tables() {
+        if !names.contains(&table.name) || table.restricts_owner {
+            continue;
+        }
+
         let found = ddl::parse_checksums(table, &session.query(&ddl::checksums(table)).await?);
-        let missing = || Failure(format!("{} returned no checksum of {}", session.node, table.name));
+        let missing = || Failure::Other(format!("{} returned no checksum of {}", session.node, table.name));
         checksums.insert(table.oid, found.ok_or_else(missing)?);
     }
+
     snapshot.checksums = checksums;
     Ok(())
 }
@@ -369,5 +402,5 @@ fn refresh_advice(outdated: &[ResolvedSubscription]) -> String {
 }
 
 fn nothing_changed(why: Failure) -> Failure {
-    Failure(format!("nothing was changed: {why}"))
+    Failure::Other(format!("nothing was changed: {why}"))
 }

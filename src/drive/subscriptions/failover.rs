@@ -4,19 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use replab_model::lab::messages::OpOutput;
+use replab_model::nodes::sample::Role;
+use replab_model::primaries::subscriptions::ResolvedSubscription;
+use replab_model::{Lsn, NodeName, lock_ignoring_poison};
+use replab_pg::conf::{SYNC_SLOTS, Setting};
+use replab_pg::control::Control;
+use replab_pg::sql;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
-use crate::drive::subscriptions::publisher_conninfo;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, session};
-use crate::model::lab::messages::OpOutput;
-use crate::model::nodes::sample::Role;
-use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::model::{Lsn, NodeName, lock_ignoring_poison};
-use crate::pg::conf::{SYNC_SLOTS, Setting};
-use crate::pg::control::Control;
-use crate::pg::sql;
-use crate::runtime::Nodes;
+use crate::polling::{POLL_INTERVAL, poll_until_true};
+use crate::subscriptions::publisher_conninfo;
+use crate::{ActionResult, Context, Failure, Operation, Result, link, session};
 
 const WORKER_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long [`spawn_slot_sync`] runs: a rejoining standby may have much to replay first.
@@ -24,22 +23,24 @@ const SYNC_TIMEOUT: Duration = Duration::from_mins(10);
 /// Its polling interval: the slot sync worker polls five times a second.
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The subscriptions to this node's group. Their publisher is this node, or one that it follows, perhaps through other standbys.
-fn subscription_names_to_group(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
-    let most = lab.nodes().len() + 1;
-    let upstreams = std::iter::successors(Some(node.clone()), |node| lab.upstream_of(node)).take(most);
-    let found = upstreams
-        .map(|node| lab.subscriptions.published_by(&node))
-        .find(|placed| !placed.is_empty());
-    found
-        .iter()
-        .flatten()
-        .map(|subscription| subscription.plan.name())
-        .collect()
+/// The subscriptions to this node's group. Their publisher is this node, or one that it follows, perhaps through other
+/// standbys.
+fn subscription_names_to_group(lab: &Context, node: &NodeName) -> Vec<String> {
+    // The limit ends the walk if the upstreams form a cycle.
+    let max_nodes = lab.nodes().len() + 1;
+    let upstreams = std::iter::successors(Some(node.clone()), |node| lab.upstream_of(node)).take(max_nodes);
+    for upstream in upstreams {
+        let published = lab.subscriptions.published_by(&upstream);
+        if !published.is_empty() {
+            return published.iter().map(|subscription| subscription.plan.name()).collect();
+        }
+    }
+    Vec::new()
 }
 
-/// Creates the slots of other groups' subscriptions on a promoted standby before clients write there, so that subscribers miss nothing.
-pub async fn create_subscriber_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result<()> {
+/// Creates the slots of other groups' subscriptions on a promoted standby before clients write there, so that
+/// subscribers miss nothing.
+pub async fn create_subscriber_slots(op: &Operation, node: &NodeName) -> Result<()> {
     let published = subscription_names_to_group(&op.lab, node);
     if !published.is_empty() {
         op.run_and_show_sql(node, sql::shared_rows::SKIP_ISSUED_KEYS).await?;
@@ -50,7 +51,7 @@ pub async fn create_subscriber_slots(op: &Operation<impl Nodes>, node: &NodeName
     Ok(())
 }
 
-async fn create_missing_slot(op: &Operation<impl Nodes>, node: &NodeName, name: &str) -> Result<()> {
+async fn create_missing_slot(op: &Operation, node: &NodeName, name: &str) -> Result<()> {
     let text = sql::create_logical_slot(name, op.lab.syncs_failover_slots());
     if !session::run_apart(&op.lab, node, &text).await?.is_empty() {
         op.steps.record_sql(node, text);
@@ -59,45 +60,50 @@ async fn create_missing_slot(op: &Operation<impl Nodes>, node: &NodeName, name: 
 }
 
 /// Drops the subscriptions' slots on a former primary: they would keep it from copying those of its new upstream.
-pub async fn drop_subscriber_slots(lab: &Context<impl Nodes>, control: &Control) -> Result<()> {
+pub async fn drop_subscriber_slots(lab: &Context, control: &Control) -> Result<()> {
     for subscription in lab.subscriptions.all() {
         control.execute(&sql::drop_slot(&subscription.plan.name())).await?;
     }
     Ok(())
 }
 
-/// Keeps a standby from copying slots until it has caught up ([`spawn_slot_sync`]); then its own setting is restored. The slot
-/// sync worker waits for replay, and replay may wait for that worker's snapshot: for 30 seconds, where catalogs have changed.
-pub fn settings_with_slot_sync_paused(
-    lab: &Context<impl Nodes>,
-    node: &NodeName,
-    mut own: Vec<Setting>,
-) -> Vec<Setting> {
+/// Keeps a standby from copying slots until it has caught up ([`spawn_slot_sync`]); then its own setting is restored.
+/// The slot sync worker waits for replay, and replay may wait for that worker's snapshot: for 30 seconds, where
+/// catalogs have changed.
+pub fn settings_with_slot_sync_paused(lab: &Context, node: &NodeName, mut settings: Vec<Setting>) -> Vec<Setting> {
     if lab.syncs_failover_slots() {
-        let before = own.iter().position(|s| s.name() == SYNC_SLOTS).map(|at| own.remove(at));
-        own.extend(Setting::new(SYNC_SLOTS, "off"));
+        let position = settings.iter().position(|setting| setting.name() == SYNC_SLOTS);
+        let before = position.map(|index| settings.remove(index));
+        if let Ok(paused) = Setting::new(SYNC_SLOTS, "off") {
+            settings.push(paused);
+        }
         lock_ignoring_poison(&lab.subscriptions.held_slot_sync).insert(node.clone(), before);
     }
-    own
+    settings
 }
 
 /// A node's own settings without what [`settings_with_slot_sync_paused`] changed.
-pub fn settings_without_sync_pause(lab: &Context<impl Nodes>, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
+pub fn settings_without_sync_pause(lab: &Context, node: &NodeName, mut settings: Vec<Setting>) -> Vec<Setting> {
     if let Some(before) = lock_ignoring_poison(&lab.subscriptions.held_slot_sync).get(node) {
-        own.retain(|s| s.name() != SYNC_SLOTS);
-        own.extend(before.clone());
+        settings.retain(|setting| setting.name() != SYNC_SLOTS);
+        if let Some(setting) = before {
+            settings.push(setting.clone());
+        }
     }
-    own
+    settings
 }
 
 /// Helps the standbys of a primary, in the background, to get copies of its slots that outlast a promotion.
-pub fn spawn_slot_sync<R: Nodes>(lab: &Arc<Context<R>>, primary: &NodeName) {
+pub fn spawn_slot_sync(lab: &Arc<Context>, primary: &NodeName) {
     if !lab.syncs_failover_slots() {
         return;
     }
-    let (lab, primary) = (Arc::clone(lab), primary.clone());
+
+    let lab = Arc::clone(lab);
+    let primary = primary.clone();
     tokio::spawn(async move {
-        let (end, mut goals) = (Instant::now() + SYNC_TIMEOUT, BTreeMap::new());
+        let end = Instant::now() + SYNC_TIMEOUT;
+        let mut goals = BTreeMap::new();
         while Instant::now() < end && !lab.shutdown.is_cancelled() {
             match poll_slot_sync_complete(&lab, &primary, &mut goals).await {
                 Ok(true) => return,
@@ -109,41 +115,44 @@ pub fn spawn_slot_sync<R: Nodes>(lab: &Arc<Context<R>>, primary: &NodeName) {
     });
 }
 
-/// Lets standbys copy slots once they have replayed what the primary had when they were first seen here. True when all have what they need.
+/// Lets standbys copy slots once they have replayed what the primary had when they were first seen here. True when all
+/// have what they need.
 async fn poll_slot_sync_complete(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     primary: &NodeName,
     goals: &mut BTreeMap<NodeName, Option<Lsn>>,
 ) -> Result<bool> {
     let mut standbys = lab.nodes().clone();
     standbys.retain(|_, handle| handle.upstream.as_ref() == Some(primary));
-    let (control, wanted) = (
-        lab.control_connection(primary)?,
-        subscription_names_to_group(lab, primary),
-    );
-    let now = control.sample().await?;
-    if now.role != Role::Primary {
+
+    let control = lab.control_connection(primary)?;
+    let wanted = subscription_names_to_group(lab, primary);
+    let sample = control.sample().await?;
+    if sample.role != Role::Primary {
         // Standbys copy slots only from a primary.
         return Ok(true);
     }
-    let mut all = true;
+
+    let mut is_complete = true;
     for (name, standby) in standbys {
-        let goal = goals.entry(name.clone()).or_insert(Some(now.wal));
+        let goal = goals.entry(name.clone()).or_insert(Some(sample.wal));
         // A standby that doesn't answer doesn't hold up the others.
         let slots = synced_slot_names(lab, &name, &standby.control, goal)
             .await
             .unwrap_or_default();
-        all &= slots.is_some_and(|slots| wanted.iter().all(|slot| slots.contains(slot)));
+        is_complete &= slots.is_some_and(|slots| wanted.iter().all(|slot| slots.contains(slot)));
     }
-    if !all && !wanted.is_empty() {
+
+    if !is_complete && !wanted.is_empty() {
         control.execute(sql::LOG_STANDBY_SNAPSHOT).await?;
     }
-    Ok(all)
+    Ok(is_complete)
 }
 
-/// The slots that a standby has copied. It may start copying once it has replayed up to `goal`, which is None from then on.
+/// The slots that a standby has copied, or None while it has not replayed up to `goal`. Once it has, this lets it start
+/// copying, and sets `goal` to None.
 async fn synced_slot_names(
-    lab: &Context<impl Nodes>,
+    lab: &Context,
     name: &NodeName,
     standby: &Control,
     goal: &mut Option<Lsn>,
@@ -152,6 +161,7 @@ async fn synced_slot_names(
         if standby.sample().await?.replayed < *goal {
             return Ok(None);
         }
+
         let before = lock_ignoring_poison(&lab.subscriptions.held_slot_sync)
             .get(name)
             .cloned();
@@ -168,21 +178,25 @@ async fn synced_slot_names(
 
 /// Moves all subscriptions from and to a group to its new primary.
 pub async fn reconnect_subscriptions(
-    op: &Operation<impl Nodes>,
+    op: &Operation,
     node: &NodeName,
-    placed: &[ResolvedSubscription],
+    subscriptions: &[ResolvedSubscription],
 ) -> ActionResult {
-    let (mut repointed, mut missed) = (Vec::new(), Vec::new());
+    let mut repointed = Vec::new();
+    let mut missed = Vec::new();
     let mut recreated = std::mem::take(&mut *lock_ignoring_poison(&op.lab.subscriptions.moved_without_slot));
-    for subscription in placed {
+    for subscription in subscriptions {
         match repoint_creating_missing_slot(op, node, subscription).await {
             Ok(had_no_slot) => {
                 repointed.push(subscription.clone());
-                recreated.extend(had_no_slot.then(|| subscription.plan.to.clone()));
+                if had_no_slot {
+                    recreated.push(subscription.plan.to.clone());
+                }
             }
-            Err(Failure(why)) => missed.push((subscription.plan.name(), why)),
+            Err(why) => missed.push((subscription.plan.name(), why.to_string())),
         }
     }
+
     spawn_slot_sync(&op.lab, node);
     Ok(OpOutput::Reconnected {
         moved: repointed,
@@ -191,9 +205,10 @@ pub async fn reconnect_subscriptions(
     })
 }
 
-/// Moves subscribers from a former primary to its successor before the former one starts as a standby: that would send them the
-/// successor's writes, and they would get them twice. A subscriber that doesn't answer now is moved with the others ([`reconnect_subscriptions`]).
-pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: &NodeName) {
+/// Moves subscribers from a former primary to its successor before the former one starts as a standby: that would send
+/// them the successor's writes, and they would get them twice. A subscriber that doesn't answer now is moved with the
+/// others ([`reconnect_subscriptions`]).
+pub async fn move_subscribers(op: &Operation, old: &NodeName, node: &NodeName) {
     for subscription in op.lab.subscriptions.published_by(old) {
         let moved = ResolvedSubscription {
             publisher: node.clone(),
@@ -210,19 +225,13 @@ pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: 
 }
 
 /// Moves one subscription. True where its slot had to be created, now or at the promotion.
-async fn repoint_creating_missing_slot(
-    op: &Operation<impl Nodes>,
-    node: &NodeName,
-    moved: &ResolvedSubscription,
-) -> Result<bool> {
-    let (
-        lab,
-        ResolvedSubscription {
-            plan,
-            publisher,
-            subscriber,
-        },
-    ) = (&op.lab, moved);
+async fn repoint_creating_missing_slot(op: &Operation, node: &NodeName, moved: &ResolvedSubscription) -> Result<bool> {
+    let lab = &op.lab;
+    let ResolvedSubscription {
+        plan,
+        publisher,
+        subscriber,
+    } = moved;
     let name = plan.name();
     let is_moved = lab
         .subscriptions
@@ -230,23 +239,25 @@ async fn repoint_creating_missing_slot(
         .iter()
         .any(|kept| kept.plan == *plan);
     let mut recreated = false;
+
     // The other group may have a new primary, too: then the subscription is moved in that one's turn.
     if publisher == node || !is_moved {
         let control = lab.control_connection(publisher)?;
         create_missing_slot(op, publisher, &name).await?;
         recreated = !is_moved && !control.has_row(&sql::is_synced_slot(&name)).await?;
+
         let fork = control.fork_point(control.sample().await?.timeline).await?;
         // Only once: a subscriber that is rewound twice receives duplicates.
-        if let Some(fork) = fork.filter(|_| !is_moved) {
+        if !is_moved && let Some(fork) = fork {
             rewind_replication_origin(op, subscriber, &name, fork).await?;
         }
     }
-    op.run_apart_and_show_sql(
-        subscriber,
-        &sql::set_subscription_conninfo(&name, &publisher_conninfo(lab, moved).await?),
-    )
-    .await?;
+
+    let conninfo = publisher_conninfo(lab, moved).await?;
+    op.run_apart_and_show_sql(subscriber, &sql::set_subscription_conninfo(&name, &conninfo))
+        .await?;
     session::run_apart(lab, subscriber, &sql::enable_subscription(&name, true)).await?;
+
     if let Some(kept) = lock_ignoring_poison(&lab.subscriptions.placed)
         .iter_mut()
         .find(|kept| kept.plan == *plan)
@@ -258,21 +269,20 @@ async fn repoint_creating_missing_slot(
     Ok(recreated)
 }
 
-/// Rewinds a subscriber's origin to `fork`, if it has received more of the old primary's WAL than the new one has. It asks for changes
-/// from an LSN on, and past the fork the same LSN is a different position in the new history: it would miss that much of the new writes.
-async fn rewind_replication_origin(
-    op: &Operation<impl Nodes>,
-    subscriber: &NodeName,
-    name: &str,
-    fork: Lsn,
-) -> Result<()> {
-    // A running worker may still advance.
+/// Rewinds a subscriber's origin to `fork`, if it has received more of the old primary's WAL than the new one has. It
+/// asks for changes from an LSN on, and past the fork the same LSN is a different position in the new history: it would
+/// miss that much of the new writes.
+async fn rewind_replication_origin(op: &Operation, subscriber: &NodeName, name: &str, fork: Lsn) -> Result<()> {
+    // The subscription is stopped first: a running worker could still advance the origin.
     let control = op.lab.control_connection(subscriber)?;
     session::run_apart(&op.lab, subscriber, &sql::enable_subscription(name, false)).await?;
     let has_ended = || async { control.has_row(&sql::terminate_worker(name)).await.map(|runs| !runs) };
     if !poll_until_true(WORKER_EXIT_TIMEOUT, POLL_INTERVAL, has_ended).await? {
-        return Err(Failure(format!("the worker of {name} on {subscriber} does not end")));
+        return Err(Failure::Other(format!(
+            "the worker of {name} on {subscriber} does not end"
+        )));
     }
+
     if control.has_row(&sql::subscription_passed_lsn(name, fork)).await? {
         op.run_and_show_sql(subscriber, &sql::rewind_origin(name, fork)).await?;
     }

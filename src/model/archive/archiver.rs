@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::ArchiveMode;
-use crate::model::archive::segment::Segment;
-use crate::model::basics::terms::{Stream, worded};
-use crate::model::replication::status::LinkStatus;
-use crate::model::{Model, Node, Stamp};
+use crate::archive::ArchiveMode;
+use crate::archive::segment::Segment;
+use crate::basics::terms::{Stream, worded};
+use crate::replication::status::LinkStatus;
+use crate::{Model, Node, Stamp};
 
 /// An archiver that has segments to archive, and archives none for this long, is stalled.
 const STALLED_MS: u64 = 5_000;
@@ -117,7 +117,11 @@ impl Node {
 
     /// The state of its archiver; None if it doesn't answer.
     pub fn archiver_state(&self) -> Option<ArchiverState> {
-        let seen = self.seen.filter(|_| self.is_responding())?;
+        if !self.is_responding() {
+            return None;
+        }
+
+        let seen = self.sampled_at?;
         let is_stalled = self
             .archive
             .waits_since
@@ -141,18 +145,19 @@ impl Node {
 impl Model<'_> {
     /// Where a standby gets its WAL from; None for a primary, and for a node that doesn't answer.
     pub fn wal_source(self, node: &Node) -> Option<WalSource> {
-        (node.is_responding() && node.is_standby()).then(|| {
-            if self.is_receiving_stream(node) {
-                WalSource::Stream
-            } else if self.is_fetching_from_archive(node) {
-                WalSource::Archive
-            } else {
-                WalSource::Nowhere
-            }
-        })
+        if !node.is_responding() || !node.is_standby() {
+            None
+        } else if self.is_receiving_stream(node) {
+            Some(WalSource::Stream)
+        } else if self.is_fetching_from_archive(node) {
+            Some(WalSource::Archive)
+        } else {
+            Some(WalSource::Nowhere)
+        }
     }
 
-    /// Both ends must say so: a request for WAL that is gone also streams for a moment.
+    /// Whether a standby streams from its upstream. Both ends must say so: a standby that asks for WAL that is gone
+    /// also shows as streaming for a moment.
     pub(super) fn is_receiving_stream(self, node: &Node) -> bool {
         node.receiver()
             .is_some_and(|receiver| receiver.status == Stream::Streaming)
@@ -182,6 +187,7 @@ impl Model<'_> {
         };
         let has = |number: u64| ranges().any(|(first, last)| (first.number..=last.number).contains(&number));
         let needed = Segment::number_at(sample.wal);
+
         // Replay stops before a record that continues in a missing segment.
         let is_at_end = Segment::start_of(needed + 1).bytes_ahead_of(sample.wal) < LAST_RECORD_BYTES;
         let needed = if is_at_end && has(needed) { needed + 1 } else { needed };
@@ -189,5 +195,6 @@ impl Model<'_> {
     }
 }
 
-/// Few records are longer: a full-page image has 8 kB.
+/// Replay that stops this close to the end of a segment probably needs the next one. Few records are longer: a
+/// full-page image has 8 kB.
 const LAST_RECORD_BYTES: u64 = 32 * 1024;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Lsn;
-use crate::model::archive::segment::Segment;
-use crate::model::basics::ranges::Ranges;
+use crate::Lsn;
+use crate::archive::segment::Segment;
+use crate::basics::ranges::Ranges;
 
 /// What the store contains. It is sent to the model only when it has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,38 +94,43 @@ impl StoreListing {
         })
     }
 
-    /// The holes of all timelines, in the order of their names. A timeline's own segments begin with the one in which it forked off.
+    /// The holes of all timelines, in the order of their names. A timeline's own segments begin with the one in which
+    /// it forked off.
     pub fn holes(&self) -> Vec<Hole> {
         let mut needed: BTreeMap<u32, Ranges> = BTreeMap::new();
         for (&id, timeline) in &self.timelines {
-            let own_end = timeline.segments.as_slice().last().map(|(_, last)| last + 1);
-            let ancestors = timeline
+            let end_of_segments = timeline.segments.as_slice().last().map(|(_, last)| last + 1);
+            let ancestor_ends = timeline
                 .history
                 .iter()
                 .map(|&(ancestor, fork)| (ancestor, Segment::number_at(fork)));
+
             // Where the previous timeline of this history ends, once the archive has anything of the history.
-            let mut from = None;
-            for (id, end) in ancestors.chain(own_end.map(|end| (id, end))) {
-                let first = self
+            let mut previous_end = None;
+            for (id, end) in ancestor_ends.chain(end_of_segments.map(|end| (id, end))) {
+                let first_range = self
                     .timelines
                     .get(&id)
                     .and_then(|found| found.segments.as_slice().first());
-                let Some(start) = from.or(first.map(|(first, _)| *first).filter(|first| *first < end)) else {
+                let first_archived = first_range.map(|(first, _)| *first).filter(|first| *first < end);
+                let Some(start) = previous_end.or(first_archived) else {
                     continue;
                 };
                 if start < end {
                     needed.entry(id).or_default().insert(start, end - 1);
                 }
-                from = Some(end);
+
+                previous_end = Some(end);
             }
         }
+
         let mut holes = Vec::new();
         for (timeline, numbers) in needed {
-            let missing = self
-                .timelines
-                .get(&timeline)
-                .map(|found| numbers.difference(&found.segments));
-            for &(number, last) in missing.unwrap_or(numbers).as_slice() {
+            let missing = match self.timelines.get(&timeline) {
+                Some(found) => numbers.difference(&found.segments),
+                None => numbers,
+            };
+            for &(number, last) in missing.as_slice() {
                 holes.push(Hole {
                     first: Segment { timeline, number },
                     count: last - number + 1,

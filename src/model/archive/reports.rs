@@ -1,17 +1,18 @@
-//! Follows samples, logs and listings, and reports what they show of the archive: in the journal once, and as warnings while it lasts.
+//! Follows samples, logs and listings, and reports what they show of the archive: in the journal once, and as warnings
+//! while it lasts.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::archiver::{ArchiverState, BEHIND_FILES, CommandKind};
-use crate::model::archive::listing::Hole;
-use crate::model::archive::restorable;
-use crate::model::archive::segment::Segment;
-use crate::model::basics::text::{count_with_noun, format_bytes, singular_or_plural};
-use crate::model::commands::{LabCommand, requests};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::nodes::sample::{LogLine, Sample};
-use crate::model::{Group, Model, ModelMut, Node, NodeName};
+use crate::archive::archiver::{ArchiverState, BEHIND_FILES, CommandKind};
+use crate::archive::listing::Hole;
+use crate::archive::restorable;
+use crate::archive::segment::Segment;
+use crate::basics::text::{count_with_noun, format_bytes, singular_or_plural};
+use crate::commands::{LabCommand, requests};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::nodes::sample::{LogLine, Sample};
+use crate::{Group, Model, ModelMut, Node, NodeName};
 
 /// A backlog is reported again each time that it has grown by this factor.
 const GROWTH_FACTOR: u64 = 4;
@@ -28,15 +29,17 @@ pub(super) struct ReportedArchive {
 }
 
 /// Follows a node's new sample; `before` is the previous one.
-pub(in crate::model) fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
+pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
     if model.primary.as_ref() == Some(name) && model.has_archive() {
         restorable::record_primary_sample(model);
     }
+
     let Some(node) = model.node(name) else { return };
     if node.archiver().is_none() && node.archive.is_unused() {
         return;
     }
-    let streams = node.archive.is_fetching && model.view().is_receiving_stream(node);
+
+    let streams_again = node.archive.is_fetching && model.view().is_receiving_stream(node);
     let counters = |sample: &Sample| {
         (
             sample.start_epoch_us,
@@ -46,29 +49,42 @@ pub(in crate::model) fn follow_sample(model: &mut ModelMut, name: &NodeName, bef
     };
     let is_stuck = node.archiver().is_some_and(|archiver| archiver.waiting > 0)
         && before.map(counters) == node.sample.as_ref().map(counters);
+
     let now = model.shared.now;
     let Some(node) = model.node_mut(name) else { return };
-    node.archive.waits_since = is_stuck.then(|| node.archive.waits_since.unwrap_or(now));
-    node.archive.is_fetching &= !streams;
+    if is_stuck {
+        node.archive.waits_since.get_or_insert(now);
+    } else {
+        node.archive.waits_since = None;
+    }
+    if streams_again {
+        node.archive.is_fetching = false;
+    }
+
     if let Some((tone, text)) = describe_archiver_change(node) {
         model.log(Actor::Lab, tone, text);
     }
 }
 
+/// The journal's sentence about a node's archiver, if its state has changed or its backlog has grown. The node
+/// remembers what was reported.
 fn describe_archiver_change(node: &mut Node) -> Option<(Tone, String)> {
-    let (state, name) = (node.archiver_state()?, node.name.clone());
-    let Some(archiver) = node.archiver().filter(|_| state.is_warning()).cloned() else {
+    let state = node.archiver_state()?;
+    let name = node.name.clone();
+    if !state.is_warning() {
         let was_reported = node.archive.reported.take().is_some();
-        return (was_reported && state == ArchiverState::Working)
-            .then(|| (Tone::Good, format!("{name} archives again")));
-    };
-    let is_known = |(known, waiting): (ArchiverState, u64)| {
-        (known == state || state == ArchiverState::Behind)
-            && archiver.waiting < (waiting * GROWTH_FACTOR).max(BEHIND_FILES)
-    };
-    if node.archive.reported.is_some_and(is_known) {
+        let has_recovered = was_reported && state == ArchiverState::Working;
+        return has_recovered.then(|| (Tone::Good, format!("{name} archives again")));
+    }
+
+    let archiver = node.archiver()?.clone();
+    if let Some((reported_state, reported_files)) = node.archive.reported
+        && (reported_state == state || state == ArchiverState::Behind)
+        && archiver.waiting < (reported_files * GROWTH_FACTOR).max(BEHIND_FILES)
+    {
         return None;
     }
+
     node.archive.reported = Some((state, archiver.waiting));
     let kept = format!(
         "its pg_wal grows, and keeps {} that the archive lacks",
@@ -89,8 +105,8 @@ fn describe_archiver_change(node: &mut Node) -> Option<(Tone, String)> {
     })
 }
 
-/// Only a server's log says that it reads from an archive.
-pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+/// Counts the segments that a node has restored from an archive, which only its log shows.
+pub(crate) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let restored = |line: &LogLine| {
         line.text
             .strip_prefix("restored log file \"")?
@@ -99,17 +115,20 @@ pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines:
             .ok()
     };
     let segments: Vec<Segment> = lines.iter().filter_map(restored).collect();
-    let Some(node) = model.node_mut(name).filter(|_| !segments.is_empty()) else {
+    if segments.is_empty() {
         return;
-    };
+    }
+
+    let Some(node) = model.node_mut(name) else { return };
     for segment in segments {
         if node.archive.newest_fetched < Some(segment) {
             node.archive.newest_fetched = Some(segment);
             node.archive.fetched += 1;
         }
     }
-    let is_news = !std::mem::replace(&mut node.archive.is_fetching, true);
-    if is_news && node.upstream.is_some() {
+
+    let was_fetching = std::mem::replace(&mut node.archive.is_fetching, true);
+    if !was_fetching && node.upstream.is_some() {
         model.log(
             Actor::Lab,
             Tone::Plain,
@@ -119,16 +138,21 @@ pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines:
 }
 
 /// Reports what has changed in the store, and enforces its limit.
-pub(in crate::model) fn check_store(model: &mut ModelMut) -> Vec<Effect> {
+pub(crate) fn check_store(model: &mut ModelMut) -> Vec<Effect> {
     if model.archive.is_unused() || model.shared.is_resetting() {
         return Vec::new();
     }
+
     let oldest = model.archive.store.ranges().map(|(first, _)| first.number).min();
-    model.archive.reported.began_with = oldest.and(model.archive.reported.began_with.or(oldest));
+    if oldest.is_none() || model.archive.reported.began_with.is_none() {
+        model.archive.reported.began_with = oldest;
+    }
     report_holes(model);
+
     let foreign = model.view().foreign_archive_timeline();
-    if std::mem::replace(&mut model.archive.reported.foreign_timeline, foreign) != foreign
-        && let Some(id) = foreign
+    let reported = std::mem::replace(&mut model.archive.reported.foreign_timeline, foreign);
+    if let Some(id) = foreign
+        && reported != foreign
     {
         let text = format!(
             "the archive has a timeline {id} that isn't the primary's. A restore follows the newest timeline, unless \
@@ -136,6 +160,7 @@ pub(in crate::model) fn check_store(model: &mut ModelMut) -> Vec<Effect> {
         );
         model.log(Actor::Lab, Tone::Warn, text);
     }
+
     enforce_limit(model)
 }
 
@@ -154,32 +179,36 @@ fn report_holes(model: &mut ModelMut) {
         );
         model.log(Actor::Lab, Tone::Bad, text);
     }
+
     if !known.is_empty() && model.archive.store.holes().is_empty() {
         model.log(Actor::Lab, Tone::Good, "the archive has no hole any more");
     }
 }
 
+/// Makes archiving fail when the store becomes full, and succeed again when it has space.
 fn enforce_limit(model: &mut ModelMut) -> Vec<Effect> {
     let why = model.view().why_store_is_full();
-    if std::mem::replace(&mut model.archive.is_full, why.is_some()) == why.is_some() {
+    let is_full = why.is_some();
+    let was_full = std::mem::replace(&mut model.archive.is_full, is_full);
+    if is_full == was_full {
         return Vec::new();
     }
-    let mut effects = vec![Effect::StoreFull(why.is_some())];
+
+    let mut effects = vec![Effect::StoreFull(is_full)];
     let Some(why) = why else {
         model.log(Actor::Lab, Tone::Good, "the archive has space again");
         return effects;
     };
+
     model.log(
         Actor::Lab,
         Tone::Bad,
         format!("the archive is full, so archiving fails: {why}"),
     );
-    if model.heartbeat
-        && model
-            .primary_node()
-            .and_then(Node::archiver)
-            .is_some_and(|archiver| archiver.has_timeout)
-    {
+
+    let archiver = model.primary_node().and_then(Node::archiver);
+    let has_timeout = archiver.is_some_and(|archiver| archiver.has_timeout);
+    if model.heartbeat && has_timeout {
         model.log(
             Actor::Lab,
             Tone::Warn,
@@ -194,14 +223,16 @@ fn enforce_limit(model: &mut ModelMut) -> Vec<Effect> {
 }
 
 impl Group {
-    /// The holes that aren't only segments of `archive lose`, which are faults. Nor is it a hole while the archive grows backwards: a
-    /// checkpoint has the segments from before `archive_mode` was on archived, oldest first, when it is about to remove them.
+    /// The holes to warn of. Those that `archive lose` made are left out, because they are shown as faults. So are gaps
+    /// before the segment with which the archive began: a checkpoint archives the segments from before `archive_mode`
+    /// was on, oldest first, when it is about to remove them.
     fn unplanned_holes(&self) -> Vec<Hole> {
         let store = &self.archive.store;
         let is_lost = |Hole { first, count }: &Hole| {
             (first.number..first.number + count).all(|number| store.lost.contains(&Segment { number, ..*first }))
         };
         let is_older = |hole: &Hole| Some(hole.first.number + hole.count) <= self.archive.reported.began_with;
+
         store
             .holes()
             .into_iter()
@@ -215,42 +246,49 @@ impl Model<'_> {
     pub fn foreign_archive_timeline(self) -> Option<u32> {
         let (&id, newest) = self.archive.store.timelines.last_key_value()?;
         let fork = newest.history.last()?.1;
-        // The history file of a promotion may be archived before a sample shows that.
-        let is_settled = self.active_handover().is_none() && self.seen_promotion.is_none();
-        let primary = self.primary_node().filter(|node| is_settled && node.accepts_writes())?;
-        let (own, own_fork) = (primary.sample.as_ref()?.timeline, primary.setup()?.fork);
-        (id > own || (id == own && own_fork != Some(fork))).then_some(id)
+
+        // The history file of a promotion may be archived before a sample shows the promotion.
+        if self.active_handover().is_some() || self.seen_promotion.is_some() {
+            return None;
+        }
+
+        let primary = self.primary_node().filter(|node| node.accepts_writes())?;
+        let primary_timeline = primary.sample.as_ref()?.timeline;
+        let primary_fork = primary.setup()?.fork;
+        let is_foreign = id > primary_timeline || (id == primary_timeline && primary_fork != Some(fork));
+        is_foreign.then_some(id)
     }
 
     /// What is wrong with archiving now, besides injected faults: short texts for the header.
     pub fn archive_warnings(self) -> Vec<String> {
-        let of_node = |node: &Node| {
-            let (state, archiver) = (
-                node.archiver_state().filter(|state| state.is_warning())?,
-                node.archiver()?,
-            );
-            let (name, kept) = (&node.name, format_bytes(archiver.waiting_bytes));
+        let node_warning = |node: &Node| {
+            let state = node.archiver_state().filter(|state| state.is_warning())?;
+            let archiver = node.archiver()?;
+            let name = &node.name;
+            let kept = format_bytes(archiver.waiting_bytes);
             Some(match (archiver.command, state) {
                 (CommandKind::Broken, _) => format!("pg_wal of {name} +{kept}"),
                 (_, ArchiverState::Failing) => format!("{name} can't archive: pg_wal +{kept}"),
                 _ => format!("archiving on {name} is {state}: pg_wal +{kept}"),
             })
         };
-        let full = self.archive.is_full.then(|| "the archive is full".to_owned());
+
+        let mut warnings = Vec::new();
+        if self.archive.is_full {
+            warnings.push("the archive is full".to_owned());
+        }
+        warnings.extend(self.nodes.iter().filter_map(node_warning));
+
         // After a new base backup, a hole no longer stops a restore of the latest state.
-        let stops_restore = || self.restorable().is_none_or(|restorable| restorable.ends_at_hole);
-        let hole =
-            (!self.archive.reported.holes.is_empty() && stops_restore()).then(|| "hole in the archive".to_owned());
-        let foreign = self
-            .archive
-            .reported
-            .foreign_timeline
-            .map(|id| format!("foreign timeline {id} in the archive"));
-        full.into_iter()
-            .chain(self.nodes.iter().filter_map(of_node))
-            .chain(hole)
-            .chain(foreign)
-            .collect()
+        let has_hole = !self.archive.reported.holes.is_empty();
+        if has_hole && self.restorable().is_none_or(|restorable| restorable.ends_at_hole) {
+            warnings.push("hole in the archive".to_owned());
+        }
+
+        if let Some(id) = self.archive.reported.foreign_timeline {
+            warnings.push(format!("foreign timeline {id} in the archive"));
+        }
+        warnings
     }
 
     /// What to know of the archive when the servers keep running without the lab. `store` is its path, as they see it.
@@ -261,6 +299,7 @@ impl Model<'_> {
                 "the servers have the archive and the backups in {store}; nothing limits their size from now on"
             ));
         }
+
         let is_broken = |node: &&Node| node.archive_command() == Some(CommandKind::Broken);
         let still_fails = |node: &Node| {
             format!(
@@ -269,6 +308,7 @@ impl Model<'_> {
             )
         };
         lines.extend(self.nodes.iter().filter(is_broken).map(still_fails));
+
         if self.archive.is_full {
             lines.push(format!(
                 "the archive is full, so pg_wal grows: remove {store}/wal/.full to continue archiving"
@@ -288,7 +328,10 @@ impl Model<'_> {
             format_bytes(store.total_bytes()),
             format_bytes(self.archive.limit_bytes())
         );
-        let reach = self.restorable().map(|restorable| restorable.describe());
-        reach.into_iter().chain([contents]).collect::<Vec<_>>().join("; ")
+
+        match self.restorable() {
+            Some(restorable) => format!("{}; {contents}", restorable.describe()),
+            None => contents,
+        }
     }
 }

@@ -1,18 +1,19 @@
 //! How far a restore from the archive gets, in the lab's time and in acknowledged writes.
 //!
-//! The archive grows by whole segments, so it is enough to know the ledger's count when each segment began. A client doesn't receive the LSN
-//! of its commit: of the writes between the two samples around that moment, the share in the new segment is estimated.
+//! The archive grows by whole segments, so it is enough to know the ledger's count when each segment began. A client
+//! doesn't receive the LSN of its commit: of the writes between the two samples around that moment, the share in the
+//! new segment is estimated.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::archiver::CommandKind;
-use crate::model::archive::segment::Segment;
-use crate::model::basics::text::singular_or_plural;
-use crate::model::failover::lineage::HistoryEntry;
-use crate::model::nodes::sample::Role;
-use crate::model::{Group, Lsn, ModelMut, Node, Stamp};
+use crate::archive::archiver::CommandKind;
+use crate::archive::segment::Segment;
+use crate::basics::text::singular_or_plural;
+use crate::failover::lineage::HistoryEntry;
+use crate::nodes::sample::Role;
+use crate::{Group, Lsn, ModelMut, Node, Stamp};
 
 /// The starts of so many segments are kept: four times the default size limit.
 const MAX_STARTS: u64 = 4_096;
@@ -70,34 +71,47 @@ impl SegmentStarts {
             .chain(self.by_number.iter().map(|(number, start)| (*number, start.at)))
     }
 
-    /// `fork` is where the primary's timeline began.
-    fn record(&mut self, now: Position, fork: Option<Lsn>, writes_here: bool) {
-        self.first.get_or_insert((Segment::number_at(now.wal), now.at));
-        let Some(mut last) = self.last.replace(now) else { return };
-        if last.history != now.history {
+    /// Records the starts of the segments that the primary began since its previous sample. `fork` is where its
+    /// timeline began, and `is_write_target` says whether the clients write to it.
+    fn record(&mut self, current: Position, fork: Option<Lsn>, is_write_target: bool) {
+        self.first.get_or_insert((Segment::number_at(current.wal), current.at));
+        let Some(mut last) = self.last.replace(current) else {
+            return;
+        };
+
+        if last.history != current.history {
             last.wal = last.wal.min(fork.unwrap_or_default());
             self.by_number
                 .retain(|number, _| Segment::start_of(*number) <= last.wal);
-            // It has been a primary for a while, without being the lab's.
-            if Segment::number_at(now.wal) > Segment::number_at(last.wal) + 2 {
+
+            // The server was a primary for a while before it became the lab's, so its earlier segments weren't
+            // observed.
+            if Segment::number_at(current.wal) > Segment::number_at(last.wal) + 2 {
                 return;
             }
         }
-        let mut writes = now.acked.saturating_sub(last.acked);
-        if !writes_here {
-            self.elsewhere += std::mem::take(&mut writes);
+
+        let mut writes = current.acked.saturating_sub(last.acked);
+        if !is_write_target {
+            self.elsewhere += writes;
+            writes = 0;
         }
-        let (first, newest) = (Segment::number_at(last.wal) + 1, Segment::number_at(now.wal));
-        let bytes = now.wal.bytes_ahead_of(last.wal).checked_div(writes);
+
+        let first = Segment::number_at(last.wal) + 1;
+        let newest = Segment::number_at(current.wal);
+        let bytes = current.wal.bytes_ahead_of(last.wal).checked_div(writes);
         if first > newest {
             self.bytes_per_write = bytes.filter(|bytes| *bytes > 0).or(self.bytes_per_write);
             return;
         }
+
         // After a switch the rest of a segment is empty, so only the WAL in the new one says how many writes it has.
-        let bytes_per_write = self.bytes_per_write.into_iter().chain(bytes).min().unwrap_or(1).max(1);
+        let estimates = [self.bytes_per_write, bytes];
+        let bytes_per_write = estimates.into_iter().flatten().min().unwrap_or(1).max(1);
         for number in first.max(newest.saturating_sub(MAX_STARTS))..=newest {
-            let later = (now.wal.bytes_ahead_of(Segment::start_of(number)) / bytes_per_write).min(writes);
-            let acked = now.acked.saturating_sub(self.elsewhere + later);
+            let later_bytes = current.wal.bytes_ahead_of(Segment::start_of(number));
+            let later_writes = (later_bytes / bytes_per_write).min(writes);
+            let acked = current.acked.saturating_sub(self.elsewhere + later_writes);
             self.by_number.insert(
                 number,
                 SegmentStart {
@@ -107,34 +121,38 @@ impl SegmentStarts {
                 },
             );
         }
+
         self.by_number.retain(|number, _| number + MAX_STARTS >= newest);
     }
 }
 
-/// Follows the primary's last sample.
+/// Updates the starts of segments from the primary's last sample.
 pub(super) fn record_primary_sample(model: &mut ModelMut) {
     let Some(node) = model.primary_node() else { return };
     let Some(sample) = node.sample.as_ref().filter(|sample| sample.role == Role::Primary) else {
         return;
     };
-    let now = Position {
+
+    let position = Position {
         at: model.shared.now,
         history: node.history,
         wal: sample.wal,
         acked: model.acked_count(),
     };
+
     let fork = node
         .setup()
         .and_then(|setup| setup.fork)
         .or_else(|| model.timelines.get(node.history?)?.fork);
-    let writes_here = model.writer.plan.target == model.primary;
-    model.archive.starts.record(now, fork, writes_here);
+    let is_write_target = model.writer.plan.target == model.primary;
+    model.archive.starts.record(position, fork, is_write_target);
 }
 
 /// How far the archive has the primary's history without a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restorable {
-    /// The newest base backup of that history. Without one nothing can be restored, and the rest is counted from the archive's first segment.
+    /// The newest base backup of that history. Without one nothing can be restored, and the rest is counted from the
+    /// archive's first segment.
     pub backup: Option<String>,
     /// The first segment that a restore doesn't find.
     pub end: Segment,
@@ -142,7 +160,7 @@ pub struct Restorable {
     pub ends_at_hole: bool,
     /// What was committed until then can be restored; None if the lab didn't see `end` begin.
     pub until: Option<Stamp>,
-    /// The acknowledged writes from `end` on; None likewise.
+    /// The acknowledged writes from `end` on; None if the lab didn't see `end` begin.
     pub newer_writes: Option<u64>,
     /// Whether `newer_writes` is a count, and not an estimate.
     pub is_exact: bool,
@@ -159,11 +177,13 @@ impl Restorable {
         } else {
             "no base backup yet, but archived"
         };
+
         let hole = if self.ends_at_hole {
             ", where the archive has a hole"
         } else {
             ""
         };
+
         let newer = match self.newer_writes {
             None => "how many acknowledged writes are newer is unknown".to_owned(),
             Some(0) => "no acknowledged write is newer".to_owned(),
@@ -185,13 +205,16 @@ impl Group {
         counts.acked + counts.acked_with_warning
     }
 
-    /// How far a restore along the primary's history gets; None if the store has nothing of that history, or the lab doesn't know it.
+    /// How far a restore along the primary's history gets; None if the store has nothing of that history, or the lab
+    /// doesn't know it.
     pub fn restorable(&self) -> Option<Restorable> {
-        let (store, history) = (&self.archive.store, self.history_of(self.primary_node()?));
+        let store = &self.archive.store;
+        let history = self.history_of(self.primary_node()?);
         let is_known = history.first()?.id == 1 && history[1..].iter().all(|entry| entry.fork.is_some());
         if !is_known {
             return None;
         }
+
         let fork_number = |entry: &HistoryEntry| Segment::number_at(entry.fork.unwrap_or_default());
         let entry_at = |number: u64| {
             history
@@ -200,24 +223,28 @@ impl Group {
                 .find(|entry| fork_number(entry) <= number)
                 .unwrap_or(&history[0])
         };
+
         let segment_at = |number: u64| Segment {
             timeline: entry_at(number).id,
             number,
         };
+
         // A backup may begin in the segment in which its timeline was left.
-        let is_ours = |start: &Segment| {
+        let is_in_history = |start: &Segment| {
             [start.number, start.number.saturating_sub(1)]
                 .map(|number| entry_at(number).id)
                 .contains(&start.timeline)
         };
+
         let starts = store
             .backups
             .iter()
-            .filter_map(|(name, backup)| Some((backup.start.filter(is_ours)?, name)));
+            .filter_map(|(name, backup)| Some((backup.start.filter(is_in_history)?, name)));
         let backup = starts.max_by_key(|(start, _)| start.number);
         let first = backup
             .map(|(start, _)| start)
-            .or_else(|| store.ranges().map(|(first, _)| first).find(is_ours))?;
+            .or_else(|| store.ranges().map(|(first, _)| first).find(is_in_history))?;
+
         // Recovery follows a later timeline only if it finds its history file.
         let can_follow = |entry: &HistoryEntry| {
             entry.id == first.timeline
@@ -228,6 +255,7 @@ impl Group {
         };
         let is_readable = |number: &u64| store.contains(segment_at(*number)) && can_follow(entry_at(*number));
         let end = segment_at((first.number..u64::MAX).find(|number| !is_readable(number))?);
+
         let is_later = |segment: Segment| segment.number > end.number && segment_at(segment.number) == segment;
         let start = self.archive.starts.get(end.number);
         Some(Restorable {
@@ -241,11 +269,14 @@ impl Group {
     }
 
     /// The acknowledged writes that the archive can't restore: all, while it has nothing. None if that is unknown.
+    /// Only the archived WAL counts: there may be no base backup.
     pub fn unarchived_writes(&self) -> Option<u64> {
-        let is_elsewhere = self.primary_node().and_then(Node::archive_command) == Some(CommandKind::Other);
-        match self.restorable() {
-            Some(restorable) => restorable.newer_writes,
-            None => (self.archive.store.timelines.is_empty() && !is_elsewhere).then(|| self.acked_count()),
+        if let Some(restorable) = self.restorable() {
+            return restorable.newer_writes;
         }
+
+        let has_foreign_or_no_command = self.primary_node().and_then(Node::archive_command) == Some(CommandKind::Other);
+        let has_nothing = self.archive.store.timelines.is_empty() && !has_foreign_or_no_command;
+        has_nothing.then(|| self.acked_count())
     }
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Lsn;
+use crate::Lsn;
 
 /// The size of a segment on the lab's servers, in bytes: `initdb --wal-segsize=1`.
 pub const SEGMENT_BYTES: u64 = 1 << 20;
@@ -34,7 +34,8 @@ impl Segment {
 
 impl fmt::Display for Segment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (high, low) = (self.number / SEGMENTS_PER_4_GB, self.number % SEGMENTS_PER_4_GB);
+        let high = self.number / SEGMENTS_PER_4_GB;
+        let low = self.number % SEGMENTS_PER_4_GB;
         write!(f, "{:08X}{high:08X}{low:08X}", self.timeline)
     }
 }
@@ -46,13 +47,18 @@ impl FromStr for Segment {
         if name.len() != 24 || !name.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(());
         }
+
         let part = |at: usize| u32::from_str_radix(&name[at..at + 8], 16).map_err(drop);
-        let (timeline, high, low) = (part(0)?, u64::from(part(8)?), u64::from(part(16)?));
-        (low < SEGMENTS_PER_4_GB)
-            .then_some(Self {
-                timeline,
-                number: high * SEGMENTS_PER_4_GB + low,
-            })
-            .ok_or(())
+        let timeline = part(0)?;
+        let high = u64::from(part(8)?);
+        let low = u64::from(part(16)?);
+        if low >= SEGMENTS_PER_4_GB {
+            return Err(());
+        }
+
+        Ok(Self {
+            timeline,
+            number: high * SEGMENTS_PER_4_GB + low,
+        })
     }
 }

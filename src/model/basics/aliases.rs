@@ -1,4 +1,5 @@
-//! Released names of commands and condition quantities that now have a standard name. Both parse; recordings keep the released one.
+//! Released names of commands and condition quantities that now have a standard name. Both parse; recordings keep the
+//! released one.
 
 /// Pairs of released name and standard name.
 const ALIASES: [(&str, &str); 6] = [
@@ -35,8 +36,6 @@ pub fn spelling_for_recordings(text: &str) -> String {
 }
 
 fn split_leading_name(text: &str) -> (&str, &str) {
-    text.split_at(
-        text.find(|c: char| !c.is_ascii_alphanumeric() && !"_-".contains(c))
-            .unwrap_or(text.len()),
-    )
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && !"_-".contains(c));
+    text.split_at(end.unwrap_or(text.len()))
 }

@@ -46,7 +46,8 @@ pub struct WriteId {
     pub seq: u64,
 }
 
-/// A node's name: 1 to 32 of `a-z 0-9 _`, a letter first. So `synchronous_standby_names`, slots and containers need no quoting.
+/// A node's name: 1 to 32 of `a-z 0-9 _`, a letter first. So `synchronous_standby_names`, slots and containers need no
+/// quoting.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct NodeName(String);
@@ -79,12 +80,12 @@ impl FromStr for NodeName {
     type Err = BadNodeName;
 
     fn from_str(text: &str) -> Result<Self, BadNodeName> {
-        let shape = (1..=32).contains(&text.len())
+        let is_well_formed = (1..=32).contains(&text.len())
             && text.starts_with(|c: char| c.is_ascii_lowercase())
             && text
                 .bytes()
                 .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
-        if shape && !RESERVED.contains(&text) {
+        if is_well_formed && !RESERVED.contains(&text) {
             Ok(Self(text.to_owned()))
         } else {
             Err(BadNodeName(text.chars().take(40).collect()))
@@ -112,5 +113,6 @@ impl fmt::Display for NodeName {
     }
 }
 
+/// The number of an operation, unique within the lab.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OpId(pub u64);

@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A position in the write-ahead log, in bytes since its beginning. As text: two hexadecimal numbers of up to 8 digits (see "pg_lsn Type").
+/// A position in the write-ahead log, in bytes since its beginning. As text: two hexadecimal numbers of up to 8 digits
+/// (see "pg_lsn Type").
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lsn(pub u64);
 
@@ -43,8 +44,9 @@ impl FromStr for Lsn {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     proptest! {
         #[test]

@@ -61,6 +61,7 @@ impl Ranges {
         let mut holes = other.0.iter().peekable();
         'ranges: for &(mut first, last) in &self.0 {
             while holes.next_if(|hole| hole.1 < first).is_some() {}
+
             for &(begin, end) in holes.clone().take_while(|hole| hole.0 <= last) {
                 if begin > first {
                     rest.push((first, begin - 1));
@@ -70,6 +71,7 @@ impl Ranges {
                 }
                 first = end + 1;
             }
+
             rest.push((first, last));
         }
         Self(rest)
@@ -94,9 +96,11 @@ impl FromIterator<(u64, u64)> for Ranges {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use proptest::prelude::*;
     use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
 
     fn arb_ranges() -> impl Strategy<Value = Vec<(u64, u64)>> {
         prop::collection::vec((0u64..80, 0u64..12).prop_map(|(a, n)| (a, a + n)), 0..20)

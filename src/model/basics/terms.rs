@@ -1,4 +1,5 @@
-//! PostgreSQL's own words for states, as its views show them. An unknown word becomes `Unknown`, and nothing is concluded from it.
+//! PostgreSQL's own words for states, as its views show them. An unknown word becomes `Unknown`, and nothing is
+//! concluded from it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -40,7 +41,7 @@ macro_rules! worded {
         }
     };
 }
-pub(in crate::model) use worded;
+pub(crate) use worded;
 
 /// Declares one enum for each set of words; files and recordings hold the word itself.
 macro_rules! terms {
@@ -94,7 +95,8 @@ macro_rules! terms {
 }
 
 terms! {
-    /// The state of a WAL stream: `state` of pg_stat_replication and `status` of pg_stat_wal_receiver (see "The Cumulative Statistics System").
+    /// The state of a WAL stream: `state` of pg_stat_replication and `status` of pg_stat_wal_receiver (see "The
+    /// Cumulative Statistics System").
     Stream {
         /// The WAL sender is starting.
         Startup = "startup",
@@ -187,6 +189,7 @@ mod tests {
             assert_eq!(serde_json::to_string(&Stream::from(*word)).unwrap(), text);
             assert_eq!(serde_json::from_str::<Stream>(&text).unwrap(), Stream::from(*word));
         }
+
         assert_eq!(
             serde_json::from_str::<WalStatus>("\"melted\"").unwrap(),
             WalStatus::Unknown

@@ -1,9 +1,9 @@
 //! Makes text from servers, engines and files safe to show in a terminal, and formats sizes, times and plurals.
 
-use crate::model::basics::units::SIZES;
+use crate::basics::units::SIZES;
 
-/// Makes everything visible that could move the cursor, colour the screen or turn the reading direction: newline and carriage return
-/// become `\n` and `\r`, other such characters `\u{..}`. A tab becomes a space.
+/// Makes everything visible that could move the cursor, colour the screen or turn the reading direction: newline and
+/// carriage return become `\n` and `\r`, other such characters `\u{..}`. A tab becomes a space.
 pub fn escape_control_chars(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -26,20 +26,22 @@ pub fn capitalize(text: &str) -> String {
     if (word.len() == 1 && word != "a") || word.contains(|c: char| c.is_ascii_digit() || c == '_') {
         return text.to_owned();
     }
+
     let mut letters = text.chars();
     letters
         .next()
         .map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
 
+/// Quotes text as one word for a POSIX shell.
+pub fn shell_quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
 /// A path as an argument of a command that the user may copy into a shell. It is quoted only if necessary.
-pub fn quote_shell_word(text: &str) -> String {
+pub fn shell_quote_if_needed(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-._/".contains(c));
-    if is_plain {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    if is_plain { text.to_owned() } else { shell_quote(text) }
 }
 
 /// [`escape_control_chars`] of each line.
@@ -80,10 +82,14 @@ pub fn clip_chars(text: &str, most: usize) -> String {
 /// Bytes with a unit of PostgreSQL's (1 kB = 1024 B).
 pub fn format_bytes(n: u64) -> String {
     // The next unit begins where this one would show four digits.
-    let fits = |(_, one): &&(&str, u64)| (n as f64 / *one as f64) < if *one == 1 { 1024.0 } else { 999.5 };
-    let (unit, one) = SIZES.iter().find(fits).unwrap_or(&SIZES[SIZES.len() - 1]);
-    let value = n as f64 / *one as f64;
-    if value < 9.95 && *one > 1 {
+    let fits = |(_, factor): &&(&str, u64)| {
+        let limit = if *factor == 1 { 1024.0 } else { 999.5 };
+        (n as f64 / *factor as f64) < limit
+    };
+    let (unit, factor) = SIZES.iter().find(fits).unwrap_or(&SIZES[SIZES.len() - 1]);
+
+    let value = n as f64 / *factor as f64;
+    if value < 9.95 && *factor > 1 {
         format!("{value:.1} {unit}")
     } else {
         format!("{value:.0} {unit}")
@@ -115,7 +121,7 @@ pub fn pluralize(n: u64, thing: &str) -> String {
     format!("{thing}{}", if n == 1 { "" } else { "s" })
 }
 
-/// `1 session`, `2 sessions`. `ui::metrics::count_with_noun` also puts commas into the number.
+/// `1 session`, `2 sessions`. `ui::metrics::plural` also puts commas into the number.
 pub fn count_with_noun(n: u64, thing: &str) -> String {
     format!("{n} {}", pluralize(n, thing))
 }
@@ -129,7 +135,8 @@ pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> Stri
         .join(separator)
 }
 
-/// A value for PostgreSQL's configuration files, in single quotes; backslashes are escapes there, too (see "Setting Parameters"; guc-file.l).
+/// A value for PostgreSQL's configuration files, in single quotes; backslashes are escapes there, too (see "Setting
+/// Parameters"; guc-file.l).
 pub fn quote_conf_value(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
 }
@@ -140,7 +147,7 @@ pub fn singular_or_plural<'a>(n: u64, one: &'a str, many: &'a str) -> &'a str {
 }
 
 /// Whether a character could move the cursor, colour the screen or turn the reading direction.
-pub(crate) fn is_terminal_control_char(c: char) -> bool {
+pub fn is_terminal_control_char(c: char) -> bool {
     c.is_control()
         || matches!(
             c,
@@ -149,7 +156,8 @@ pub(crate) fn is_terminal_control_char(c: char) -> bool {
         || matches!(c, '\u{202A}'..='\u{202E}' | '\u{2060}'..='\u{2069}')
 }
 
-/// Whether `name` can stand unquoted as a setting's name, in SQL and in files: `work_mem`, `auto_explain.log_min_duration`.
+/// Whether `name` can stand unquoted as a setting's name, in SQL and in files: `work_mem`,
+/// `auto_explain.log_min_duration`.
 pub fn is_setting_name(name: &str) -> bool {
     let part = |p: &str| {
         p.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
@@ -160,8 +168,9 @@ pub fn is_setting_name(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn survives(text: &str) -> Option<char> {
         escape_control_chars(text).chars().find(|c| {

@@ -1,4 +1,5 @@
-//! Units of sizes and times as PostgreSQL's settings have them (see "Setting Parameters"): one table for commands, links and server output.
+//! Units of sizes and times as PostgreSQL's settings have them (see "Setting Parameters"): one table for commands,
+//! links and server output.
 
 use serde::{Deserialize, Serialize};
 
@@ -88,8 +89,9 @@ pub fn format_exact(n: u64, units: &Units) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     #[test]
     fn quantity_requires_a_unit() {

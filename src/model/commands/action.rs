@@ -2,18 +2,18 @@
 
 use std::ops::RangeInclusive;
 
-use crate::model::commands::{ArchiveAction, PowerAction, RejoinMethod, Sql};
-use crate::model::failover::lineage;
-use crate::model::network::links::Links;
-use crate::model::network::regions::Regions;
-use crate::model::nodes::topology::Topology;
-use crate::model::primaries::shared_rows::{ConflictKind, ConflictPolicy, ReplicationPair};
-use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::restore::plan::RestoreAction;
-use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
-use crate::model::work::trace::TracePlan;
-use crate::model::{Lsn, NodeName};
+use crate::commands::{ArchiveAction, PowerAction, RejoinMethod, Sql};
+use crate::failover::lineage;
+use crate::network::links::Links;
+use crate::network::regions::Regions;
+use crate::nodes::topology::Topology;
+use crate::primaries::shared_rows::{ConflictKind, ConflictPolicy, ReplicationPair};
+use crate::primaries::subscriptions::ResolvedSubscription;
+use crate::replication::sync_rule::SyncRule;
+use crate::restore::plan::RestoreAction;
+use crate::work::comparison::{BenchTarget, ComparisonSubject};
+use crate::work::trace::TracePlan;
+use crate::{Lsn, NodeName};
 
 /// An action for `drive`. Each value is self-contained, so that `drive` makes no decisions.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,12 +50,13 @@ pub enum Action {
         standbys: Vec<NodeName>,
         upstream: NodeName,
     },
-    /// Asks how much WAL they have. `counts`: only the number of answers matters, so nothing that may still arrive is waited for.
+    /// Asks the standbys how much WAL they have. With `count_only`, only the number of answers matters, so WAL that may
+    /// still arrive is not waited for.
     PollStandbys {
         standbys: Vec<NodeName>,
         fence: Option<NodeName>,
         after_ms: u64,
-        counts: bool,
+        count_only: bool,
     },
     Failover {
         node: NodeName,
@@ -109,7 +110,7 @@ pub enum Action {
     /// Two nodes write the same row, each before it has the other's write.
     Conflict(ConflictKind, ReplicationPair),
     Diff(ReplicationPair, Option<String>),
-    /// Both get the rows of one of them: `keep` is its index, 0 or 1.
+    /// Gives both nodes the rows of one of them: `keep` is its index in the pair, 0 or 1.
     Resolve {
         pair: ReplicationPair,
         keep: usize,
@@ -118,7 +119,7 @@ pub enum Action {
     /// Connects a group's subscriptions to its new primary.
     Reconnect {
         node: NodeName,
-        placed: Vec<ResolvedSubscription>,
+        subscriptions: Vec<ResolvedSubscription>,
     },
     /// Creates subscriptions, and lets their servers use the same conflict policy as the others.
     Join(Vec<ResolvedSubscription>, ConflictPolicy),
@@ -130,11 +131,12 @@ pub enum Action {
     },
     /// Sets `disable_on_error`: a subscription that can't apply a change is disabled, or retries.
     DisableOnError(Vec<ResolvedSubscription>, bool),
-    /// Runs the same DDL on these nodes. `placed`: the subscriptions between them; `lesson`: with a lesson's privileges.
+    /// Runs the same DDL on these nodes. `subscriptions` are those between them. With `lesson`, the DDL runs with
+    /// a lesson's privileges.
     Ddl {
         text: String,
         nodes: Vec<NodeName>,
-        placed: Vec<ResolvedSubscription>,
+        subscriptions: Vec<ResolvedSubscription>,
         lesson: bool,
     },
     /// Two groups change the same rows for a while.
@@ -160,7 +162,8 @@ pub enum Action {
         sql: Sql,
         /// Whether its session must be opened first.
         opens: bool,
-        /// Whether it fails if the server has ended its session since the last statement. Otherwise it runs in a new one.
+        /// Whether it fails if the server has ended its session since the last statement. Otherwise it runs in a new
+        /// one.
         reports_session_end: bool,
         rights: SqlRights,
     },
@@ -172,6 +175,7 @@ pub enum SqlRights {
     Superuser,
     /// Those of the lesson's role, which are limited to the lab's database.
     Lesson,
-    /// The same, and the administration that can't run a program or reach a file: for the learner in an untrusted lesson.
+    /// Those of the lesson's role, and also the administrative rights that can't run a program or reach a file. The
+    /// learner has these in an untrusted lesson.
     Learner,
 }

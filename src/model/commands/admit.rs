@@ -1,24 +1,24 @@
-//! Decides whether a command may run now, for keys, prompt, scripts and lessons. Each family has its own checks in `validate`.
+//! Decides whether a command may run now, for keys, prompt, scripts and lessons. Each family has its own checks in
+//! `validate`.
 
-use crate::model::commands::checks::{is_streaming, require_stable_topology};
-use crate::model::commands::handler::{self, ValidationResult};
-use crate::model::commands::{Command, HandoverCommand};
-use crate::model::primaries::subscriptions::SubscriptionState;
-use crate::model::{LabStage, Model, Node, Shared};
+use crate::commands::checks::{is_streaming, require_stable_topology};
+use crate::commands::handler::{self, ValidationResult};
+use crate::commands::{Command, HandoverCommand};
+use crate::primaries::subscriptions::SubscriptionState;
+use crate::{LabStage, Model, Node, Shared};
 
 /// How long to wait for the next sample, which normally arrives within 250 ms.
 const SAMPLE_TIMEOUT_MS: u64 = 2_000;
 
-/// Whether a command may run now. A refusal by an outdated sample doesn't count; any other error says why not and what would help.
+/// Whether a command may run now. A refusal by an outdated sample doesn't count; any other error says why not and what
+/// would help.
 pub fn check_admission(model: Model, command: &Command) -> ValidationResult {
     check_task_allows(model.shared, command)?;
-    admit_by_latest_samples(model, command).or_else(|why| {
-        if needs_fresh_sample(model, command) {
-            Ok(())
-        } else {
-            Err(why)
-        }
-    })
+
+    match admit_by_latest_samples(model, command) {
+        Err(_) if needs_fresh_sample(model, command) => Ok(()),
+        admission => admission,
+    }
 }
 
 /// Whether the lesson's task lets the learner run the command.
@@ -28,12 +28,10 @@ pub fn check_task_allows(shared: &Shared, command: &Command) -> ValidationResult
         .suspended_script
         .as_ref()
         .filter(|script| script.hand_in.is_some());
-    shared
-        .script
-        .as_ref()
-        .or(homework)
-        .and_then(|script| script.why_task_refuses(command))
-        .map_or(Ok(()), Err)
+    let Some(script) = shared.script.as_ref().or(homework) else {
+        return Ok(());
+    };
+    script.why_task_refuses(command).map_or(Ok(()), Err)
 }
 
 /// What the user should know before confirming the command.
@@ -41,33 +39,40 @@ pub fn confirmation_warning(model: Model, command: &Command) -> String {
     handler::handler_of(command).confirmation_warning(model)
 }
 
-/// Whether it may run by the latest samples.
+/// Whether the command may run, going by the latest samples even if they are outdated.
 pub fn admit_by_latest_samples(model: Model, command: &Command) -> ValidationResult {
     let facts = command.facts();
     if model.shared.read_only && !facts.read_only {
         return Err("this lab is read-only: it was started with `--read-only`".to_owned());
     }
+
     match &model.shared.stage {
         LabStage::Starting => return Err("the lab is still starting".to_owned()),
         LabStage::Failed(why) => return Err(format!("the lab did not start: {why}")),
         LabStage::Live => {}
     }
-    if let (Some((_, why)), true) = (&model.shared.engine_down, facts.needs_engine) {
+
+    if facts.needs_engine
+        && let Some((_, why)) = &model.shared.engine_down
+    {
         return Err(format!("the engine doesn't answer ({why})"));
     }
     if model.shared.is_resetting() {
         return Err("the lab is being reset".to_owned());
     }
+
     handler::handler_of(command).validate(model)
 }
 
-/// Whether the next sample may change what is decided about this command: its nodes were acted on after their last sample.
+/// Whether the next sample may change what is decided about this command: its nodes were acted on after their last
+/// sample.
 pub fn needs_fresh_sample(model: Model, command: &Command) -> bool {
     let facts = command.facts();
     // No sample is needed to know that another command is in progress.
     if !facts.is_rejoin() && require_stable_topology(model).is_err() {
         return false;
     }
+
     let scope = model.nodes_in_scope(&facts, facts.validated_against);
     let mut concerned = scope.iter().filter_map(|name| model.node(name));
     concerned.any(|node| has_stale_sample(model, node))
@@ -86,10 +91,10 @@ fn has_unsampled_subscription(model: Model) -> bool {
 
 /// Whether no sample shows yet what the last action on this node did.
 fn has_stale_sample(model: Model, node: &Node) -> bool {
-    let unseen = node
+    let is_unsampled = node
         .last_action_at
         .is_some_and(|acted| node.sample_started_at().is_none_or(|began| began < acted));
-    unseen && node.is_running() && recently_acted_on(model, node)
+    is_unsampled && node.is_running() && recently_acted_on(model, node)
 }
 
 fn recently_acted_on(model: Model, node: &Node) -> bool {
@@ -97,14 +102,15 @@ fn recently_acted_on(model: Model, node: &Node) -> bool {
         .is_some_and(|acted| model.shared.now.ms_since(acted) < SAMPLE_TIMEOUT_MS)
 }
 
-/// Whether the next primary was just repointed to the present one, and doesn't stream yet.
+/// Whether the command is a switchover to a standby that was just repointed to the primary, and doesn't stream yet.
 fn is_next_primary_connecting(model: Model, command: &Command) -> bool {
     let Command::Handover(HandoverCommand::Switchover(name)) = command else {
         return false;
     };
-    let follows = |n: &&Node| n.is_running() && n.upstream == model.primary && recently_acted_on(model, n);
-    model
-        .node(name)
-        .filter(follows)
-        .is_some_and(|n| !is_streaming(model, n))
+    let Some(node) = model.node(name) else {
+        return false;
+    };
+
+    let was_just_repointed = node.is_running() && node.upstream == model.primary && recently_acted_on(model, node);
+    was_just_repointed && !is_streaming(model, node)
 }

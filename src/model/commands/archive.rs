@@ -1,20 +1,20 @@
 //! `archive`: the lab's WAL archive, its faults, and standbys that read from it.
 
-use crate::model::archive::archiver::CommandKind;
-use crate::model::archive::segment::Segment;
-use crate::model::archive::{ArchiveMode, ONE_GROUP_ONLY};
-use crate::model::basics::text::{format_bytes, joined, quote_input};
-use crate::model::basics::units::{SIZES, parse_quantity};
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::action::Action;
-use crate::model::commands::arguments::{ArgCursor, ArgumentError};
-use crate::model::commands::checks::{require_node, require_primary, require_running, require_stable_topology};
-use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::{Fault, Model, ModelMut, Node, NodeName};
+use crate::archive::archiver::CommandKind;
+use crate::archive::segment::Segment;
+use crate::archive::{ArchiveMode, ONE_GROUP_ONLY};
+use crate::basics::text::{format_bytes, joined, quote_input};
+use crate::basics::units::{SIZES, parse_quantity};
+use crate::commands::CommandOrigin;
+use crate::commands::action::Action;
+use crate::commands::arguments::{ArgCursor, ArgumentError};
+use crate::commands::checks::{require_node, require_primary, require_running, require_stable_topology};
+use crate::commands::facts::{CommandFacts, CommandScope, NodeScope};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::{Fault, Model, ModelMut, Node, NodeName};
 
 /// A command about the WAL archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,9 +24,9 @@ pub enum ArchiveCommand {
     Switch,
     /// Gives a standby the lab's `restore_command`, or (false) takes it away.
     Fetch(NodeName, bool),
-    /// Of this node, or of the primary.
+    /// Breaks the `archive_command` of this node, or of the primary.
     Fail(Option<NodeName>),
-    /// This segment, or the newest.
+    /// Takes this segment out of the archive, or the newest one.
     Lose(Option<Segment>),
     HealNode(NodeName),
     HealSegment(Segment),
@@ -42,7 +42,8 @@ pub enum ArchiveAction {
     /// Gives a node the broken `archive_command` (true), or the working one.
     SetBroken(NodeName, bool),
     Switch(NodeName),
-    /// `upstream` is where the standby's slot is lost, if it is.
+    /// Gives a standby the lab's `restore_command`, or takes it away. `upstream` is the server that has the standby's
+    /// slot, if that slot is lost.
     Fetch {
         standby: NodeName,
         on: bool,
@@ -120,13 +121,11 @@ impl C {
             Self::Mode(ArchiveMode::Off) => {
                 "on each server: `ALTER SYSTEM SET archive_mode = off;` Then restart".to_owned()
             }
-            Self::Mode(mode) => format!(
-                "on each server: `ALTER SYSTEM SET archive_mode = {mode}; {}` Then restart",
-                set_command(
-                    "archive_command",
-                    &format!("{COPY}{}", if *mode == ArchiveMode::Always { OR_EQUAL } else { "" })
-                )
-            ),
+            Self::Mode(mode) => {
+                let or_equal = if *mode == ArchiveMode::Always { OR_EQUAL } else { "" };
+                let set_archive_command = set_command("archive_command", &format!("{COPY}{or_equal}"));
+                format!("on each server: `ALTER SYSTEM SET archive_mode = {mode}; {set_archive_command}` Then restart")
+            }
             Self::Fetch(node, false) => {
                 format!(
                     "on {node}: `{} SELECT pg_reload_conf();`",
@@ -155,6 +154,7 @@ impl CommandHandler for C {
         if model.shared.group_names.len() > 1 {
             return Err(ONE_GROUP_ONLY.to_owned());
         }
+
         let is_setup = matches!(
             self,
             Self::Mode(ArchiveMode::On | ArchiveMode::Always) | Self::Limit(_) | Self::Fetch(_, false)
@@ -162,7 +162,14 @@ impl CommandHandler for C {
         if !is_setup && !model.has_archive() {
             return Err("archiving is off; `archive on` turns it on".to_owned());
         }
-        let require_fault = |fault: Fault, why: String| model.faults().contains(&fault).then_some(()).ok_or(why);
+
+        let require_fault = |fault: Fault, why: String| {
+            if model.faults().contains(&fault) {
+                Ok(())
+            } else {
+                Err(why)
+            }
+        };
         match self {
             Self::Status | Self::Limit(_) | Self::Lose(_) => Ok(()),
             Self::Mode(_) => require_stable_topology(model),
@@ -204,13 +211,12 @@ impl CommandHandler for C {
             }
             Self::Switch => ArchiveAction::Switch(primary?),
             Self::Fetch(standby, on) => {
-                let slot = model.node(&standby).and_then(|node| model.slot_of(node));
-                let lost = slot.filter(|slot| on && slot.is_lost() && slot.fresh && slot.row.name == standby.as_str());
-                ArchiveAction::Fetch {
-                    standby,
-                    on,
-                    upstream: lost.map(|slot| slot.on),
-                }
+                let upstream = if on {
+                    server_with_lost_slot(model.view(), &standby)
+                } else {
+                    None
+                };
+                ArchiveAction::Fetch { standby, on, upstream }
             }
             Self::Fail(node) => ArchiveAction::SetBroken(node.map_or(primary, Ok)?, true),
             Self::HealNode(node) => ArchiveAction::SetBroken(node, false),
@@ -224,11 +230,12 @@ impl CommandHandler for C {
         if let Self::Mode(mode) = self {
             model.archive.mode = *mode;
         }
+
         // No sample shows the repair on a node that is down.
         if let Self::HealNode(name) = self
-            && let Some(archiver) = model
-                .node_mut(name)
-                .and_then(|node| node.sample.as_mut()?.archiver.as_mut())
+            && let Some(node) = model.node_mut(name)
+            && let Some(sample) = &mut node.sample
+            && let Some(archiver) = &mut sample.archiver
         {
             archiver.command = CommandKind::Lab;
         }
@@ -236,7 +243,7 @@ impl CommandHandler for C {
     }
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let reach = || {
+        let restorable = || {
             model
                 .restorable()
                 .map_or(String::new(), |restorable| format!("; {}", restorable.describe()))
@@ -246,17 +253,20 @@ impl CommandHandler for C {
             (Self::Switch, OpOutput::Segment(segment, None)) if !model.archive.store.contains(*segment) => {
                 let text =
                     format!("archive_command reported success for {segment}, but the lab's archive doesn't have it");
-                (Tone::Warn, format!("{text}{}", reach()))
+                (Tone::Warn, format!("{text}{}", restorable()))
             }
             (Self::Switch, OpOutput::Segment(segment, None)) => {
-                (Tone::Good, format!("{segment} is archived{}", reach()))
+                (Tone::Good, format!("{segment} is archived{}", restorable()))
             }
             (Self::Switch, OpOutput::Segment(segment, Some(why))) => {
                 (Tone::Warn, format!("{segment} is complete, but {why}"))
             }
             (Self::Lose(_), OpOutput::Segment(segment, _)) => (
                 Tone::Warn,
-                format!("{segment} is gone from the archive, and no server notices{}", reach()),
+                format!(
+                    "{segment} is gone from the archive, and no server notices{}",
+                    restorable()
+                ),
             ),
             (Self::Fetch(node, true), _) => (
                 Tone::Plain,
@@ -283,11 +293,19 @@ impl CommandHandler for C {
     }
 }
 
+/// The server that has the standby's own slot, if a fresh sample shows that this slot is lost.
+fn server_with_lost_slot(model: Model, standby: &NodeName) -> Option<NodeName> {
+    let slot = model.slot_of(model.node(standby)?)?;
+    let is_lost = slot.is_lost() && slot.fresh && slot.row.name == standby.as_str();
+    is_lost.then_some(slot.on)
+}
+
 fn validate_fail(model: Model, name: Option<&NodeName>) -> ValidationResult {
     let name = name
         .or(model.primary.as_ref())
         .ok_or("there is no primary; name a node")?;
     require_running(model, name)?;
+
     let node = require_node(model, name)?;
     match node.archive_command() {
         Some(_) if node.is_restored => Err(format!("{name} is a restored copy, with settings of its own")),
@@ -312,19 +330,21 @@ fn describe_mode(model: Model, mode: ArchiveMode) -> (Tone, String) {
         running.filter(|node| is_wanted(node)).map(|node| &node.name).collect()
     };
     let pending = names(&|node| node.archive_mode() != mode);
-    let own = names(&|node| !mode.is_off() && node.archive_command() == Some(CommandKind::Other));
+    let overriding = names(&|node| !mode.is_off() && node.archive_command() == Some(CommandKind::Other));
+
     let restarts = joined(pending.iter().map(|name| format!("`restart {name}`")), ", ");
     let text = if pending.is_empty() {
         format!("archive_mode = {mode} is in force")
     } else {
         format!("archive_mode = {mode} takes effect only when a server starts: {restarts}")
     };
-    if own.is_empty() {
+    if overriding.is_empty() {
         return (Tone::Plain, text);
     }
-    let own = joined(own, ", ");
+
+    let overriding = joined(overriding, ", ");
     (
         Tone::Warn,
-        format!("{text}. On {own} your own archive_command overrides the lab's: ALTER SYSTEM RESET removes it"),
+        format!("{text}. On {overriding} your own archive_command overrides the lab's: ALTER SYSTEM RESET removes it"),
     )
 }

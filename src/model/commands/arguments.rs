@@ -3,20 +3,20 @@
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
-use crate::model::NodeName;
-use crate::model::archive::ArchiveMode;
-use crate::model::archive::segment::Segment;
-use crate::model::basics::terms::CommitLevel;
-use crate::model::basics::text::{joined, quote_input};
-use crate::model::basics::units::{TIMES, format_exact, parse_quantity};
-use crate::model::network::links::{LinkDelay, LinkEnd, LinkSelector};
-use crate::model::primaries::row_changes::WriteMix;
-use crate::model::primaries::shared_rows::{ConflictKind, ConflictPolicy};
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::restore::target::{PointName, RestoreRequest};
-use crate::model::work::comparison::ComparisonSubject;
-use crate::model::work::exam::Trial;
-use crate::model::work::readers::ReaderPlan;
+use crate::NodeName;
+use crate::archive::ArchiveMode;
+use crate::archive::segment::Segment;
+use crate::basics::terms::CommitLevel;
+use crate::basics::text::{joined, quote_input};
+use crate::basics::units::{TIMES, format_exact, parse_quantity};
+use crate::network::links::{LinkDelay, LinkEnd, LinkSelector};
+use crate::primaries::row_changes::WriteMix;
+use crate::primaries::shared_rows::{ConflictKind, ConflictPolicy};
+use crate::replication::sync_rule::SyncRule;
+use crate::restore::target::{PointName, RestoreRequest};
+use crate::work::comparison::ComparisonSubject;
+use crate::work::exam::Trial;
+use crate::work::readers::ReaderPlan;
 
 /// A type that an argument can have.
 pub(super) trait Argument: Sized {
@@ -150,7 +150,7 @@ impl ArgumentError {
     }
 }
 
-/// Reads a time with its unit. It and its `limits` are in microseconds.
+/// Reads a time with its unit. The result and `limits` are in microseconds.
 pub(super) fn parse_time(text: &str, limits: RangeInclusive<u64>) -> Result<u64, ArgumentError> {
     require(!text.is_empty(), "the time is missing")?;
     let problem = match parse_quantity(text, TIMES) {

@@ -1,10 +1,11 @@
-//! What a DBA would type instead of a lab command. These lines work in the lab's shells; `examples` has those that don't.
+//! What a DBA would type instead of a lab command. These lines work in the lab's shells; `examples` has those that
+//! don't.
 
-use crate::model::commands::{
+use crate::commands::{
     ArchiveCommand, Command, HandoverCommand, MemberCommand, NodeCommand, PowerAction, RejoinMethod, RestoreCommand,
     RuleCommand, ShellLine,
 };
-use crate::model::{Model, NodeName};
+use crate::{Model, NodeName};
 
 /// The role that the lab's standbys log in with.
 const REPLICATION_ROLE: &str = "replab_repl";
@@ -29,7 +30,7 @@ impl ByHand {
 }
 
 impl Command {
-    /// The real commands with the same effect; None if the lab's shells can't have it.
+    /// The real commands with the same effect; None if it can't be done in the lab's shells.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others have examples")]
     pub fn by_hand(&self, model: Model) -> Option<ByHand> {
         let (group, command) = self.split_group();
@@ -76,12 +77,13 @@ impl Command {
     }
 }
 
-/// The shell expands the variables in these statements.
+/// A psql command line that runs these statements. They are in double quotes, so the shell expands their variables.
 fn psql(statements: &[&str]) -> String {
     let options: String = statements.iter().map(|sql| format!(" -c \"{sql}\"")).collect();
     format!("psql{options}")
 }
 
+/// A psql command line that changes a setting and reloads. The value is escaped for SQL and for the shell.
 fn set_and_reload(name: &str, value: &str) -> String {
     let mut literal = String::new();
     for c in value.chars() {
@@ -93,6 +95,7 @@ fn set_and_reload(name: &str, value: &str) -> String {
             _ => literal.push(c),
         }
     }
+
     psql(&[&format!("ALTER SYSTEM SET {name} = '{literal}'"), RELOAD])
 }
 
@@ -159,7 +162,7 @@ fn conninfo(standby: &NodeName, upstream: &NodeName) -> String {
     format!("host=${prefix}_HOST port=${prefix}_PORT user={REPLICATION_ROLE} application_name={standby}")
 }
 
-/// The standby's slot was on its old upstream, so it continues without one.
+/// Repoints a standby. Its slot was on its old upstream, so it continues without one.
 fn follow(standby: &NodeName, upstream: &NodeName) -> ByHand {
     let repoint = format!("ALTER SYSTEM SET primary_conninfo = '{}'", conninfo(standby, upstream));
     let script = psql(&[&repoint, "ALTER SYSTEM RESET primary_slot_name", RELOAD]);
@@ -170,7 +173,8 @@ fn follow(standby: &NodeName, upstream: &NodeName) -> ByHand {
     )
 }
 
-/// `pg_rewind` copies the settings of its source, with the name of the slot that the source had as a standby.
+/// Rejoins a node by `pg_rewind`. That copies the settings of its source, with the name of the slot that the source had
+/// as a standby, so `primary_slot_name` is cleared afterwards.
 fn rewind(node: &NodeName, primary: &NodeName, model: Model) -> ByHand {
     let mut lines = vec![ShellLine::new(primary, "psql -c CHECKPOINT")];
     if model.node(node).is_some_and(|node| !node.is_down()) {
@@ -183,6 +187,7 @@ fn rewind(node: &NodeName, primary: &NodeName, model: Model) -> ByHand {
         ShellLine::new(node, "echo \"primary_slot_name = ''\" >> $PGDATA/postgresql.auto.conf"),
         ShellLine::new(node, "pg_ctl start"),
     ]);
+
     ByHand {
         lines,
         effect: format!("{node} streams from {primary}"),

@@ -1,11 +1,11 @@
 //! Checks that several families of commands share. Each error is a sentence that says why not, and what would help.
 
-use crate::model::basics::terms::Stream;
-use crate::model::commands::handler::ValidationResult;
-use crate::model::commands::{Command, PrimaryEffect};
-use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::replication::status::LinkStatus;
-use crate::model::{Model, Node, NodeName};
+use crate::basics::terms::Stream;
+use crate::commands::handler::ValidationResult;
+use crate::commands::{Command, PrimaryEffect};
+use crate::nodes::sample::{NodeState, Role};
+use crate::replication::status::LinkStatus;
+use crate::{Model, Node, NodeName};
 
 pub fn require_node<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {
     model.group.node(name).ok_or_else(|| {
@@ -15,7 +15,10 @@ pub fn require_node<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, S
 }
 
 pub fn require_nodes(model: Model, names: &[NodeName]) -> ValidationResult {
-    names.iter().try_for_each(|name| require_node(model, name).map(drop))
+    for name in names {
+        require_node(model, name)?;
+    }
+    Ok(())
 }
 
 pub fn require_unused_name(model: Model, name: &NodeName) -> ValidationResult {
@@ -50,6 +53,8 @@ pub fn require_primary(primary: Option<&Node>) -> ValidationResult {
     }
 }
 
+/// Fails if the node is down or has not been started yet. Unlike [`require_running`], it accepts a node that is frozen
+/// or whose state is unknown.
 pub fn require_up(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.state {
         NodeState::Exited(_) => Err(format!("{name} is already down")),
@@ -69,12 +74,13 @@ pub fn require_running(model: Model, name: &NodeName) -> ValidationResult {
 
 /// The error for a node that is neither known to run nor known to be down: it is being created, or can't be queried.
 pub fn unknown_state_error(model: Model, name: &NodeName) -> String {
-    require_not_rejoining(model, name)
+    require_no_pending_start(model, name)
         .err()
         .unwrap_or_else(|| format!("the state of {name} is not known yet"))
 }
 
-pub fn require_not_rejoining(model: Model, name: &NodeName) -> ValidationResult {
+/// Fails while a command in progress creates, starts or rejoins this node.
+pub fn require_no_pending_start(model: Model, name: &NodeName) -> ValidationResult {
     model
         .pending_start_of(name)
         .map_or(Ok(()), |already| Err(format!("`{already}` is in progress")))
@@ -82,7 +88,7 @@ pub fn require_not_rejoining(model: Model, name: &NodeName) -> ValidationResult 
 
 pub fn require_down(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.state {
-        NodeState::Exited(_) | NodeState::Created => require_not_rejoining(model, name),
+        NodeState::Exited(_) | NodeState::Created => require_no_pending_start(model, name),
         NodeState::Frozen => Err(format!("{name} is frozen, not down; `thaw {name}`")),
         NodeState::Running | NodeState::Unknown => Err(format!("{name} is already running")),
     }
@@ -90,7 +96,7 @@ pub fn require_down(model: Model, name: &NodeName) -> ValidationResult {
 
 pub fn require_promotable(model: Model, name: &NodeName) -> ValidationResult {
     require_running(model, name)?;
-    require_not_rejoining(model, name)?;
+    require_no_pending_start(model, name)?;
     require_no_rejoin(model)?;
     match require_node(model, name)?.role() {
         Some(Role::Primary) => Err(format!("{name} is already a primary")),
@@ -128,7 +134,8 @@ pub fn require_no_handover(model: Model) -> ValidationResult {
     require_none_in_progress(model, |c| c.facts().primary_effect == PrimaryEffect::Changes)
 }
 
-/// Fails while another command changes subscriptions or writes rows that they carry: these run one at a time in the whole lab.
+/// Fails while another command changes subscriptions or writes rows that they carry: these run one at a time in the
+/// whole lab.
 pub fn require_idle_subscriptions(model: Model) -> ValidationResult {
     let mut in_progress = model
         .shared
@@ -140,6 +147,7 @@ pub fn require_idle_subscriptions(model: Model) -> ValidationResult {
     busy.map_or(Ok(()), |command| Err(format!("`{command}` is in progress")))
 }
 
+/// Fails while a command of this group that matches `predicate` is in progress.
 pub fn require_none_in_progress(model: Model, predicate: impl Fn(&Command) -> bool) -> ValidationResult {
     model
         .active_commands()

@@ -1,17 +1,17 @@
 //! `compare`: benchmarks several alternatives side by side.
 
-use crate::model::commands::action::Action;
-use crate::model::commands::arguments::{ArgCursor, ArgumentError};
-use crate::model::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
-use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::replication::status::LinkStatus;
-use crate::model::work::comparison::{self, BenchTarget, ComparisonCase, ComparisonSubject, ComparisonTable};
-use crate::model::{Model, ModelMut, Node, NodeName};
+use crate::commands::action::Action;
+use crate::commands::arguments::{ArgCursor, ArgumentError};
+use crate::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
+use crate::commands::facts::{CommandFacts, CommandScope};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::replication::status::LinkStatus;
+use crate::work::comparison::{self, BenchTarget, ComparisonCase, ComparisonSubject, ComparisonTable};
+use crate::{Model, ModelMut, Node, NodeName};
 
 /// Measures all alternatives of this subject in turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,13 +33,14 @@ fn parse_subject(args: &str) -> Result<CompareCommand, ArgumentError> {
 impl CompareCommand {
     pub(super) fn facts(self) -> CommandFacts {
         let tries_rules = self.0 == ComparisonSubject::Rules;
-        let reach = if self.0 == ComparisonSubject::Regions {
+        let scope = if self.0 == ComparisonSubject::Regions {
             CommandScope::Lab
         } else {
             CommandScope::Group
         };
+
         CommandFacts {
-            scope: reach,
+            scope,
             uses_subscriptions: tries_rules || self.0 == ComparisonSubject::Regions,
             configures: tries_rules,
             cuts_links: tries_rules,
@@ -51,7 +52,8 @@ impl CompareCommand {
 impl CommandHandler for CompareCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         require_stable_topology(model)?;
-        // In any group: both would use the same table, and the same machine.
+
+        // Comparisons of other groups count too: both would use the same table, and the same machine.
         let other = model
             .shared
             .ops
@@ -61,15 +63,18 @@ impl CommandHandler for CompareCommand {
         if let Some(other) = other {
             return Err(format!("`{other}` is in progress"));
         }
+
         require_idle_subscriptions(model)?;
         require_primary(model.primary_node())?;
-        let by_links = matches!(
+
+        let uses_links = matches!(
             self.0,
             ComparisonSubject::Reads | ComparisonSubject::Rules | ComparisonSubject::Regions
         );
-        if by_links && !model.shared.links.is_healthy() {
+        if uses_links && !model.shared.links.is_healthy() {
             return Err("a link has a fault: `heal` first".to_owned());
         }
+
         let needs_standby = self.0 == ComparisonSubject::Reads
             || (self.0 == ComparisonSubject::Rules && model.shared.subscription_status.is_empty());
         if needs_standby && replaying_standbys(model).next().is_none() {
@@ -78,6 +83,7 @@ impl CommandHandler for CompareCommand {
         if self.0 == ComparisonSubject::Regions && model.shared.regions.region_names().len() < 2 {
             return Err("all servers of this lab are in one region. `replab up --topology abroad` opens a lab with three regions".to_owned());
         }
+
         match &model.shared.platform.direct_links {
             Some(why) if self.0 == ComparisonSubject::Rules => Err(format!(
                 "`compare rules` must cut the standbys off from the primary. That is impossible with direct links: {why}"
@@ -89,17 +95,15 @@ impl CommandHandler for CompareCommand {
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let primary = model.primary.clone().ok_or("there is no primary")?;
         let rule = model.write_target_rule_text().unwrap_or_default().to_owned();
-        Ok(Started::Work(Action::Compare(
-            self.0,
-            BenchTarget {
-                primary,
-                standbys: replaying_standbys(model.view()).cloned().collect(),
-                rule,
-            },
-        )))
+        let target = BenchTarget {
+            primary,
+            standbys: replaying_standbys(model.view()).cloned().collect(),
+            rule,
+        };
+        Ok(Started::Work(Action::Compare(self.0, target)))
     }
 
-    /// The screen would show an empty table as still being measured.
+    /// Removes the table if it is empty, because the screen would show it as still being measured.
     fn on_failure(&self, model: &mut ModelMut) {
         model
             .shared
@@ -122,6 +126,7 @@ impl CommandHandler for CompareCommand {
     }
 }
 
+/// The standbys that are connected to the primary itself, respond, and haven't paused replay.
 fn replaying_standbys(model: Model<'_>) -> impl Iterator<Item = &NodeName> {
     let replays = |node: &Node| node.sample.as_ref().is_some_and(|sample| !sample.replay_paused);
     let streams = move |node: &Node| matches!(model.standby_status(node).link, LinkStatus::Connected(_));
@@ -135,7 +140,7 @@ fn replaying_standbys(model: Model<'_>) -> impl Iterator<Item = &NodeName> {
     model.group.nodes.iter().filter(follows).map(|node| &node.name)
 }
 
-/// The cases with the highest and the lowest first metric.
+/// Describes the cases with the highest and the lowest first metric.
 fn describe_extreme_cases(table: &ComparisonTable) -> String {
     let mut all: Vec<(&ComparisonCase, f64)> = table
         .cases
@@ -143,10 +148,16 @@ fn describe_extreme_cases(table: &ComparisonTable) -> String {
         .filter_map(|case| Some((case, case.values.first()?.1)))
         .collect();
     all.sort_by(|a, b| b.1.total_cmp(&a.1));
-    let (Some(column), [(most, high), .., (least, low)]) = (table.columns().first().copied(), &all[..]) else {
+
+    let Some(column) = table.columns().first().copied() else {
         return table.subject.description().to_owned();
     };
-    let (high, low) = (column.format_value(*high), column.format_value(*low));
+    let [(most, high), .., (least, low)] = &all[..] else {
+        return table.subject.description().to_owned();
+    };
+
+    let high = column.format_value(*high);
+    let low = column.format_value(*low);
     format!(
         "{}: {high} ({}), {low} ({})",
         column.description(),

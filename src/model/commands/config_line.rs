@@ -1,7 +1,7 @@
 //! The lines that `file` may write into a server's configuration files. They may come from an untrusted lesson.
 
-use crate::model::NodeName;
-use crate::model::basics::text::is_setting_name;
+use crate::NodeName;
+use crate::basics::text::is_setting_name;
 
 /// A file of a server into which a command can write a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,7 @@ impl ConfigFile {
     }
 }
 
+/// The value without the single quotes around it, if it has them.
 pub(super) fn unquoted(value: &str) -> &str {
     value
         .strip_prefix('\'')
@@ -37,15 +38,17 @@ pub(super) fn unquoted(value: &str) -> &str {
 /// The setting that says where a standby streams from (see "Standby Servers" under "Replication").
 pub(super) const UPSTREAM: &str = "primary_conninfo";
 /// The keys that a connection string may have: none reads a file or leads out of the lab.
-const CONNINFO: [&str; 5] = ["application_name", "host", "password", "port", "user"];
+const CONNINFO_KEYS: [&str; 5] = ["application_name", "host", "password", "port", "user"];
 /// Allowed authentication methods. `trust` would admit every user of this machine.
 const METHODS: [&str; 4] = ["md5", "peer", "reject", "scram-sha-256"];
 
-/// Refuses a line that an untrusted lesson may not write: it must have the file's own form, read no other file and not open the server.
+/// Refuses a line that an untrusted lesson may not write: it must have the file's own form, read no other file and not
+/// admit clients without authentication.
 pub(super) fn validate_config_line(file: ConfigFile, line: &str) -> Result<(), String> {
     if line.contains(|c: char| c.is_control() || c == '#') {
         return Err("write one line, without a comment".to_owned());
     }
+
     let fields: Vec<&str> = line.split_whitespace().collect();
     let why = match file {
         ConfigFile::Settings => match parse_conf_assignment(line) {
@@ -53,7 +56,7 @@ pub(super) fn validate_config_line(file: ConfigFile, line: &str) -> Result<(), S
             Some((UPSTREAM, value)) if !names_only_lab_hosts(value) => {
                 format!(
                     "{UPSTREAM} takes {{to NODE}} and {} here, and no host outside the lab",
-                    CONNINFO.join(", ")
+                    CONNINFO_KEYS.join(", ")
                 )
             }
             Some(_) => return Ok(()),
@@ -71,14 +74,18 @@ pub(super) fn validate_config_line(file: ConfigFile, line: &str) -> Result<(), S
     Err(why)
 }
 
-/// A host is a name without a dot, and no address: it can't be on the internet.
+/// Whether a connection string has only `{to NODE}` and allowed keys. Each host must be a name without a dot, and no
+/// address, so that it can't be on the internet.
 fn names_only_lab_hosts(conninfo: &str) -> bool {
-    let known = |(key, value): (&str, &str)| CONNINFO.contains(&key) && (key != "host" || is_dotless_hostname(value));
-    let rest = conninfo_node(conninfo).map_or(conninfo.to_owned(), |node| {
-        conninfo.replacen(&format!("{{to {node}}}"), "", 1)
-    });
-    rest.split_whitespace()
-        .all(|word| word.split_once('=').is_some_and(known))
+    let is_allowed =
+        |(key, value): (&str, &str)| CONNINFO_KEYS.contains(&key) && (key != "host" || is_dotless_hostname(value));
+    let options = match conninfo_node(conninfo) {
+        Some(node) => conninfo.replacen(&format!("{{to {node}}}"), "", 1),
+        None => conninfo.to_owned(),
+    };
+    options
+        .split_whitespace()
+        .all(|word| word.split_once('=').is_some_and(is_allowed))
 }
 
 fn is_dotless_hostname(host: &str) -> bool {
@@ -89,13 +96,16 @@ fn is_dotless_hostname(host: &str) -> bool {
 
 /// The node whose address `{to NODE}` stands for.
 pub(super) fn conninfo_node(line: &str) -> Option<NodeName> {
-    line.split_once("{to ")?.1.split_once('}')?.0.parse().ok()
+    let (_, rest) = line.split_once("{to ")?;
+    let (name, _) = rest.split_once('}')?;
+    name.parse().ok()
 }
 
-/// `name = 'value'`, as a line of postgresql.conf has it.
+/// The name and the unquoted value of a line `name = 'value'` of postgresql.conf.
 pub(super) fn parse_conf_assignment(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.split_once('=')?;
-    let (name, value) = (name.trim(), unquoted(value.trim()));
-    let shape = is_setting_name(name) && !name.contains(char::is_uppercase);
-    (shape && !value.contains('\'')).then_some((name, value))
+    let name = name.trim();
+    let value = unquoted(value.trim());
+    let is_valid_name = is_setting_name(name) && !name.contains(char::is_uppercase);
+    (is_valid_name && !value.contains('\'')).then_some((name, value))
 }

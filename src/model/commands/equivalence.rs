@@ -1,21 +1,23 @@
 //! Relations between commands: equivalence and inverse, and the state that a command leads to.
 
-use crate::model::commands::checks::is_streaming;
-use crate::model::commands::{
+use crate::commands::checks::is_streaming;
+use crate::commands::{
     ArchiveCommand, Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction,
     RestoreCommand, RuleCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lab, Model, Node, NodeName, Stamp};
+use crate::replication::sync_rule::SyncRule;
+use crate::{Lab, Model, Node, NodeName, Stamp};
 
 impl Command {
-    /// Whether another command does the same in a lab with these nodes: a rule that means the same, a link named from its other end, a
-    /// statement with different whitespace or case. `heal` does what a single repair does.
+    /// Whether another command does the same in a lab with these nodes: a rule that means the same, a link named from
+    /// its other end, a statement with different whitespace or case. `heal` does what a single repair does.
     pub fn is_equivalent<'a>(&self, other: &Self, nodes: impl Iterator<Item = &'a NodeName> + Clone) -> bool {
-        let ((group, wanted), (other_group, given)) = (self.split_group(), other.split_group());
+        let (group, wanted) = self.split_group();
+        let (other_group, given) = other.split_group();
         if group.zip(other_group).is_some_and(|(a, b)| a != b) {
             return false;
         }
+
         match (wanted, given) {
             (Self::Rule(RuleCommand::Sync(a)), Self::Rule(RuleCommand::Sync(b))) => a.is_equivalent(b),
             (
@@ -31,7 +33,7 @@ impl Command {
                 x == y && a.is_same_as(b, nodes)
             }
             (Self::Lab(LabCommand::Sql(a)), Self::Lab(LabCommand::Sql(b))) => {
-                (&a.node, &a.session) == (&b.node, &b.session) && normalize_sql(&a.text) == normalize_sql(&b.text)
+                a.node == b.node && a.session == b.session && normalize_sql(&a.text) == normalize_sql(&b.text)
             }
             (
                 Self::Member(MemberCommand::Add { name, from }),
@@ -56,7 +58,8 @@ impl Command {
         }
     }
 
-    /// Whether it is something that people also do on a server of their own, and whose effect the lab can't foresee.
+    /// Whether it is SQL or a shell command: people also run these on servers of their own, and the lab can't foresee
+    /// their effect.
     pub fn is_by_hand(&self) -> bool {
         self.sql().is_some() || self.shell_script().is_some()
     }
@@ -69,7 +72,8 @@ impl Command {
         )
     }
 
-    /// Whether it lets the lab change the cluster. Commands for the clients don't, except for their `synchronous_commit`.
+    /// Whether it lets the lab change the cluster. Commands for the clients don't, except for their
+    /// `synchronous_commit`.
     pub fn is_shortcut(&self) -> bool {
         let command = self.split_group().1;
         let is_for_clients = matches!(command, Self::Workload(one) if !matches!(one, WorkloadCommand::Commit(_)));
@@ -95,59 +99,63 @@ impl Command {
             )
     }
 
-    /// Whether the cluster is in the state that this command leads to; None if samples can't show that. A crash and a clean stop leave the
-    /// same state: the node's log after `since`, and the learner's `last_command`, tell them apart.
+    /// Whether the cluster is in the state that this command leads to; None if samples can't show that. A crash and a
+    /// clean stop leave the same state: the node's log after `since`, and the learner's `last_command`, tell them
+    /// apart.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others are recognised as commands")]
     pub fn is_in_effect(&self, lab: &Lab, since: Stamp, last_command: Option<&str>) -> Option<bool> {
         let (group, command) = self.split_group();
         let facts = command.facts();
         let name = facts.creates.as_ref().or(facts.names.first());
-        let number = match group {
+        let group_index = match group {
             Some(group) => lab.group_index_by_name(group)?,
             None => name.and_then(|name| lab.group_index_of_node(name)).unwrap_or(0),
         };
-        let model = lab.group_at(number);
-        let is = |holds: &dyn Fn(&Node) -> bool| Some(name.and_then(|name| model.node(name)).is_some_and(holds));
-        let was = |power: PowerAction, node: &Node| {
+        let model = lab.group_at(group_index);
+        let node = name.and_then(|name| model.node(name));
+
+        let node_is = |holds: &dyn Fn(&Node) -> bool| Some(node.is_some_and(holds));
+        let was_last_command = |power: PowerAction, node: &Node| {
             last_command == Some(power.command_for(node.name.clone()).to_string().as_str())
         };
         let logged = |node: &Node, part: &str| node.logs.iter().any(|l| l.at >= since && l.line.text.contains(part));
-        let is_paused = |node: &Node| {
-            node.sample
-                .as_ref()
-                .filter(|_| node.is_responding())
-                .map(|s| s.replay_paused)
+        let is_paused = |node: &Node| match &node.sample {
+            Some(sample) if node.is_responding() => Some(sample.replay_paused),
+            _ => None,
         };
+
         match command {
-            Self::Rule(RuleCommand::Sync(rule)) => {
-                Some(model.primary_sync_rule().is_some_and(|now| rule.is_equivalent(&now)))
-            }
+            Self::Rule(RuleCommand::Sync(rule)) => Some(
+                model
+                    .primary_sync_rule()
+                    .is_some_and(|current| rule.is_equivalent(&current)),
+            ),
             Self::Node(NodeCommand::PowerAction(power, _)) => match power {
-                PowerAction::Kill => is(&|n| {
+                PowerAction::Kill => node_is(&|n| {
                     n.is_down()
-                        && !was(PowerAction::Stop, n)
+                        && !was_last_command(PowerAction::Stop, n)
                         && !logged(n, "received fast shutdown")
                         && !logged(n, "received smart shutdown")
                 }),
-                PowerAction::Stop => {
-                    is(&|n| n.is_down() && !was(PowerAction::Kill, n) && !logged(n, "received immediate shutdown"))
-                }
-                PowerAction::Start | PowerAction::Thaw => is(&Node::is_responding),
-                PowerAction::Freeze => is(&Node::is_frozen),
+                PowerAction::Stop => node_is(&|n| {
+                    n.is_down() && !was_last_command(PowerAction::Kill, n) && !logged(n, "received immediate shutdown")
+                }),
+                PowerAction::Start | PowerAction::Thaw => node_is(&Node::is_responding),
+                PowerAction::Freeze => node_is(&Node::is_frozen),
                 PowerAction::Restart => None,
             },
-            Self::Node(NodeCommand::PauseReplay(_)) => is(&|n| is_paused(n) == Some(true)),
-            Self::Node(NodeCommand::ResumeReplay(_)) => is(&|n| is_paused(n) == Some(false)),
-            Self::Archive(ArchiveCommand::Fetch(_, on)) => is(&|n| n.has_restore_command() == *on),
-            Self::Handover(HandoverCommand::Promote(_)) => {
-                is(&|n| n.is_primary_now() || model.restore_of(n).is_some_and(|restore| restore.promoted_to.is_some()))
-            }
-            Self::Handover(HandoverCommand::Fence(_)) => is(&Node::is_down),
+            Self::Node(NodeCommand::PauseReplay(_)) => node_is(&|n| is_paused(n) == Some(true)),
+            Self::Node(NodeCommand::ResumeReplay(_)) => node_is(&|n| is_paused(n) == Some(false)),
+            Self::Archive(ArchiveCommand::Fetch(_, on)) => node_is(&|n| n.has_restore_command() == *on),
+            Self::Handover(HandoverCommand::Promote(_)) => node_is(&|n| {
+                n.is_primary_now() || model.restore_of(n).is_some_and(|restore| restore.promoted_to.is_some())
+            }),
+            Self::Handover(HandoverCommand::Fence(_)) => node_is(&Node::is_down),
             Self::Member(MemberCommand::Follow { upstream, .. }) => {
-                is(&|n| n.follows(upstream) && is_streaming(model, n))
+                node_is(&|n| n.follows(upstream) && is_streaming(model, n))
             }
             Self::Member(MemberCommand::Rejoin { .. } | MemberCommand::Add { .. }) => {
-                is(&|n| n.is_standby() && is_streaming(model, n))
+                node_is(&|n| n.is_standby() && is_streaming(model, n))
             }
             _ => None,
         }
@@ -185,7 +193,8 @@ impl Command {
                 Some(before.unwrap_or(WatchCommand::Off).into())
             }
             Self::Archive(ArchiveCommand::Fail(node)) => {
-                Some(ArchiveCommand::HealNode(node.clone().or_else(|| model.primary.clone())?).into())
+                let node = node.as_ref().or(model.primary.as_ref())?;
+                Some(ArchiveCommand::HealNode(node.clone()).into())
             }
             Self::Archive(ArchiveCommand::Fetch(node, on)) => Some(ArchiveCommand::Fetch(node.clone(), !on).into()),
             Self::Lab(LabCommand::Heartbeat(on)) => Some(LabCommand::Heartbeat(!on).into()),
@@ -196,35 +205,49 @@ impl Command {
     }
 }
 
-/// A statement without what makes no difference to PostgreSQL: case and extra whitespace outside quotes, and the last semicolon.
+/// A statement without what makes no difference to PostgreSQL: case and extra whitespace outside quotes, and the last
+/// semicolon.
 fn normalize_sql(sql: &str) -> String {
     let is_word = |c: char| c.is_alphanumeric() || "_'\"".contains(c);
-    let (mut out, mut closing_quote, mut after_space) = (String::new(), None, false);
+    let mut out = String::new();
+    let mut closing_quote = None;
+    let mut after_space = false;
     let mut rest = sql.trim().trim_end_matches(';');
+
     while let Some(c) = rest.chars().next() {
         // `$tag$` quotes like an apostrophe.
-        let tag = rest
-            .strip_prefix('$')
-            .map(|body| body.trim_start_matches(|c: char| c.is_alphabetic() || c == '_'));
-        let tag_len = tag
-            .filter(|after| after.starts_with('$'))
-            .map(|after| rest.len() - after.len() + 1);
+        let tag_len = dollar_quote_tag_len(rest);
         let (token, after) = rest.split_at(tag_len.unwrap_or(c.len_utf8()));
         rest = after;
-        if closing_quote.is_some() {
-            closing_quote.take_if(|quote| *quote == token);
+
+        if let Some(quote) = closing_quote {
+            if quote == token {
+                closing_quote = None;
+            }
             out.push_str(token);
         } else if c.is_whitespace() {
             after_space = true;
         } else {
-            if std::mem::take(&mut after_space) && is_word(c) && out.ends_with(is_word) {
+            if after_space && is_word(c) && out.ends_with(is_word) {
                 out.push(' ');
             }
-            closing_quote = (tag_len.is_some() || "'\"".contains(c)).then_some(token);
+            after_space = false;
+            if tag_len.is_some() || "'\"".contains(c) {
+                closing_quote = Some(token);
+            }
             out.push_str(&token.to_ascii_lowercase());
         }
     }
     out
+}
+
+/// The length in bytes of the `$tag$` that the text begins with, if it begins with one.
+fn dollar_quote_tag_len(text: &str) -> Option<usize> {
+    let after_name = text
+        .strip_prefix('$')?
+        .trim_start_matches(|c: char| c.is_alphabetic() || c == '_');
+    let after_tag = after_name.strip_prefix('$')?;
+    Some(text.len() - after_tag.len())
 }
 
 impl SyncRule {
@@ -238,9 +261,10 @@ impl SyncRule {
         let has_choice =
             |rule: &Self| rule.required_confirmations() < rule.names().len() as u32 || rule.matches_standby("*");
         let is_any = |rule: &Self| matches!(rule, Self::Any(..));
-        let is_free = !has_choice(self) || (is_any(self) && is_any(other));
+        let ignores_order = !has_choice(self) || (is_any(self) && is_any(other));
+
         self == other
-            || (is_free
+            || (ignores_order
                 && self.required_confirmations() == other.required_confirmations()
                 && sorted(self) == sorted(other))
     }

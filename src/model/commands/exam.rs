@@ -1,19 +1,20 @@
 //! `exam`: the shop, a script that ships with the lab, runs one trial with a connection string.
 
-use crate::model::basics::text::quote_input;
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::arguments::{ArgCursor, ArgumentError, require};
-use crate::model::commands::checks::{require_primary, require_stable_topology};
-use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{CommandHandler, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::lab::messages::Effect;
-use crate::model::work::exam::{Grade, Trial};
-use crate::model::{Model, ModelMut, NodeName};
+use crate::basics::text::quote_input;
+use crate::commands::CommandOrigin;
+use crate::commands::arguments::{ArgCursor, ArgumentError, require};
+use crate::commands::checks::{require_primary, require_stable_topology};
+use crate::commands::facts::{CommandFacts, CommandScope};
+use crate::commands::handler::{CommandHandler, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::lab::messages::Effect;
+use crate::work::exam::{Grade, Trial};
+use crate::{Model, ModelMut, NodeName};
 
-/// The host that follows the primary as a name in DNS does.
+/// The host name that always leads to the current primary, as a name in DNS would.
 pub const PRIMARY_HOST: &str = "primary";
-/// Other keywords of libpq would let a lesson's file lead psql to servers and files that aren't the lab's.
+/// The libpq keywords that the shop accepts. Others would let a lesson's file lead psql to servers and files that
+/// aren't the lab's.
 const KEYWORDS: [&str; 7] = [
     "host",
     "target_session_attrs",
@@ -98,9 +99,10 @@ impl ExamCommand {
 
 impl CommandHandler for ExamCommand {
     fn validate(&self, model: Model) -> ValidationResult {
-        self.1
-            .iter()
-            .try_for_each(|(keyword, value)| validate_conninfo_option(keyword, value))?;
+        for (keyword, value) in &self.1 {
+            validate_conninfo_option(keyword, value)?;
+        }
+
         let known: Vec<&str> = model.node_names().map(NodeName::as_str).chain([PRIMARY_HOST]).collect();
         if let Some(host) = self.conninfo_hosts().find(|host| !known.contains(host)) {
             return Err(format!("there is no host `{host}`. Valid hosts: {}", known.join(", ")));
@@ -111,8 +113,9 @@ impl CommandHandler for ExamCommand {
         if !model.faults().is_empty() {
             return Err("the cluster has a fault: `heal` first".to_owned());
         }
+
         require_stable_topology(model)?;
-        require_primary(model.primary_node()).map(drop)
+        require_primary(model.primary_node())
     }
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {

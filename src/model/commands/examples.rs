@@ -1,24 +1,31 @@
-//! What a DBA would do for a command that the lab's shells can't reproduce. It is only shown, as an example. `by_hand` has the others.
+//! What a DBA would do for a command that the lab's shells can't reproduce. It is only shown, as an example. `by_hand`
+//! has the others.
 //!
-//! Each text says where, and has what to type between backticks. Where PostgreSQL has no command, it says what people do instead.
+//! Each text says where, and has what to type between backticks. Where PostgreSQL has no command, it says what people
+//! do instead.
 
-use crate::model::commands::{
+use crate::commands::{
     Command, CompareCommand, ExamCommand, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand,
     PowerAction, RejoinMethod, RestoreCommand, SharedRowsCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
-use crate::model::network::links::{LinkFaultKind, LinkSelector};
-use crate::model::restore::target::{RestoreRequest, Target, TargetTimeline};
-use crate::model::work::comparison::ComparisonSubject;
-use crate::model::work::exam::Trial;
-use crate::model::work::readers::ReadRoute;
-use crate::model::{Model, NodeName};
+use crate::network::links::{LinkFaultKind, LinkSelector};
+use crate::restore::target::{RestoreRequest, Target, TargetTimeline};
+use crate::work::comparison::ComparisonSubject;
+use crate::work::exam::Trial;
+use crate::work::readers::ReadRoute;
+use crate::{Model, NodeName};
 
 impl Command {
-    /// How to do it on servers of one's own, such as "on p: `iptables ...`". None if only a lab can do it, or if [`Self::by_hand`] says how.
+    /// How to do it on servers of one's own, such as "on p: `iptables ...`". None if only a lab can do it, or if
+    /// [`Self::by_hand`] says how.
     pub fn example(&self, model: Model) -> Option<String> {
         let (group, command) = self.split_group();
-        let primary = group.map_or(model.primary.as_ref(), |group| model.shared.primaries.get(group));
+        let primary = match group {
+            Some(group) => model.shared.primaries.get(group),
+            None => model.primary.as_ref(),
+        };
         let primary = primary.map_or("the primary", NodeName::as_str);
+
         match command {
             Self::Workload(command) => Some(workload(command)),
             Self::Node(command) => node(command),
@@ -161,6 +168,7 @@ fn restore(command: &RestoreCommand, primary: &str) -> Option<String> {
     })
 }
 
+/// The recovery settings that a restore needs, each with a comma before it.
 fn recovery_settings(request: &RestoreRequest) -> Vec<String> {
     let target = match &request.target {
         Target::Latest => None,
@@ -170,47 +178,39 @@ fn recovery_settings(request: &RestoreRequest) -> Vec<String> {
             target.setting().map(|(name, value)| format!("`{name} = '{value}'`"))
         }
     };
-    let is_before = matches!(request.target, Target::BeforeDrop | Target::BeforeXid(_));
-    let others = [
-        is_before.then(|| "`recovery_target_inclusive = off`".to_owned()),
-        (request.timeline != TargetTimeline::Latest)
-            .then(|| format!("`recovery_target_timeline = {}`", request.timeline)),
-        (!request.archives).then(|| "`archive_mode = off`".to_owned()),
-    ];
-    target
-        .into_iter()
-        .chain(others.into_iter().flatten())
-        .map(|setting| format!(", {setting}"))
-        .collect()
+
+    let mut settings = Vec::from_iter(target);
+    if matches!(request.target, Target::BeforeDrop | Target::BeforeXid(_)) {
+        settings.push("`recovery_target_inclusive = off`".to_owned());
+    }
+    if request.timeline != TargetTimeline::Latest {
+        settings.push(format!("`recovery_target_timeline = {}`", request.timeline));
+    }
+    if !request.archives {
+        settings.push("`archive_mode = off`".to_owned());
+    }
+
+    settings.iter().map(|setting| format!(", {setting}")).collect()
 }
 
-/// Packets are dropped where they arrive, and slowed where they leave.
+/// The `iptables` or `tc` command for a link fault. Packets are dropped where they arrive, and slowed where they leave.
 fn link(command: &LinkCommand, model: Model) -> Option<String> {
     let first_pair = |links: &LinkSelector| links.directed_pairs(model.node_names()).into_iter().next();
-    let (links, kind, is_healing) = match command {
-        LinkCommand::Inject(kind, links) => (links, *kind, false),
+    let (links, kind) = match command {
+        LinkCommand::Inject(kind, links) => (links, *kind),
         LinkCommand::Heal(links) => {
             let (from, to) = first_pair(links)?;
-            (
-                links,
-                model
-                    .shared
-                    .links
-                    .direction_faults(&from, &to)
-                    .active_faults_worst_first()
-                    .next()?,
-                true,
-            )
+            let faults = model.shared.links.direction_faults(&from, &to);
+            let worst = faults.active_faults_worst_first().next()?;
+            (links, worst)
         }
         LinkCommand::HealAll => return Some("on each server: undo each fault".to_owned()),
     };
     let (from, to) = first_pair(links)?;
-    let filter = |target| {
-        format!(
-            "on {to}: `iptables {} INPUT -s {from} -j {target}`",
-            if is_healing { "-D" } else { "-I" }
-        )
-    };
+    let is_healing = matches!(command, LinkCommand::Heal(_));
+
+    let operation = if is_healing { "-D" } else { "-I" };
+    let filter = |target| format!("on {to}: `iptables {operation} INPUT -s {from} -j {target}`");
     let netem = |what: String| format!("on {from}: `tc qdisc add dev eth0 root netem {what}`");
     let text = match kind {
         LinkFaultKind::Cut => filter("DROP"),
@@ -220,13 +220,10 @@ fn link(command: &LinkCommand, model: Model) -> Option<String> {
         LinkFaultKind::Slow(delay) => netem(format!("delay {}ms", delay.delay_us as f64 / 1e3)),
         LinkFaultKind::Throttle(bytes) => netem(format!("rate {bytes}bps")),
     };
-    Some(
-        text + if matches!(links, LinkSelector::Toward(..)) {
-            ""
-        } else {
-            ", and the reverse"
-        },
-    )
+
+    let is_one_way = matches!(links, LinkSelector::Toward(..));
+    let reverse = if is_one_way { "" } else { ", and the reverse" };
+    Some(text + reverse)
 }
 
 fn shared_rows(command: &SharedRowsCommand) -> Option<String> {

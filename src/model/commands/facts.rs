@@ -1,6 +1,6 @@
 //! Static properties of each command, independent of the cluster's state. Each family declares them in its own file.
 
-use crate::model::NodeName;
+use crate::NodeName;
 
 /// What a command does to the processes of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,8 @@ pub enum ProcessEffect {
 pub enum PrimaryEffect {
     #[default]
     Unchanged,
-    /// Meanwhile the primary may be down, or another one may come up, so the failure detector doesn't count.
+    /// While it runs, the primary may be down or another one may come up, so the failure detector doesn't count
+    /// failures.
     Uncertain,
     /// It makes another node the primary.
     Changes,
@@ -59,7 +60,7 @@ pub enum CommandScope {
 /// What a command does, whatever state the cluster is in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommandFacts {
-    /// Nodes that must exist. The names in a synchronous rule aren't among them: they need not.
+    /// Nodes that must exist. The names in a synchronous rule aren't among them, because a rule may name any standby.
     pub names: Vec<NodeName>,
     /// The node that it creates.
     pub creates: Option<NodeName>,
@@ -121,16 +122,12 @@ impl CommandFacts {
         self.process_effect
             .as_ref()
             .filter(|(_, target)| target == node)
-            .map(|(fate, _)| *fate)
+            .map(|(effect, _)| *effect)
     }
 
     /// Whether it rejoins an existing node, with data copied from another.
     pub fn is_rejoin(&self) -> bool {
-        self.creates.is_none()
-            && self
-                .process_effect
-                .as_ref()
-                .is_some_and(|(fate, _)| *fate == ProcessEffect::IsCopied)
+        self.creates.is_none() && matches!(self.process_effect, Some((ProcessEffect::IsCopied, _)))
     }
 
     /// Whether it may move any standby to another upstream.
@@ -140,20 +137,26 @@ impl CommandFacts {
 
     /// The node that it takes out of service.
     pub fn node_taken_down(&self) -> Option<&NodeName> {
-        self.process_effect
-            .as_ref()
-            .filter(|(fate, _)| [ProcessEffect::Terminates, ProcessEffect::Freezes].contains(fate))
-            .map(|(_, node)| node)
+        match &self.process_effect {
+            Some((ProcessEffect::Terminates | ProcessEffect::Freezes, node)) => Some(node),
+            _ => None,
+        }
     }
 
     /// Whether it creates, starts or rejoins this node.
     pub fn starts_node(&self, node: &NodeName) -> bool {
-        [Some(ProcessEffect::Starts), Some(ProcessEffect::IsCopied)].contains(&self.effect_on(node))
+        matches!(
+            self.effect_on(node),
+            Some(ProcessEffect::Starts | ProcessEffect::IsCopied)
+        )
     }
 
     /// Whether it ends processes of this node, or may do so as a side effect.
     pub fn may_terminate_node(&self, node: &NodeName) -> bool {
         self.starts_node(node)
-            || [Some(ProcessEffect::Terminates), Some(ProcessEffect::IsRemoved)].contains(&self.effect_on(node))
+            || matches!(
+                self.effect_on(node),
+                Some(ProcessEffect::Terminates | ProcessEffect::IsRemoved)
+            )
     }
 }

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use crate::model::Model;
-use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::{Command, CommandSpec, ParseCommandError};
-use crate::model::nodes::topology::GroupName;
+use crate::Model;
+use crate::commands::facts::{CommandFacts, CommandScope};
+use crate::commands::{Command, CommandSpec, ParseCommandError};
+use crate::nodes::topology::GroupName;
 
 /// A command for one group.
 #[derive(Clone, Debug, PartialEq)]
@@ -14,7 +14,7 @@ pub struct GroupCommand {
     command: Box<Command>,
 }
 
-/// The verb is that of the command inside.
+/// This family has no verb of its own: the verb is that of the command inside.
 pub(super) const SPELLINGS: &[CommandSpec] = &[];
 
 /// `in` for what a group does, `by` for what its clients do.
@@ -65,22 +65,23 @@ impl Command {
     #[must_use]
     pub fn for_group(self, group: Option<&GroupName>) -> Self {
         let facts = self.facts();
-        let open = facts.scope == CommandScope::Group && facts.names.is_empty() && self.group_preposition().is_some();
-        match group.filter(|_| open) {
-            Some(group) => GroupCommand {
+        let needs_group =
+            facts.scope == CommandScope::Group && facts.names.is_empty() && self.group_preposition().is_some();
+        match group {
+            Some(group) if needs_group => Self::Aimed(GroupCommand {
                 group: group.clone(),
                 command: Box::new(self),
-            }
-            .into(),
-            None => self,
+            }),
+            _ => self,
         }
     }
 
-    /// Whether it is for another group than this one: it names that group, or a node of it.
+    /// Whether it is for another group than that of `model`: it names that group, or a node of it.
     pub fn targets_other_group(&self, model: Model) -> bool {
         let (group, command) = self.split_group();
-        let here = command.facts().names.iter().all(|name| model.node(name).is_some());
-        model.group_name.is_some() && (group.is_some_and(|name| model.group_name.as_ref() != Some(name)) || !here)
+        let names_other_group = group.is_some_and(|name| model.group_name.as_ref() != Some(name));
+        let names_other_node = command.facts().names.iter().any(|name| model.node(name).is_none());
+        model.group_name.is_some() && (names_other_group || names_other_node)
     }
 
     /// The word before the group's name; None if the command can't name one.

@@ -1,10 +1,10 @@
 //! The trait that every command family implements: validation, start, completion and reporting.
 
-use crate::model::commands::action::Action;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::{Model, ModelMut, Op, OpId};
+use crate::commands::action::Action;
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::{Model, ModelMut, Op, OpId};
 
 /// Whether something is allowed; the error is a sentence that says why not and what would help.
 pub type ValidationResult = Result<(), String>;
@@ -31,7 +31,7 @@ pub struct Completed<'a> {
 
 /// A family of commands.
 pub trait CommandHandler {
-    /// Whether it may run by the latest samples.
+    /// Whether the command may run, going by the latest samples.
     fn validate(&self, model: Model) -> ValidationResult;
 
     /// What the user should know before confirming it.
@@ -42,7 +42,8 @@ pub trait CommandHandler {
     /// Updates the desired state and returns the work needed to reach it.
     fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String>;
 
-    /// Called just before the operation starts: records what `op` needs later, warns the user, and returns effects to run first.
+    /// Called just before the operation starts: records what `op` needs later, warns the user, and returns effects to
+    /// run first.
     fn prepare_operation(&self, _model: &mut ModelMut, _id: OpId, _op: &mut Op) -> Vec<Effect> {
         Vec::new()
     }
@@ -60,13 +61,14 @@ pub trait CommandHandler {
         Vec::new()
     }
 
-    /// The journal message: what happened, why, and what to look at. The tone rates the effect, not the call: damage is never good news.
+    /// The journal message: what happened, why, and what to look at. The tone rates the effect, not the call: damage is
+    /// never shown as a success.
     fn describe_completion(&self, _model: Model, _ended: &Completed<'_>) -> (Tone, String) {
         (Tone::Plain, "done".to_owned())
     }
 }
 
-/// The family of a command.
+/// The handler of the command's family. A command that names its group has the handler of the command inside.
 pub fn handler_of(command: &Command) -> &dyn CommandHandler {
     match command {
         Command::Rule(command) => command,

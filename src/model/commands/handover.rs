@@ -1,25 +1,26 @@
-//! Promotion, switchover, failover and fencing. `failover/poll_standbys` continues a failover once the standbys have answered.
+//! Promotion, switchover, failover and fencing. `failover/poll_standbys` continues a failover once the standbys have
+//! answered.
 
-use crate::model::basics::text::format_bytes;
-use crate::model::basics::text::quote_input;
-use crate::model::commands::action::Action;
-use crate::model::commands::arguments::{ArgCursor, ArgumentError, parse_time};
-use crate::model::commands::checks::{
+use crate::basics::text::format_bytes;
+use crate::basics::text::quote_input;
+use crate::commands::action::Action;
+use crate::commands::arguments::{ArgCursor, ArgumentError, parse_time};
+use crate::commands::checks::{
     is_streaming, require_member, require_node, require_none_in_progress, require_promotable, require_running,
     require_stable_topology, require_up,
 };
-use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin, PowerAction, restore};
-use crate::model::failover::detector::{AutoFailover, FailoverCause};
-use crate::model::failover::handover::HandoverKind;
-use crate::model::failover::{poll_standbys, promotion};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, HandoverResult, OpOutput};
-use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::replication::status::{LinkStatus, StandbyStatus};
-use crate::model::{Model, ModelMut, Node, NodeName, Op, OpId};
+use crate::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin, PowerAction, restore};
+use crate::failover::detector::{AutoFailover, FailoverCause};
+use crate::failover::handover::HandoverKind;
+use crate::failover::{poll_standbys, promotion};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, HandoverResult, OpOutput};
+use crate::nodes::sample::{NodeState, Role};
+use crate::replication::status::{LinkStatus, StandbyStatus};
+use crate::{Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// A command about which node is the primary.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,7 +54,7 @@ spellings! {
 
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
-        let moves = CommandFacts {
+        let handover = CommandFacts {
             primary_effect: PrimaryEffect::Changes,
             needs_engine: true,
             validated_against: NodeScope::AllNodes,
@@ -68,9 +69,9 @@ impl C {
             },
             Self::Switchover(n) => CommandFacts {
                 names: vec![n.clone()],
-                ..moves
+                ..handover
             },
-            Self::Failover { .. } => moves,
+            Self::Failover { .. } => handover,
             Self::AutoFailover(_) => CommandFacts::default(),
             Self::Fence(n) => CommandFacts {
                 primary_effect: PrimaryEffect::Uncertain,
@@ -112,6 +113,7 @@ fn parse_auto_failover(args: &str) -> Result<C, ArgumentError> {
             }
         }
     }
+
     Ok(C::AutoFailover(Some(auto)))
 }
 
@@ -156,15 +158,11 @@ impl CommandHandler for C {
                 Started::Work(poll_standbys::switchover_action(model.view(), old, node.clone()))
             }
             Self::Failover { allow_loss } => {
-                let waiting = if *allow_loss {
-                    poll_standbys::allow_loss_in_election(model, origin)
+                if *allow_loss && let Some(waiting) = poll_standbys::allow_loss_in_election(model, origin) {
+                    Started::Merged(waiting)
                 } else {
-                    None
-                };
-                waiting.map_or_else(
-                    || Started::Work(poll_standbys::poll_action(model.view(), 0)),
-                    Started::Merged,
-                )
+                    Started::Work(poll_standbys::poll_action(model.view(), 0))
+                }
             }
             Self::AutoFailover(auto) => {
                 let effect = poll_standbys::set_auto_failover(model, auto.clone());
@@ -195,9 +193,10 @@ impl CommandHandler for C {
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match (self, ended.outcome) {
             (Self::Promote(node), _) if model.is_restored_copy(node) => restore::on_copy_promoted(model, node, ended),
-            // Before `become_primary`: that forgets the node's upstream, and so the history that the new timeline came from.
-            (Self::Promote(node), happened) => {
-                if let OpOutput::Promoted { timeline, fork, names } = happened {
+            (Self::Promote(node), output) => {
+                // This must come before `become_primary`, which forgets the node's upstream, and with it the history
+                // that the new timeline came from.
+                if let OpOutput::Promoted { timeline, fork, names } = output {
                     promotion::record_promotion(model, node, *timeline, *fork, names);
                 }
                 return promotion::become_primary(model, node, ended.op.unsafe_election.clone());
@@ -206,8 +205,8 @@ impl CommandHandler for C {
                 model.set_node_state(node, NodeState::Exited(Some(137)));
                 return on_fenced(model, node);
             }
-            (Self::Switchover(_) | Self::Failover { .. }, OpOutput::HandedOver(taken)) => {
-                promotion::on_handover_succeeded(model, ended.id, taken);
+            (Self::Switchover(_) | Self::Failover { .. }, OpOutput::HandedOver(handover)) => {
+                promotion::on_handover_succeeded(model, ended.id, handover);
             }
             (Self::Switchover(_) | Self::Failover { .. } | Self::AutoFailover(_), _) => {}
         }
@@ -220,7 +219,7 @@ impl CommandHandler for C {
             (Self::Promote(n), OpOutput::Promoted { timeline, fork, names }) => {
                 model.describe_promotion(n, *timeline, *fork, names)
             }
-            (_, OpOutput::HandedOver(taken)) => describe_handover(model, taken),
+            (_, OpOutput::HandedOver(handover)) => describe_handover(model, handover),
             (Self::Fence(n), _) => (Tone::Warn, describe_fence(model, n)),
             _ => (Tone::Plain, format!("{self}: done")),
         }
@@ -231,11 +230,13 @@ fn describe_auto_failover(auto: Option<&AutoFailover>) -> String {
     let Some(auto) = auto else {
         return "auto-failover off: a failed primary is not replaced".to_owned();
     };
+
     let fence = if auto.fence {
         "fenced first"
     } else {
         "not fenced: it may continue as a second primary"
     };
+
     format!(
         "auto-failover on {auto}: the primary is probed every {} ms; if it fails it is {fence}",
         auto.probe_interval_ms()
@@ -256,18 +257,21 @@ fn validate_switchover(model: Model, name: &NodeName) -> ValidationResult {
     require_member(model, name)?;
     require_stable_topology(model)?;
     require_promotable(model, name)?;
+
     let primary = model
         .primary_node()
         .ok_or("there is no primary to switch over from; `promote` a standby")?;
     require_running(model, &primary.name)
         .map_err(|why| format!("{why}; use `failover` to replace a failed primary"))?;
     let node = require_node(model, name)?;
+
     if !node.follows(&primary.name) {
         return Err(format!(
             "{name} doesn't follow {0} directly; `follow {name} {0}` first",
             primary.name
         ));
     }
+
     if !is_streaming(model, node) {
         let fix = advice_to_resume_streaming(model, node, &primary.name);
         return Err(format!(
@@ -275,6 +279,7 @@ fn validate_switchover(model: Model, name: &NodeName) -> ValidationResult {
             primary.name
         ));
     }
+
     match model
         .replication_status()
         .iter()
@@ -299,10 +304,12 @@ fn advice_to_resume_streaming(model: Model, node: &Node, from: &NodeName) -> Str
     if model.standby_status(node).link == LinkStatus::Forked || model.slot_of(node).is_some_and(|slot| slot.is_lost()) {
         return format!("`rejoin {name}` first");
     }
+
     format!("the log of {name} says why; `rejoin {name}` brings {name} back")
 }
 
-/// A shutdown waits until each connected standby has confirmed everything. One behind a cut can't, noticed yet or not.
+/// Whether the standby still counts as connected although its link is cut, noticed yet or not. A shutdown waits until
+/// each connected standby has confirmed everything, and such a standby can't.
 fn is_standby_behind_cut(model: Model, standby: &StandbyStatus) -> bool {
     let cut = |up: &NodeName| model.is_link_cut(up, &standby.name);
     match standby.link {
@@ -317,18 +324,21 @@ fn validate_failover(model: Model, allow_loss: bool) -> ValidationResult {
     if allow_loss && model.waiting_election().is_some() {
         return Ok(());
     }
+
     require_stable_topology(model)?;
     let primary = model
         .primary_node()
         .ok_or("there is no primary to replace; `promote` a standby")?;
-    let standby = |n: &&Node| n.is_standby() && !model.has_diverged_from_primary(n);
-    let standbys: Vec<&Node> = model.nodes.iter().filter(standby).collect();
+    let is_candidate = |n: &&Node| n.is_standby() && !model.has_diverged_from_primary(n);
+    let standbys: Vec<&Node> = model.nodes.iter().filter(is_candidate).collect();
+
     if standbys.is_empty() {
         let first = suggest_start_or_thaw(primary).map_or(String::new(), |fix| fix + " first, then ");
         return Err(format!(
             "there is no standby to fail over to; {first}`add NODE` creates one"
         ));
     }
+
     if !standbys.iter().any(|n| n.is_responding()) {
         let fixes: Vec<String> = standbys.iter().filter_map(|n| suggest_start_or_thaw(n)).collect();
         let fixes = if fixes.is_empty() {
@@ -338,8 +348,15 @@ fn validate_failover(model: Model, allow_loss: bool) -> ValidationResult {
         };
         return Err(format!("no standby answers, so failover is impossible: {fixes}"));
     }
-    let follows = |n: &&&Node| n.follows(&primary.name) && is_streaming(model, n);
-    match standbys.iter().find(follows).filter(|_| primary.is_responding()) {
+
+    if !primary.is_responding() {
+        return Ok(());
+    }
+
+    match standbys
+        .iter()
+        .find(|n| n.follows(&primary.name) && is_streaming(model, n))
+    {
         Some(n) => Err(format!(
             "{p} answers and {n} streams from it; use `switchover {n}`, or `kill {p}` first",
             p = primary.name,
@@ -365,25 +382,37 @@ fn validate_fence(model: Model, name: &NodeName) -> ValidationResult {
             "{name} is not a primary: there is nothing to fence; `kill {name}` kills it"
         ));
     }
-    let only = || format!("{name} is the only primary; fencing ends one of two. `kill {name}` kills it");
-    other_primary(model, name).map(drop).ok_or_else(only)
+    if other_primary(model, name).is_none() {
+        return Err(format!(
+            "{name} is the only primary; fencing ends one of two. `kill {name}` kills it"
+        ));
+    }
+    Ok(())
 }
 
 /// Another running primary of this cluster.
 fn other_primary(model: Model, name: &NodeName) -> Option<NodeName> {
-    let ours = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
-    let others = model.nodes.iter().filter(|n| n.name != *name && runs_as_primary(n));
-    others.filter(ours).map(|n| n.name.clone()).next()
+    let is_same_cluster = |n: &Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
+    let other = model
+        .nodes
+        .iter()
+        .find(|n| n.name != *name && runs_as_primary(n) && is_same_cluster(n))?;
+    Some(other.name.clone())
 }
 
 fn runs_as_primary(node: &Node) -> bool {
     node.is_running() && node.is_primary()
 }
 
-/// If the fenced node was the lab's primary, the other primary takes its place.
+/// If the fenced node was the lab's primary, the other primary replaces it.
 fn on_fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
-    let other = other_primary(model.view(), name).filter(|_| model.primary.as_ref() == Some(name));
-    let Some(other) = other else { return Vec::new() };
+    if model.primary.as_ref() != Some(name) {
+        return Vec::new();
+    }
+    let Some(other) = other_primary(model.view(), name) else {
+        return Vec::new();
+    };
+
     promotion::become_primary(model, &other, Some(format!("{name} was fenced, and {other} was kept")))
 }
 
@@ -400,6 +429,7 @@ fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) 
         ("", None) => (Tone::Plain, "there is no synchronous rule".to_owned()),
         (names, _) => (Tone::Good, format!("the rule was carried over: {names}")),
     };
+
     (
         tone,
         format!("{name} is the primary on timeline {}{fork}; {rule}", handover.timeline),
@@ -414,13 +444,13 @@ fn previous_sync_rule_text(model: Model) -> Option<String> {
 }
 
 fn describe_fence(model: Model, name: &NodeName) -> String {
-    let runs = |n: &&Node| n.name != *name && runs_as_primary(n);
-    let primary = model.primary_node().filter(runs).into_iter();
-    let left: Vec<&str> = primary
-        .chain(model.rival_primaries().filter(runs))
+    let primaries = model.primary_node().into_iter().chain(model.rival_primaries());
+    let remaining: Vec<&str> = primaries
+        .filter(|n| n.name != *name && runs_as_primary(n))
         .map(|n| n.name.as_str())
         .collect();
-    match left.as_slice() {
+
+    match remaining.as_slice() {
         [] => format!("{name} is fenced: no primary is running"),
         [only] => format!(
             "{name} is fenced: {only} is the only running primary. `verify` says what is lost, `rejoin {name}` brings {name} back"

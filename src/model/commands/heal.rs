@@ -1,14 +1,16 @@
-//! `heal` without arguments, for one group after the other. It repairs each fault by its own command, and never creates a primary.
+//! `heal` without arguments, for one group after the other. It repairs each fault by its own command, and never creates
+//! a primary.
 
-use crate::model::commands::action::Action;
-use crate::model::commands::requests::{Accepted, start_or_defer_command};
-use crate::model::commands::{ArchiveCommand, Command, CommandOrigin, NodeCommand, PowerAction};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::network::links::Links;
-use crate::model::{Fault, Group, Model, ModelMut, Node, NodeName};
+use crate::commands::action::Action;
+use crate::commands::requests::{Accepted, start_or_defer_command};
+use crate::commands::{ArchiveCommand, Command, CommandOrigin, NodeCommand, PowerAction};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::network::links::Links;
+use crate::{Fault, Group, Model, ModelMut, Node, NodeName};
 
-/// The command that repairs a node's fault, or why `heal` leaves the node as it is. None for links, and for a node that is being started.
+/// The command that repairs a node's fault, or why `heal` leaves the node as it is. None for links, and for a node that
+/// is being started.
 fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
     let raise = |n: &NodeName| Ok(NodeCommand::Raise(n.clone()).into());
     Some(match fault {
@@ -32,7 +34,7 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
             ))
         }
         Fault::ReplayStopped(n, _) => raise(n),
-        // Whoever paused it, the target may be reached by now, or with the next record.
+        // Whoever paused replay, the recovery target may be reached by now, or with the next record.
         Fault::ReplayPaused(n) | Fault::AtRecoveryTarget(n) if let Some(target) = model.node(n)?.recovery_target() => {
             Err(format!(
                 "{n} stays paused: with {target}, resuming replay may end recovery. {}",
@@ -62,31 +64,38 @@ pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Ac
     if model.number == 0 {
         model.shared.announce(origin.into(), Tone::Plain, "heal", Vec::new());
     }
+
     let entry = model.shared.journal.total_entries_written().checked_sub(1);
     if model.number == 0 && model.view().lab_faults().is_empty() {
         model
             .shared
             .announce(Actor::Lab, Tone::Plain, "there is no fault to heal", Vec::new());
     }
+
     report_orphaned_standbys(model);
     for why in repairs.iter().filter_map(|repair| repair.as_ref().err()) {
         model.log(Actor::Lab, Tone::Warn, why.clone());
     }
-    let (mut ids, mut effects, mut refused) = (Vec::new(), Vec::new(), None);
+
+    let mut ids = Vec::new();
+    let mut effects = Vec::new();
+    let mut refused = None;
     if !model.shared.links.is_healthy() {
         model.shared.links = Links::default();
-        ids.push(model.register_op(Some(Command::HEAL), CommandOrigin::Lab));
-        if let Some(op) = model.shared.ops.get_mut(&ids[0]) {
+        let id = model.register_op(Some(Command::HEAL), CommandOrigin::Lab);
+        if let Some(op) = model.shared.ops.get_mut(&id) {
             op.entry = entry;
         }
-        effects.push(Effect::Run(ids[0], Action::Links(Links::default())));
+        ids.push(id);
+        effects.push(Effect::Run(id, Action::Links(Links::default())));
     }
-    for fix in repairs.into_iter().flatten() {
-        // The other commands have started: one that is refused must not end them.
+
+    for fix in repairs.into_iter().filter_map(Result::ok) {
+        // Other repairs may have started already, so one that is refused is only logged.
         match start_or_defer_command(model, fix.clone(), CommandOrigin::Lab) {
-            Ok((more, work)) => {
-                ids.extend(more);
-                effects.extend(work);
+            Ok((repair_ids, repair_effects)) => {
+                ids.extend(repair_ids);
+                effects.extend(repair_effects);
             }
             Err(why) => {
                 model.log(Actor::Lab, Tone::Bad, format!("{fix}: {why}"));
@@ -94,7 +103,11 @@ pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Ac
             }
         }
     }
-    refused.filter(|_| ids.is_empty()).map_or(Ok((ids, effects)), Err)
+
+    match refused {
+        Some(why) if ids.is_empty() => Err(why),
+        _ => Ok((ids, effects)),
+    }
 }
 
 /// Says how a standby whose upstream is down for good can follow the current primary.
@@ -108,19 +121,21 @@ fn report_orphaned_standbys(model: &mut ModelMut) {
                 .is_some_and(|n| n.is_down() && !model.restarts_as_standby(name))
     };
     let is_rejoining = |name: &NodeName| model.view().pending_start_of(name).is_some();
-    let orphans = model
-        .nodes
-        .iter()
-        .filter(|n| n.is_responding() && !is_rejoining(&n.name) && n.upstream.as_ref().is_some_and(is_lost));
-    let texts: Vec<String> = orphans
-        .filter_map(|n| {
-            Some(format!(
-                "{0} still follows {1}, which is down: `follow {0} {primary}`",
-                n.name,
-                n.upstream.as_ref()?
-            ))
-        })
-        .collect();
+
+    let mut texts = Vec::new();
+    for node in &model.nodes {
+        if node.is_responding()
+            && !is_rejoining(&node.name)
+            && let Some(upstream) = &node.upstream
+            && is_lost(upstream)
+        {
+            let name = &node.name;
+            texts.push(format!(
+                "{name} still follows {upstream}, which is down: `follow {name} {primary}`"
+            ));
+        }
+    }
+
     for text in texts {
         model.log(Actor::Lab, Tone::Warn, text);
     }

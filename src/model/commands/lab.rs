@@ -4,25 +4,25 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::count_with_noun;
-use crate::model::commands::action::{Action, SqlRights};
-use crate::model::commands::arguments::{ArgCursor, Argument as _, ArgumentError};
-use crate::model::commands::checks::require_node;
-use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::lessons::condition::SESSION_NAME_RULE;
-use crate::model::lessons::script::{Script, summarize_result};
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::topology::lab_identity_text;
-use crate::model::primaries::row_changes;
-use crate::model::work::ledger::{WriteIds, count, format_first_ids, ids_union};
-use crate::model::work::node_rows::ClusterReading;
-use crate::model::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
-use crate::model::{LabStage, Model, ModelMut, NodeName, Op, OpId};
+use crate::basics::text::count_with_noun;
+use crate::commands::action::{Action, SqlRights};
+use crate::commands::arguments::{ArgCursor, Argument as _, ArgumentError};
+use crate::commands::checks::require_node;
+use crate::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::lessons::condition::SESSION_NAME_RULE;
+use crate::lessons::script::{Script, summarize_result};
+use crate::nodes::sql_result::SqlResult;
+use crate::nodes::topology::lab_identity_text;
+use crate::primaries::row_changes;
+use crate::work::ledger::{WriteIds, count, format_first_ids, ids_union};
+use crate::work::node_rows::ClusterReading;
+use crate::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
+use crate::{LabStage, Model, ModelMut, NodeName, Op, OpId};
 
 /// SQL for a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,9 +136,10 @@ impl CommandHandler for C {
             }
             Self::Sql(Sql { node, session, .. }) => {
                 require_node(model, node)?;
-                session
-                    .as_ref()
-                    .map_or(Ok(()), |name| model.shared.check_session(name, node))
+                match session {
+                    Some(name) => model.shared.check_session(name, node),
+                    None => Ok(()),
+                }
             }
             Self::Heartbeat(_) | Self::Verify | Self::Reset => Ok(()),
         }
@@ -161,6 +162,7 @@ impl CommandHandler for C {
                         .session
                         .as_ref()
                         .is_some_and(|name| model.shared.has_lesson_accepted_end_of(name));
+
                 Action::Sql {
                     sql,
                     opens,
@@ -190,7 +192,7 @@ impl CommandHandler for C {
         Vec::new()
     }
 
-    /// `outcomes` fills in the reason.
+    /// A failed reset fails the lab. `outcomes::on_failed` fills in the reason afterwards.
     fn on_failure(&self, model: &mut ModelMut) {
         if *self == Self::Reset {
             model.shared.stage = LabStage::Failed(String::new());
@@ -206,7 +208,7 @@ impl CommandHandler for C {
                     model.shared.user_sql.clone_from(&model.shared.sql);
                 }
             }
-            (Self::Reset, happened) => return model.reset_state(happened),
+            (Self::Reset, output) => return model.reset_state(output),
             (Self::Verify | Self::Sql(_) | Self::Heartbeat(_), _) => {}
         }
         Vec::new()
@@ -217,19 +219,19 @@ impl CommandHandler for C {
             (Self::Verify, _) => describe_verdict(model),
             (Self::Sql(Sql { node, .. }), OpOutput::Sql(result)) => match &result.error {
                 Some((state, message)) => {
-                    let hint = if state == "42501" {
+                    let restore = model.node(node).and_then(|node| model.restore_of(node));
+                    // These are lock_not_available and query_canceled.
+                    let is_locked =
+                        ["55P03", "57014"].contains(&state.as_str()) && restore.is_some_and(|r| !r.locked.is_empty());
+                    let lacks_privilege = state == "42501";
+                    let hint = if is_locked {
+                        "; recovery keeps its locks until `promote`"
+                    } else if lacks_privilege {
                         advice_on_missing_rights(model, ended.op.origin)
                     } else {
                         ""
                     };
-                    let restore = model.node(node).and_then(|node| model.restore_of(node));
-                    let is_locked =
-                        ["55P03", "57014"].contains(&state.as_str()) && restore.is_some_and(|r| !r.locked.is_empty());
-                    let hint = if is_locked {
-                        "; recovery keeps its locks until `promote`"
-                    } else {
-                        hint
-                    };
+
                     // Class 57 is "operator intervention": a timeout, a cancel request or a shutdown.
                     let verb = if state.starts_with("57") {
                         "aborted the statement"
@@ -273,36 +275,45 @@ fn set_heartbeat(model: &mut ModelMut, on: bool) -> Started {
     } else {
         "heartbeat off: on an idle primary a standby now answers only every wal_receiver_status_interval"
     };
-    Started::Immediate(
-        sentence.to_owned(),
-        vec![Effect::Heartbeat(model.primary.clone().filter(|_| on))],
-    )
+
+    let target = if on { model.primary.clone() } else { None };
+    Started::Immediate(sentence.to_owned(), vec![Effect::Heartbeat(target)])
 }
 
+/// Compares the rows that `verify` has read with the ledger, and keeps the verdict.
 fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) {
-    let (mut reading, meshed) = (reading.clone(), !model.shared.subscription_status.is_empty());
-    let foreign = if meshed {
+    let mut reading = reading.clone();
+    let has_subscriptions = !model.shared.subscription_status.is_empty();
+    let foreign = if has_subscriptions {
         reading.take_other_groups_rows(&model.client_id_range(), model.primary.as_ref())
     } else {
         WriteIds::default()
     };
+
     let ledger = op.ledger.clone().unwrap_or_else(|| model.ledger.clone());
     let rivals: Vec<NodeName> = model.rival_primaries().map(|n| n.name.clone()).collect();
     let mut verification = verdict::evaluate(&VerificationInput {
         at: model.shared.now,
         ledger: &ledger,
-        now: &model.ledger,
+        ledger_after: &model.ledger,
         reading: &reading,
         primary: model.primary.as_ref(),
         system_identifier: model.system_identifier,
         marker: &lab_identity_text(&model.shared.lab, model.group_name.as_ref()),
         rivals: &rivals,
     });
+
     verification.asked = op.since;
-    verification.missing_wal = model.missing_wal().filter(|_| model.shared.has_external_clients);
-    if meshed {
-        (verification.acked, verification.foreign) = (ids_union(&ledger.acked, &ledger.warned), foreign);
+    verification.missing_wal = if model.shared.has_external_clients {
+        model.missing_wal()
+    } else {
+        None
+    };
+    if has_subscriptions {
+        verification.acked = ids_union(&ledger.acked, &ledger.warned);
+        verification.foreign = foreign;
     }
+
     // Until a promotion is complete it is unknown which history counts.
     if model.view().is_promoting() || model.view().active_handover().is_some() {
         let why = "a promotion is in progress".to_owned();
@@ -314,52 +325,70 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
             ..verification
         };
     }
+
     model.verification = Some(verification);
 }
 
-/// The first rows in one line; the command tag if there are none.
+/// The first rows of a query in one line, or the command tag of a statement that has no result columns.
 fn summarize_answer(result: &SqlResult) -> String {
     let rows = summarize_result(result);
     // The tag of a query, "SELECT 1", would look like another query.
-    match (result.columns.is_empty(), result.rows.is_empty()) {
-        (true, _) => result.tag.clone(),
-        (false, true) => "no rows".to_owned(),
-        (false, false) if rows.is_empty() => "an empty value".to_owned(),
-        (false, false) => rows,
+    if result.columns.is_empty() {
+        result.tag.clone()
+    } else if result.rows.is_empty() {
+        "no rows".to_owned()
+    } else if rows.is_empty() {
+        "an empty value".to_owned()
+    } else {
+        rows
     }
 }
 
 fn describe_verdict(model: Model) -> (Tone, String) {
-    let Some(v) = &model.verification else {
+    let Some(verification) = &model.verification else {
         return (Tone::Bad, "nothing was read".to_owned());
     };
-    let tone = match v.verdict {
-        Verdict::Sound if v.is_healthy() => Tone::Good,
+
+    let tone = match verification.verdict {
+        Verdict::Sound if verification.is_healthy() => Tone::Good,
         Verdict::Sound => Tone::Warn,
         Verdict::Unknown(_) | Verdict::Broken(_) => Tone::Bad,
     };
-    let own = |(n, s): (&NodeName, &SplitBrainSide)| match count(&s.only) {
-        0 => format!("{n} has no writer rows that the others lack"),
-        rows => format!(
-            "only {n} has {} of the writer ({})",
-            count_with_noun(rows, "row"),
-            format_first_ids(&s.only)
-        ),
+
+    let verdict = if verification.lost > 0 {
+        verification.headline()
+    } else {
+        format!(
+            "{}; {}",
+            verification.describe_guarantee(),
+            verification.describe_losses()
+        )
     };
-    let sides: String = v.sides.iter().map(own).map(|text| format!("; {text}")).collect();
-    let nodes: String = v
-        .describe_writes_per_node()
-        .map(|(_, text)| format!("; {text}"))
-        .collect();
-    let written = v
+
+    let mut parts = vec![verdict];
+    for (node, side) in &verification.sides {
+        parts.push(describe_split_brain_side(node, side));
+    }
+    for (_, writes) in verification.describe_writes_per_node() {
+        parts.push(writes);
+    }
+    if let Some(lost_changes) = verification
         .written
         .as_deref()
         .and_then(row_changes::describe_lost_changes)
-        .map_or(String::new(), |text| format!("; {text}"));
-    let verdict = if v.lost > 0 {
-        v.headline()
-    } else {
-        format!("{}; {}", v.describe_guarantee(), v.describe_losses())
-    };
-    (tone, format!("{verdict}{sides}{nodes}{written}"))
+    {
+        parts.push(lost_changes);
+    }
+    (tone, parts.join("; "))
+}
+
+fn describe_split_brain_side(node: &NodeName, side: &SplitBrainSide) -> String {
+    match count(&side.only) {
+        0 => format!("{node} has no writer rows that the others lack"),
+        rows => format!(
+            "only {node} has {} of the writer ({})",
+            count_with_noun(rows, "row"),
+            format_first_ids(&side.only)
+        ),
+    }
 }

@@ -1,19 +1,20 @@
-//! Links and their faults. `start` records a fault at once, so that the next command adds to it; each action carries all faults.
+//! Links and their faults. `start` records a fault at once, so that the next command adds to it; each action carries
+//! all faults.
 
-use crate::model::basics::text::quote_input;
-use crate::model::basics::text::singular_or_plural;
-use crate::model::commands::action::Action;
-use crate::model::commands::arguments::{Argument as _, ArgumentError, parse_time, require};
-use crate::model::commands::checks::require_node;
-use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::network::links::LinkDelay;
-use crate::model::network::links::{self, DirectionFaults, LinkEnd, LinkFaultKind, LinkSelector};
-use crate::model::nodes::sample::NodeState;
-use crate::model::{Model, ModelMut, Node, NodeName};
+use crate::basics::text::quote_input;
+use crate::basics::text::singular_or_plural;
+use crate::commands::action::Action;
+use crate::commands::arguments::{Argument as _, ArgumentError, parse_time, require};
+use crate::commands::checks::require_node;
+use crate::commands::facts::{CommandFacts, CommandScope, NodeScope};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::Tone;
+use crate::network::links::LinkDelay;
+use crate::network::links::{self, DirectionFaults, LinkEnd, LinkFaultKind, LinkSelector};
+use crate::nodes::sample::NodeState;
+use crate::{Model, ModelMut, Node, NodeName};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum LinkCommand {
@@ -25,7 +26,8 @@ pub enum LinkCommand {
 
 use LinkCommand as C;
 
-/// A connection that lives shorter can do nothing, and each costs its server a process.
+/// The shortest time that `expire` accepts. A connection with a shorter life could do nothing, and each costs its
+/// server a process.
 const MIN_LIFETIME_US: u64 = 100_000;
 
 spellings! {
@@ -85,7 +87,7 @@ impl Command {
     }
 }
 
-/// A single end would mean all its links: that is `isolate`.
+/// Reads the links that get this fault. A single end is refused: it would mean all its links, and that is `isolate`.
 fn parse_fault_command(fault: LinkFaultKind, args: &str) -> Result<C, ArgumentError> {
     let which = LinkSelector::parse_argument(args)?;
     require(
@@ -95,7 +97,8 @@ fn parse_fault_command(fault: LinkFaultKind, args: &str) -> Result<C, ArgumentEr
     Ok(C::Inject(fault, which))
 }
 
-/// The links, and from the first digit on the amount: names begin with a letter.
+/// Splits the arguments into the links and the amount. The amount starts at the first word that begins with a digit,
+/// since names begin with a letter.
 fn split_links_and_amount<'a>(args: &'a str, example: &str) -> Result<(&'a str, &'a str), ArgumentError> {
     let starts_number =
         |(at, blank): &(usize, &str)| args[at + blank.len()..].starts_with(|c: char| c.is_ascii_digit());
@@ -174,18 +177,21 @@ fn selected_directions(model: Model, which: &LinkSelector) -> Vec<(LinkEnd, Link
 fn validate_inject(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> ValidationResult {
     validate_link_ends(model, which)?;
     let is_between_nodes = which.includes_node_to_node_link(model.linked_nodes().into_iter());
-    if let Some(why) = model.shared.platform.direct_links.as_ref().filter(|_| is_between_nodes) {
+    if is_between_nodes && let Some(why) = &model.shared.platform.direct_links {
         return Err(format!(
             "links between nodes can't be faulted here, they are direct: {why}"
         ));
     }
-    if let (LinkFaultKind::Refuse, LinkSelector::Toward(a, b)) = (kind, which)
+
+    if kind == LinkFaultKind::Refuse
+        && let LinkSelector::Toward(a, b) = which
         && model.would_connect_to(b, a)
     {
         return Err(format!(
             "{a} opens no connection to {b}; {b} connects to {a}: `refuse {b} -> {a}`"
         ));
     }
+
     if selected_directions(model, which)
         .iter()
         .all(|(a, b)| model.shared.links.direction_faults(a, b).has(kind))
@@ -195,14 +201,16 @@ fn validate_inject(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> V
     Ok(())
 }
 
-/// All ends exist, and no link leads back to its own end.
+/// Checks that all ends exist, and that no link leads back to its own end.
 fn validate_link_ends(model: Model, which: &LinkSelector) -> ValidationResult {
     for end in which.named_ends() {
-        let Some(node) = end.node().filter(|node| !model.linked_nodes().contains(node)) else {
-            continue;
-        };
-        require_node(model, node)?;
+        if let Some(node) = end.node()
+            && !model.linked_nodes().contains(&node)
+        {
+            require_node(model, node)?;
+        }
     }
+
     match selected_directions(model, which).iter().find(|(a, b)| a == b) {
         Some((a, _)) => Err(format!("{a} has no link to itself")),
         None => Ok(()),
@@ -217,24 +225,21 @@ fn validate_heal(model: Model, which: &LinkSelector) -> ValidationResult {
     {
         return Ok(());
     }
-    let frozen = |n: &&Node| n.is_frozen();
-    let alone = if let LinkSelector::Of(end) = which {
-        Some(end)
-    } else {
-        None
+
+    let LinkSelector::Of(end) = which else {
+        return Err(format!("nothing is wrong with {}", which.describe()));
     };
-    let hint = alone.and_then(|end| model.node(end.node()?)).filter(frozen);
-    let hint = hint.map_or(String::new(), |n| format!("; {0} is frozen: `thaw {0}`", n.name));
-    let what = alone.map_or_else(|| which.describe(), |end| format!("any link of {end}"));
-    Err(format!("nothing is wrong with {what}{hint}"))
+    let hint = match end.node() {
+        Some(name) if is_frozen(model, end) => format!("; {name} is frozen: `thaw {name}`"),
+        _ => String::new(),
+    };
+    Err(format!("nothing is wrong with any link of {end}{hint}"))
 }
 
 fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> String {
-    let (what, amount, when) = (
-        which.describe(),
-        kind.format_amount(),
-        describe_deferred_effect(model, which),
-    );
+    let what = which.describe();
+    let amount = kind.format_amount();
+    let when = describe_deferred_effect(model, which);
     match (kind, which) {
         (LinkFaultKind::Cut, LinkSelector::Of(end)) => {
             format!("{end} is isolated: {what} is cut, silently; no node is notified")
@@ -297,27 +302,29 @@ fn describe_deferred_effect(model: Model, which: &LinkSelector) -> String {
     }
 }
 
-/// What happens to open connections that are refused from now on, and which nodes notice: cut links and frozen nodes differ.
+/// Says what happens to the open connections of links that are refused from now on, and which nodes notice. Behind a
+/// cut, and on a frozen node, the reset arrives later.
 fn describe_connection_resets(model: Model, which: &LinkSelector) -> String {
     let all = existing_links(model, which);
-    // The nodes at these links for which the predicate holds.
-    let named = |predicate: &dyn Fn(&LinkEnd) -> bool, links: &[&(LinkEnd, LinkEnd)]| {
-        let among = |end: &LinkEnd| predicate(end) && links.iter().any(|(a, b)| a == end || b == end);
-        let ends = model.node_names().map(|n| LinkEnd::Node(n.clone())).filter(among);
+    // The names of the nodes at these links for which the predicate holds.
+    let node_names = |predicate: &dyn Fn(&LinkEnd) -> bool, links: &[&(LinkEnd, LinkEnd)]| {
+        let is_wanted = |end: &LinkEnd| predicate(end) && links.iter().any(|(a, b)| a == end || b == end);
+        let ends = model.node_names().map(|n| LinkEnd::Node(n.clone())).filter(is_wanted);
         ends.map(|end| end.to_string()).collect::<Vec<_>>()
     };
-    let (gone, there): (Vec<_>, Vec<_>) = all.iter().partition(|(a, b)| is_down(model, a) || is_down(model, b));
-    let (cut, open): (Vec<_>, Vec<_>) = there.into_iter().partition(|(a, b)| model.shared.links.is_cut(a, b));
-    match (open.is_empty(), cut.is_empty()) {
-        (true, true) => {
-            let down = named(&|end: &LinkEnd| is_down(model, end), &gone);
-            let are = singular_or_plural(down.len() as u64, "is", "are");
-            return format!(": {} {are} down, so none is open", down.join(" and "));
-        }
-        (true, false) => return "; behind the cut the reset arrives only once it is healed".to_owned(),
-        (false, _) => {}
+    let (dead, live): (Vec<_>, Vec<_>) = all.iter().partition(|(a, b)| is_down(model, a) || is_down(model, b));
+    let (cut, open): (Vec<_>, Vec<_>) = live.into_iter().partition(|(a, b)| model.shared.links.is_cut(a, b));
+
+    if open.is_empty() && cut.is_empty() {
+        let down = node_names(&|end: &LinkEnd| is_down(model, end), &dead);
+        let are = singular_or_plural(down.len() as u64, "is", "are");
+        return format!(": {} {are} down, so none is open", down.join(" and "));
     }
-    let frozen = named(&|end: &LinkEnd| is_frozen(model, end), &open);
+    if open.is_empty() {
+        return "; behind the cut the reset arrives only once it is healed".to_owned();
+    }
+
+    let frozen = node_names(&|end: &LinkEnd| is_frozen(model, end), &open);
     let mut text = match frozen.as_slice() {
         [] => ": open ones are reset, so both sides know at once".to_owned(),
         [one] => format!(": open ones are reset; {one} is frozen and learns of it later"),
@@ -326,6 +333,7 @@ fn describe_connection_resets(model: Model, which: &LinkSelector) -> String {
             several.join(" and ")
         ),
     };
+
     if !cut.is_empty() {
         text += &format!(
             "; behind the cut ({}) the reset arrives only once it is healed",
@@ -335,7 +343,7 @@ fn describe_connection_resets(model: Model, which: &LinkSelector) -> String {
     text
 }
 
-/// Neither end connects to the other now. The fault stays with the pair, and waits for its first connection.
+/// Describes a fault between two ends of which neither connects to the other now. It applies to their next connection.
 fn describe_fault_on_unused_link(kind: LinkFaultKind, which: &LinkSelector) -> String {
     let what = which.describe();
     let fault = match kind {

@@ -1,25 +1,27 @@
-//! Commands for one node: its processes, replay and settings. The journal message for each says which other servers notice at once.
+//! Commands for one node: its processes, replay and settings. The journal message for each says which other servers
+//! notice at once.
 
-use crate::model::basics::text::is_setting_name;
-use crate::model::basics::text::quote_input;
-use crate::model::basics::text::{count_with_noun, singular_or_plural};
-use crate::model::commands::action::Action;
-use crate::model::commands::arguments::{ArgCursor, ArgumentError};
-use crate::model::commands::checks::{
-    require_down, require_node, require_nodes, require_not_rejoining, require_running, require_up, unknown_state_error,
+use crate::basics::text::is_setting_name;
+use crate::basics::text::quote_input;
+use crate::basics::text::{count_with_noun, singular_or_plural};
+use crate::commands::action::Action;
+use crate::commands::arguments::{ArgCursor, ArgumentError};
+use crate::commands::checks::{
+    require_down, require_no_pending_start, require_node, require_nodes, require_running, require_up,
+    unknown_state_error,
 };
-use crate::model::commands::config_line::{
+use crate::commands::config_line::{
     ConfigFile, UPSTREAM, conninfo_node, parse_conf_assignment, unquoted, validate_config_line,
 };
-use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect, ProcessEffect};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::nodes::sample::{NodeState, SenderRow};
-use crate::model::replication::wal_senders::{SenderMatch, has_name};
-use crate::model::{Model, ModelMut, Node, NodeName};
+use crate::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect, ProcessEffect};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::nodes::sample::{NodeState, SenderRow};
+use crate::replication::wal_senders::{SenderMatch, has_name};
+use crate::{Model, ModelMut, Node, NodeName};
 
 /// What is done to all processes of a node at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,24 +102,24 @@ spellings! {
 
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
-        let shows_on = NodeScope::TargetAndUpstream;
+        let observed_on = NodeScope::TargetAndUpstream;
         match self {
             Self::PowerAction(PowerAction::Kill | PowerAction::Stop, n) => CommandFacts {
-                observed_on: shows_on,
+                observed_on,
                 ..CommandFacts::with_process_effect(ProcessEffect::Terminates, n)
             },
             Self::PowerAction(PowerAction::Start | PowerAction::Restart, n) => CommandFacts {
-                observed_on: shows_on,
+                observed_on,
                 primary_effect: PrimaryEffect::Uncertain,
                 ..CommandFacts::with_process_effect(ProcessEffect::Starts, n)
             },
             Self::PowerAction(PowerAction::Freeze, n) => CommandFacts::with_process_effect(ProcessEffect::Freezes, n),
             Self::PowerAction(PowerAction::Thaw, n) => CommandFacts {
-                observed_on: shows_on,
+                observed_on,
                 ..CommandFacts::with_process_effect(ProcessEffect::Thaws, n)
             },
             Self::Raise(n) => CommandFacts {
-                observed_on: shows_on,
+                observed_on,
                 ..CommandFacts::with_process_effect(ProcessEffect::Starts, n)
             },
             Self::PauseReplay(n) | Self::ResumeReplay(n) => CommandFacts {
@@ -126,14 +128,14 @@ impl C {
                 ..CommandFacts::naming_nodes(&[n])
             },
             Self::Set { node, .. } => {
-                let reach = if node.is_none() {
+                let scope = if node.is_none() {
                     CommandScope::EachGroup
                 } else {
                     CommandScope::Group
                 };
                 CommandFacts {
                     configures: true,
-                    scope: reach,
+                    scope,
                     ..CommandFacts::naming_nodes(&Vec::from_iter(node))
                 }
             }
@@ -167,6 +169,7 @@ impl Command {
         if let Self::Node(C::Set { name, value, .. }) = self {
             return Some((name, value, SettingContext::Reload));
         }
+
         let Self::Node(C::File {
             file: ConfigFile::Settings,
             line,
@@ -175,6 +178,7 @@ impl Command {
         else {
             return None;
         };
+
         // `primary_conninfo` has a check of its own: `validate_config_line`.
         parse_conf_assignment(line)
             .filter(|(name, _)| *name != UPSTREAM)
@@ -191,10 +195,14 @@ fn parse_set(args: &str) -> Result<C, ArgumentError> {
     }
 
     let rest = rest.trim().trim_start_matches('=').trim();
-    let on_node = rest
-        .rsplit_once(" on ")
-        .and_then(|(value, node)| Some((value.trim(), Some(node.parse().ok()?))));
-    let (value, node) = on_node.unwrap_or((rest, None));
+    let (value, node) = if let Some((value, node)) = rest.rsplit_once(" on ")
+        && let Ok(node) = node.parse()
+    {
+        (value.trim(), Some(node))
+    } else {
+        (rest, None)
+    };
+
     Ok(C::Set {
         name: name.to_ascii_lowercase(),
         value: unquoted(value).to_owned(),
@@ -209,6 +217,7 @@ fn parse_file_command(args: &str) -> Result<C, ArgumentError> {
         let known = ConfigFile::ALL.map(ConfigFile::file_name).join(", ");
         return Err(format!("{} is not one of {known}", quote_input(&name)).into());
     };
+
     validate_config_line(file, line)?;
     Ok(C::File {
         node,
@@ -228,8 +237,8 @@ impl CommandHandler for C {
             Self::PowerAction(PowerAction::Freeze, n) => validate_freeze(model, n),
             Self::PowerAction(PowerAction::Thaw, n) => validate_thaw(model, n),
             Self::Raise(n) => validate_raise_settings(model, n),
-            Self::PauseReplay(n) => validate_replay_pause(model, n, false),
-            Self::ResumeReplay(n) => validate_replay_pause(model, n, true),
+            Self::PauseReplay(n) => validate_replay_change(model, n, true),
+            Self::ResumeReplay(n) => validate_replay_change(model, n, false),
             Self::Set { .. } | Self::File { .. } => require_nodes(model, &self.facts().names),
         }
     }
@@ -238,19 +247,22 @@ impl CommandHandler for C {
         Ok(Started::Work(match self.clone() {
             Self::PowerAction(power, node) => Action::Power(power, node),
             Self::Raise(node) => {
-                let low = model
+                let shortfalls = model
                     .node(&node)
                     .map(|n| model.setting_shortfalls(n))
                     .unwrap_or_default();
                 Action::Raise {
                     node,
-                    settings: low.into_iter().map(|s| (s.setting, s.needed)).collect(),
+                    settings: shortfalls.into_iter().map(|s| (s.setting, s.needed)).collect(),
                 }
             }
             Self::PauseReplay(node) => Action::Replay { node, pause: true },
             Self::ResumeReplay(node) => Action::Replay { node, pause: false },
             Self::Set { name, value, node } => {
-                let nodes = node.map_or_else(|| model.node_names().cloned().collect(), |n| vec![n]);
+                let nodes = match node {
+                    Some(node) => vec![node],
+                    None => model.node_names().cloned().collect(),
+                };
                 Action::Set { nodes, name, value }
             }
             Self::Files(node) => Action::Files(node),
@@ -275,7 +287,9 @@ impl CommandHandler for C {
             Self::ResumeReplay(n) => set_replay_paused(model, n, false),
             Self::Set { node, .. } => record_setting(model, node.as_ref(), &Command::from(self.clone())),
             Self::Files(n) => {
-                if let (Some(node), OpOutput::Files(result)) = (model.group.node_mut(n), ended.outcome) {
+                if let OpOutput::Files(result) = ended.outcome
+                    && let Some(node) = model.group.node_mut(n)
+                {
                     node.files = Some((model.shared.now, result.clone()));
                 }
             }
@@ -334,28 +348,25 @@ impl CommandHandler for C {
     }
 }
 
-/// On one node, or on all of the group.
+/// Records the setting that the command has changed: on one node, or without `node` on all nodes of the group.
 fn record_setting(model: &mut ModelMut, node: Option<&NodeName>, command: &Command) {
     let Some((name, value, _)) = command.changed_setting() else {
         return;
     };
-    for server in model
-        .nodes
-        .iter_mut()
-        .filter(|server| node.is_none_or(|node| server.name == *node))
-    {
-        server.changed.insert(name.to_owned(), value.to_owned());
+
+    for server in &mut model.nodes {
+        if node.is_none_or(|node| server.name == *node) {
+            server.changed_settings.insert(name.to_owned(), value.to_owned());
+        }
     }
 }
 
 fn validate_freeze(model: Model, name: &NodeName) -> ValidationResult {
     require_running(model, name)?;
-    model
-        .shared
-        .platform
-        .no_freezer
-        .as_ref()
-        .map_or(Ok(()), |why| Err(format!("nodes can't be frozen here: {why}")))
+    match &model.shared.platform.no_freezer {
+        Some(why) => Err(format!("nodes can't be frozen here: {why}")),
+        None => Ok(()),
+    }
 }
 
 fn validate_thaw(model: Model, name: &NodeName) -> ValidationResult {
@@ -366,36 +377,40 @@ fn validate_thaw(model: Model, name: &NodeName) -> ValidationResult {
     }
 }
 
-fn validate_replay_pause(model: Model, name: &NodeName, paused: bool) -> ValidationResult {
+/// Validates `replay pause` if `pause` is true, and `replay resume` otherwise.
+fn validate_replay_change(model: Model, name: &NodeName, pause: bool) -> ValidationResult {
     require_running(model, name)?;
     let node = require_node(model, name)?;
     if node.is_primary() {
         return Err(format!("{name} is a primary: it replays nothing"));
     }
+
     if let Some(why) = model.describe_pausing_shortfall(name) {
-        let then = if paused { "; resumed, it would shut down" } else { "" };
+        let then = if pause { "" } else { "; resumed, it would shut down" };
         return Err(format!(
             "PostgreSQL has paused replay on {name} itself: {why}{then}. `raise {name}` fixes it"
         ));
     }
-    match node.sample.as_ref().map(|s| s.replay_paused) {
-        Some(now) if now != paused => Err(format!(
-            "replay on {name} is {}",
-            if now { "already paused" } else { "not paused" }
-        )),
-        _ => Ok(()),
+
+    if let Some(sample) = &node.sample
+        && sample.replay_paused == pause
+    {
+        let state = if pause { "already paused" } else { "not paused" };
+        return Err(format!("replay on {name} is {state}"));
     }
+    Ok(())
 }
 
 /// A node that is down may be raised, too: started as it is, it would shut down again.
 fn validate_raise_settings(model: Model, name: &NodeName) -> ValidationResult {
     let node = require_node(model, name)?;
-    require_not_rejoining(model, name)?;
+    require_no_pending_start(model, name)?;
     match node.state {
         NodeState::Running | NodeState::Exited(_) => {}
         NodeState::Frozen => return Err(format!("{name} is frozen; `thaw {name}` first")),
         NodeState::Created | NodeState::Unknown => return Err(unknown_state_error(model, name)),
     }
+
     if model.setting_shortfalls(node).is_empty() {
         return Err(format!("no setting of {name} is known to be too low for a standby"));
     }
@@ -418,21 +433,23 @@ fn describe_kill(model: Model, name: &NodeName) -> String {
         .filter(|n| n.name != *name)
         .map(|n| n.name.as_str())
         .collect();
+
     if model.primary.as_ref() == Some(name) {
         // Primaries of other groups keep running.
-        let none = match &model.group_name {
+        let no_writes = match &model.group_name {
             Some(group) if model.shared.group_names.len() > 1 => format!("no server of group {group} accepts writes"),
             _ => "no server accepts writes".to_owned(),
         };
         return match (others.as_slice(), model.nodes.iter().any(Node::is_standby)) {
-            ([], true) => format!("{name} is killed: {none} until {name} is started or a standby is promoted"),
-            ([], false) => format!("{name} is killed: {none} until {name} is started"),
+            ([], true) => format!("{name} is killed: {no_writes} until {name} is started or a standby is promoted"),
+            ([], false) => format!("{name} is killed: {no_writes} until {name} is started"),
             (others, _) => {
                 let accept = singular_or_plural(others.len() as u64, "accepts", "accept");
                 format!("{name} is killed; {} still {accept} writes", others.join(", "))
             }
         };
     }
+
     format!(
         "{name} is killed{}",
         model
@@ -441,27 +458,31 @@ fn describe_kill(model: Model, name: &NodeName) -> String {
     )
 }
 
-/// By the server's last sample. A connection that only bears the standby's name doesn't count; a server that is down has none.
+/// Whether the server's last sample shows this standby connected. A connection that only bears the standby's name
+/// doesn't count, and a server that is down has no standbys.
 fn has_standby(model: Model, server: &Node, standby: &Node) -> bool {
     !server.is_down() && model.sender_of(server, standby) != SenderMatch::None
 }
 
-/// The upstream learns of the closed connection over the link from the standby: a cut, delay or limit there holds that back.
+/// Says when the upstream of a killed node notices. It learns of the closed connection over the link from the standby,
+/// so a cut, delay or limit there holds that back.
 fn describe_when_upstream_notices(model: Model, node: &Node) -> String {
     let Some(upstream) = model.upstream_of(node) else {
         return String::new();
     };
+
     let up = &upstream.name;
     let connected = has_standby(model, upstream, node);
-    let back = model.shared.links.faults_between_nodes(&node.name, up);
+    let faults = model.shared.links.faults_between_nodes(&node.name, up);
+
     match upstream.state {
         NodeState::Running if !connected => String::new(),
-        NodeState::Running if back.cut => {
+        NodeState::Running if faults.cut => {
             let limit = upstream.sample.as_ref().map_or(0, |s| s.settings.wal_sender_timeout_ms);
             let until = if limit > 0 { " until wal_sender_timeout" } else { "" };
             format!(": behind the cut {up} isn't notified, and still counts it as connected{until}")
         }
-        NodeState::Running => match (back.slow, back.rate) {
+        NodeState::Running => match (faults.slow, faults.rate) {
             (Some(slow), None) => format!(": its connections closed at once, and {up} hears of it {slow} later"),
             // The end of the connection comes after the data that is already on its way.
             (_, Some(_)) => {
@@ -476,29 +497,32 @@ fn describe_when_upstream_notices(model: Model, node: &Node) -> String {
     }
 }
 
-/// A primary that shuts down waits for each connected standby; on one behind a cut it gives up at last.
+/// Describes a clean shutdown, and for a primary which standbys have all its WAL. A primary that shuts down waits for
+/// each connected standby, but eventually gives up on one behind a cut.
 fn describe_stop(model: Model, name: &NodeName) -> String {
-    let is = format!("{name} is shut down cleanly");
+    let stopped = format!("{name} is shut down cleanly");
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
-        return is;
+        return stopped;
     };
+
     // It is down by now: its last sample shows which standbys were connected.
     let connected = model
         .nodes
         .iter()
         .filter(|n| n.name != *name && model.sender_of(node, n) != SenderMatch::None);
-    let reached = |n: &&Node| n.is_running() && !model.is_link_cut(name, &n.name);
-    let (have, lack): (Vec<&Node>, Vec<&Node>) = connected.partition(reached);
+    let is_reachable = |n: &&Node| n.is_running() && !model.is_link_cut(name, &n.name);
+    let (reached, missed): (Vec<&Node>, Vec<&Node>) = connected.partition(is_reachable);
     let list = |nodes: &[&Node]| nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
-    match (have.as_slice(), lack.as_slice()) {
-        ([], []) => is,
-        (have, []) => format!("{is}: all its WAL reached {}", list(have)),
-        ([], lack) => format!("{is}: its last WAL may not have reached {}", list(lack)),
-        (have, lack) => {
+
+    match (reached.as_slice(), missed.as_slice()) {
+        ([], []) => stopped,
+        (reached, []) => format!("{stopped}: all its WAL reached {}", list(reached)),
+        ([], missed) => format!("{stopped}: its last WAL may not have reached {}", list(missed)),
+        (reached, missed) => {
             format!(
-                "{is}: all its WAL reached {}; its last WAL may not have reached {}",
-                list(have),
-                list(lack)
+                "{stopped}: all its WAL reached {}; its last WAL may not have reached {}",
+                list(reached),
+                list(missed)
             )
         }
     }
@@ -508,15 +532,17 @@ fn describe_freeze(model: Model, name: &NodeName) -> String {
     let Some(node) = model.node(name) else {
         return format!("{name} is frozen");
     };
+
     let upstream = model.upstream_of(node);
-    let gone = |row: &SenderRow| {
+    let is_standby_down = |row: &SenderRow| {
         let standby = model.nodes.iter().find(|n| has_name(row, n.application_name()));
         standby.is_some_and(Node::is_down)
     };
-    let followed = node.senders().any(|row| !gone(row));
-    let follows = upstream.is_some_and(|up| has_standby(model, up, node));
-    let served = model.write_target_name() == Some(name);
-    if followed || follows || served {
+    let has_standbys = node.senders().any(|row| !is_standby_down(row));
+    let is_connected_to_upstream = upstream.is_some_and(|up| has_standby(model, up, node));
+    let is_write_target = model.write_target_name() == Some(name);
+
+    if has_standbys || is_connected_to_upstream || is_write_target {
         format!("{name} is frozen: connected but silent. The others give up on it only after a timeout")
     } else {
         format!("{name} is frozen: it doesn't respond")
@@ -538,10 +564,12 @@ mod tests {
             "s1 postgresql.conf primary_conninfo = 'application_name=a host=smk port=5432 user=postgres password=postgres'",
             "s1 postgresql.conf primary_conninfo = '{to p} application_name=a'",
         ];
+
         for line in accepted {
             let command = parse_file_command(line).unwrap_or_else(|why| panic!("{line}: {why:?}"));
             assert_eq!(command.to_string(), format!("file {line}"));
         }
+
         let refused = [
             "p",
             "p standby.signal yes",
@@ -562,11 +590,13 @@ mod tests {
         for line in refused {
             assert!(parse_file_command(line).is_err(), "{line} is accepted");
         }
+
         let setting = |line| {
             Command::from(parse_file_command(line).unwrap())
                 .changed_setting()
                 .map(|(name, value, when)| format!("{name} {value} {when:?}"))
         };
+
         assert_eq!(
             setting("p postgresql.conf archive_command = 'rm'").unwrap(),
             "archive_command rm Start"

@@ -1,12 +1,12 @@
-//! Operations in progress. A command that waits for a new sample (`model/commands/requests.rs`) is registered too, so that its caller can wait
-//! for its end. It has not started, and [`Model::active_commands`] leaves it out.
+//! Operations in progress. A command that waits for a new sample (`model/commands/requests.rs`) is registered too, so
+//! that its caller can wait for its end. It has not started, and [`Model::active_commands`] leaves it out.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, CommandFacts, CommandOrigin, NodeScope, PrimaryEffect};
-use crate::model::failover::handover::Handover;
-use crate::model::work::ledger::Ledger;
-use crate::model::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
+use crate::commands::{Command, CommandFacts, CommandOrigin, NodeScope, PrimaryEffect};
+use crate::failover::handover::Handover;
+use crate::work::ledger::Ledger;
+use crate::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
 
 /// An operation that has not ended.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -41,17 +41,17 @@ pub struct Op {
 const STARTUP_TIMEOUT_MS: u64 = 10_000;
 
 /// How many ended operations are remembered, for lessons that wait for them.
-pub(in crate::model) const MAX_FINISHED_OPS: usize = 64;
+pub(crate) const MAX_FINISHED_OPS: usize = 64;
 
 impl Shared {
     /// Takes the number of the next operation.
-    pub(in crate::model) fn next_op_id(&mut self) -> OpId {
+    pub(crate) fn next_op_id(&mut self) -> OpId {
         self.next_op += 1;
         OpId(self.next_op - 1)
     }
 
     /// Keeps how an operation ended, for callers that wait for it.
-    pub(in crate::model) fn record_result(&mut self, id: OpId, error: Option<String>) {
+    pub(crate) fn record_result(&mut self, id: OpId, error: Option<String>) {
         self.finished_ops.insert(id, error);
         while self.finished_ops.len() > MAX_FINISHED_OPS {
             self.finished_ops.pop_first();
@@ -68,7 +68,7 @@ impl Shared {
 
 impl Group {
     /// The nodes that `scope` means for a command with these facts.
-    pub(in crate::model) fn nodes_in_scope(&self, facts: &CommandFacts, scope: NodeScope) -> Vec<NodeName> {
+    pub(crate) fn nodes_in_scope(&self, facts: &CommandFacts, scope: NodeScope) -> Vec<NodeName> {
         let target = facts.process_effect.as_ref().map(|(_, node)| node);
         let upstream = || self.node(target?)?.upstream.as_ref();
         match scope {
@@ -83,7 +83,7 @@ impl Group {
 
 impl<'a> Model<'a> {
     /// A new operation of this group, not registered yet.
-    pub(in crate::model) fn op(self, command: Option<Command>, origin: CommandOrigin) -> Op {
+    pub(crate) fn op(self, command: Option<Command>, origin: CommandOrigin) -> Op {
         Op {
             command,
             origin,
@@ -95,11 +95,11 @@ impl<'a> Model<'a> {
 
     /// The commands of operations that have started and not ended, oldest first.
     pub fn active_commands(self) -> impl Iterator<Item = &'a Command> {
-        let here = move |op: &&Op| !op.deferred && (op.group == self.number || op.command == Some(Command::RESET));
+        let is_active = move |op: &&Op| !op.deferred && (op.group == self.number || op.command == Some(Command::RESET));
         self.shared
             .ops
             .values()
-            .filter(here)
+            .filter(is_active)
             .filter_map(|op| op.command.as_ref())
     }
 
@@ -113,15 +113,20 @@ impl<'a> Model<'a> {
         self.active_commands().find(|command| command.facts().starts_node(name))
     }
 
-    /// Whether a server that doesn't answer is only starting: it was started a moment ago, or a command in progress starts it.
+    /// Whether a server that doesn't answer is only starting: it was started a moment ago, or a command in progress
+    /// starts it.
     pub fn is_starting(self, node: &Node) -> bool {
-        let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.is_running()) else {
+        if !node.is_running() {
+            return false;
+        }
+        let Some((_, why)) = &node.unreachable else {
             return false;
         };
-        let recently =
-            node.seen < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTUP_TIMEOUT_MS;
-        // One that was frozen gives no answer; one that starts refuses connections or closes them.
-        (recently && !why.contains("no answer")) || self.pending_start_of(&node.name).is_some()
+
+        let has_just_started =
+            node.sampled_at < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTUP_TIMEOUT_MS;
+        // A server that was frozen gives no answer, whereas one that is starting refuses connections or closes them.
+        (has_just_started && !why.contains("no answer")) || self.pending_start_of(&node.name).is_some()
     }
 
     /// Whether a command in progress may take the primary down, or bring up another one.
@@ -146,7 +151,7 @@ impl<'a> Model<'a> {
 
 impl ModelMut<'_> {
     /// Registers an operation that the lab itself starts.
-    pub(in crate::model) fn register_op(&mut self, command: Option<Command>, origin: CommandOrigin) -> OpId {
+    pub(crate) fn register_op(&mut self, command: Option<Command>, origin: CommandOrigin) -> OpId {
         let id = self.shared.next_op_id();
         let op = self.view().op(command, origin);
         self.shared.ops.insert(id, op);

@@ -1,20 +1,21 @@
 //! Completion of operations: updates the model and reports the result.
 
-use crate::model::basics::text::{count_with_noun, singular_or_plural};
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::handler::{self, Completed};
-use crate::model::commands::operations::MAX_FINISHED_OPS;
-use crate::model::failover::{poll_standbys, promotion};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, OpOutcome, OpOutput};
-use crate::model::lab::{initial_state, wording};
-use crate::model::{ExactStep, LabStage, Model, ModelMut, NodeName, Op, OpId};
+use crate::basics::text::{count_with_noun, singular_or_plural};
+use crate::commands::CommandOrigin;
+use crate::commands::handler::{self, Completed};
+use crate::commands::operations::MAX_FINISHED_OPS;
+use crate::failover::{poll_standbys, promotion};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, OpOutcome, OpOutput};
+use crate::lab::{initial_state, wording};
+use crate::{ExactStep, LabStage, Model, ModelMut, NodeName, Op, OpId};
 
 /// Handles the end of an operation.
 pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
     let Some(op) = model.shared.ops.remove(&id) else {
         return Vec::new();
     };
+
     let outcome = match outcome {
         OpOutcome {
             result: Ok(OpOutput::StandbysPolled(answers)),
@@ -50,40 +51,44 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
         }
         outcome => outcome,
     };
+
     model.shared.record_result(id, outcome.result.as_ref().err().cloned());
     record_sql_result(model, id, &outcome);
     record_for_lesson(model, &op, &outcome);
+
     if let Some(command) = &op.command {
         let facts = command.facts();
-        let (now, touched) = (model.shared.now, model.nodes_in_scope(&facts, facts.observed_on));
-        model
-            .nodes
-            .iter_mut()
-            .filter(|n| touched.contains(&n.name))
-            .for_each(|n| n.last_action_at = Some(now));
+        let now = model.shared.now;
+        let affected = model.nodes_in_scope(&facts, facts.observed_on);
+        for node in &mut model.nodes {
+            if affected.contains(&node.name) {
+                node.last_action_at = Some(now);
+            }
+        }
     }
+
     match (&op.command, &outcome.result) {
         (_, Err(why)) => {
-            on_failed(model, &op, &why.clone(), outcome.steps.clone());
+            on_failed(model, &op, why, outcome.steps.clone());
             model.shared.journal.link_result(op.entry);
             promotion::on_handover_failed(model, id, why)
         }
-        (None, Ok(happened)) => on_lab_started(model, happened, outcome.steps.clone()),
-        (Some(command), Ok(happened)) => {
-            let (handler, ended) = (
-                handler::handler_of(command),
-                Completed {
-                    id,
-                    op: &op,
-                    outcome: happened,
-                },
-            );
+        (None, Ok(output)) => on_lab_started(model, output, outcome.steps.clone()),
+        (Some(command), Ok(output)) => {
+            let handler = handler::handler_of(command);
+            let ended = Completed {
+                id,
+                op: &op,
+                outcome: output,
+            };
             let effects = handler.on_success(model, &ended);
-            if let (OpOutput::Sql(got), Some(script)) = (happened, &model.shared.script)
-                && script.should_retry(id, got, model.shared.now)
+            if let OpOutput::Sql(result) = output
+                && let Some(script) = &model.shared.script
+                && script.should_retry(id, result, model.shared.now)
             {
                 return effects;
             }
+
             let (tone, sentence) = handler.describe_completion(model.view(), &ended);
             model.log_command(command, Actor::Lab, tone, sentence, outcome.steps.clone());
             model.shared.journal.link_result(op.entry);
@@ -131,14 +136,19 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
         None => model.shared.stage = LabStage::Failed(why.to_owned()),
         Some(command) => handler::handler_of(command).on_failure(model),
     }
+
     let what = op
         .command
         .as_ref()
         .map_or_else(|| "bring-up".to_owned(), ToString::to_string);
-    let why = &fatal_server_error_of(model.view(), op).map_or_else(|| why.to_owned(), |last| format!("{why} ({last})"));
+    let why = match fatal_server_error_of(model.view(), op) {
+        Some(server_error) => format!("{why} ({server_error})"),
+        None => why.to_owned(),
+    };
     if let LabStage::Failed(reason) = &mut model.shared.stage {
-        reason.clone_from(why);
+        reason.clone_from(&why);
     }
+
     let text = format!("{what} failed: {why}");
     match &op.command {
         Some(command) => model.log_command(command, Actor::Lab, Tone::Bad, text, steps),
@@ -150,22 +160,34 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
 fn fatal_server_error_of(model: Model, op: &Op) -> Option<String> {
     let dead = model.nodes.iter().filter(|n| n.is_down() && n.state_since >= op.since);
     let mut lines = dead.flat_map(|n| n.logs.iter().rev().map(move |l| (&n.name, l)));
-    let (name, last) = lines.find(|(_, l)| l.at >= op.since && l.line.is_fatal())?;
-    // A server that rejects its configuration ends with a line that names the file. The line before says what is wrong in it.
-    let before = lines.next().filter(|_| last.line.text.ends_with("contains errors"));
-    let wrong = before
-        .and_then(|(_, l)| l.line.text.split_once(" in file "))
-        .map(|(what, _)| format!("{what}; "));
-    let low = |name| model.node(name).and_then(|n| n.shortfall.as_ref());
-    // The history of a standby that was ahead is not part of its upstream's (facts, "Rejoining the old primary").
-    let fix = if last.line.text.starts_with("requested timeline") {
+    let (name, fatal) = lines.find(|(_, l)| l.at >= op.since && l.line.is_fatal())?;
+    let message = &fatal.line.text;
+
+    // A server that rejects its configuration ends with a line that names the file. The line before says what is wrong
+    // in it.
+    let config_error = if message.ends_with("contains errors")
+        && let Some((_, previous)) = lines.next()
+        && let Some((error, _)) = previous.line.text.split_once(" in file ")
+    {
+        format!("{error}; ")
+    } else {
+        String::new()
+    };
+
+    // The history of a standby that was ahead is not part of its upstream's (docs/facts.md, "Electing
+    // safely").
+    let fix = if message.starts_with("requested timeline") {
         format!("; `rejoin {name}` fixes it")
-    } else if let Some(why) = low(name).filter(|_| last.line.text.ends_with("insufficient parameter settings")) {
+    } else if message.ends_with("insufficient parameter settings")
+        && let Some(node) = model.node(name)
+        && let Some(why) = &node.shortfall
+    {
         format!(": {why}; `raise {name}` fixes it")
     } else {
         String::new()
     };
-    Some(format!("{name}: {}{}{fix}", wrong.unwrap_or_default(), last.line.text))
+
+    Some(format!("{name}: {config_error}{message}{fix}"))
 }
 
 fn on_lab_started(model: &mut ModelMut, output: &OpOutput, steps: Vec<ExactStep>) -> Vec<Effect> {

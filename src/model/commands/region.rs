@@ -1,17 +1,17 @@
 //! Regions: outages, partitions and the delays between regions.
 
-use crate::model::basics::units::{TIMES, format_exact};
-use crate::model::commands::action::Action;
-use crate::model::commands::arguments::{ArgCursor, ArgumentError, parse_time};
-use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin, PowerAction};
-use crate::model::lab::journal::Tone;
-use crate::model::network::links::LinkFaultKind;
-use crate::model::network::regions::Regions;
-use crate::model::nodes::topology::RegionName;
-use crate::model::{Model, ModelMut};
+use crate::basics::units::{TIMES, format_exact};
+use crate::commands::action::Action;
+use crate::commands::arguments::{ArgCursor, ArgumentError, parse_time};
+use crate::commands::facts::{CommandFacts, CommandScope, NodeScope};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin, PowerAction};
+use crate::lab::journal::Tone;
+use crate::network::links::LinkFaultKind;
+use crate::network::regions::Regions;
+use crate::nodes::topology::RegionName;
+use crate::{Model, ModelMut};
 
 /// The longest round trip, in microseconds: by satellite it takes 600 ms.
 pub const MAX_ROUND_TRIP_US: u64 = 2_000_000;
@@ -55,14 +55,14 @@ spellings! {
 
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
-        let shows_on = if matches!(self, Self::Region(RegionAction::Heal, _)) {
+        let observed_on = if matches!(self, Self::Region(RegionAction::Heal, _)) {
             NodeScope::AllNodes
         } else {
             NodeScope::NoNodes
         };
         CommandFacts {
             scope: CommandScope::Lab,
-            observed_on: shows_on,
+            observed_on,
             ..CommandFacts::default()
         }
     }
@@ -74,11 +74,13 @@ impl Command {
         let Self::Region(C::Region(what, region)) = self else {
             return None;
         };
+
         let power = match what {
             RegionAction::Down => PowerAction::Kill,
             RegionAction::Up => PowerAction::Start,
             RegionAction::Cut | RegionAction::Heal => return None,
         };
+
         Some(
             regions
                 .nodes_in(region)
@@ -109,6 +111,7 @@ impl CommandHandler for C {
                 if crossing.is_empty() {
                     return Err(format!("all servers and clients are in {region}"));
                 }
+
                 let cut = crossing
                     .iter()
                     .all(|(a, b)| model.shared.links.direction_faults(a, b).cut);
@@ -171,13 +174,11 @@ impl CommandHandler for C {
                 between: [a, b],
                 round_trip_us,
             } => {
-                let (both, one) = (
-                    format_exact(*round_trip_us, TIMES),
-                    format_exact(round_trip_us / 2, TIMES),
-                );
+                let round_trip = format_exact(*round_trip_us, TIMES);
+                let one_way = format_exact(round_trip_us / 2, TIMES);
                 (
                     Tone::Plain,
-                    format!("the round trip between {a} and {b} now takes {both}: {one} each way"),
+                    format!("the round trip between {a} and {b} now takes {round_trip}: {one_way} each way"),
                 )
             }
         }
@@ -189,6 +190,7 @@ pub(super) fn require_region(model: Model, region: &RegionName) -> ValidationRes
     if all.contains(&region) {
         return Ok(());
     }
+
     Err(if all.is_empty() {
         "the servers of this lab have no regions; `replab up --topology abroad` opens a lab with regions".to_owned()
     } else {

@@ -1,13 +1,13 @@
-//! Checks commands, registers them as operations and turns them into effects. If an outdated sample would refuse a command wrongly, the
-//! command waits for the next sample.
+//! Checks commands, registers them as operations and turns them into effects. If an outdated sample would refuse a
+//! command wrongly, the command waits for the next sample.
 
-use crate::model::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
-use crate::model::commands::handler::{self, Started, ValidationResult};
-use crate::model::commands::{Command, CommandOrigin, heal};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::lessons::script::Script;
-use crate::model::{Model, ModelMut, Op, OpId};
+use crate::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
+use crate::commands::handler::{self, Started, ValidationResult};
+use crate::commands::{Command, CommandOrigin, heal};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::lessons::script::Script;
+use crate::{Model, ModelMut, Op, OpId};
 
 /// What a command started: the operations to wait for (none if it is done already), and the effects.
 pub type Accepted = (Vec<OpId>, Vec<Effect>);
@@ -39,12 +39,14 @@ pub fn start_or_defer_command(
         model.shared.ops.insert(id, op);
         return Ok((vec![id], Vec::new()));
     }
+
     verdict?;
     start_admitted_command(model, None, command, origin)
 }
 
-/// A node that rejoins loses what only it has: `rejoin` never relies on an outdated sample, not even on one that allows it.
-/// Nor is a rule set on a primary that a promotion has just replaced.
+/// Whether the command is deferred until a new sample arrives. That is so if an outdated sample refuses it. `rejoin`
+/// waits even if that sample allows it, because a node that rejoins loses what only it has. A rule waits too, so that
+/// it isn't set on a primary that a promotion has just replaced.
 fn must_wait_for_sample(model: Model, command: &Command, verdict: &ValidationResult) -> bool {
     let is_for_old_primary = matches!(command, Command::Rule(_)) && model.seen_promotion.is_some();
     (verdict.is_err() || command.facts().is_rejoin() || is_for_old_primary) && needs_fresh_sample(model, command)
@@ -60,20 +62,23 @@ pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
         .map(|(id, _)| *id)
         .collect();
     let mut effects = Vec::new();
+
     for id in waiting {
         let Some(op) = model.shared.ops.remove(&id) else {
             continue;
         };
+
         let Some(command) = op.command.clone() else { continue };
         let verdict = admit_by_latest_samples(model.view(), &command);
         if must_wait_for_sample(model.view(), &command, &verdict) {
             model.shared.ops.insert(id, op);
             continue;
         }
+
         match verdict.and_then(|()| start_admitted_command(model, Some(id), command.clone(), op.origin)) {
             Ok((_, work)) => effects.extend(work),
             Err(why) => {
-                // A lesson reports itself what became of its step.
+                // A lesson reports the failure of its own step.
                 if op.origin != CommandOrigin::Script {
                     model.log(op.origin.into(), Tone::Bad, format!("{command}: {why}"));
                 }
@@ -84,7 +89,7 @@ pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
     effects
 }
 
-/// Starts an admitted command. `waited`: the number under which the command waited, if it did.
+/// Starts an admitted command. `deferred_id` is the id under which the command was deferred, if it was.
 pub fn start_admitted_command(
     model: &mut ModelMut,
     deferred_id: Option<OpId>,
@@ -94,6 +99,7 @@ pub fn start_admitted_command(
     if command == Command::HEAL {
         return heal::heal_all(model, origin);
     }
+
     let handler = handler::handler_of(&command);
     let action = match handler.start(model, origin)? {
         Started::Immediate(sentence, effects) => {
@@ -104,21 +110,24 @@ pub fn start_admitted_command(
         Started::Work(action) => action,
     };
     let id = deferred_id.unwrap_or_else(|| model.shared.next_op_id());
+
     // Of a statement that a lesson repeats, the journal has the first try and the last answer.
-    let again = origin == CommandOrigin::Script && model.shared.script.as_ref().is_some_and(Script::is_retrying);
-    let entry = if again {
+    let is_retry = origin == CommandOrigin::Script && model.shared.script.as_ref().is_some_and(Script::is_retrying);
+    let entry = if is_retry {
         model.shared.journal.last_with(&command.to_string())
     } else {
         model.log_command(&command, origin.into(), Tone::Plain, command.to_string(), Vec::new());
         model.shared.journal.total_entries_written().checked_sub(1)
     };
+
     // Of several faults that take a node out of service the first counts, until it is healthy again (see `downtime`).
     if let Some(node) = command.facts().node_taken_down() {
         model.group.fault_at.entry(node.clone()).or_insert(model.shared.now);
     }
+
     let mut op = Op {
         entry,
-        is_retry: again,
+        is_retry,
         ..model.view().op(Some(command.clone()), origin)
     };
     let mut effects = handler.prepare_operation(model, id, &mut op);

@@ -1,22 +1,22 @@
 //! Base backups, restore points and restores. `model/restore` has their state.
 
-use crate::model::basics::text::format_bytes;
-use crate::model::commands::action::Action;
-use crate::model::commands::checks::{
-    require_member, require_node, require_none_in_progress, require_not_rejoining, require_primary, require_running,
+use crate::basics::text::format_bytes;
+use crate::commands::action::Action;
+use crate::commands::checks::{
+    require_member, require_no_pending_start, require_node, require_none_in_progress, require_primary, require_running,
     require_unused_name,
 };
-use crate::model::commands::facts::{CommandFacts, NodeScope, ProcessEffect};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::nodes::sample::NodeState;
-use crate::model::restore::plan::RestoreAction;
-use crate::model::restore::target::{PointName, RestoreRequest};
-use crate::model::restore::{Backup, BackupContents, BackupName, RestoreOutput, RestorePoint, copies, words};
-use crate::model::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
+use crate::commands::facts::{CommandFacts, NodeScope, ProcessEffect};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::nodes::sample::NodeState;
+use crate::restore::plan::{DiskSpace, RestoreAction};
+use crate::restore::target::{PointName, RestoreRequest};
+use crate::restore::{Backup, BackupContents, BackupName, RestoreOutput, RestorePoint, copies, messages};
+use crate::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// A command about base backups and the nodes that are restored from them.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,7 +69,7 @@ impl C {
         }
     }
 
-    pub(in crate::model) fn is_backup(command: &Command) -> bool {
+    pub(crate) fn is_backup(command: &Command) -> bool {
         matches!(command, Command::Restore(Self::Backup { .. }))
     }
 
@@ -84,11 +84,11 @@ impl C {
                 },
             ) => (name.is_none() || name == other) && (from.is_none() || from == source),
             (Self::Restore(wanted), Self::Restore(given)) if wanted.backup.is_none() => {
-                *wanted
-                    == RestoreRequest {
-                        backup: None,
-                        ..given.clone()
-                    }
+                let without_backup = RestoreRequest {
+                    backup: None,
+                    ..given.clone()
+                };
+                *wanted == without_backup
             }
             _ => self == given,
         }
@@ -109,7 +109,8 @@ impl CommandHandler for C {
             Self::Restore(request) => validate_restore(model, request),
             Self::Count(name) => {
                 require_running(model, name)?;
-                require_not_rejoining(model, name)?;
+                require_no_pending_start(model, name)?;
+
                 // Without a sample it may be one that was just restored by hand.
                 let node = require_node(model, name)?;
                 if node.setup().is_some() && !node.is_restored {
@@ -130,7 +131,7 @@ impl CommandHandler for C {
                     .or_else(|| model.recovery.next_backup_name())
                     .ok_or("the backup needs a name")?,
                 source: from.map_or_else(primary, Ok)?,
-                room: room_for_backup(model.view()),
+                space: space_for_backup(model.view()),
             },
             Self::Point(name) => RestoreAction::CreatePoint { node: primary()?, name },
             Self::Restore(request) => RestoreAction::Restore(model.view().plan_restore(&request)?),
@@ -155,7 +156,7 @@ impl CommandHandler for C {
 
     fn explain_failure(&self, model: Model) -> Option<String> {
         if let Self::Restore(request) = self {
-            words::explain_failure(model, request)
+            messages::explain_failure(model, request)
         } else {
             None
         }
@@ -164,24 +165,22 @@ impl CommandHandler for C {
     fn on_failure(&self, model: &mut ModelMut) {
         if let Self::Restore(RestoreRequest { node, .. }) = self {
             model.nodes.retain(|other| other.name != *node);
-            if let Some(at) = model
-                .recovery
-                .restores
-                .iter()
-                .rposition(|restore| restore.node == *node)
-            {
-                model.recovery.restores.remove(at);
+
+            let restores = &mut model.recovery.restores;
+            if let Some(index) = restores.iter().rposition(|restore| restore.node == *node) {
+                restores.remove(index);
             }
         }
     }
 
-    /// A dry run has no output: what it creates must exist all the same.
+    /// A dry run has no output, but its backups, restore points and copies are recorded all the same.
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         let output = if let OpOutput::Restore(output) = ended.outcome {
             Some(&**output)
         } else {
             None
         };
+
         match self {
             Self::Backup { name, .. } => record_backup(model, name.as_ref(), ended.op, output),
             Self::Point(name) => {
@@ -198,13 +197,15 @@ impl CommandHandler for C {
             }
             Self::Restore(RestoreRequest { node, .. }) => {
                 model.set_node_state(node, NodeState::Running);
-                model.node_mut(node).iter_mut().for_each(|node| node.phase = None);
+                if let Some(node) = model.node_mut(node) {
+                    node.phase = None;
+                }
                 copies::follow_recovery(model, node);
+
                 if let Some(RestoreOutput::Restored { backup, reading }) = output {
-                    model
-                        .restore_mut(node)
-                        .iter_mut()
-                        .for_each(|restore| restore.backup = Some(backup.clone()));
+                    if let Some(restore) = model.restore_mut(node) {
+                        restore.backup = Some(backup.clone());
+                    }
                     copies::record_reading(model, node, ended.op.since, reading);
                 }
             }
@@ -221,6 +222,7 @@ impl CommandHandler for C {
         let OpOutput::Restore(output) = ended.outcome else {
             return (Tone::Plain, format!("{self}: done"));
         };
+
         let described = match (self, &**output) {
             (Self::Backup { .. }, _) => model
                 .recovery
@@ -234,7 +236,7 @@ impl CommandHandler for C {
             (Self::Restore(RestoreRequest { node, .. }), RestoreOutput::Restored { reading, .. })
             | (Self::Count(node), RestoreOutput::Counted(reading)) => {
                 let restore = model.node(node).and_then(|node| model.restore_of(node));
-                restore.map(|restore| words::describe_copy(model, restore, reading))
+                restore.map(|restore| messages::describe_copy(model, restore, reading))
             }
             _ => None,
         };
@@ -256,8 +258,9 @@ fn validate_backup(model: Model, name: Option<&BackupName>, from: Option<&NodeNa
     let Some(from) = from else {
         return require_primary(model.primary_node());
     };
+
     require_running(model, from)?;
-    require_not_rejoining(model, from)?;
+    require_no_pending_start(model, from)?;
     require_member(model, from)?;
     let node = require_node(model, from)?;
     if node.setup().is_some() && !model.has_own_system_identifier(node) {
@@ -270,59 +273,71 @@ fn validate_restore(model: Model, request: &RestoreRequest) -> ValidationResult 
     require_unused_name(model, &request.node)?;
     let plan = model.plan_restore(request)?;
     let backup = plan.backups.last().and_then(|(name, _)| model.recovery.backup(name));
-    match backup
-        .zip(room_on_disk(model))
-        .filter(|(backup, (room, _))| backup.contents.bytes > *room)
+
+    if let Some(backup) = backup
+        && let Some(DiskSpace { bytes, limited_by }) = usable_disk_space(model)
+        && backup.contents.bytes > bytes
     {
-        Some((backup, (_, why))) => Err(format!(
-            "the copy needs {}, but {why}",
+        return Err(format!(
+            "the copy needs {}, but {limited_by}",
             format_bytes(backup.contents.bytes)
-        )),
-        None => Ok(()),
+        ));
+    }
+    Ok(())
+}
+
+/// What may be written before the disk floor is reached. None if the free space is unknown.
+fn usable_disk_space(model: Model) -> Option<DiskSpace> {
+    let free = model.shared.disk_free?;
+    let floor = model.shared.disk_floor;
+    Some(DiskSpace {
+        bytes: free.saturating_sub(floor),
+        limited_by: format!(
+            "{} are free on the disk, and the lab keeps {} free",
+            format_bytes(free),
+            format_bytes(floor)
+        ),
+    })
+}
+
+/// What a new backup may take: the space in the store or on the disk, whichever is less.
+fn space_for_backup(model: Model) -> DiskSpace {
+    let size = model.archive.store.total_bytes();
+    let limit = model.archive.limit_bytes();
+    let in_store = DiskSpace {
+        bytes: limit.saturating_sub(size),
+        limited_by: format!(
+            "the store has {} of {}; `archive limit SIZE` raises that",
+            format_bytes(size),
+            format_bytes(limit)
+        ),
+    };
+
+    match usable_disk_space(model) {
+        Some(on_disk) => on_disk.min(in_store),
+        None => in_store,
     }
 }
 
-/// The bytes that may be written before the disk floor is reached, and that in words.
-fn room_on_disk(model: Model) -> Option<(u64, String)> {
-    let (free, floor) = (model.shared.disk_free?, model.shared.disk_floor);
-    let why = format!(
-        "{} are free on the disk, and the lab keeps {} free",
-        format_bytes(free),
-        format_bytes(floor)
-    );
-    Some((free.saturating_sub(floor), why))
-}
-
-fn room_for_backup(model: Model) -> Option<(u64, String)> {
-    let (size, limit) = (model.archive.store.total_bytes(), model.archive.limit_bytes());
-    let why = format!(
-        "the store has {} of {}; `archive limit SIZE` raises that",
-        format_bytes(size),
-        format_bytes(limit)
-    );
-    room_on_disk(model)
-        .into_iter()
-        .chain([(limit.saturating_sub(size), why)])
-        .min()
-}
-
 fn record_backup(model: &mut ModelMut, name: Option<&BackupName>, op: &Op, output: Option<&RestoreOutput>) {
-    let name = name.cloned().or_else(|| model.recovery.next_backup_name());
-    let (Some(name), source, contents) = (name, op.targets.first().cloned(), BackupContents::default()) else {
+    let Some(name) = name.cloned().or_else(|| model.recovery.next_backup_name()) else {
         return;
     };
+
     let mut backup = Backup {
         name,
-        source,
+        source: op.targets.first().cloned(),
         started: op.since,
         finished: model.shared.now,
-        contents,
+        contents: BackupContents::default(),
         is_listed: None,
     };
+
     if let Some(RestoreOutput::BackedUp { contents, clock_us }) = output {
         backup.contents = contents.clone();
         model.recovery.set_clock(op.since, *clock_us);
     }
+
     model.recovery.backups.push(backup);
 }
 
@@ -335,12 +350,14 @@ fn describe_backup(model: Model, backup: &Backup) -> (Tone, String) {
         backup.name,
         format_bytes(*bytes)
     );
+
     if model.primary_node().is_some_and(|primary| primary.archiver().is_none()) {
         return (
             Tone::Warn,
             format!("{text}. The primary doesn't archive its WAL, so no later write can be restored"),
         );
     }
+
     (Tone::Good, text)
 }
 
@@ -355,16 +372,16 @@ pub(super) fn promote_copy(model: Model, name: &NodeName) -> Action {
     })
 }
 
-/// Records that promotion, and the writes that it has made readable.
+/// Records the promotion of a restored copy, and the writes that it has made readable.
 pub(super) fn on_copy_promoted(model: &mut ModelMut, name: &NodeName, ended: &Completed<'_>) {
     let timeline = model
         .node(name)
         .and_then(|node| node.sample.as_ref())
         .map(|sample| sample.timeline);
-    model
-        .restore_mut(name)
-        .iter_mut()
-        .for_each(|restore| restore.promoted_to = timeline);
+    if let Some(restore) = model.restore_mut(name) {
+        restore.promoted_to = timeline;
+    }
+
     C::Count(name.clone()).on_success(model, ended);
 }
 
@@ -375,5 +392,8 @@ pub(super) fn describe_copy_promotion(model: Model, name: &NodeName, ended: &Com
         .unwrap_or_default();
     let (tone, counts) = C::Count(name.clone()).describe_completion(model, ended);
     let counts = counts.split(". ").next().unwrap_or_default();
-    (tone, format!("{}; {counts}", words::describe_promotion(name, timeline)))
+    (
+        tone,
+        format!("{}; {counts}", messages::describe_promotion(name, timeline)),
+    )
 }

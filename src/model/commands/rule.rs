@@ -1,18 +1,18 @@
 //! The synchronous rule, and commits that wait for it. These commands act on the server that the clients write to.
 
-use crate::model::basics::terms::SyncState;
-use crate::model::basics::text::count_with_noun;
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::action::Action;
-use crate::model::commands::checks::require_primary;
-use crate::model::commands::facts::CommandFacts;
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::network::links::LinkEnd;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Model, ModelMut, NodeName, Op, OpId};
+use crate::basics::terms::SyncState;
+use crate::basics::text::count_with_noun;
+use crate::commands::CommandOrigin;
+use crate::commands::action::Action;
+use crate::commands::checks::require_primary;
+use crate::commands::facts::CommandFacts;
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, OpOutput};
+use crate::network::links::LinkEnd;
+use crate::replication::sync_rule::SyncRule;
+use crate::{Model, ModelMut, NodeName, Op, OpId};
 
 /// A command about the synchronous rule.
 #[derive(Clone, Debug, PartialEq)]
@@ -104,35 +104,36 @@ impl CommandHandler for RuleCommand {
     }
 }
 
-/// PostgreSQL accepts names that no standby has, and says nothing.
+/// Warns of each name in the rule that is no standby's. PostgreSQL accepts such names, and says nothing.
 fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
-    let (effective, candidates) = (model.effective_rule(rule), model.view().sync_candidates(rule));
-    let there = candidates.iter().filter(|c| c.state.is_some()).count();
-    let enough = effective.names().iter().any(|n| n == "*") || there >= rule.required_confirmations() as usize;
-    let server = model
-        .write_target_name()
-        .filter(|_| effective.names().len() < rule.names().len());
-    let (tone, then) = if enough {
-        (Tone::Plain, "commits wait for the others of the rule")
-    } else {
-        (
-            Tone::Warn,
-            "without it the rule names fewer standbys than it asks for, and commits wait",
-        )
-    };
-    let own = server.map(|name| {
-        (
-            tone,
-            format!("{name} is the server itself, not one of its standbys: {then}"),
-        )
-    });
-    let whom = if enough {
+    let effective = model.effective_rule(rule);
+    let candidates = model.view().sync_candidates(rule);
+    let known_standbys = candidates.iter().filter(|c| c.state.is_some()).count();
+    let has_enough_standbys =
+        effective.names().iter().any(|n| n == "*") || known_standbys >= rule.required_confirmations() as usize;
+    let mut warnings = Vec::new();
+
+    let names_server_itself = effective.names().len() < rule.names().len();
+    if names_server_itself && let Some(name) = model.write_target_name() {
+        let (tone, consequence) = if has_enough_standbys {
+            (Tone::Plain, "commits wait for the others of the rule")
+        } else {
+            (
+                Tone::Warn,
+                "without it the rule names fewer standbys than it asks for, and commits wait",
+            )
+        };
+        let text = format!("{name} is the server itself, not one of its standbys: {consequence}");
+        warnings.push((tone, text));
+    }
+
+    let whom = if has_enough_standbys {
         "the others alone"
     } else {
         "a standby that never connects"
     };
-    let unknown = candidates.iter().filter(|c| c.state.is_none()).map(|c| {
-        let name = &c.name;
+    for candidate in candidates.iter().filter(|c| c.state.is_none()) {
+        let name = &candidate.name;
         let node = model
             .nodes
             .iter()
@@ -140,13 +141,12 @@ fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
         let hint = node.map_or(String::new(), |n| {
             format!(" ({} connects as {})", n.name, n.application_name())
         });
-        (
-            Tone::Warn,
-            format!("no standby is called {name}{hint}: PostgreSQL accepts such a rule, and commits wait for {whom}"),
-        )
-    });
-    let texts: Vec<(Tone, String)> = own.into_iter().chain(unknown).collect();
-    for (tone, text) in texts {
+        let text =
+            format!("no standby is called {name}{hint}: PostgreSQL accepts such a rule, and commits wait for {whom}");
+        warnings.push((Tone::Warn, text));
+    }
+
+    for (tone, text) in warnings {
         model.log(Actor::Lab, tone, text);
     }
 }
@@ -154,20 +154,21 @@ fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
 fn record_applied_sync_rule(model: &mut ModelMut, sync_standby_names: &str) {
     model.sampled_rule = None;
     model.ledger.had_sync_rule |= !sync_standby_names.is_empty();
+
     let server = model.write_target_name().cloned();
     if let Some(sample) = server.and_then(|p| model.node_mut(&p)).and_then(|n| n.sample.as_mut()) {
         if sample.settings.synchronous_standby_names != sync_standby_names {
             // The next sample shows which standbys count under the new rule.
-            sample
-                .senders
-                .iter_mut()
-                .for_each(|row| row.sync_state = SyncState::Async);
+            for sender in &mut sample.senders {
+                sender.sync_state = SyncState::Async;
+            }
         }
         sync_standby_names.clone_into(&mut sample.settings.synchronous_standby_names);
     }
 }
 
-/// The server answers the clients whose waits were cancelled, but a cut link blocks the answer.
+/// The journal message for `cancel`. The server answers the clients whose waits were cancelled, but a cut link blocks
+/// the answer.
 fn describe_cancel(model: Model, cancelled_waits: u64) -> String {
     let server = model.write_target_name();
     let cut = server.is_some_and(|s| {
@@ -177,6 +178,7 @@ fn describe_cancel(model: Model, cancelled_waits: u64) -> String {
             .direction_faults(&LinkEnd::Node(s.clone()), &LinkEnd::Client)
             .cut
     });
+
     let but = match (cut, cancelled_waits) {
         (false, _) => "",
         (true, 1) => ", which the cut keeps from the client",
@@ -188,6 +190,7 @@ fn describe_cancel(model: Model, cancelled_waits: u64) -> String {
     } else {
         ("those commits are", "they are")
     };
+
     format!(
         "{} cancelled: {those} acknowledged with a warning{but}; {they} there on {server}, perhaps nowhere else",
         count_with_noun(cancelled_waits, "wait")

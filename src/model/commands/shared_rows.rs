@@ -1,21 +1,21 @@
 //! Rows that several groups have: provoke a conflict, compare the copies, reconcile them.
 
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::action::Action;
-use crate::model::commands::checks::require_idle_subscriptions;
-use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::subscriptions::subscribed_primaries;
-use crate::model::commands::syntax::spellings;
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::topology::GroupName;
-use crate::model::primaries::shared_rows::{
+use crate::commands::CommandOrigin;
+use crate::commands::action::Action;
+use crate::commands::checks::require_idle_subscriptions;
+use crate::commands::facts::{CommandFacts, CommandScope};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::subscriptions::subscribed_primaries;
+use crate::commands::syntax::spellings;
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::nodes::sql_result::SqlResult;
+use crate::nodes::topology::GroupName;
+use crate::primaries::shared_rows::{
     ALL_TABLES, ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ITEMS, OtherRowDifference, ReplicationPair,
 };
-use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
-use crate::model::{Model, ModelMut};
+use crate::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
+use crate::{Model, ModelMut};
 
 /// A command about the copies of two groups.
 #[derive(Clone, Debug, PartialEq)]
@@ -111,17 +111,18 @@ impl CommandHandler for C {
     fn validate(&self, model: Model) -> ValidationResult {
         require_idle_subscriptions(model)?;
         let [a, b] = self.named_groups();
-        let (there, back) = subscriptions_between(model, a, b)?;
-        if let Some(subscription) = [there, back]
+        let (a_to_b, b_to_a) = subscriptions_between(model, a, b)?;
+        if let Some(subscription) = [a_to_b, b_to_a]
             .into_iter()
             .find(|subscription| subscription.state == SubscriptionState::Unseen)
         {
             return Err(format!("{} does not answer", subscription.subscriber));
         }
-        let leads_out = |s: &SubscriptionStatus| [a, b].contains(&&s.from) && ![a, b].contains(&&s.to);
-        let is_cut = model.is_link_cut(&there.publisher, &there.subscriber);
+
+        let leads_to_third_group = |s: &SubscriptionStatus| [a, b].contains(&&s.from) && ![a, b].contains(&&s.to);
+        let is_cut = model.is_link_cut(&a_to_b.publisher, &a_to_b.subscriber);
         match self {
-            Self::Rehearse(_) if model.shared.subscription_status.iter().any(leads_out) => Err(format!(
+            Self::Rehearse(_) if model.shared.subscription_status.iter().any(leads_to_third_group) => Err(format!(
                 "other groups subscribe to {a} and {b}, and would be blocked: detach them with `leave` first"
             )),
             Self::Resolve { .. } if is_cut => Err(format!("the link between {a} and {b} is cut: `heal` first")),
@@ -130,19 +131,18 @@ impl CommandHandler for C {
                 "the link between {a} and {b} is already cut: `heal` first, the conflict needs its own cut"
             )),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => {
-                match (
-                    &model.shared.platform.direct_links,
-                    [there, back].into_iter().find(|f| !f.state.is_healthy()),
-                ) {
-                    (Some(why), _) => Err(format!(
+                if let Some(why) = &model.shared.platform.direct_links {
+                    return Err(format!(
                         "`conflict` must cut a link briefly, but these links are direct, without a relay: {why}"
-                    )),
-                    (None, Some(subscription)) => Err(format!(
+                    ));
+                }
+                if let Some(subscription) = [a_to_b, b_to_a].into_iter().find(|s| !s.state.is_healthy()) {
+                    return Err(format!(
                         "{} receives nothing from {} now, so no conflict would occur; `resolve {a} {b} keep {a}` fixes an earlier conflict",
                         subscription.to, subscription.from
-                    )),
-                    (None, None) => Ok(()),
+                    ));
                 }
+                Ok(())
             }
         }
     }
@@ -159,14 +159,14 @@ impl CommandHandler for C {
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let [a, b] = self.named_groups();
-        let (there, back) = subscriptions_between(model.view(), a, b)?;
-        let nodes = [there.publisher.clone(), there.subscriber.clone()];
+        let (a_to_b, b_to_a) = subscriptions_between(model.view(), a, b)?;
         let pair = ReplicationPair {
-            nodes,
-            subscriptions: [back.name(), there.name()],
+            nodes: [a_to_b.publisher.clone(), a_to_b.subscriber.clone()],
+            subscriptions: [b_to_a.name(), a_to_b.name()],
         };
+
         Ok(Started::Work(match self {
-            Self::Conflict(clash, _) => Action::Conflict(*clash, pair),
+            Self::Conflict(kind, _) => Action::Conflict(*kind, pair),
             Self::Diff { table, .. } => Action::Diff(pair, table.clone()),
             Self::Contend(_) => Action::Contend(pair),
             Self::Rehearse(_) => Action::Rehearse {
@@ -187,6 +187,7 @@ impl CommandHandler for C {
             model.shared.copies = Some((self.named_groups().clone(), copies.clone()));
             model.shared.compared_at = model.shared.now;
         }
+
         if let OpOutput::Diffed(copies) = ended.outcome
             && !copies.other_tables.is_empty()
         {
@@ -195,17 +196,13 @@ impl CommandHandler for C {
                 .sql_results
                 .insert(ended.id, differences_as_sql_result(copies, self.named_groups()));
         }
-        if let OpOutput::Rehearsed {
-            conflicts: clashes,
-            contests,
-        } = ended.outcome
-        {
+
+        if let OpOutput::Rehearsed { conflicts, contests } = ended.outcome {
             let [a, b] = self.named_groups();
-            let mut table = conflict_outcome_table(clashes, [a, b]);
-            let busy = contests.iter().map(|(_, contest)| Some(contest.summary()));
-            table
-                .rows
-                .push(std::iter::once(Some("many updates".to_owned())).chain(busy).collect());
+            let mut table = conflict_outcome_table(conflicts, [a, b]);
+            let mut contest_row = vec![Some("many updates".to_owned())];
+            contest_row.extend(contests.iter().map(|(_, contest)| Some(contest.summary())));
+            table.rows.push(contest_row);
             model.shared.sql_results.insert(ended.id, table);
         }
         Vec::new()
@@ -214,25 +211,26 @@ impl CommandHandler for C {
     fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
         let [a, b] = self.named_groups();
         match (self, ended.outcome) {
-            (Self::Conflict(clash, _), OpOutput::ConflictMade(clashed)) => {
-                let identical = clashed.stopped == [false; 2] && clashed.copies.convergence_label() == "converged";
-                (
-                    if identical { Tone::Warn } else { Tone::Bad },
-                    clashed.describe(*clash, [a, b]),
-                )
+            (Self::Conflict(kind, _), OpOutput::ConflictMade(outcome)) => {
+                let identical = outcome.stopped == [false; 2] && outcome.copies.has_converged();
+                let tone = if identical { Tone::Warn } else { Tone::Bad };
+                (tone, outcome.describe(*kind, [a, b]))
             }
-            (Self::Rehearse(_), OpOutput::Rehearsed { conflicts: clashes, .. }) => {
-                (Tone::Plain, summarize_conflict_outcomes(clashes, [a, b]))
+            (Self::Rehearse(_), OpOutput::Rehearsed { conflicts, .. }) => {
+                (Tone::Plain, summarize_conflict_outcomes(conflicts, [a, b]))
             }
             (Self::Contend(_), OpOutput::Contended(contest)) => {
-                let healthy = contest.lost == [0; 2] && contest.copies.convergence_label() == "converged";
-                (if healthy { Tone::Good } else { Tone::Bad }, contest.describe([a, b]))
+                let healthy = contest.lost == [0; 2] && contest.copies.has_converged();
+                let tone = if healthy { Tone::Good } else { Tone::Bad };
+                (tone, contest.describe([a, b]))
             }
             (_, OpOutput::Diffed(copies)) => {
-                let tone = match copies.convergence_label() {
-                    "converged" => Tone::Good,
-                    "diverged" => Tone::Bad,
-                    _ => Tone::Warn,
+                let tone = if copies.has_converged() {
+                    Tone::Good
+                } else if copies.has_diverged() {
+                    Tone::Bad
+                } else {
+                    Tone::Warn
                 };
                 (tone, format!("in {}, {}", self.table_name(), copies.describe([a, b])))
             }
@@ -251,22 +249,24 @@ fn diff_result_of(output: &OpOutput) -> Option<&DiffResult> {
     }
 }
 
-/// Only counts, such as "conflict-policy off: 2 converged, 1 diverged, 2 stopped": the table has every result.
+/// Counts the outcomes under each policy, as in "conflict-policy off: 2 converged, 1 diverged, 2 stopped".
+/// [`conflict_outcome_table`] has every result.
 fn summarize_conflict_outcomes(
     all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)],
     sides: [&GroupName; 2],
 ) -> String {
     let summary = |policy: ConflictPolicy| {
-        let own: Vec<String> = outcome_summaries_for_policy(all, policy, sides).collect();
-        let count = |what: &str| own.iter().filter(|done| done.starts_with(what)).count();
-        let counts = ["converged", "diverged", "stopped"].map(|what| (count(what), what));
-        let each: Vec<String> = counts
-            .iter()
-            .filter(|(n, _)| *n > 0)
-            .map(|(n, what)| format!("{n} {what}"))
-            .collect();
-        format!("conflict-policy {policy}: {}", each.join(", "))
+        let outcomes: Vec<String> = outcome_summaries_for_policy(all, policy, sides).collect();
+        let mut counts = Vec::new();
+        for label in ["converged", "diverged", "stopped"] {
+            let count = outcomes.iter().filter(|outcome| outcome.starts_with(label)).count();
+            if count > 0 {
+                counts.push(format!("{count} {label}"));
+            }
+        }
+        format!("conflict-policy {policy}: {}", counts.join(", "))
     };
+
     format!(
         "of {} conflicts each, with {}",
         ConflictKind::ALL.len(),
@@ -280,8 +280,8 @@ fn outcome_summaries_for_policy<'a>(
     sides: [&'a GroupName; 2],
 ) -> impl Iterator<Item = String> + 'a {
     all.iter()
-        .filter(move |(under, ..)| *under == policy)
-        .map(move |(_, clash, done)| done.summary(*clash, sides))
+        .filter(move |(outcome_policy, ..)| *outcome_policy == policy)
+        .map(move |(_, kind, outcome)| outcome.summary(*kind, sides))
 }
 
 fn differences_as_sql_result(copies: &DiffResult, [a, b]: &[GroupName; 2]) -> SqlResult {
@@ -329,9 +329,11 @@ fn subscriptions_between<'a>(
             names => format!("there is no group {unknown}; the groups are {}", names.join(", ")),
         });
     }
+
     if a == b {
         return Err(format!("{a} has one copy; name two groups"));
     }
+
     let subscription = |from: &GroupName, to: &GroupName| {
         let found = model
             .shared

@@ -1,16 +1,16 @@
 //! `shell`: one line of `sh` on a node, with the rights of its server.
 
-use crate::model::commands::action::Action;
-use crate::model::commands::checks::{require_node, require_not_rejoining};
-use crate::model::commands::facts::{CommandFacts, NodeScope};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::OpOutput;
-use crate::model::{Model, ModelMut, NodeName};
+use crate::commands::action::Action;
+use crate::commands::checks::{require_no_pending_start, require_node};
+use crate::commands::facts::{CommandFacts, NodeScope};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::Tone;
+use crate::lab::messages::OpOutput;
+use crate::{Model, ModelMut, NodeName};
 
-/// So many lines of a script's output reach the journal.
+/// How many of the last lines of a script's output reach the journal.
 const JOURNAL_LINES: usize = 4;
 
 /// A command for a node's shell.
@@ -41,7 +41,7 @@ impl ShellCommand {
         lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(" / ")
     }
 
-    /// Whether a text of the journal is such a command or its output.
+    /// Whether a text of the journal is a `shell` command or its output.
     pub fn is_shown_in(text: &str) -> bool {
         text.starts_with("shell ")
             || ["`shell ", ": shell ", "; shell "]
@@ -65,7 +65,7 @@ impl CommandHandler for ShellCommand {
     fn validate(&self, model: Model) -> ValidationResult {
         let Self::Run { node, .. } = self;
         require_node(model, node)?;
-        require_not_rejoining(model, node)
+        require_no_pending_start(model, node)
     }
 
     fn start(&self, _: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
@@ -80,6 +80,7 @@ impl CommandHandler for ShellCommand {
         } else {
             ""
         };
+
         let summary = if printed.is_empty() {
             "no output".to_owned()
         } else {

@@ -1,7 +1,7 @@
 //! A command to type in a node's shell, and how lesson texts write one: after a prompt such as `s1$`.
 
-use crate::model::NodeName;
-use crate::model::commands::{Command, ShellCommand};
+use crate::NodeName;
+use crate::commands::{Command, ShellCommand};
 
 /// One line of `sh`, and the node whose shell it is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl Command {
         Some(ShellLine::new(node, script))
     }
 
-    /// Its text; that of a `shell` command with the prompt of its node.
+    /// The command as the user would type it. A `shell` command is written after the prompt of its node.
     pub fn as_typed(&self) -> String {
         self.shell_line()
             .map_or_else(|| self.to_string(), |line| format!("{}$ {}", line.node, line.script))

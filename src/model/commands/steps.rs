@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeName;
+use crate::NodeName;
+use crate::basics::text::shell_quote;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExactStep {
@@ -64,12 +65,11 @@ const SOCKET: &str = "/replab/private";
 
 /// The steps for a shell on the engine's machine: SQL and engine calls as commands, everything else as comments.
 pub fn format_as_shell_script(steps: &[ExactStep], lab_name: &str) -> String {
-    let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
     let command = |step: &ExactStep| match step {
         ExactStep::Sql { node, text } => {
             format!(
                 "docker exec -u postgres replab-{lab_name}-{node} psql -h {SOCKET} -c {}",
-                quoted(text)
+                shell_quote(text)
             )
         }
         ExactStep::Engine(text) => text.clone(),
@@ -104,6 +104,7 @@ mod tests {
                 argv: vec!["pg_rewind".into(), "--no-sync".into()],
             },
         ];
+
         let expected = r"docker exec -u postgres replab-ab-s1 psql -h /replab/private -c 'ALTER SYSTEM SET x = '\''y'\'''
 # s1: standby.signal, an empty file
 docker pause replab-ab-s1

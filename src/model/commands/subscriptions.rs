@@ -1,17 +1,17 @@
 //! Subscriptions between groups: create, drop and reconnect them, and skip a change.
 
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::action::{Action, SqlRights};
-use crate::model::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
-use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::nodes::topology::{GroupName, Subscription};
-use crate::model::primaries::shared_rows::ConflictPolicy;
-use crate::model::primaries::subscriptions::{ResolvedSubscription, SubscriptionState, SubscriptionStatus};
-use crate::model::{Lsn, Model, ModelMut, NodeName};
+use crate::commands::CommandOrigin;
+use crate::commands::action::{Action, SqlRights};
+use crate::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
+use crate::commands::facts::{CommandFacts, CommandScope, NodeScope};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::nodes::topology::{GroupName, Subscription};
+use crate::primaries::shared_rows::ConflictPolicy;
+use crate::primaries::subscriptions::{ResolvedSubscription, SubscriptionState, SubscriptionStatus};
+use crate::{Lsn, Model, ModelMut, NodeName};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum SubscriptionCommand {
@@ -116,7 +116,7 @@ impl CommandHandler for C {
                 let node = model.primary.clone().ok_or("there is no primary")?;
                 Action::Reconnect {
                     node,
-                    placed: model.view().resolved_subscriptions(),
+                    subscriptions: model.view().resolved_subscriptions(),
                 }
             }
             Self::Join { .. } => Action::Join(
@@ -128,7 +128,7 @@ impl CommandHandler for C {
             Self::Ddl(text) => Action::Ddl {
                 text: text.clone(),
                 nodes: subscribed_primaries(model.view()),
-                placed: all_subscriptions(model.view())?,
+                subscriptions: all_subscriptions(model.view())?,
                 lesson: model.shared.sql_rights(origin) != SqlRights::Superuser,
             },
             Self::ConflictPolicy(policy) => Action::SetConflictPolicy {
@@ -150,20 +150,21 @@ impl CommandHandler for C {
         if let Self::ConflictPolicy(policy) = self {
             model.shared.conflict_policy = *policy;
         }
+
         let missed = if let OpOutput::Reconnected { missed, .. } = ended.outcome {
             missed.as_slice()
         } else {
             &[]
         };
-        if let Ok(mut placed) = self.subscriptions_to_change(model.view()) {
-            placed.retain(|subscription| !missed.iter().any(|(name, _)| *name == subscription.plan.name()));
-            let names: Vec<String> = placed.iter().map(|subscription| subscription.plan.name()).collect();
+
+        if let Ok(mut changed) = self.subscriptions_to_change(model.view()) {
+            changed.retain(|subscription| !missed.iter().any(|(name, _)| *name == subscription.plan.name()));
+            let names: Vec<String> = changed.iter().map(|subscription| subscription.plan.name()).collect();
             model.shared.subscriptions.retain(|plan| !names.contains(&plan.name()));
+
             if let Self::Join { .. } = self {
-                model
-                    .shared
-                    .subscriptions
-                    .extend(placed.into_iter().map(|subscription| subscription.plan));
+                let plans = changed.into_iter().map(|subscription| subscription.plan);
+                model.shared.subscriptions.extend(plans);
             } else {
                 model
                     .shared
@@ -171,10 +172,12 @@ impl CommandHandler for C {
                     .retain(|status| !names.contains(&status.name()));
             }
         }
-        let OpOutput::Reconnected { moved: led, .. } = ended.outcome else {
+
+        let OpOutput::Reconnected { moved, .. } = ended.outcome else {
             return Vec::new();
         };
-        for subscription in led {
+
+        for subscription in moved {
             if let Some(status) = model
                 .shared
                 .subscription_status
@@ -230,10 +233,8 @@ impl CommandHandler for C {
                 Self::ConflictPolicy(policy @ (ConflictPolicy::LastWriter | ConflictPolicy::FirstWriter)),
                 OpOutput::Unpublished(parts),
             ) => {
-                let (text, parts) = (
-                    describe_policy(*policy, subscribed_primaries(model).len()),
-                    parts.join(" and "),
-                );
+                let text = describe_policy(*policy, subscribed_primaries(model).len());
+                let parts = parts.join(" and ");
                 (
                     Tone::Warn,
                     format!("{text}. A publication leaves out {parts}: there the copies can differ"),
@@ -268,25 +269,24 @@ impl CommandHandler for C {
 
 impl C {
     fn validate_join(&self, model: Model) -> ValidationResult {
-        // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for ever.
-        if let Some(major @ ..16) = model
+        // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for
+        // ever.
+        let major_version = model
             .shared
             .postgres
             .split('.')
             .next()
-            .and_then(|n| n.parse::<u32>().ok())
-        {
+            .and_then(|n| n.parse::<u32>().ok());
+        if let Some(major @ ..16) = major_version {
             return Err(format!(
                 "groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"
             ));
         }
-        for ResolvedSubscription {
-            publisher: from,
-            subscriber: to,
-            ..
-        } in self.subscriptions_to_change(model)?
-        {
-            if model.is_link_cut(&from, &to) {
+
+        for subscription in self.subscriptions_to_change(model)? {
+            let from = &subscription.publisher;
+            let to = &subscription.subscriber;
+            if model.is_link_cut(from, to) {
                 return Err(format!(
                     "the link between {from} and {to} is cut: `heal {from} {to}` first"
                 ));
@@ -295,15 +295,16 @@ impl C {
         Ok(())
     }
 
-    /// For `join` and `leave`; an error for every other command.
+    /// The subscriptions that `join` creates or `leave` drops. Every other command gives an empty error.
     fn subscriptions_to_change(&self, model: Model) -> Result<Vec<ResolvedSubscription>, String> {
-        let has = |plan: &Subscription| {
+        let exists = |plan: &Subscription| {
             model
                 .shared
                 .subscriptions
                 .iter()
-                .any(|there| there.name() == plan.name())
+                .any(|existing| existing.name() == plan.name())
         };
+
         let plans: Vec<Subscription> = match self {
             Self::Join { sides: [a, b], .. } if a == b => return Err(format!("{a} can't join itself")),
             Self::Join {
@@ -316,8 +317,12 @@ impl C {
                     to: to.clone(),
                     forwards: *forwards,
                 };
-                let wanted = [Some(plan(a, b)), (!one_way).then(|| plan(b, a))];
-                let new: Vec<Subscription> = wanted.into_iter().flatten().filter(|plan| !has(plan)).collect();
+                let mut new = vec![plan(a, b)];
+                if !one_way {
+                    new.push(plan(b, a));
+                }
+
+                new.retain(|plan| !exists(plan));
                 if new.is_empty() {
                     return Err(format!("{b} already subscribes to {a}"));
                 }
@@ -325,17 +330,24 @@ impl C {
             }
             Self::Leave(group) => {
                 require_group(model, group)?;
-                let own = |plan: &&Subscription| [&plan.from, &plan.to].contains(&group);
-                let own: Vec<Subscription> = model.shared.subscriptions.iter().filter(own).cloned().collect();
-                if own.is_empty() {
+                let involves_group = |plan: &&Subscription| [&plan.from, &plan.to].contains(&group);
+                let dropped: Vec<Subscription> = model
+                    .shared
+                    .subscriptions
+                    .iter()
+                    .filter(involves_group)
+                    .cloned()
+                    .collect();
+                if dropped.is_empty() {
                     return Err(format!("{group} neither publishes nor subscribes"));
                 }
-                own
+                dropped
             }
             Self::Reconnect | Self::Skip { .. } | Self::ConflictPolicy(_) | Self::Ddl(_) | Self::DisableOnError(_) => {
                 return Err(String::new());
             }
         };
+
         plans
             .into_iter()
             .map(|plan| resolve_subscription(model, plan))
@@ -343,8 +355,9 @@ impl C {
     }
 }
 
+/// The subscriptions of the whole lab that have a status, between the servers that are primaries now.
 fn all_subscriptions(model: Model) -> Result<Vec<ResolvedSubscription>, String> {
-    let is_there = |plan: &&Subscription| {
+    let has_status = |plan: &&Subscription| {
         model
             .shared
             .subscription_status
@@ -355,14 +368,15 @@ fn all_subscriptions(model: Model) -> Result<Vec<ResolvedSubscription>, String> 
         .shared
         .subscriptions
         .iter()
-        .filter(is_there)
+        .filter(has_status)
         .map(|plan| resolve_subscription(model, plan.clone()))
         .collect()
 }
 
-/// Between the servers that are primaries now.
+/// Finds the servers of a subscription: the current primaries of its two groups.
 fn resolve_subscription(model: Model, plan: Subscription) -> Result<ResolvedSubscription, String> {
-    let (publisher, subscriber) = (primary_of(model, &plan.from)?, primary_of(model, &plan.to)?);
+    let publisher = primary_of(model, &plan.from)?;
+    let subscriber = primary_of(model, &plan.to)?;
     Ok(ResolvedSubscription {
         plan,
         publisher,
@@ -371,9 +385,12 @@ fn resolve_subscription(model: Model, plan: Subscription) -> Result<ResolvedSubs
 }
 
 fn require_group(model: Model, group: &GroupName) -> ValidationResult {
+    if model.shared.group_names.contains(group) {
+        return Ok(());
+    }
+
     let names: Vec<&str> = model.shared.group_names.iter().map(GroupName::as_str).collect();
     match names.as_slice() {
-        _ if model.shared.group_names.contains(group) => Ok(()),
         [] => Err("this lab has one group; `replab up --masters 2` opens one with two".to_owned()),
         names => Err(format!(
             "there is no group {group}; the groups are {}",
@@ -412,10 +429,11 @@ fn primary_of(model: Model, group: &GroupName) -> Result<NodeName, String> {
 
 impl Model<'_> {
     /// The subscriptions from and to this group, between the servers that are primaries now.
-    pub(in crate::model) fn resolved_subscriptions(self) -> Vec<ResolvedSubscription> {
-        let Some(own) = self.group_name.as_ref() else {
+    pub(crate) fn resolved_subscriptions(self) -> Vec<ResolvedSubscription> {
+        let Some(group) = self.group_name.as_ref() else {
             return Vec::new();
         };
+
         let subscription = |status: &SubscriptionStatus| {
             let plan = self
                 .shared
@@ -423,20 +441,19 @@ impl Model<'_> {
                 .iter()
                 .find(|plan| plan.name() == status.name())?
                 .clone();
-            let (publisher, subscriber) = (
-                self.shared.primaries.get(&plan.from)?.clone(),
-                self.shared.primaries.get(&plan.to)?.clone(),
-            );
+            let publisher = self.shared.primaries.get(&plan.from)?.clone();
+            let subscriber = self.shared.primaries.get(&plan.to)?.clone();
             Some(ResolvedSubscription {
                 plan,
                 publisher,
                 subscriber,
             })
         };
+
         self.shared
             .subscription_status
             .iter()
-            .filter(|status| [&status.from, &status.to].contains(&own))
+            .filter(|status| [&status.from, &status.to].contains(&group))
             .filter_map(subscription)
             .collect()
     }
@@ -454,6 +471,7 @@ fn blocked_subscription<'a>(
         .iter()
         .find(|status| status.from == *from && status.to == *to);
     let status = status.ok_or_else(|| format!("{to} does not subscribe to {from}"))?;
+
     match (status.state, status.stuck_at) {
         (SubscriptionState::Failing | SubscriptionState::Disabled, Some(end)) => Ok((status, end)),
         (SubscriptionState::Failing | SubscriptionState::Disabled, None) => Err(format!(
@@ -501,22 +519,27 @@ fn describe_policy(policy: ConflictPolicy, servers: usize) -> &'static str {
     }
 }
 
+/// The journal message for `reconnect`. `new_slots` has the groups for which a slot was created; `missed` has the name
+/// of each subscription that wasn't reconnected, and why.
 fn describe_reconnect(model: Model, new_slots: &[GroupName], missed: &[(String, String)]) -> (Tone, String) {
     let node = model.primary.as_ref().map_or("?", NodeName::as_str);
-    let own = model.group_name.as_ref().map_or("the group", GroupName::as_str);
+    let group = model.group_name.as_ref().map_or("the group", GroupName::as_str);
     if !missed.is_empty() {
         let each = missed
             .iter()
             .map(|(name, why)| format!("{name} ({why})"))
             .collect::<Vec<_>>()
             .join(", ");
-        let text = format!("not all subscriptions of {own} lead to {node}: {each}; `reconnect in {own}` tries again");
+        let text =
+            format!("not all subscriptions of {group} lead to {node}: {each}; `reconnect in {group}` tries again");
         return (Tone::Bad, text);
     }
-    let moved = format!("{node} is the primary of {own} now, and the subscriptions use {node}");
+
+    let moved = format!("{node} is the primary of {group} now, and the subscriptions use {node}");
     if new_slots.is_empty() {
         return (Tone::Good, format!("{moved}; `verify` counts what has not arrived"));
     }
+
     let whom = new_slots.iter().map(GroupName::as_str).collect::<Vec<_>>().join(", ");
     let text = format!(
         "{moved}. {node} had no slot for {whom}, so the lab created one. Older writes that had not arrived stay missing; `verify` counts them"

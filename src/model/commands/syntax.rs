@@ -1,7 +1,7 @@
 //! Command syntax: one table for each family gives its help, its parser and its `Display`.
 
-use crate::model::commands::Command;
-use crate::model::commands::arguments::ArgumentError;
+use crate::commands::Command;
+use crate::commands::arguments::ArgumentError;
 
 /// One verb of the table of commands.
 #[derive(Debug)]
@@ -24,9 +24,10 @@ pub struct CommandSpec {
 ///     [node "rewind"] => Rejoin { node, method: Some(RejoinMethod::Rewind) };
 /// ```
 ///
-/// The table reads a form from left to right, and writes it from right to left: a variant without a form doesn't compile. In a form a
-/// name stands for one word, and `(name..)` for the rest of the line, each by its type's `Argument` and `Display`. `if` limits what is read, and is
-/// followed by the message for a value beyond the limit. If no form fits, the error is that of the forms which read furthest.
+/// The table reads a form from left to right, and writes it from right to left: a variant without a form doesn't
+/// compile. In a form a name stands for one word, and `(name..)` for the rest of the line, each by its type's
+/// `Argument` and `Display`. `if` limits what is read, and is followed by the message for a value beyond the limit. If
+/// no form fits, the error is that of the forms which read furthest.
 ///
 /// A verb whose arguments are more than words names its parser with `by`. The arms under `display` write its variants.
 macro_rules! spellings {
@@ -37,12 +38,12 @@ macro_rules! spellings {
         )*
         $(display { $($pattern:pat => ($($format:tt)*),)* })?
     ) => {
-        pub(super) const SPELLINGS: &[$crate::model::commands::CommandSpec] = &[$($crate::model::commands::CommandSpec {
+        pub(super) const SPELLINGS: &[$crate::commands::CommandSpec] = &[$($crate::commands::CommandSpec {
             verb: $verb,
             usage: $usage,
             help: $help,
             parse: |text| {
-                use $crate::model::commands::arguments;
+                use $crate::commands::arguments;
                 let forms: &[arguments::Form<$family>] = &[
                     $(|text| {
                         let words = arguments::ArgCursor(text);

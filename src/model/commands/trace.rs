@@ -1,17 +1,17 @@
 //! `trace`: commits one transaction, and records its messages.
 
-use crate::model::commands::action::Action;
-use crate::model::commands::checks::{require_no_handover, require_primary};
-use crate::model::commands::facts::CommandFacts;
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::network::links::LinkEnd;
-use crate::model::work::trace::{CommitTrace, TraceClock, TraceOutcome, TracePlan, TracedStandby};
-use crate::model::{Model, ModelMut, NodeName};
+use crate::commands::action::Action;
+use crate::commands::checks::{require_no_handover, require_primary};
+use crate::commands::facts::CommandFacts;
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::{Actor, Tone};
+use crate::network::links::{DirectionFaults, LinkEnd};
+use crate::work::trace::{CommitTrace, TraceClock, TraceOutcome, TracePlan, TracedStandby};
+use crate::{Model, ModelMut, NodeName};
 
-/// The last two traces can be compared.
+/// How many traces are kept: the last two can be compared.
 const KEPT_TRACES: usize = 2;
 
 /// Traces one commit on the server that the clients write to, with their `synchronous_commit`.
@@ -44,16 +44,20 @@ impl CommandHandler for TraceCommand {
         let server = model.write_target_node();
         require_primary(server)?;
         let Some(server) = server else { return Ok(()) };
-        let (name, end) = (&server.name, LinkEnd::Node(server.name.clone()));
+
+        let name = &server.name;
+        let end = LinkEnd::Node(server.name.clone());
         if server.is_standby() {
             return Err(format!(
                 "the clients write to {name}, which is a standby; `target primary` first"
             ));
         }
+
         let faults = model.shared.links.faults_in_both_directions(&LinkEnd::Client, &end);
-        if faults.iter().any(|direction| direction.cut || direction.refuse) {
+        if faults.iter().any(DirectionFaults::blocks) {
             return Err(format!("no client can connect to {name}; `heal client {name}` first"));
         }
+
         // The relays watch one transaction at a time.
         let mut others = model.shared.ops.values().filter(|op| op.group != model.number);
         if others.any(|op| matches!(op.command, Some(Command::Trace(_)))) {
@@ -72,6 +76,7 @@ impl CommandHandler for TraceCommand {
         {
             return Ok(Started::Merged(*id));
         }
+
         // A blocked commit keeps its server process even if its client leaves, so they must not pile up.
         let is_open = |trace: &&CommitTrace| trace.outcome == TraceOutcome::Waiting && trace.plan.primary == primary;
         if let Some(open) = model.shared.traces.last().filter(is_open) {
@@ -81,6 +86,7 @@ impl CommandHandler for TraceCommand {
                 Vec::new(),
             ));
         }
+
         let standbys = standbys_below(model.view(), &primary, &primary);
         Ok(Started::Work(Action::Trace(TracePlan {
             primary,
@@ -97,7 +103,7 @@ impl CommandHandler for TraceCommand {
     }
 }
 
-/// The standbys that get their WAL through `upstream`, each followed by its own.
+/// The standbys that get their WAL through `upstream`. Each is followed in the list by its own standbys.
 fn standbys_below(model: Model, primary: &NodeName, upstream: &NodeName) -> Vec<TracedStandby> {
     let regions = &model.shared.regions;
     let mut all = Vec::new();
@@ -122,18 +128,16 @@ fn journal_message(model: Model, trace: &CommitTrace) -> (Tone, String) {
     } else {
         ""
     };
-    (
-        trace.tone(),
-        format!("trace: {} {missing}", trace.summary(model.shared.now))
-            .trim_end()
-            .to_owned(),
-    )
+    let text = format!("trace: {} {missing}", trace.summary(model.shared.now));
+    (trace.tone(), text.trim_end().to_owned())
 }
 
 /// Keeps the latest state of a trace. If its commit ends after its operation, the journal reports that.
 pub fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
-    let (now, is_running) = (model.shared.now, model.shared.ops.contains_key(&trace.op));
+    let now = model.shared.now;
+    let is_running = model.shared.ops.contains_key(&trace.op);
     trace.reported_at = now;
+
     let last = model.shared.traces.last().filter(|last| last.op == trace.op);
     if let Some(last) = last {
         if !is_running && last.outcome != trace.outcome {
@@ -145,6 +149,7 @@ pub fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
         // A newer trace or a reset has ended it.
         return;
     }
+
     let traces = &mut model.shared.traces;
     for earlier in traces
         .iter_mut()
@@ -153,6 +158,7 @@ pub fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
         earlier.elapsed_us = earlier.wait_us(now);
         earlier.outcome = TraceOutcome::Unknown("the client left for the next trace".to_owned());
     }
+
     traces.push(trace);
     traces.drain(..traces.len().saturating_sub(KEPT_TRACES));
 }

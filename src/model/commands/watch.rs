@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::basics::text::joined;
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::action::Action;
-use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::nodes::watch::Watch;
-use crate::model::{Model, ModelMut};
+use crate::basics::text::joined;
+use crate::commands::CommandOrigin;
+use crate::commands::action::Action;
+use crate::commands::facts::{CommandFacts, CommandScope};
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::lab::journal::Tone;
+use crate::lab::messages::{Effect, OpOutput};
+use crate::nodes::watch::Watch;
+use crate::{Model, ModelMut};
 
 /// A query that works in every lab: the newest write of each client.
 pub const WATCH_EXAMPLE: &str = "SELECT client, max(seq) FROM replab.writes GROUP BY 1 ORDER BY 1";
 
-/// The first words of statements that return rows. This check is for a clear message: the read-only transaction is what prevents writes.
+/// The first words of statements that return rows. This check is for a clear message: the read-only transaction is what
+/// prevents writes.
 const QUERY_KEYWORDS: [&str; 6] = ["SELECT", "TABLE", "WITH", "VALUES", "SHOW", "EXPLAIN"];
 
 /// Starts or ends the watch. A lab has one watched query.
@@ -67,13 +68,18 @@ impl CommandHandler for WatchCommand {
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
-        let (Self::Query(query), OpOutput::Watched(answers)) = (self, ended.outcome) else {
+        let Self::Query(query) = self else {
             return Vec::new();
         };
+        let OpOutput::Watched(answers) = ended.outcome else {
+            return Vec::new();
+        };
+
         // A later `watch` has finished first.
         if model.shared.watch.as_ref().is_some_and(|watch| watch.id > ended.id) {
             return Vec::new();
         }
+
         let mut watch = Watch {
             id: ended.id,
             query: query.clone(),

@@ -2,17 +2,17 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::terms::CommitLevel;
-use crate::model::basics::text::{count_with_noun, format_bytes};
-use crate::model::commands::checks::{require_member, require_nodes};
-use crate::model::commands::facts::CommandFacts;
-use crate::model::commands::handler::{CommandHandler, Started, ValidationResult};
-use crate::model::commands::syntax::spellings;
-use crate::model::commands::{CommandOrigin, region};
-use crate::model::lab::messages::Effect;
-use crate::model::primaries::row_changes::WriteMix;
-use crate::model::work::readers::{ReadRoute, ReaderPlan};
-use crate::model::{Model, ModelMut, Node, NodeName};
+use crate::basics::terms::CommitLevel;
+use crate::basics::text::{count_with_noun, format_bytes};
+use crate::commands::checks::{require_member, require_nodes};
+use crate::commands::facts::CommandFacts;
+use crate::commands::handler::{CommandHandler, Started, ValidationResult};
+use crate::commands::syntax::spellings;
+use crate::commands::{CommandOrigin, region};
+use crate::lab::messages::Effect;
+use crate::primaries::row_changes::WriteMix;
+use crate::work::readers::{ReadRoute, ReaderPlan};
+use crate::{Model, ModelMut, Node, NodeName};
 
 /// How fast the clients try to write.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -71,29 +71,30 @@ spellings! {
 
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
-        let (Self::Target(Some(node))
-        | Self::Readers(Some(ReaderPlan {
-            route: ReadRoute::Node(node),
-            ..
-        }))) = self
-        else {
-            return CommandFacts::default();
-        };
-        CommandFacts::naming_nodes(&[node])
+        if let Self::Target(Some(node)) = self {
+            return CommandFacts::naming_nodes(&[node]);
+        }
+        if let Self::Readers(Some(plan)) = self
+            && let ReadRoute::Node(node) = &plan.route
+        {
+            return CommandFacts::naming_nodes(&[node]);
+        }
+        CommandFacts::default()
     }
 }
 
 impl CommandHandler for C {
     fn validate(&self, model: Model) -> ValidationResult {
-        if let Self::Readers(Some(ReaderPlan {
-            region: Some(region), ..
-        })) = self
+        if let Self::Readers(Some(plan)) = self
+            && let Some(region) = &plan.region
         {
             region::require_region(model, region)?;
         }
+
         if let Self::Target(Some(node)) = self {
             require_member(model, node)?;
         }
+
         if let Self::Write(_) = self {
             require_disk_space(model)
         } else {
@@ -102,7 +103,8 @@ impl CommandHandler for C {
     }
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
-        let (served, plan) = (model.write_target_name().cloned(), &mut model.group.writer.plan);
+        let old_write_target = model.write_target_name().cloned();
+        let plan = &mut model.group.writer.plan;
         match self {
             Self::Commit(level) => {
                 plan.level = *level;
@@ -126,9 +128,10 @@ impl CommandHandler for C {
             Self::Target(node) => {
                 model.group.writer.follows = node.is_none();
                 plan.target = node.clone().or_else(|| model.group.primary.clone());
-                model.leave_waiting_behind(served.as_ref());
+                model.leave_waiting_behind(old_write_target.as_ref());
             }
         }
+
         Ok(Started::Immediate(
             describe_command(model.view(), self),
             vec![Effect::Writer(model.writer.plan.clone())],
@@ -137,9 +140,13 @@ impl CommandHandler for C {
 }
 
 fn require_disk_space(model: Model) -> ValidationResult {
-    let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) else {
+    if !model.shared.disk_low {
+        return Ok(());
+    }
+    let Some(free) = model.shared.disk_free else {
         return Ok(());
     };
+
     Err(format!(
         "the disk of the nodes' data has only {} free, and the floor is {}: free some disk space, or restart with a lower `--disk-floor`",
         format_bytes(free),
@@ -153,25 +160,21 @@ fn describe_command(model: Model, command: &C) -> String {
         Rate::Max => "unthrottled".to_owned(),
         Rate::PerSecond(n) => format!("{n} writes/s in all"),
     };
+    let target_node = plan.target.as_ref().and_then(|name| model.node(name));
+
     match command {
         C::Commit(level) => format!("{command}: new commits of the writer use synchronous_commit = {level}"),
         C::Clients(_) | C::Rate(_) => format!("{command}: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
         C::Pause => "pause: the writer is paused; writes in flight still finish".to_owned(),
         C::Resume => format!("resume: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
-        C::Write(_)
-            if !plan
-                .target
-                .as_ref()
-                .and_then(|n| model.node(n))
-                .is_some_and(Node::is_responding) =>
-        {
+        C::Write(_) if !target_node.is_some_and(Node::is_responding) => {
             let target = plan.target.as_ref().map_or("the primary", NodeName::as_str);
-            let or_who = if model.writer.follows {
+            let or_another = if model.writer.follows {
                 " or another primary"
             } else {
                 ""
             };
-            format!("{command}: {target} does not answer; the writes wait until {target}{or_who} takes them")
+            format!("{command}: {target} does not answer; the writes wait until {target}{or_another} takes them")
         }
         C::Write(_) => command.to_string(),
         C::Mix(None) => "mix off: every write inserts a row and changes no shared row".to_owned(),
@@ -198,9 +201,9 @@ fn describe_readers(plan: &ReaderPlan) -> String {
         ReadRoute::Node(name) => format!("from {name}"),
     };
     let verb = if plan.clients == 1 { "reads" } else { "read" };
-    let clients = plan
-        .region
-        .as_ref()
-        .map_or(clients.clone(), |region| format!("{clients} in {region}"));
+    let clients = match &plan.region {
+        Some(region) => format!("{clients} in {region}"),
+        None => clients,
+    };
     format!("{clients} {verb} {how}; the counts start at 0")
 }

@@ -1,15 +1,16 @@
 //! Client failover: if a group's primary is gone and can't be replaced, its clients write to the nearest group that
-//! exchanges writes with theirs, like a driver with a multi-host connection string. These writes go into that group's ledger.
+//! exchanges writes with theirs, like a driver with a multi-host connection string. These writes go into that group's
+//! ledger.
 
-use crate::model::basics::text::count_with_noun;
-use crate::model::commands::Rate;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, WriterPlan};
-use crate::model::nodes::topology::GroupName;
-use crate::model::work::client_limit;
-use crate::model::{GuestClients, Lab, LabStage, Model, ModelMut, Node};
+use crate::basics::text::count_with_noun;
+use crate::commands::Rate;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, WriterPlan};
+use crate::nodes::topology::GroupName;
+use crate::work::client_limit;
+use crate::{GuestClients, Lab, LabStage, Model, ModelMut, Node};
 
-/// A server that is back sooner was only restarted.
+/// Clients fail over only after their primary has been down for this long: one that is back sooner was only restarted.
 const FAILOVER_DELAY_MS: u64 = 1_000;
 
 /// Updates where each group's clients write, and reports what has changed.
@@ -17,15 +18,20 @@ pub fn update_client_destinations(lab: &mut Lab) -> Vec<Effect> {
     if lab.shared.subscriptions.is_empty() || lab.shared.stage != LabStage::Live || lab.shared.is_resetting() {
         return Vec::new();
     }
+
     for number in 0..lab.group_count() {
         let host = find_fallback_group(lab, lab.group_at(number));
         redirect_clients(&mut lab.nth_mut(number), host);
     }
+
     let mut has_changed = false;
     for number in 0..lab.group_count() {
         let guests = clients_failed_over_to(lab, lab.group_at(number));
-        has_changed |= std::mem::replace(&mut lab.groups[number].writer.guests, guests) != guests;
+        let writer = &mut lab.groups[number].writer;
+        has_changed |= writer.guests != guests;
+        writer.guests = guests;
     }
+
     lab.for_each_group(|group| {
         if has_changed {
             vec![Effect::Writer(group.writer.plan.clone())]
@@ -64,6 +70,7 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
     if group.writer.away == to {
         return;
     }
+
     let clients = count_with_noun(group.writer.plan.clients.into(), "client");
     let (tone, text) = match &to {
         Some(host) => (
@@ -81,26 +88,33 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
 
 /// The group to which the clients of this one go; None if they have a server of their own, or may soon have one.
 fn find_fallback_group(lab: &Lab, group: Model) -> Option<GroupName> {
-    let node = group.primary_node().filter(|_| group.writer.follows)?;
-    let is_open = |to: &GroupName| {
+    if !group.writer.follows {
+        return None;
+    }
+
+    let node = group.primary_node()?;
+    let is_available = |to: &GroupName| {
         lab.group_index_by_name(to)
             .is_some_and(|host| takes_writes(lab.group_at(host)))
     };
     if takes_writes(group) {
         return None;
     }
-    if let Some(host) = group.writer.away.as_ref().filter(|host| is_open(host)) {
+    if let Some(host) = group.writer.away.as_ref().filter(|host| is_available(host)) {
         return Some(host.clone());
     }
+
     let gone = node.is_down() && lab.shared.now.ms_since(node.state_since) >= FAILOVER_DELAY_MS;
     if !gone || group.nodes.iter().any(Node::is_responding) {
         return None;
     }
-    let (own, all) = (group.group_name.as_ref()?, &lab.shared.subscription_status);
-    let sends_back = |host: &GroupName| all.iter().any(|back| back.from == *host && back.to == *own);
-    let hosts = all
+
+    let home = group.group_name.as_ref()?;
+    let subscriptions = &lab.shared.subscription_status;
+    let sends_back = |host: &GroupName| subscriptions.iter().any(|back| back.from == *host && back.to == *home);
+    let hosts = subscriptions
         .iter()
-        .filter(|out| out.from == *own && sends_back(&out.to) && is_open(&out.to));
+        .filter(|out| out.from == *home && sends_back(&out.to) && is_available(&out.to));
     let nearest = hosts.min_by_key(|out| lab.shared.regions.node_round_trip_us(&node.name, &out.subscriber))?;
     Some(nearest.to.clone())
 }
@@ -120,15 +134,24 @@ fn adapt_plan_to_client_failover(host: Model, plan: &mut WriterPlan) {
     if host.writer.away.is_some() {
         plan.clients = 0;
     }
+
     // `pause` holds back a group's own clients only, not its guests.
     match host.writer.guests {
         None => {}
         Some(GuestClients { clients, rate }) if host.writer.plan.paused || plan.clients == 0 => {
-            (plan.clients, plan.rate, plan.paused) = (clients, rate, plan.paused && !host.writer.plan.paused);
+            plan.clients = clients;
+            plan.rate = rate;
+            if host.writer.plan.paused {
+                plan.paused = false;
+            }
         }
         Some(GuestClients { clients, rate }) => {
-            (plan.clients, plan.rate) = (plan.clients + clients, add_rates(plan.rate, rate));
+            plan.clients += clients;
+            plan.rate = add_rates(plan.rate, rate);
         }
     }
-    plan.clients = client_limit::available_connection_count(host).map_or(plan.clients, |free| plan.clients.min(free));
+
+    if let Some(free) = client_limit::available_connection_count(host) {
+        plan.clients = plan.clients.min(free);
+    }
 }

@@ -3,17 +3,18 @@
 //! - An answer is a sign of life, even if it is "too many clients".
 //! - A broken connection and a refused new one mean dead at once.
 //! - Silence means dead after the configured time. A server that is only starting is silent.
-//! - A primary that answers, but that every standby has lost for that time, is cut off: no standby could take over from it later.
+//! - A primary that answers is cut off if every standby has lost it for that time: no standby could take over from it
+//!   later.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::nodes::sample::Role;
-use crate::model::{Lsn, NodeName, Stamp};
+use crate::nodes::sample::Role;
+use crate::{Lsn, NodeName, Stamp};
 
-/// The default for `timeout`, in milliseconds.
+/// The default for `AutoFailover::timeout_ms`.
 const TIMEOUT_MS: u64 = 3_000;
 /// If the detector wasn't evaluated for this long, replab itself was stalled, so missed probes prove nothing.
 const STALL_THRESHOLD_MS: u64 = 500;
@@ -66,7 +67,7 @@ pub enum Probe {
         /// Whether a standby is connected to its upstream, as far as it knows.
         streams: bool,
     },
-    /// It has no free connection: so it is alive, and what it does can't be seen.
+    /// It has no free connection. So it is alive, but its role and WAL position are unknown.
     Full(String),
     /// The connection is gone and a new one is refused.
     Refused(String),
@@ -100,10 +101,10 @@ impl FailoverCause {
 /// What the probes have shown of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ProbeState {
-    /// The last answer.
-    good: Option<Stamp>,
-    /// Refuses connections since then.
-    refused: Option<Stamp>,
+    #[serde(rename = "good")]
+    answered_at: Option<Stamp>,
+    #[serde(rename = "refused")]
+    refused_since: Option<Stamp>,
     wal: Lsn,
     /// When a standby last got new WAL, or was caught up.
     #[serde(rename = "fed")]
@@ -119,7 +120,8 @@ struct ProbeState {
 pub struct Detector {
     /// None while it is off.
     pub auto: Option<AutoFailover>,
-    views: BTreeMap<NodeName, ProbeState>,
+    #[serde(rename = "views")]
+    states: BTreeMap<NodeName, ProbeState>,
     #[serde(rename = "asked")]
     evaluated_at: Stamp,
 }
@@ -127,26 +129,31 @@ pub struct Detector {
 impl Detector {
     /// Forgets all probes: there is another primary, or the detector was off.
     pub fn reset(&mut self, now: Stamp) {
-        self.views.clear();
+        self.states.clear();
         self.evaluated_at = now;
     }
 
     /// Resets the lag timers: while a standby is being repointed, its lag says nothing about the primary.
     pub fn reset_lag_timers(&mut self, now: Stamp) {
-        for view in self.views.values_mut() {
-            view.caught_up_at = Some(now);
+        for state in self.states.values_mut() {
+            state.caught_up_at = Some(now);
         }
     }
 
     /// Resets all timers after replab itself was stalled.
     pub fn reset_timers(&mut self, now: Stamp) {
-        for view in self.views.values_mut() {
-            view.good = view.good.map(|_| now);
-            view.caught_up_at = view.caught_up_at.map(|_| now);
+        for state in self.states.values_mut() {
+            if state.answered_at.is_some() {
+                state.answered_at = Some(now);
+            }
+            if state.caught_up_at.is_some() {
+                state.caught_up_at = Some(now);
+            }
         }
     }
 
-    /// Records the result of a probe. Returns whether the node has no free connection now, but had one at the last probe.
+    /// Records the result of a probe. Returns whether the node has no free connection now, but had one at the last
+    /// probe.
     pub fn record_probe_is_newly_full(
         &mut self,
         now: Stamp,
@@ -154,30 +161,40 @@ impl Detector {
         probe: &Probe,
         primary: Option<&NodeName>,
     ) -> bool {
-        let head = primary.and_then(|p| self.views.get(p)).map_or(Lsn(0), |v| v.wal);
-        let view = self.views.entry(node.clone()).or_default();
+        let primary_wal = primary
+            .and_then(|p| self.states.get(p))
+            .map_or(Lsn(0), |state| state.wal);
+        let state = self.states.entry(node.clone()).or_default();
         match probe {
-            Probe::Refused(_) => view.refused = view.refused.or(Some(now)),
-            // Whether it lacks WAL isn't known.
-            Probe::Full(_) => (view.good, view.refused, view.is_lagging) = (Some(now), None, false),
+            Probe::Refused(_) => {
+                state.refused_since.get_or_insert(now);
+            }
+            Probe::Full(_) => {
+                state.answered_at = Some(now);
+                state.refused_since = None;
+                // Whether it lacks WAL isn't known.
+                state.is_lagging = false;
+            }
             Probe::Answered { role, wal, streams } => {
-                (view.good, view.refused) = (Some(now), None);
-                let moved = *wal > view.wal;
-                view.wal = *wal;
-                let fed = *role == Role::Primary || moved || (*streams && *wal >= head);
-                view.caught_up_at = if fed {
-                    Some(now)
-                } else {
-                    view.caught_up_at.or(Some(now))
-                };
-                view.is_lagging = !fed;
+                state.answered_at = Some(now);
+                state.refused_since = None;
+
+                let has_advanced = *wal > state.wal;
+                let keeps_up = *role == Role::Primary || has_advanced || (*streams && *wal >= primary_wal);
+                state.wal = *wal;
+                state.is_lagging = !keeps_up;
+                if keeps_up || state.caught_up_at.is_none() {
+                    state.caught_up_at = Some(now);
+                }
             }
         }
-        let was_full = std::mem::replace(&mut view.full, matches!(probe, Probe::Full(_)));
-        view.full && !was_full
+
+        let was_full = std::mem::replace(&mut state.full, matches!(probe, Probe::Full(_)));
+        state.full && !was_full
     }
 
-    /// Whether the primary is dead, and why. Call it often: a gap between two calls shows that replab itself was stalled.
+    /// Whether the primary is dead, and why. Call it often: a gap between two calls shows that replab itself was
+    /// stalled.
     pub fn detect_primary_failure(
         &mut self,
         now: Stamp,
@@ -185,54 +202,56 @@ impl Detector {
         standbys: &[NodeName],
     ) -> Option<FailoverCause> {
         let timeout = self.auto.as_ref()?.timeout_ms;
-        let gap = now.ms_since(std::mem::replace(&mut self.evaluated_at, now));
-        if gap > STALL_THRESHOLD_MS {
+        let gap_ms = now.ms_since(self.evaluated_at);
+        self.evaluated_at = now;
+        if gap_ms > STALL_THRESHOLD_MS {
             self.reset_timers(now);
         }
-        let view = self.views.get(primary)?;
+
+        let state = self.states.get(primary)?;
         // A server that has never answered can't have died.
-        let good = view.good?;
-        if view.refused.is_some() {
+        let answered_at = state.answered_at?;
+        if state.refused_since.is_some() {
             return Some(FailoverCause::Refused);
         }
-        if now.ms_since(good) >= timeout {
+        if now.ms_since(answered_at) >= timeout {
             return Some(FailoverCause::Silent);
         }
-        let starved = self.all_stalled_since(now, standbys);
-        starved
-            .is_some_and(|fed| now.ms_since(fed) >= timeout)
-            .then_some(FailoverCause::CutOff)
+
+        let stalled_since = self.all_stalled_since(now, standbys)?;
+        (now.ms_since(stalled_since) >= timeout).then_some(FailoverCause::CutOff)
     }
 
     /// When the last of the standbys got WAL, if all of them answer and none gets any now.
     fn all_stalled_since(&self, now: Stamp, standbys: &[NodeName]) -> Option<Stamp> {
         let timeout = self.auto.as_ref()?.timeout_ms;
-        let lost = |n: &NodeName| {
-            let view = self.views.get(n)?;
-            let answers = view.good.is_some_and(|good| now.ms_since(good) < timeout) && view.refused.is_none();
-            view.caught_up_at.filter(|_| answers && view.is_lagging)
-        };
-        standbys
-            .iter()
-            .map(lost)
-            .collect::<Option<Vec<Stamp>>>()?
-            .into_iter()
-            .max()
+        let mut latest = None;
+        for standby in standbys {
+            let state = self.states.get(standby)?;
+            let answers =
+                state.answered_at.is_some_and(|at| now.ms_since(at) < timeout) && state.refused_since.is_none();
+            if !answers || !state.is_lagging {
+                return None;
+            }
+            latest = latest.max(Some(state.caught_up_at?));
+        }
+        latest
     }
 
     /// When a node last answered a probe.
     pub fn last_answered_at(&self, node: &NodeName) -> Option<Stamp> {
-        self.views.get(node)?.good
+        self.states.get(node)?.answered_at
     }
 
     /// Whether a standby answered its last probe and lacked no WAL.
     pub fn is_caught_up(&self, standby: &NodeName) -> bool {
-        self.views
+        self.states
             .get(standby)
-            .is_some_and(|v| v.good.is_some() && v.refused.is_none() && !v.is_lagging)
+            .is_some_and(|state| state.answered_at.is_some() && state.refused_since.is_none() && !state.is_lagging)
     }
 
-    /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its standbys) has missed some probes.
+    /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its standbys) has missed
+    /// some probes.
     pub fn time_to_detection(
         &self,
         now: Stamp,
@@ -241,14 +260,17 @@ impl Detector {
     ) -> Option<(FailoverCause, u64)> {
         let auto = self.auto.as_ref()?;
         let grace_ms = 3 * auto.probe_interval_ms().max(50);
-        let good = self.last_answered_at(primary)?;
-        let silent_ms = |since: Option<Stamp>| since.map(|at| now.ms_since(at)).filter(|ms| *ms > grace_ms);
-        let left = |(cause, since)| Some((cause, auto.timeout_ms.saturating_sub(silent_ms(since)?)));
+        let answered_at = self.last_answered_at(primary)?;
+        let countdown = |(cause, since): (FailoverCause, Option<Stamp>)| {
+            let silent_ms = now.ms_since(since?);
+            (silent_ms > grace_ms).then_some((cause, auto.timeout_ms.saturating_sub(silent_ms)))
+        };
+
         let causes = [
-            (FailoverCause::Silent, Some(good)),
+            (FailoverCause::Silent, Some(answered_at)),
             (FailoverCause::CutOff, self.all_stalled_since(now, standbys)),
         ];
-        causes.into_iter().filter_map(left).min_by_key(|(_, ms)| *ms)
+        causes.into_iter().filter_map(countdown).min_by_key(|(_, ms)| *ms)
     }
 }
 
@@ -260,8 +282,8 @@ mod tests {
         text.parse().unwrap()
     }
 
-    /// Runs a probe sequence for p, s1 and s2, one character per 50 ms ('.': LSN advances; '=': same LSN; ' ': no answer;
-    /// 'x': refused; 'f': too many clients). Returns when and why the detector fires, with a timeout of 500 ms.
+    /// Runs a probe sequence for p, s1 and s2, one character per 50 ms ('.': LSN advances; '=': same LSN; ' ': no
+    /// answer; 'x': refused; 'f': too many clients). Returns when and why the detector fires, with a timeout of 500 ms.
     fn run_probes(p: &str, s1: &str, s2: &str) -> Option<(u64, FailoverCause)> {
         let auto = Some(AutoFailover {
             timeout_ms: 500,
@@ -271,8 +293,10 @@ mod tests {
             auto,
             ..Detector::default()
         };
-        let (primary, standbys) = (name("p"), [name("s1"), name("s2")]);
+        let primary = name("p");
+        let standbys = [name("s1"), name("s2")];
         let mut wal = [0; 3];
+
         for step in 0..p.len() {
             let now = Stamp::default().plus_ms(step as u64 * 50);
             for (i, (node, line)) in [("p", p), ("s1", s1), ("s2", s2)].into_iter().enumerate() {
@@ -285,6 +309,7 @@ mod tests {
                         streams: true,
                     }
                 };
+
                 let probe = match line.as_bytes()[step] {
                     b'.' => answered(1),
                     b'=' => answered(0),
@@ -294,6 +319,7 @@ mod tests {
                 };
                 detector.record_probe_is_newly_full(now, &name(node), &probe, Some(&primary));
             }
+
             if let Some(cause) = detector.detect_primary_failure(now, &primary, &standbys) {
                 return Some((step as u64 * 50, cause));
             }
@@ -365,10 +391,12 @@ mod tests {
             None,
             "20 s without an evaluation"
         );
+
         for step in 1..=60 {
             let cause = detector.detect_primary_failure(late.plus_ms(step * 50), &p, &[]);
             assert_eq!(cause, (step == 60).then_some(FailoverCause::Silent), "{step}");
         }
+
         assert_eq!(
             detector.time_to_detection(late.plus_ms(1_000), &p, &[]),
             Some((FailoverCause::Silent, 2_000))
@@ -382,7 +410,8 @@ mod tests {
             auto: Some(AutoFailover::default()),
             ..Detector::default()
         };
-        let (p, standbys) = (name("p"), [name("s1"), name("s2")]);
+        let p = name("p");
+        let standbys = [name("s1"), name("s2")];
         let heard = |detector: &mut Detector, now, s2| {
             for (node, wal, role) in [
                 ("p", u64::MAX, Role::Primary),
@@ -406,6 +435,7 @@ mod tests {
         for step in 0..=10 {
             assert_eq!(heard(&mut detector, at(step * 100), step), None);
         }
+
         let left = |detector: &Detector, ms| detector.time_to_detection(at(ms), &p, &standbys);
         assert_eq!(left(&detector, 1_000), None, "s2 still follows");
         for step in 11..=39 {
@@ -413,6 +443,7 @@ mod tests {
             let counts = (step > 13).then_some((FailoverCause::CutOff, 4_000 - step * 100));
             assert_eq!(left(&detector, step * 100), counts, "{step}");
         }
+
         assert_eq!(heard(&mut detector, at(4_000), 10), Some(FailoverCause::CutOff));
     }
 }

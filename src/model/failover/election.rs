@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::pluralize;
-use crate::model::replication::sync_candidates::unique_names;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lsn, NodeName};
+use crate::basics::text::pluralize;
+use crate::replication::sync_candidates::unique_names;
+use crate::replication::sync_rule::SyncRule;
+use crate::{Lsn, NodeName};
 
 /// One standby's answer to a poll.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,8 @@ pub struct PollAnswer {
 /// An election: the rule, the standbys, and their answers.
 #[derive(Clone, Debug)]
 pub struct Election<'a> {
-    /// The rule as it worked on the old primary, so without that one's name (`SyncRule::effective_on`); None if the lab doesn't understand it.
+    /// The rule as it worked on the old primary, so without that one's name (`SyncRule::effective_on`); None if the lab
+    /// doesn't understand it.
     pub rule: Option<&'a SyncRule>,
     /// All standbys of the lab, in the order they are shown.
     pub standbys: &'a [NodeName],
@@ -61,6 +62,7 @@ impl Election<'_> {
         if self.standbys.is_empty() {
             return ElectionResult::NoStandby;
         }
+
         let Some(best) = self.most_advanced_standby() else {
             let missing_standbys = self.standbys.iter().map(ToString::to_string).collect();
             return ElectionResult::Wait {
@@ -69,7 +71,9 @@ impl Election<'_> {
                 missing_standbys,
             };
         };
-        let (have, need) = (self.count_sync_standby_answers(), self.required_answer_count());
+
+        let have = self.count_sync_standby_answers();
+        let need = self.required_answer_count();
         if have < need && !allow_loss {
             let missing = self
                 .sync_standby_names()
@@ -81,6 +85,7 @@ impl Election<'_> {
                 missing_standbys: missing.map(str::to_owned).collect(),
             };
         }
+
         ElectionResult::Elected {
             loss_risk: self.data_loss_risk_reason(best),
             node: best.clone(),
@@ -95,15 +100,22 @@ impl Election<'_> {
         if !rule.is_on() {
             return None;
         }
-        let own = self
+
+        let chosen_position = self
             .answers
             .iter()
             .find(|a| a.node == *chosen)
             .map(|a| (a.timeline, a.wal));
-        if let Some(ahead) = self.answers.iter().find(|a| Some((a.timeline, a.wal)) > own) {
+        if let Some(ahead) = self
+            .answers
+            .iter()
+            .find(|a| Some((a.timeline, a.wal)) > chosen_position)
+        {
             return Some(format!("{} is ahead of {chosen}", ahead.node));
         }
-        let (have, need) = (self.count_sync_standby_answers(), self.required_answer_count());
+
+        let have = self.count_sync_standby_answers();
+        let need = self.required_answer_count();
         (have < need).then(|| describe_missing_quorum(have, need))
     }
 
@@ -135,6 +147,7 @@ impl Election<'_> {
         }
     }
 
+    /// How many listed standbys must answer, so that one of them surely has every acknowledged write: n-k+1.
     fn required_answer_count(&self) -> usize {
         match self.rule {
             // A rule that asks for more standbys than it lists has let no commit return.
@@ -167,8 +180,9 @@ pub fn describe_missing_quorum(have: usize, need: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn name(n: usize) -> NodeName {
         format!("s{n}").parse().unwrap()
@@ -246,7 +260,8 @@ mod tests {
     #[test]
     fn primary_in_rule_need_not_answer() {
         let rule: SyncRule = "any 1 (p, s1, s2)".parse().unwrap();
-        let (rule, standbys) = (rule.effective_on("p"), [name(1), name(2)]);
+        let rule = rule.effective_on("p");
+        let standbys = [name(1), name(2)];
         let election = |answers: &[PollAnswer]| {
             shown(
                 &Election {
@@ -272,6 +287,7 @@ mod tests {
                 ..answer(2, 5)
             },
         ];
+
         let election = Election {
             rule: Some(&rule),
             standbys: &[name(1), name(2)],
@@ -284,8 +300,8 @@ mod tests {
     }
 
     proptest! {
-        /// Each write reaches some k of the n listed standbys; a standby elected without a risk has them all. WAL is linear,
-        /// so a standby that has a write has all earlier ones.
+        /// Each write reaches some k of the n listed standbys; a standby elected without a risk has them all. WAL is
+        /// linear, so a standby that has a write has all earlier ones.
         #[test]
         fn safe_election_loses_no_acknowledged_write(
             n in 1usize..6, k in 1usize..6, acks in prop::collection::vec(any::<u8>(), 0..20), answering: u8, any: bool, loss: bool

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::joined;
-use crate::model::failover::detector::FailoverCause;
-use crate::model::{Lsn, NodeName, OpId, Stamp};
+use crate::basics::text::joined;
+use crate::failover::detector::FailoverCause;
+use crate::{Lsn, NodeName, OpId, Stamp};
 
 /// One timeline of the cluster's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,14 +36,15 @@ pub enum HandoverKind {
 /// What the current poll is for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PollPurpose {
-    /// To see whether enough standbys answer: the old primary may still run and write, and is fenced before one is elected.
+    /// To see whether enough standbys answer: the old primary may still run and write, and is fenced before one is
+    /// elected.
     #[serde(rename = "Counts")]
     Quorum,
     /// To elect: the old primary has ended, or isn't to be fenced.
     #[default]
     #[serde(rename = "Decides")]
     Elect,
-    /// To elect, once the old primary is fenced, which may still run.
+    /// To fence the old primary, which may still run, and then to elect.
     #[serde(rename = "Fences")]
     FenceAndElect,
 }
@@ -59,11 +60,12 @@ pub struct Handover {
     /// When it began: the fault, or the moment the primary was asked to stop.
     #[serde(rename = "began")]
     pub started_at: Stamp,
-    /// Whether `began` is the moment of the fault; else the primary was last seen healthy then.
+    /// Whether `started_at` is the moment of the fault; else the primary was last seen healthy then.
     pub exact: bool,
     /// When the fault was detected; for a switchover, when the old primary was down.
     pub detected: Option<Stamp>,
-    /// When the old primary was fenced and the new one chosen; for a switchover, when the new one was known to have everything.
+    /// When the old primary was fenced and the new one chosen; for a switchover, when the new one was known to have
+    /// everything.
     pub elected: Option<Stamp>,
     /// When the new primary accepted writes.
     pub promoted: Option<Stamp>,
@@ -120,7 +122,7 @@ impl Handover {
     /// How long each phase took.
     pub fn phase_times(&self) -> PhaseTimes {
         let ms = |from: Option<Stamp>, to: Option<Stamp>| Some(to?.us_since(from?) as f64 / 1e3);
-        let acked = self.acked.filter(|_| !self.idle);
+        let acked = if self.idle { None } else { self.acked };
         PhaseTimes {
             detection_ms: ms(Some(self.started_at), self.detected),
             election_ms: ms(self.detected, self.elected),
@@ -141,32 +143,35 @@ impl Handover {
 
     /// The timings as a sentence, once there is a first write and all standbys follow.
     pub fn timing_summary(&self) -> Option<String> {
-        let split = self.phase_times();
-        let (old, new) = (
-            self.old.as_ref().map_or("no node", NodeName::as_str),
-            self.new.as_ref()?,
-        );
-        let parts = [split.detection_ms, split.election_ms, split.promotion_ms];
+        let times = self.phase_times();
+        let old = self.old.as_ref().map_or("no node", NodeName::as_str);
+        let new = self.new.as_ref()?;
+        let parts = [times.detection_ms, times.election_ms, times.promotion_ms];
         let parts = self
             .phase_names()
             .into_iter()
             .zip(parts)
             .filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
-        let from = match (self.kind, self.exact) {
-            (HandoverKind::Switchover, _) => "from the request",
-            (_, true) => "from the fault",
-            (_, false) => "from the last good probe",
+
+        let from = match self.kind {
+            HandoverKind::Switchover => "from the request",
+            HandoverKind::Failover(_) if self.exact => "from the fault",
+            HandoverKind::Failover(_) => "from the last good probe",
         };
-        let others = match split.repoint_ms {
-            _ if self.alone => String::new(),
-            ms => format!("; the others followed {:.0} ms after the promotion", ms?),
+
+        let others = if self.alone {
+            String::new()
+        } else {
+            format!("; the others followed {:.0} ms after the promotion", times.repoint_ms?)
         };
         let parts = joined(parts, ", ");
         if self.idle {
             let why = "client downtime is unknown, because the writer was paused";
             return Some(format!("{old} to {new}: {parts} ms {from}; {why}{others}"));
         }
-        let (total, first) = (split.rto_ms?, split.first_ack_ms?);
+
+        let total = times.rto_ms?;
+        let first = times.first_ack_ms?;
         Some(format!(
             "{old} to {new}: {total:.0} ms {from} to the first acknowledged write ({parts}, first write {first:.0}){others}"
         ))

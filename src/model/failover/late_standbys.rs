@@ -1,11 +1,13 @@
-//! Late standbys: those that were unreachable during a handover are repointed to the new primary as soon as they answer.
+//! Late standbys: those that were unreachable during a handover are repointed to the new primary as soon as they
+//! answer.
 
-use crate::model::commands::{Command, MemberCommand, PrimaryEffect, ProcessEffect};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::nodes::roles;
-use crate::model::{Model, ModelMut, Node, NodeName};
+use crate::commands::{Command, MemberCommand, PrimaryEffect, ProcessEffect};
+use crate::lab::journal::{Actor, Tone};
+use crate::nodes::roles;
+use crate::{Model, ModelMut, Node, NodeName};
 
-/// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or didn't follow in time, and why.
+/// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or
+/// didn't follow in time, and why.
 pub fn record_unrepointed_standbys(
     model: &mut ModelMut,
     old: &NodeName,
@@ -24,16 +26,15 @@ pub fn record_unrepointed_standbys(
             (None, Some(node)) if node.is_down() => "it is down",
             (None, _) => "it didn't answer",
         };
-        if model
-            .node(&name)
-            .and_then(Node::source)
-            .is_some_and(|source| source.peer.node.as_ref() == Some(new))
-        {
+
+        let source = model.node(&name).and_then(Node::source);
+        if source.is_some_and(|source| source.peer.node.as_ref() == Some(new)) {
             let text = format!("{name} is repointed to {new}, but doesn't stream yet: {why}");
             model.log(Actor::Lab, Tone::Warn, text);
             roles::set_upstream(model, &name, Some(new));
             continue;
         }
+
         let text = format!("{name} still follows {old} ({why}); it will be repointed to {new} as soon as it answers");
         model.log(Actor::Lab, Tone::Warn, text);
         model.late_standbys.insert(name, old.clone());
@@ -45,19 +46,25 @@ pub fn repoint_returned_standbys(model: &mut ModelMut) -> Vec<Command> {
     if model.late_standbys.is_empty() {
         return Vec::new();
     }
-    let moving = model.view().active_commands().any(moves_primary);
+
+    if model.view().active_commands().any(moves_primary) {
+        return Vec::new();
+    }
     let Some(primary) = model
         .primary_node()
-        .filter(|n| n.is_responding() && !moving)
+        .filter(|n| n.is_responding())
         .map(|n| n.name.clone())
     else {
         return Vec::new();
     };
+
     let mut commands = Vec::new();
     for (name, old) in std::mem::take(&mut model.late_standbys) {
-        let Some(node) = model.node(&name).filter(|n| n.follows(&old) && old != primary) else {
+        let Some(node) = model.node(&name) else { continue };
+        if !node.follows(&old) || old == primary {
             continue;
-        };
+        }
+
         if !has_answered_since_restart(model.view(), node) {
             model.late_standbys.insert(name, old);
         } else if node.is_standby() {
@@ -77,20 +84,22 @@ pub fn repoint_returned_standbys(model: &mut ModelMut) -> Vec<Command> {
     commands
 }
 
-/// Whether it has answered since it restarted: right after its start the last good sample is older. One being started or thawed is left alone.
+/// Whether a node has answered since it restarted: right after its start, its last sample is from before. False while a
+/// command is starting or thawing it.
 fn has_answered_since_restart(model: Model, node: &Node) -> bool {
-    let coming = |c: &Command| {
-        [Some(ProcessEffect::Starts), Some(ProcessEffect::Thaws)].contains(&c.facts().effect_on(&node.name))
+    let starts_or_thaws = |c: &Command| {
+        matches!(
+            c.facts().effect_on(&node.name),
+            Some(ProcessEffect::Starts | ProcessEffect::Thaws)
+        )
     };
-    let busy = model.active_commands().any(coming);
+    let busy = model.active_commands().any(starts_or_thaws);
     node.is_responding() && !busy && node.sample_started_at().is_some_and(|began| began >= node.state_since)
 }
 
-/// A command that only starts a node leaves the primary where it is.
+/// Whether a command may change which node is the primary. One that only starts a node doesn't count.
 fn moves_primary(command: &Command) -> bool {
     let facts = command.facts();
-    facts.primary_effect != PrimaryEffect::Unchanged
-        && !facts
-            .process_effect
-            .is_some_and(|(fate, _)| fate == ProcessEffect::Starts)
+    let starts_node = matches!(facts.process_effect, Some((ProcessEffect::Starts, _)));
+    facts.primary_effect != PrimaryEffect::Unchanged && !starts_node
 }

@@ -1,15 +1,16 @@
-//! Which history a server's data belongs to. A timeline's number doesn't identify it: two standbys that are promoted off one timeline give
-//! theirs the same number, and PostgreSQL compares numbers alone. The lab saw which node was promoted and when: each entry of
-//! `Group::timelines` is a history of its own, and each node's data belongs to one of them, or to one that the lab didn't see begin.
+//! Which history a server's data belongs to. A timeline's number doesn't identify it: two standbys that are promoted
+//! off one timeline give theirs the same number, and PostgreSQL compares numbers alone. The lab saw which node was
+//! promoted and when: each entry of `Group::timelines` is a history of its own, and each node's data belongs to one of
+//! them, or to one that the lab didn't see begin.
 
 use std::fmt;
 use std::iter::successors;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::terms::worded;
-use crate::model::work::ledger::WriteIds;
-use crate::model::{Group, Lsn, Node, NodeName};
+use crate::basics::terms::worded;
+use crate::work::ledger::WriteIds;
+use crate::{Group, Lsn, Node, NodeName};
 
 /// One timeline of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +40,8 @@ pub enum Divergence {
     Diverged(Option<Lsn>),
 }
 
-/// The histories of a node and of the source that it is to follow, from the first timeline on; empty if the lab doesn't know them.
+/// The histories of a node and of the source that it is to follow, from the first timeline on; empty if the lab doesn't
+/// know them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryPair {
     pub node: Vec<HistoryEntry>,
@@ -61,6 +63,7 @@ impl HistoryPair {
         if let Some(why) = pair.describe_timeline_id_clash() {
             return Err(why);
         }
+
         let common = pair.common_prefix_len();
         Ok(match (pair.node.get(common), pair.source.get(common)) {
             (None, None) => Divergence::Identical,
@@ -72,25 +75,26 @@ impl HistoryPair {
 
     /// The node's history, up to the timeline that it reports if its upstream led there.
     fn history_up_to(&self, timeline: u32) -> &[HistoryEntry] {
-        let there = (self.node.len()..self.via_upstream.len()).find(|at| self.via_upstream[*at].id == timeline);
-        there.map_or(&self.node, |at| &self.via_upstream[..=at])
+        let reached = (self.node.len()..self.via_upstream.len()).find(|at| self.via_upstream[*at].id == timeline);
+        reached.map_or(&self.node, |at| &self.via_upstream[..=at])
     }
 
-    /// Why PostgreSQL would take one for the other, if so: it compares numbers alone, and a timeline of the node's own has one of the source's.
+    /// Why PostgreSQL would confuse the two histories, if it would. It compares only numbers, and a timeline that only
+    /// the node has may share its number with one of the source's.
     pub fn describe_timeline_id_clash(&self) -> Option<String> {
-        let own = self.node.iter().skip(self.common_prefix_len());
-        let twin = |history_entry: &HistoryEntry| self.source.iter().find(|s| s.id == history_entry.id);
-        let (own, other) = own
-            .rev()
-            .find_map(|history_entry| Some((history_entry, twin(history_entry)?)))?;
+        let unshared = self.node.iter().skip(self.common_prefix_len());
+        let twin = |entry: &HistoryEntry| self.source.iter().find(|s| s.id == entry.id);
+        let (own, other) = unshared.rev().find_map(|entry| Some((entry, twin(entry)?)))?;
+
         // One node may have begun both.
-        let later = |history_entry: &HistoryEntry, than: &HistoryEntry| {
-            if history_entry.by == than.by && history_entry.index > than.index {
+        let later = |entry: &HistoryEntry, than: &HistoryEntry| {
+            if entry.by == than.by && entry.index > than.index {
                 " begun later"
             } else {
                 ""
             }
         };
+
         Some(format!(
             "{own}{} and {other}{} are two histories with one number",
             later(own, other),
@@ -108,16 +112,17 @@ impl HistoryPair {
 
     /// "timeline 2 of s1", or "timeline 2" if neither history has it.
     pub fn describe_timeline(&self, timeline: u32) -> String {
-        let eras = self.node.iter().chain(&self.source);
-        eras.rev()
-            .find(|history_entry| history_entry.id == timeline)
+        let entries = self.node.iter().chain(&self.source);
+        entries
+            .rev()
+            .find(|entry| entry.id == timeline)
             .map_or_else(|| format!("timeline {timeline}"), ToString::to_string)
     }
 }
 
 fn require_history_ends_at(history: &[HistoryEntry], timeline: u32) -> Result<(), String> {
     match history.last() {
-        Some(history_entry) if history_entry.id == timeline => Ok(()),
+        Some(entry) if entry.id == timeline => Ok(()),
         _ => Err(format!(
             "the lab did not see which node created timeline {timeline}, so histories can't be compared"
         )),
@@ -127,72 +132,71 @@ fn require_history_ends_at(history: &[HistoryEntry], timeline: u32) -> Result<()
 impl Group {
     /// The history of a node's data, from the first timeline on; empty if the lab doesn't know it.
     pub fn history_of(&self, node: &Node) -> Vec<HistoryEntry> {
-        let line = node.history.map(|at| self.timeline_ancestry(at)).unwrap_or_default();
-        let history_entry = |no: usize| {
-            let timeline = self.timelines.get(no)?;
+        let ancestry = node.history.map(|at| self.timeline_ancestry(at)).unwrap_or_default();
+        let entry_at = |index: usize| {
+            let timeline = self.timelines.get(index)?;
             Some(HistoryEntry {
-                index: no,
+                index,
                 id: timeline.id,
                 by: timeline.node.clone(),
                 fork: timeline.fork,
             })
         };
-        line.into_iter().filter_map(history_entry).collect()
+        ancestry.into_iter().filter_map(entry_at).collect()
     }
 
-    /// The timelines that led to this one, and itself.
+    /// The indexes of the timelines that led to this one, oldest first, and its own.
     fn timeline_ancestry(&self, timeline_index: usize) -> Vec<usize> {
-        let before = |at: &usize| {
-            self.timelines
-                .get(*at)
-                .and_then(|t| t.parent_index)
-                .filter(|off| off < at)
-        };
-        let mut line: Vec<usize> = successors(Some(timeline_index), before).collect();
-        line.reverse();
-        line
+        let parent_of = |index: &usize| self.timelines.get(*index)?.parent_index.filter(|parent| parent < index);
+        let mut ancestry: Vec<usize> = successors(Some(timeline_index), parent_of).collect();
+        ancestry.reverse();
+        ancestry
     }
 
     /// The histories of a node and of the source that it is to follow.
     pub fn history_pair(&self, node: &NodeName, source: &NodeName) -> HistoryPair {
-        let line = |name: &NodeName| self.node(name).map(|n| self.history_of(n)).unwrap_or_default();
-        let led = self
+        let history = |name: &NodeName| self.node(name).map(|n| self.history_of(n)).unwrap_or_default();
+        let via_upstream = self
             .node(node)
             .and_then(|n| self.history_followed_from_upstream(n))
             .unwrap_or_default();
         HistoryPair {
-            node: line(node),
-            source: line(source),
-            via_upstream: led,
+            node: history(node),
+            source: history(source),
+            via_upstream,
         }
     }
 
-    /// How far a node may have followed its upstream, its own history first: up to a number that several timelines have, as it may be any of them.
+    /// A node's history, extended by the timelines to which it may have followed its upstream. It ends before a number
+    /// that several timelines have, because the node may be on any of them.
     fn history_followed_from_upstream(&self, node: &Node) -> Option<Vec<HistoryEntry>> {
-        let (own, theirs) = (self.history_of(node), self.history_of(self.upstream_of(node)?));
-        let more = theirs.strip_prefix(&own[..]).filter(|_| !own.is_empty())?;
-        Some(
-            own.iter()
-                .chain(
-                    more.iter()
-                        .take_while(|history_entry| !self.is_timeline_id_ambiguous(history_entry.id)),
-                )
-                .cloned()
-                .collect(),
-        )
+        let mut history = self.history_of(node);
+        if history.is_empty() {
+            return None;
+        }
+
+        let upstream_history = self.history_of(self.upstream_of(node)?);
+        let later = upstream_history.strip_prefix(&history[..])?;
+        let unambiguous = later
+            .iter()
+            .take_while(|entry| !self.is_timeline_id_ambiguous(entry.id));
+        history.extend(unambiguous.cloned());
+        Some(history)
     }
 
     fn is_timeline_id_ambiguous(&self, timeline: u32) -> bool {
         self.timelines.iter().filter(|t| t.id == timeline).count() > 1
     }
 
-    /// Whether a node's history has diverged from that of `from`, so that it can't follow, whatever the numbers say; false if
-    /// unknown. A node that only has more of a timeline than `from` had when leaving it doesn't count: no number hides that.
+    /// Whether a node's history has diverged from that of `from`, so that it can't follow, whatever the numbers say;
+    /// false if unknown. A node that only has more of a timeline than `from` had when leaving it doesn't count: no
+    /// number hides that.
     pub fn has_diverged_from(&self, node: &Node, from: &Node) -> bool {
-        let (Some(own), Some(theirs)) = (node.history, from.history) else {
-            return false;
-        };
-        let (own, theirs) = (self.timeline_ancestry(own), self.timeline_ancestry(theirs));
+        let Some(own) = node.history else { return false };
+        let Some(theirs) = from.history else { return false };
+
+        let own = self.timeline_ancestry(own);
+        let theirs = self.timeline_ancestry(theirs);
         // A standby's history may be newer than what is known of its upstream; a primary's own is known.
         let ahead = own.starts_with(&theirs) && !from.is_primary();
         !theirs.starts_with(&own) && !ahead
@@ -200,10 +204,11 @@ impl Group {
 
     /// Whether WAL positions of two nodes can be compared: one history is the other's, or leads to it. True if unknown.
     pub fn are_lsns_comparable(&self, a: &Node, b: &Node) -> bool {
-        let (Some(a), Some(b)) = (a.history, b.history) else {
-            return true;
-        };
-        let (a, b) = (self.timeline_ancestry(a), self.timeline_ancestry(b));
+        let Some(a) = a.history else { return true };
+        let Some(b) = b.history else { return true };
+
+        let a = self.timeline_ancestry(a);
+        let b = self.timeline_ancestry(b);
         a.starts_with(&b) || b.starts_with(&a)
     }
 
@@ -219,22 +224,24 @@ impl Group {
         self.is_timeline_id_ambiguous(own.id).then_some(&own.node)
     }
 
-    /// A standby was seen on a timeline: it has followed its upstreams there, if one of them is on it or came by
-    /// it. On a number that it had already it stays with its own history, whichever other history has that number.
-    pub(in crate::model) fn seen_on(&mut self, name: &NodeName, timeline: u32) {
+    /// Records that a standby was seen on a timeline. It has followed its upstreams there, if one of them has that
+    /// timeline in its history. If the number isn't new to it, it keeps its own history, even if another history has
+    /// that number too.
+    pub(crate) fn record_standby_timeline(&mut self, name: &NodeName, timeline: u32) {
         if self.node(name).is_some_and(Node::is_standby) {
             self.advance_history(name, timeline);
         }
     }
 
     /// Moves a node's history on to a timeline that it was on while it still was a standby of its upstream.
-    pub(in crate::model) fn advance_history(&mut self, name: &NodeName, timeline: u32) {
+    pub(crate) fn advance_history(&mut self, name: &NodeName, timeline: u32) {
         let Some(node) = self.node(name) else { return };
         let Some(own) = node.history else { return };
         if self.timelines.get(own).is_none_or(|t| t.id >= timeline) {
             return;
         }
-        // The limit ends a circle of upstreams.
+
+        // The limit ends a cycle of upstreams.
         let mut upstreams = successors(self.upstream_of(node), |up| self.upstream_of(up)).take(self.nodes.len());
         if let Some(found) = upstreams.find_map(|up| self.find_timeline_index_between(own, timeline, up.history?)) {
             self.set_history(name, Some(found));
@@ -242,28 +249,28 @@ impl Group {
     }
 
     /// Records which history a node's data belongs to.
-    pub(in crate::model) fn set_history(&mut self, name: &NodeName, history: Option<usize>) {
+    pub(crate) fn set_history(&mut self, name: &NodeName, history: Option<usize>) {
         if let Some(node) = self.node_mut(name) {
             node.history = history;
         }
     }
 
     /// Records that a node's data belongs to the same history as another's.
-    pub(in crate::model) fn copy_history(&mut self, name: &NodeName, other: &NodeName) {
+    pub(crate) fn copy_history(&mut self, name: &NodeName, other: &NodeName) {
         let history = self.node(other).and_then(|n| n.history);
         self.set_history(name, history);
     }
 
-    /// The timeline of this number between `own` and `of`.
+    /// The index of the timeline with this number, on the path from `ancestor_index` to `descendant_index`.
     fn find_timeline_index_between(
         &self,
         ancestor_index: usize,
         timeline: u32,
         descendant_index: usize,
     ) -> Option<usize> {
-        let line = self.timeline_ancestry(descendant_index);
-        let after = line.iter().position(|at| *at == ancestor_index)?;
-        line[after..]
+        let ancestry = self.timeline_ancestry(descendant_index);
+        let start = ancestry.iter().position(|at| *at == ancestor_index)?;
+        ancestry[start..]
             .iter()
             .copied()
             .find(|at| self.timelines[*at].id == timeline)
@@ -298,7 +305,8 @@ pub struct Rejoined {
     /// How far its own history went.
     pub end: Option<Lsn>,
     /// Rows that only it had, or why they could not be counted.
-    pub only: Result<WriteIds, String>,
+    #[serde(rename = "only")]
+    pub discarded_rows: Result<WriteIds, String>,
 }
 
 #[cfg(test)]
@@ -394,6 +402,7 @@ mod tests {
             Ok(Divergence::SourceSwitched(Some(Lsn(90)))),
             "it had not moved"
         );
+
         assert!(
             led(&[0], &[0, 2], &[0, 1]).divergence(2, 2).is_err(),
             "it followed the other timeline 2"

@@ -1,19 +1,19 @@
 //! How a failover runs: the primary is watched, the standbys are polled, one is elected.
 //! `detector` and `election` decide; this module turns their decisions into effects, timestamps and journal entries.
 
-use crate::model::basics::text::{joined, singular_or_plural};
-use crate::model::commands::action::Action;
-use crate::model::commands::{Command, CommandOrigin, HandoverCommand, PowerAction};
-use crate::model::failover::detector::{AutoFailover, FailoverCause, Probe};
-use crate::model::failover::election::{Election, ElectionResult, PollAnswer, describe_missing_quorum};
-use crate::model::failover::handover::{Handover, HandoverKind, PollPurpose};
-use crate::model::failover::promotion::prepare_writer;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::nodes::recovery::format_delay;
-use crate::model::nodes::sample::NodeState;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
+use crate::basics::text::{joined, singular_or_plural};
+use crate::commands::action::Action;
+use crate::commands::{Command, CommandOrigin, HandoverCommand, PowerAction};
+use crate::failover::detector::{AutoFailover, FailoverCause, Probe};
+use crate::failover::election::{Election, ElectionResult, PollAnswer, describe_missing_quorum};
+use crate::failover::handover::{Handover, HandoverKind, PollPurpose};
+use crate::failover::promotion::prepare_writer;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::nodes::recovery::format_delay;
+use crate::nodes::sample::NodeState;
+use crate::replication::sync_rule::SyncRule;
+use crate::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
 /// An election that waits polls again after this long.
 const POLL_INTERVAL_MS: u64 = 250;
@@ -34,11 +34,12 @@ pub fn set_auto_failover(model: &mut ModelMut, auto: Option<AutoFailover>) -> Ef
 
 /// Records a probe, and starts a failover if the primary is gone.
 pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
-    if model
+    let primary = model.group.primary.as_ref();
+    let is_newly_full = model
         .group
         .detector
-        .record_probe_is_newly_full(model.shared.now, node, probe, model.group.primary.as_ref())
-    {
+        .record_probe_is_newly_full(model.shared.now, node, probe, primary);
+    if is_newly_full {
         let text = format!(
             "{node} is full (too many clients). It counts as alive; the failure detector keeps trying to connect"
         );
@@ -49,40 +50,45 @@ pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Eff
 
 /// Asks the detector, and begins a failover when the primary is gone.
 pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
-    let Some(primary) = model.primary.clone().filter(|_| model.detector.auto.is_some()) else {
+    if model.detector.auto.is_none() {
+        return Vec::new();
+    }
+    let Some(primary) = model.primary.clone() else {
         return Vec::new();
     };
+
     let now = model.shared.now;
     let busy = model.view().primary_may_change() || model.seen_promotion.is_some();
-    if busy
-        || model
-            .view()
-            .active_commands()
-            .any(|c| c.facts().repoints || c.facts().cuts_links)
-    {
+    let interrupts_streaming = |c: &Command| c.facts().repoints || c.facts().cuts_links;
+    if busy || model.view().active_commands().any(interrupts_streaming) {
         model.detector.reset_lag_timers(now);
     }
+
     let witnesses = model.standbys_able_to_stream(&primary);
     let Some(cause) = model.detector.detect_primary_failure(now, &primary, &witnesses) else {
         return Vec::new();
     };
+
     let failed =
         |h: &Handover| h.failed.is_some() && !h.cancelled && h.kind != HandoverKind::Failover(FailoverCause::Ordered);
     let too_soon = |h: &Handover| failed(h) && now.ms_since(h.detected_or_started_at()) < RETRY_DELAY_MS;
     if busy || model.handovers.last().is_some_and(too_soon) || !model.nodes.iter().any(Node::is_standby) {
         return Vec::new();
     }
+
     let allow_loss = model.detector.auto.as_ref().is_some_and(|a| a.allow_loss);
     let then = if cause == FailoverCause::CutOff {
         "a failover begins"
     } else {
         "it is taken for dead"
     };
+
     model.log(
         Actor::Lab,
         Tone::Bad,
         format!("{primary} {}: {then}", cause.description()),
     );
+
     let id = model.register_op(
         Some(HandoverCommand::Failover { allow_loss }.into()),
         CommandOrigin::Lab,
@@ -94,14 +100,16 @@ pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
 /// A user's `failover` or `switchover` begins.
 pub fn start_requested_handover(model: &mut ModelMut, id: OpId, kind: HandoverKind) {
     if let HandoverKind::Failover(cause) = kind {
-        return start_failover(model, id, cause, model.primary_node().and_then(|n| n.seen));
+        return start_failover(model, id, cause, model.primary_node().and_then(|n| n.sampled_at));
     }
-    let (old, began) = (model.primary.clone(), model.shared.now);
+
+    let old = model.primary.clone();
+    let now = model.shared.now;
     model.handovers.push(Handover {
         op: id,
         kind,
         old,
-        started_at: began,
+        started_at: now,
         exact: true,
         ..Handover::default()
     });
@@ -109,7 +117,8 @@ pub fn start_requested_handover(model: &mut ModelMut, id: OpId, kind: HandoverKi
 
 /// Records a failover. It starts at its fault if the lab injected one, else when the primary last answered.
 fn start_failover(model: &mut ModelMut, id: OpId, cause: FailoverCause, last_healthy: Option<Stamp>) {
-    let (now, fault) = (model.shared.now, model.fault_start(cause));
+    let now = model.shared.now;
+    let fault = model.fault_start(cause);
     let failover = Handover {
         op: id,
         kind: HandoverKind::Failover(cause),
@@ -127,12 +136,12 @@ fn start_failover(model: &mut ModelMut, id: OpId, cause: FailoverCause, last_hea
 /// stays down. One that may still run isn't fenced for an election that may come to nothing (see `fence_and_poll`).
 pub fn poll_action(model: Model, delay_ms: u64) -> Action {
     let fence = delay_ms == 0 && wants_fencing(model) && will_primary_have_stopped(model, delay_ms);
-    let counts = next_poll_purpose(model, delay_ms) == PollPurpose::Quorum;
+    let count_only = next_poll_purpose(model, delay_ms) == PollPurpose::Quorum;
     Action::PollStandbys {
         standbys: election_candidates(model),
-        fence: model.primary.clone().filter(|_| fence),
+        fence: if fence { model.primary.clone() } else { None },
         after_ms: delay_ms,
-        counts,
+        count_only,
     }
 }
 
@@ -149,8 +158,8 @@ fn wants_fencing(model: Model) -> bool {
     model.detector.auto.as_ref().is_none_or(|a| a.fence)
 }
 
-/// Whether the primary can write nothing more once a poll that begins now is answered. One that
-/// is just being killed by a command may be fenced with the first poll, which takes nothing away.
+/// Whether the primary can write nothing more by the time that a poll is answered which begins after `delay_ms`. A
+/// primary that a command is just killing counts for the first poll: fencing it then does no further damage.
 fn will_primary_have_stopped(model: Model, delay_ms: u64) -> bool {
     let killed = |p: &Node| {
         model
@@ -176,14 +185,16 @@ fn fence_and_poll(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
         h.purpose = PollPurpose::FenceAndElect;
         h.waits_for.clear();
     }
-    let (standbys, fence) = (election_candidates(model.view()), model.primary.clone());
+
+    let standbys = election_candidates(model.view());
+    let fence = model.primary.clone();
     vec![Effect::Run(
         id,
         Action::PollStandbys {
             standbys,
             fence,
             after_ms: 0,
-            counts: false,
+            count_only: false,
         },
     )]
 }
@@ -195,7 +206,8 @@ fn was_primary_revived(model: Model, waiting: &Handover) -> bool {
         .is_some_and(|p| p.is_running() && p.state_since > waiting.detected_or_started_at())
 }
 
-/// Whether the primary was revived while the election waited, and may still be coming up: then it isn't fenced, and no other node promoted.
+/// Whether the primary was revived while the election waited, and may still be coming up: then it isn't fenced, and no
+/// other node promoted.
 fn may_old_primary_be_starting(model: Model) -> bool {
     // `Model::waiting_election` misses the election while the result of its operation is being processed.
     let waiting = model.handovers.last().filter(|h| !h.waits_for.is_empty());
@@ -208,14 +220,15 @@ fn is_old_primary_back(model: Model, waiting: &Handover) -> bool {
     let Some(primary) = model.primary_node().filter(|p| p.accepts_writes()) else {
         return false;
     };
-    let over = if waiting.kind == HandoverKind::Failover(FailoverCause::CutOff) {
+
+    let is_cause_gone = if waiting.kind == HandoverKind::Failover(FailoverCause::CutOff) {
         model
             .standbys_of(&primary.name)
             .any(|n| model.detector.is_caught_up(&n.name))
     } else {
         model.detector.last_answered_at(&primary.name) > Some(waiting.detected_or_started_at())
     };
-    over || was_primary_revived(model, waiting)
+    is_cause_gone || was_primary_revived(model, waiting)
 }
 
 /// Cancels an election that is no longer needed, and returns why.
@@ -249,7 +262,8 @@ fn election_candidates(model: Model) -> Vec<NodeName> {
         .collect()
 }
 
-/// The standbys have answered: one is elected, the old primary is fenced first, or more answers are needed. An error ends the operation.
+/// The standbys have answered: one is elected, the old primary is fenced first, or more answers are needed. An error
+/// ends the operation.
 pub fn on_poll_result(
     model: &mut ModelMut,
     id: OpId,
@@ -258,29 +272,40 @@ pub fn on_poll_result(
     steps: Vec<ExactStep>,
 ) -> Result<Vec<Effect>, String> {
     let is_automatic = op.origin == CommandOrigin::Lab;
-    let asked = model.handover_mut(id).map(|h| h.purpose).unwrap_or_default();
+    let purpose = model.handover_mut(id).map(|h| h.purpose).unwrap_or_default();
+
     // Precedes the reason why the election fails or waits.
     let mut cost = String::new();
-    if let Some(old) = model.primary.clone().filter(|_| asked == PollPurpose::FenceAndElect) {
+    if purpose == PollPurpose::FenceAndElect
+        && let Some(old) = model.primary.clone()
+    {
         // The old primary was killed before this poll. The engine may be slow to say so, or never do.
         model.set_node_state(&old, NodeState::Exited(Some(137)));
         cost = format!("{old} is fenced, and ");
     }
+
     if is_automatic && model.detector.auto.is_none() {
         return Err(format!("{cost}automatic failover was switched off"));
     }
-    // `failover allow-loss` may have come while the election waited: for this election, or as a setting of the detector.
+
+    // `failover allow-loss` may have come while the election waited: for this election, or as a setting of the
+    // detector.
     let allow_loss = op.command == Some(lossy_failover_command())
         || (is_automatic && model.detector.auto.as_ref().is_some_and(|a| a.allow_loss));
+
     // Manual promotion is allowed while an election waits: then no second node is promoted.
     if model.view().is_promoting() || model.seen_promotion.is_some() || may_old_primary_be_starting(model.view()) {
         return Ok(poll_again(model, id));
     }
+
     for answer in answers {
-        model.seen_on(&answer.node, answer.timeline);
+        model.record_standby_timeline(&answer.node, answer.timeline);
     }
-    let (rule, standbys) = (model.sync_rule_without_primary(), election_candidates(model.view()));
-    let (received, delayed) = (answers, model.standbys_that_stay_behind());
+
+    let rule = model.sync_rule_without_primary();
+    let standbys = election_candidates(model.view());
+    let received = answers;
+    let delayed = model.standbys_that_stay_behind();
     let answers = &promotable_positions(model.view(), received);
     let election = Election {
         rule: rule.as_ref(),
@@ -289,6 +314,7 @@ pub fn on_poll_result(
         delayed: &delayed,
     };
     let mut result = election.elect(allow_loss);
+
     if let ElectionResult::Elected { node, loss_risk } = &mut result
         && let Some((why, advice)) = wal_beyond_recovery_target(model.view(), received, answers, node)
     {
@@ -299,6 +325,7 @@ pub fn on_poll_result(
         }
         loss_risk.get_or_insert(why);
     }
+
     match result {
         ElectionResult::NoStandby => Err(format!("{cost}there is no standby left")),
         ElectionResult::Wait {
@@ -311,6 +338,7 @@ pub fn on_poll_result(
             } else {
                 " (`failover allow-loss` continues without them)"
             };
+
             report_election_wait(
                 model,
                 id,
@@ -325,10 +353,8 @@ pub fn on_poll_result(
             need,
             missing_standbys: whom,
         } => {
-            let (so_far, are) = (
-                describe_missing_quorum(have, need),
-                singular_or_plural(whom.len() as u64, "is", "are"),
-            );
+            let so_far = describe_missing_quorum(have, need);
+            let are = singular_or_plural(whom.len() as u64, "is", "are");
             Err(format!(
                 "{cost}{so_far}. {} {are} missing. `failover allow-loss` continues without them",
                 whom.join(" and ")
@@ -340,7 +366,7 @@ pub fn on_poll_result(
              then `failover`"
             ))
         }
-        ElectionResult::Elected { .. } if asked == PollPurpose::Quorum && wants_fencing(model.view()) => {
+        ElectionResult::Elected { .. } if purpose == PollPurpose::Quorum && wants_fencing(model.view()) => {
             Ok(fence_and_poll(model, id))
         }
         ElectionResult::Elected { node, loss_risk } => {
@@ -375,11 +401,11 @@ fn wal_beyond_recovery_target(
     promotable: &[PollAnswer],
     elected: &NodeName,
 ) -> Option<(String, String)> {
-    let own = promotable.iter().find(|a| a.node == *elected)?;
-    let name = &received
+    let winner = promotable.iter().find(|a| a.node == *elected)?;
+    let ahead = received
         .iter()
-        .find(|a| (a.timeline, a.wal) > (own.timeline, own.wal))?
-        .node;
+        .find(|a| (a.timeline, a.wal) > (winner.timeline, winner.wal))?;
+    let name = &ahead.node;
     let target = model.node(name)?.recovery_target()?;
     Some((
         format!("only {name} has the last WAL, and it stops replaying at {target}"),
@@ -390,19 +416,25 @@ fn wal_beyond_recovery_target(
 /// Records the result of the election, and has the elected standby promoted.
 fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_risk: Option<String>) -> Vec<Effect> {
     if let Some(h) = model.group.handover_mut(id) {
-        (h.elected, h.new, h.loss_risk) = (Some(model.shared.now), Some(node.clone()), loss_risk);
+        h.elected = Some(model.shared.now);
+        h.new = Some(node.clone());
+        h.loss_risk = loss_risk;
         h.waits_for.clear();
     }
+
     let mut effects = prepare_writer(model.view(), &node);
-    let others = |n: &&Node| n.name != node && n.is_running() && !model.has_diverged_from_primary(n);
-    let standbys = model
-        .primary
-        .iter()
-        .flat_map(|p| model.standbys_of(p))
-        .filter(others)
-        .map(|n| n.name.clone());
+    let can_follow = |n: &&Node| n.name != node && n.is_running() && !model.has_diverged_from_primary(n);
+    let standbys = match &model.primary {
+        Some(old) => model
+            .standbys_of(old)
+            .filter(can_follow)
+            .map(|n| n.name.clone())
+            .collect(),
+        None => Vec::new(),
+    };
+
     let action = Action::Failover {
-        standbys: standbys.collect(),
+        standbys,
         rule: sync_rule_for_next_primary(model.view(), &node),
         node,
     };
@@ -412,13 +444,20 @@ fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_
 
 /// The rule for the next primary: without its own name. None if it has that already, or if the rule isn't known.
 fn sync_rule_for_next_primary(model: Model, node: &NodeName) -> Option<SyncRule> {
-    let (rule, own) = (model.primary_sync_rule()?, model.node(node)?.application_name());
+    let rule = model.primary_sync_rule()?;
+    let application_name = model.node(node)?.application_name();
     let is_shared = model
         .nodes
         .iter()
-        .any(|n| n.name != *node && n.is_standby() && n.connects_as(own));
-    let rule = if is_shared { rule } else { rule.without(own) };
-    (model.node(node).and_then(Node::sync_rule_text) != Some(&rule.to_setting_value())).then_some(rule)
+        .any(|n| n.name != *node && n.is_standby() && n.connects_as(application_name));
+    let rule = if is_shared {
+        rule
+    } else {
+        rule.without(application_name)
+    };
+
+    let has_rule_already = model.node(node).and_then(Node::sync_rule_text) == Some(&rule.to_setting_value());
+    if has_rule_already { None } else { Some(rule) }
 }
 
 /// The action that carries out a switchover.
@@ -440,7 +479,8 @@ pub fn switchover_action(model: Model, old: NodeName, node: NodeName) -> Action 
 /// `failover allow-loss` while an election waits: from the next poll on, any answer is enough.
 pub fn allow_loss_in_election(model: &mut ModelMut, origin: CommandOrigin) -> Option<OpId> {
     let id = model.view().waiting_election()?.op;
-    let (op, command) = (model.shared.ops.get_mut(&id)?, lossy_failover_command());
+    let op = model.shared.ops.get_mut(&id)?;
+    let command = lossy_failover_command();
     op.command = Some(command.clone());
     model.log(
         origin.into(),
@@ -470,16 +510,18 @@ fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss
     if let Some(why) = loss_risk {
         text += &format!("; acknowledged writes may be lost: {why}");
     }
-    if let Some(other) = model
-        .primary_node()
-        .and_then(|old| Some(&model.foreign_senders(old).first()?.name))
+
+    if let Some(old) = model.primary_node()
+        && let Some(sender) = model.foreign_senders(old).first()
     {
+        let other = &sender.name;
         text += &format!("; a connection called {other} counted too, and {node} may lack what it alone confirmed");
     }
     text
 }
 
-/// What a delay meant for the election: the winner's ends, or a delayed standby with the same WAL was passed over.
+/// What apply delays meant for the election: the winner stops being a delayed copy, or a delayed standby with the same
+/// WAL was passed over.
 fn describe_delays(model: Model, answers: &[PollAnswer], elected: &NodeName) -> String {
     let delay = |name| model.node(name).and_then(Node::apply_delay_ms).map(format_delay);
     if let Some(delay) = delay(elected) {
@@ -488,6 +530,7 @@ fn describe_delays(model: Model, answers: &[PollAnswer], elected: &NodeName) -> 
              longer a delayed copy"
         );
     }
+
     let position = answers.iter().find(|a| a.node == *elected).map(|a| (a.timeline, a.wal));
     let equals = answers.iter().filter(|a| Some((a.timeline, a.wal)) == position);
     equals

@@ -1,13 +1,14 @@
-//! A node becomes the primary: a timeline begins, and the writer and the heartbeat move there. `poll_standbys` has it elected.
+//! A node becomes the primary: a timeline begins, and the writer and the heartbeat move there. `poll_standbys` has it
+//! elected.
 
-use crate::model::basics::text::joined;
-use crate::model::failover::handover::{Handover, Timeline};
-use crate::model::failover::late_standbys;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, HandoverResult, Milestone, WriterPlan};
-use crate::model::nodes::roles;
-use crate::model::nodes::sample::Role;
-use crate::model::{Group, Lsn, Model, ModelMut, NodeName, OpId};
+use crate::basics::text::joined;
+use crate::failover::handover::{Handover, Timeline};
+use crate::failover::late_standbys;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, HandoverResult, Milestone, WriterPlan};
+use crate::nodes::roles;
+use crate::nodes::sample::Role;
+use crate::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 
 /// Why an election doesn't cover durability guarantees of an earlier rule (see `durability_guarantee`).
 const RULE_CHANGED: &str = "the rule had just changed";
@@ -19,18 +20,19 @@ impl Group {
     }
 }
 
-/// The writer logs in to the next primary, and holds back until that accepts writes: a login takes longer than promoting a small server.
-pub(in crate::model) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
+/// The writer logs in to the next primary, and holds back until that accepts writes: a login takes longer than
+/// promoting a small server.
+pub(crate) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
+    if !model.writer.follows {
+        return Vec::new();
+    }
+
     let plan = WriterPlan {
         target: Some(next.clone()),
         paused: true,
         ..model.writer.plan.clone()
     };
-    if model.writer.follows {
-        vec![Effect::Writer(plan)]
-    } else {
-        Vec::new()
-    }
+    vec![Effect::Writer(plan)]
 }
 
 /// Records how far a handover has come, and starts what follows.
@@ -38,6 +40,7 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
     let Some(h) = model.group.handover_mut(id) else {
         return Vec::new();
     };
+
     match reached {
         Milestone::Stopped => h.detected = Some(model.shared.now),
         Milestone::Chosen(node) => {
@@ -50,7 +53,8 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
         Milestone::Followed => h.repointed = Some(model.shared.now),
         Milestone::Counted(_) | Milestone::Compared(_) | Milestone::UnloggedTables(..) | Milestone::Traced(_) => {}
         Milestone::Open(node) => {
-            (h.promoted, h.new) = (Some(model.shared.now), Some(node.clone()));
+            h.promoted = Some(model.shared.now);
+            h.new = Some(node.clone());
             let loss_risk = h.loss_risk.clone();
             return become_primary(model, &node, loss_risk);
         }
@@ -68,16 +72,19 @@ pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, l
             return model.log(Actor::Lab, Tone::Warn, text);
         }
     };
+
     let more = if tables.len() > NAMED {
         format!(" and {} more", tables.len() - NAMED)
     } else {
         String::new()
     };
+
     let (subject, has) = if tables.len() == 1 {
         ("table", "has lost its")
     } else {
         ("tables", "have lost their")
     };
+
     let text = format!(
         "the unlogged {subject} {}{more} {has} rows, if there were any: unlogged rows are not in the WAL, so {node} never received them",
         joined(tables.iter().take(NAMED), ", ")
@@ -88,12 +95,15 @@ pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, l
     }
 }
 
-/// Updates the durability guarantees when another node becomes the primary. A loss risk (why it may lack guaranteed writes)
-/// voids all guarantees, including those no sample had confirmed yet. A recent rule change voids the earlier ones.
+/// Updates the durability guarantees when another node becomes the primary. A loss risk (why it may lack guaranteed
+/// writes) voids all guarantees, including those no sample had confirmed yet. A recent rule change voids the earlier
+/// ones.
 fn carry_over_guarantees(model: &mut ModelMut, loss_risk: Option<String>) {
-    if !model.rule_coverage.take_election_coverage() && loss_risk.is_none() {
+    let is_covered = model.rule_coverage.take_election_coverage();
+    if !is_covered && loss_risk.is_none() {
         model.ledger.void_guarantees(RULE_CHANGED);
     }
+
     model.ledger.record_primary_change();
     if let Some(why) = loss_risk {
         model.ledger.void_guarantees(&why);
@@ -101,25 +111,30 @@ fn carry_over_guarantees(model: &mut ModelMut, loss_risk: Option<String>) {
     }
 }
 
-/// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes, if so.
+/// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes,
+/// if so.
 pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<String>) -> Vec<Effect> {
     model.sampled_rule = None;
     carry_over_guarantees(model, loss_risk);
-    let served = model.write_target_name().cloned();
-    (model.primary, model.seen_promotion) = (Some(name.clone()), None);
+
+    let previous_target = model.write_target_name().cloned();
+    model.primary = Some(name.clone());
+    model.seen_promotion = None;
     roles::set_upstream(model, name, None);
     if let Some(sample) = model.node_mut(name).and_then(|node| node.sample.as_mut()) {
         sample.role = Role::Primary;
         sample.receiver = None;
         sample.waiting.clear();
     }
+
     model.group.detector.reset(model.shared.now);
     let mut effects = Vec::new();
     if model.writer.follows {
         model.writer.plan.target = Some(name.clone());
         effects.push(Effect::Writer(model.writer.plan.clone()));
     }
-    model.leave_waiting_behind(served.as_ref());
+
+    model.leave_waiting_behind(previous_target.as_ref());
     if model.heartbeat {
         model.heartbeat_since = model.shared.now;
         effects.push(Effect::Heartbeat(Some(name.clone())));
@@ -127,8 +142,9 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<S
     effects
 }
 
-/// A node began a timeline while it was on the one before, whether a sample had shown it there or not. Two standbys promoted
-/// off one timeline use the same number, and one node may begin several of one number, if it was brought back in between.
+/// Records that a node began a timeline. It is taken to have been on the one before, even if no sample showed it there.
+/// Numbers aren't unique: two standbys promoted off one timeline use the same, and a node that rejoined in between may
+/// begin several with one number.
 pub fn start_timeline(
     model: &mut ModelMut,
     name: &NodeName,
@@ -142,24 +158,28 @@ pub fn start_timeline(
         known.fork = known.fork.or(fork);
         return;
     }
+
     // A standby whose log says that it can't follow has stayed on the timeline that it had.
     if model.node(name).is_some_and(|n| !n.reported.forked) {
         model.advance_history(name, timeline.saturating_sub(1));
     }
-    let (at, off) = (model.shared.now, history(model.view()));
-    let forked_off = off.and_then(|at| model.timelines.get(at)).map(|t| t.id);
+
+    let at = model.shared.now;
+    let parent_index = history(model.view());
+    let forked_off = parent_index.and_then(|at| model.timelines.get(at)).map(|t| t.id);
     let older = || model.timelines.iter().map(|t| t.id).filter(|id| *id < timeline).max();
     let parent = forked_off
         .or(parent_timeline)
         .filter(|id| *id < timeline)
         .or_else(older);
+
     model.timelines.push(Timeline {
         id: timeline,
         parent,
         fork,
         node: name.clone(),
         at,
-        parent_index: off,
+        parent_index,
     });
     model.group.set_history(name, Some(model.group.timelines.len() - 1));
 }
@@ -172,8 +192,8 @@ pub fn record_promotion(
     fork: Option<Lsn>,
     sync_standby_names: &str,
 ) {
-    let before = model.node(name).and_then(|n| n.sample.as_ref()).map(|s| s.timeline);
-    start_timeline(model, name, timeline, before, fork);
+    let sampled_timeline = model.node(name).and_then(|n| n.sample.as_ref()).map(|s| s.timeline);
+    start_timeline(model, name, timeline, sampled_timeline, fork);
     if let Some(sample) = model.node_mut(name).and_then(|n| n.sample.as_mut()) {
         sample.timeline = timeline;
         sync_standby_names.clone_into(&mut sample.settings.synchronous_standby_names);
@@ -181,20 +201,25 @@ pub fn record_promotion(
 }
 
 /// A failover or switchover has succeeded.
-pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, taken: &HandoverResult) {
+pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, result: &HandoverResult) {
     let Some(h) = model.group.handover_mut(id) else { return };
-    h.alone = taken.followed.is_empty() && taken.missed.is_empty();
-    h.repointed = h.repointed.or(Some(model.shared.now)).filter(|_| !h.alone);
-    let (old, Some(new)) = (h.old.clone(), h.new.clone()) else {
-        return;
-    };
-    record_promotion(model, &new, taken.timeline, taken.fork, &taken.names);
-    for name in &taken.followed {
+    h.alone = result.followed.is_empty() && result.missed.is_empty();
+    if h.alone {
+        h.repointed = None;
+    } else {
+        h.repointed.get_or_insert(model.shared.now);
+    }
+
+    let old = h.old.clone();
+    let Some(new) = h.new.clone() else { return };
+    record_promotion(model, &new, result.timeline, result.fork, &result.names);
+    for name in &result.followed {
         roles::set_standby_of(model, name, &new);
     }
     if let Some(old) = old {
-        late_standbys::record_unrepointed_standbys(model, &old, &new, &taken.missed);
+        late_standbys::record_unrepointed_standbys(model, &old, &new, &result.missed);
     }
+
     report_handover_timings(model);
 }
 

@@ -1,55 +1,70 @@
-//! Finds the servers that are provably ahead of a standby about to be promoted: what it lacks is lost, or stays on another primary.
+//! Finds the servers that are provably ahead of a standby about to be promoted: what it lacks is lost, or stays on
+//! another primary.
 
-use crate::model::basics::text::joined;
-use crate::model::failover::election::{Election, PollAnswer};
-use crate::model::lab::journal::Tone;
-use crate::model::{Group, Lsn, Node, NodeName, Stamp};
+use crate::basics::text::joined;
+use crate::failover::election::{Election, PollAnswer};
+use crate::lab::journal::Tone;
+use crate::{Group, Lsn, Node, NodeName, Stamp};
 
 impl Group {
     /// Standbys and running primaries that are surely ahead of this standby, and by how many bytes (the greatest
     /// of received and replayed counts). WAL grows all the time, so only a sample from before this standby's own
     /// sample began proves that: if the other server's last sample is later, the one before it counts.
     pub fn nodes_ahead_with_lead_bytes(&self, name: &NodeName) -> Vec<(NodeName, u64)> {
-        let Some(own) = self.node(name).filter(|node| !node.is_restored) else {
+        let Some(standby) = self.node(name).filter(|node| !node.is_restored) else {
             return Vec::new();
         };
-        let Some((at, seen)) = sampled_timeline_and_lsn(own).zip(own.sample_started_at()) else {
+        let Some(((timeline, wal), sampled_at)) = sampled_timeline_and_lsn(standby).zip(standby.sample_started_at())
+        else {
             return Vec::new();
         };
+
         let others = self
             .members()
-            .filter(|n| n.name != *name && is_standby_or_live_primary(n) && self.are_lsns_comparable(n, own));
-        let ahead = others
-            .filter_map(|n| Some((n, timeline_and_lsn_at(n, seen)?)))
-            .filter(|(_, there)| *there > at);
-        let ahead = ahead.map(|(n, there)| (n.name.clone(), there.1.bytes_ahead_of(at.1)));
-        // On a later timeline but no further: its history has diverged from this one's.
-        ahead.filter(|(_, bytes)| *bytes > 0).collect()
+            .filter(|n| n.name != *name && is_standby_or_live_primary(n) && self.are_lsns_comparable(n, standby));
+        let mut ahead = Vec::new();
+        for other in others {
+            let Some((other_timeline, other_wal)) = timeline_and_lsn_at(other, sampled_at) else {
+                continue;
+            };
+
+            // A node on a later timeline that has no more WAL isn't ahead: its history has diverged from this one's.
+            if other_timeline >= timeline && other_wal > wal {
+                ahead.push((other.name.clone(), other_wal.bytes_ahead_of(wal)));
+            }
+        }
+        ahead
     }
 
-    /// The same in sentences, with what it means for a promotion.
+    /// What promoting `chosen` would mean, in sentences: which nodes are ahead of it, and what its delay or recovery
+    /// target does. None if there is nothing to warn about.
     pub fn promotion_warning(&self, chosen: &NodeName, format_lead: impl Fn(u64) -> String) -> Option<String> {
         if self.is_restored_copy(chosen) {
             return None;
         }
+
         let primary = |n: &NodeName| self.node(n).is_some_and(Node::is_primary);
         let (primaries, standbys): (Vec<_>, Vec<_>) = self
             .nodes_ahead_with_lead_bytes(chosen)
             .into_iter()
             .partition(|(n, _)| primary(n));
-        let more = |(n, bytes): &(NodeName, u64)| format!("{n} has {} more WAL than {chosen}.", format_lead(*bytes));
-        let mut sentences: Vec<String> = standbys.iter().map(more).collect();
+        let describe_lead =
+            |(n, bytes): &(NodeName, u64)| format!("{n} has {} more WAL than {chosen}.", format_lead(*bytes));
+        let mut sentences: Vec<String> = standbys.iter().map(describe_lead).collect();
+
         if !standbys.is_empty() {
             let names = joined(standbys.iter().map(|(n, _)| n), " and ");
             sentences.push(format!(
                 "If {chosen} is promoted, {chosen} lacks these changes, and {names} can't follow {chosen} until a rewind discards them."
             ));
         }
+
         if let Some(target) = self.node(chosen).and_then(Node::recovery_target) {
             sentences.push(format!(
                 "{chosen} replays no WAL after its recovery target ({target}), even if it has received it."
             ));
         }
+
         if self
             .node(chosen)
             .is_some_and(|node| node.apply_delay_ms().is_some() && node.recovery_target().is_none())
@@ -58,6 +73,7 @@ impl Group {
                 "{chosen} is delayed, but a promotion first replays all WAL that it has received. Only a recovery target keeps the older state."
             ));
         }
+
         for (p, bytes) in primaries {
             let state = if self.node(&p).is_some_and(Node::is_frozen) {
                 "is frozen"
@@ -70,29 +86,44 @@ impl Group {
                 format_lead(bytes)
             ));
         }
+
         (!sentences.is_empty()).then(|| sentences.join(" "))
     }
 
-    /// Why the durability guarantee doesn't cover a promotion without an election, if so (see `election`). `had`: what the
-    /// node had as a standby, if it is promoted already. A standby that has followed it to its new timeline had no more than that.
-    pub(in crate::model) fn promotion_loss_risk(&self, chosen: &NodeName, had: Option<&PollAnswer>) -> Option<String> {
-        let own = self.node(chosen)?;
-        if let Some(primary) = self
-            .primary
-            .as_ref()
-            .filter(|_| had.is_none() && self.has_diverged_from_primary(own))
+    /// Why the durability guarantee doesn't cover a promotion without an election, if so (see `election`). If the node
+    /// is promoted already, `standby_position` is what it had as a standby. A standby that has followed it to its new
+    /// timeline had no more than that.
+    pub(crate) fn promotion_loss_risk(
+        &self,
+        chosen: &NodeName,
+        standby_position: Option<&PollAnswer>,
+    ) -> Option<String> {
+        let promoted = self.node(chosen)?;
+        if let Some(primary) = &self.primary
+            && standby_position.is_none()
+            && self.has_diverged_from_primary(promoted)
         {
             return Some(format!("{chosen} is on another history than {primary}"));
         }
-        if own.reached_target && own.setup().is_some_and(|setup| setup.recovery_target.is_some()) {
+
+        if promoted.reached_target && promoted.setup().is_some_and(|setup| setup.recovery_target.is_some()) {
             return Some(format!("{chosen} ended recovery at its recovery target"));
         }
+
         let answer = |n: &Node| {
-            let (node, sample) = (n.name.clone(), n.sample.as_ref().filter(|_| n.is_responding())?);
-            let has_followed = |had: &PollAnswer| sample.timeline > had.timeline && !self.has_diverged_from(n, own);
-            if let Some(had) = had.filter(|had| n.name == *chosen || has_followed(had)) {
-                return Some(PollAnswer { node, ..*had });
+            if !n.is_responding() {
+                return None;
             }
+
+            let node = n.name.clone();
+            let sample = n.sample.as_ref()?;
+            if let Some(position) = standby_position {
+                let has_followed = || sample.timeline > position.timeline && !self.has_diverged_from(n, promoted);
+                if n.name == *chosen || has_followed() {
+                    return Some(PollAnswer { node, ..*position });
+                }
+            }
+
             let is_asked = n.is_standby() && self.has_own_system_identifier(n) && !self.has_diverged_from_primary(n);
             is_asked.then_some(PollAnswer {
                 node,
@@ -100,6 +131,7 @@ impl Group {
                 wal: sample.wal,
             })
         };
+
         let answers: Vec<PollAnswer> = self.nodes.iter().filter_map(answer).collect();
         let standbys: Vec<NodeName> = answers.iter().map(|a| a.node.clone()).collect();
         let rule = self.sync_rule_without_primary();
@@ -113,7 +145,7 @@ impl Group {
     }
 
     /// The journal's message about a promotion without an election.
-    pub(in crate::model) fn describe_promotion(
+    pub(crate) fn describe_promotion(
         &self,
         node: &NodeName,
         timeline: u32,
@@ -151,19 +183,17 @@ fn sampled_timeline_and_lsn(node: &Node) -> Option<(u32, Lsn)> {
     node.sample.as_ref().map(|s| (s.timeline, s.wal))
 }
 
-fn timeline_and_lsn_at(node: &Node, seen: Stamp) -> Option<(u32, Lsn)> {
-    let before = node
-        .before
-        .filter(|(at, ..)| *at <= seen)
-        .map(|(_, timeline, wal)| (timeline, wal));
-    if node.seen > Some(seen) {
-        before
-    } else {
-        sampled_timeline_and_lsn(node)
+/// A node's position by the newer of its last two samples that had arrived by `moment`; None if neither had.
+fn timeline_and_lsn_at(node: &Node, moment: Stamp) -> Option<(u32, Lsn)> {
+    if node.sampled_at <= Some(moment) {
+        return sampled_timeline_and_lsn(node);
     }
+
+    let previous = node.previous_position?;
+    (previous.sampled_at <= moment).then_some((previous.timeline, previous.wal))
 }
 
-/// Whether its WAL counts: a primary that is gone is what a promotion is for.
+/// Whether its WAL counts. That of a primary that is down doesn't: the promotion is meant to replace it.
 fn is_standby_or_live_primary(node: &Node) -> bool {
     node.is_standby() || node.is_running() || node.is_frozen()
 }

@@ -1,11 +1,13 @@
-//! When each write was acknowledged, so that lost writes can be placed in time. The size is bounded: far from events, batches are merged.
+//! When each write was acknowledged, so that lost writes can be placed in time. The size is bounded: far from events,
+//! batches are merged.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Stamp;
-use crate::model::work::ledger::{IdRange, WriteIds};
+use crate::Stamp;
+use crate::work::ledger::{IdRange, WriteIds};
 
-/// The log is thinned at about this many ranges of ids, but not before it has `MIN_BATCHES`, and at `MAX_BATCHES` at the latest.
+/// The log is thinned at about this many ranges of ids, but not before it has `MIN_BATCHES`, and at `MAX_BATCHES` at
+/// the latest.
 const MAX_RANGES: usize = 8_192;
 const MIN_BATCHES: usize = 128;
 pub const MAX_BATCHES: usize = 768;
@@ -13,7 +15,8 @@ pub const MAX_BATCHES: usize = 768;
 /// The writer reports its answers this often.
 const BATCH_US: u64 = 20_000;
 
-/// Clients don't get their answers in the order of the WAL, so a surviving write may come between lost ones. Closer periods are one.
+/// Clients don't get their answers in the order of the WAL, so a surviving write may come between lost ones. Closer
+/// periods are one.
 const SAME_PERIOD_MS: u64 = 250;
 
 /// The writes that were acknowledged from one moment to another, both included.
@@ -26,22 +29,34 @@ struct AckBatch {
 }
 
 impl AckBatch {
-    fn add(&mut self, more: impl IntoIterator<Item = IdRange>) {
-        for range in more {
+    fn add(&mut self, ranges: impl IntoIterator<Item = IdRange>) {
+        for range in ranges {
             match self.writes.iter_mut().find(|known| known.client == range.client) {
-                Some(known) => (known.first, known.last) = (known.first.min(range.first), known.last.max(range.last)),
+                Some(known) => {
+                    known.first = known.first.min(range.first);
+                    known.last = known.last.max(range.last);
+                }
                 None => self.writes.push(range),
             }
         }
     }
 
+    /// How many of these writes the batch has.
     fn count_among(&self, ids: &WriteIds) -> u64 {
-        let of_client = |own: &IdRange| {
-            let common = |(first, last): &(u64, u64)| own.last.min(*last).checked_sub(own.first.max(*first));
-            ids.get(&own.client)
-                .map_or(0, |set| set.as_slice().iter().filter_map(common).map(|n| n + 1).sum())
-        };
-        self.writes.iter().map(of_client).sum()
+        let mut count = 0;
+        for range in &self.writes {
+            let Some(client_ids) = ids.get(&range.client) else {
+                continue;
+            };
+            for &(first, last) in client_ids.as_slice() {
+                let common_first = range.first.max(first);
+                let common_last = range.last.min(last);
+                if common_first <= common_last {
+                    count += common_last - common_first + 1;
+                }
+            }
+        }
+        count
     }
 }
 
@@ -61,7 +76,8 @@ pub struct AckLog {
 }
 
 impl AckLog {
-    /// Adds writes that were acknowledged at `at`. If the log is full, `events` is asked for the moments near which it stays exact.
+    /// Adds writes that were acknowledged at `at`. If the log is full, `events` is asked for the moments near which it
+    /// stays exact.
     pub fn record(
         &mut self,
         at: Stamp,
@@ -74,8 +90,10 @@ impl AckLog {
             writes: Vec::new(),
         };
         batch.add(writes);
+
         let limit = (MAX_RANGES / batch.writes.len().max(1)).clamp(MIN_BATCHES, MAX_BATCHES);
         self.batches.push(batch);
+
         if self.batches.len() > limit {
             let mut events = events();
             events.push(at);
@@ -84,17 +102,17 @@ impl AckLog {
         }
     }
 
-    /// Merges neighbours until at most `wanted` batches are left. A batch may last for a share of its distance to the nearest event.
+    /// Merges neighbours until at most `wanted` batches are left. A batch may last for a share of its distance to the
+    /// nearest event.
     fn thin(&mut self, wanted: usize, events: &[Stamp]) {
         let mut share = 1.0 / 256.0;
         while self.batches.len() > wanted {
             self.batches.dedup_by(|later, earlier| {
                 let next = events.partition_point(|event| *event < earlier.from);
-                let before = next.checked_sub(1).map(|n| earlier.from.us_since(events[n]));
-                let distance = before
-                    .into_iter()
-                    .chain(events.get(next).map(|event| event.us_since(later.to)))
-                    .min();
+                let since_event_us = next.checked_sub(1).map(|n| earlier.from.us_since(events[n]));
+                let until_event_us = events.get(next).map(|event| event.us_since(later.to));
+                let distance = [since_event_us, until_event_us].into_iter().flatten().min();
+
                 let allowed_us = distance.unwrap_or(0).saturating_add(BATCH_US) as f64 * share;
                 let merges = later.to.us_since(earlier.from) as f64 <= allowed_us;
                 if merges {
@@ -132,13 +150,15 @@ impl AckLog {
 
     /// The periods in which these writes were acknowledged, oldest first.
     pub fn periods_of(&self, ids: &WriteIds) -> Vec<AckPeriod> {
-        let (mut periods, mut is_open) = (Vec::<AckPeriod>::new(), false);
+        let mut periods = Vec::<AckPeriod>::new();
+        let mut is_open = false;
         for batch in &self.batches {
             let writes = batch.count_among(ids);
             match periods.last_mut() {
                 _ if writes == 0 => {}
                 Some(last) if is_open || batch.from.ms_since(last.to) < SAME_PERIOD_MS => {
-                    (last.to, last.writes) = (batch.to, last.writes + writes);
+                    last.to = batch.to;
+                    last.writes += writes;
                 }
                 _ => periods.push(AckPeriod {
                     from: batch.from,
@@ -146,6 +166,7 @@ impl AckLog {
                     writes,
                 }),
             }
+
             is_open = writes > 0;
         }
         periods

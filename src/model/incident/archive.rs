@@ -1,16 +1,18 @@
-//! The archive on the timeline: base backups, which of the WAL written at each moment is archived, and what a restored copy has of it.
+//! The archive on the timeline: base backups, which of the WAL written at each moment is archived, and what a restored
+//! copy has of it.
 //!
-//! These lanes change in hindsight, so they aren't logged: they are derived from the present state whenever they are drawn.
+//! These lanes change in hindsight, so they aren't logged: they are derived from the present state whenever they are
+//! drawn.
 
 use std::ops::Range;
 
-use crate::model::archive::segment::Segment;
-use crate::model::basics::text::count_with_noun;
-use crate::model::failover::lineage::HistoryEntry;
-use crate::model::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
-use crate::model::incident::{Incident, IncidentLog};
-use crate::model::restore::Restore;
-use crate::model::{Model, NodeName, Stamp};
+use crate::archive::segment::Segment;
+use crate::basics::text::count_with_noun;
+use crate::failover::lineage::HistoryEntry;
+use crate::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
+use crate::incident::{Incident, IncidentLog};
+use crate::restore::Restore;
+use crate::{Model, NodeName, Stamp};
 
 /// The axis reaches back to so many backups.
 const BACKUPS_SHOWN: usize = 3;
@@ -25,18 +27,20 @@ const MAX_SHRINKAGE: u64 = 6;
 /// What the archive adds to a diagram; nothing in a lab without an archive and backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveLanes {
-    /// That of a restored copy replaces the node's lane in the log.
+    /// The lane of a restored copy replaces that node's lane in the log.
     pub lanes: Vec<Lane>,
     /// The time that the axis shows, if not that of the incident.
     pub period: Option<Range<Stamp>>,
 }
 
 impl ArchiveLanes {
-    /// The lanes as of the model's time, and the period from the backups to the last event. In time travel `log` is ahead of the model.
+    /// The lanes as of the model's time, and the period from the backups to the last event. In time travel `log` is
+    /// ahead of the model.
     pub fn new(model: Model, log: &IncidentLog) -> Self {
         if !model.has_archive() && model.recovery.is_empty() {
             return Self::default();
         }
+
         let history = model
             .primary_node()
             .map(|primary| model.history_of(primary))
@@ -47,17 +51,25 @@ impl ArchiveLanes {
         for lane in &mut lanes {
             lane.enter(model.shared.now, LaneState::Absent, None);
         }
+
         lanes.extend(restores(model).filter_map(|restore| copy_lane(model, log, restore)));
+        if lanes.is_empty() {
+            return Self::default();
+        }
+
         Self {
-            period: period(model, log).filter(|_| !lanes.is_empty()),
             lanes,
+            period: period(model, log),
         }
     }
 
-    /// Leaves the axis to a recent incident that would be too small on it, unless a backup or a restore has followed.
+    /// Drops the archive's period if a recent incident would be too small in it, unless a backup or a restore has
+    /// followed the incident.
     #[must_use]
     pub fn yielding_to(mut self, model: Model, incident: Option<&Incident>) -> Self {
-        if let Some((incident, period)) = incident.zip(self.period.as_ref()) {
+        if let Some(incident) = incident
+            && let Some(period) = &self.period
+        {
             let is_recent = model.shared.now.ms_since(incident.to) < RECENT_MS;
             let length_ms = incident.to.ms_since(incident.from).max(MIN_PERIOD_MS);
             let is_small = length_ms.saturating_mul(MAX_SHRINKAGE) < period.end.ms_since(period.start);
@@ -69,16 +81,18 @@ impl ArchiveLanes {
     }
 }
 
-/// How far a restore gets, in one line of at most `width` characters if possible. None if the lab has no archive, or can't see it.
+/// How far a restore gets, in one line of at most `width` characters if possible. None if the lab has no archive, or
+/// can't see it.
 pub fn describe_reach(model: Model, width: usize) -> Option<String> {
     if !model.has_archive() {
         return None;
     }
+
     let Some(restorable) = model.restorable() else {
-        return model
-            .unarchived_writes()
-            .map(|_| "nothing is restorable: no base backup, no archived WAL".to_owned());
+        let is_known = model.unarchived_writes().is_some();
+        return is_known.then(|| "nothing is restorable: no base backup, no archived WAL".to_owned());
     };
+
     let mut text = restorable.describe();
     for (long, short) in [(", where the archive has a hole", " (hole)"), (" acknowledged", "")] {
         if text.len() > width {
@@ -109,6 +123,7 @@ pub(super) fn labels(span: &LaneSpan, is_clipped: bool) -> Vec<String> {
             } else {
                 format!("{short} of {peer}")
             };
+
             all(&[
                 &format!("{whose}, not the primary's"),
                 &whose,
@@ -117,7 +132,8 @@ pub(super) fn labels(span: &LaneSpan, is_clipped: bool) -> Vec<String> {
             ])
         }
         (LaneState::Replayed, SpanDetail::Target(at)) => {
-            let (short, at) = (format!("{peer} + WAL"), at.format_elapsed());
+            let short = format!("{peer} + WAL");
+            let at = at.format_elapsed();
             all(&[
                 &format!("{short} up to the target, {at}"),
                 &format!("{short} to target"),
@@ -153,38 +169,44 @@ fn last_backup_or_restore(model: Model) -> Option<Stamp> {
         .max()
 }
 
-/// It ends with the last write, segment or other event, so that the diagram stands still in an idle lab.
+/// The time from the backups that are shown to the last write, segment or other event. It doesn't reach to the present,
+/// so that the diagram stands still in an idle lab.
 fn period(model: Model, log: &IncidentLog) -> Option<Range<Stamp>> {
-    let (recovery, starts) = (&model.group.recovery, &model.group.archive.starts);
+    let recovery = &model.group.recovery;
+    let starts = &model.group.archive.starts;
     let used = restores(model).filter_map(|restore| recovery.backup(restore.backup.as_ref()?));
     let backups = recovery.available_backups().rev().take(BACKUPS_SHOWN).chain(used);
     let from = backups
         .map(|backup| backup.started)
         .min()
         .or_else(|| Some(starts.times().next()?.1))?;
+
     let incident = log.incident_at(model.shared.now).filter(|incident| incident.to >= from);
     let earlier = [
         incident.map(|incident| incident.from),
         model.restorable().and_then(|found| found.until),
     ];
     let from = earlier.into_iter().flatten().fold(from, Stamp::min);
+
     let events = [
         incident.map(|incident| incident.to),
         log.acks.last_at(),
         starts.times().next_back().map(|(_, at)| at),
         last_backup_or_restore(model),
     ];
+
     let to = events
         .into_iter()
         .flatten()
         .fold(from.plus_ms(MIN_PERIOD_MS), Stamp::max);
-    // The time after the last event has room for labels.
+
+    // The margin before is a fortieth of the length, in microseconds. The margin after leaves space for labels.
     let length_ms = to.ms_since(from);
     Some(Stamp(from.0.saturating_sub(length_ms.saturating_mul(25)))..to.plus_ms(length_ms / 4))
 }
 
 /// Begins a span, also if the state stays the same.
-fn begin(lane: &mut Lane, from: Stamp, state: LaneState, peer: Option<&NodeName>, detail: SpanDetail) {
+fn begin_span(lane: &mut Lane, from: Stamp, state: LaneState, peer: Option<&NodeName>, detail: SpanDetail) {
     lane.push(from, state, peer);
     if let Some(span) = lane.spans.last_mut() {
         span.detail = detail;
@@ -202,7 +224,7 @@ fn backups_lane(model: Model) -> Lane {
     lane
 }
 
-/// The segments of the primary's history, each at the time in which it was written. Empty if the lab can't tell.
+/// The segments of the primary's history, each at the time in which it was written. Empty if that is unknown.
 fn history_lane(model: Model, history: &[HistoryEntry]) -> Lane {
     let mut lane = Lane {
         owner: LaneOwner::Archive,
@@ -211,12 +233,15 @@ fn history_lane(model: Model, history: &[HistoryEntry]) -> Lane {
     if model.restorable().is_none() && model.unarchived_writes().is_none() {
         return lane;
     }
-    let (store, holes) = (&model.archive.store, model.archive.store.holes());
+
+    let store = &model.archive.store;
+    let holes = store.holes();
     for (number, at) in model.archive.starts.times() {
         let has_begun = |entry: &&HistoryEntry| entry.fork.is_none_or(|fork| Segment::number_at(fork) <= number);
         let Some(timeline) = history.iter().rfind(has_begun).map(|entry| entry.id) else {
             continue;
         };
+
         let hole = holes.iter().find(|hole| {
             hole.first.timeline == timeline && (hole.first.number..hole.first.number + hole.count).contains(&number)
         });
@@ -233,12 +258,13 @@ fn history_lane(model: Model, history: &[HistoryEntry]) -> Lane {
             }
             None => (LaneState::NotArchived, SpanDetail::None),
         };
-        if lane
+
+        let continues_span = lane
             .spans
             .last()
-            .is_none_or(|last| (last.state, last.detail) != (state, detail))
-        {
-            begin(&mut lane, at, state, None, detail);
+            .is_some_and(|last| last.state == state && last.detail == detail);
+        if !continues_span {
+            begin_span(&mut lane, at, state, None, detail);
         }
     }
     lane
@@ -246,40 +272,37 @@ fn history_lane(model: Model, history: &[HistoryEntry]) -> Lane {
 
 /// The archive's other timelines, each from the moment at which it leaves the primary's history.
 fn foreign_lanes(model: Model, history: &[HistoryEntry]) -> Vec<Lane> {
-    let (newest, own) = (
-        model.foreign_archive_timeline(),
-        history.last().map_or(0, |entry| entry.id),
-    );
-    let is_foreign = |id: u32| newest == Some(id) || (id < own && history.iter().all(|entry| entry.id != id));
+    let newest = model.foreign_archive_timeline();
+    let primary_timeline = history.last().map_or(0, |entry| entry.id);
+    let is_foreign =
+        |id: u32| newest == Some(id) || (id < primary_timeline && history.iter().all(|entry| entry.id != id));
+
     let mut lanes = Vec::new();
-    for (&id, timeline) in model
-        .archive
-        .store
-        .timelines
-        .iter()
-        .rev()
-        .filter(|(id, _)| is_foreign(**id))
-    {
+    for (&id, timeline) in model.archive.store.timelines.iter().rev() {
+        if !is_foreign(id) {
+            continue;
+        }
+
         let copy = model
             .recovery
             .restores
             .iter()
             .find(|restore| restore.promoted_to == Some(id) && (restore.archives || restore.by_hand));
+
         let fork = timeline
             .history
             .last()
             .and_then(|(_, lsn)| model.archive.starts.get(Segment::number_at(*lsn)));
-        let Some(from) = copy
-            .and_then(|copy| copy.restored_to.or(copy.finished))
-            .or(fork.map(|start| start.at))
-        else {
+        let restored_at = copy.and_then(|copy| copy.restored_to.or(copy.finished));
+        let Some(from) = restored_at.or(fork.map(|start| start.at)) else {
             continue;
         };
+
         let mut lane = Lane {
             owner: LaneOwner::Archive,
             spans: Vec::new(),
         };
-        begin(
+        begin_span(
             &mut lane,
             from,
             LaneState::ForeignTimeline,
@@ -288,11 +311,13 @@ fn foreign_lanes(model: Model, history: &[HistoryEntry]) -> Vec<Lane> {
         );
         lanes.push(lane);
     }
+
     lanes.truncate(MAX_FOREIGN_LANES);
     lanes
 }
 
-/// Before the copy existed, its lane shows the WAL that it replayed, and what came after that.
+/// The lane of a restored copy. For the time before the copy existed, it shows the WAL that the copy replayed, and what
+/// came after that.
 fn copy_lane(model: Model, log: &IncidentLog, restore: &Restore) -> Option<Lane> {
     let owner = LaneOwner::Node(restore.node.clone());
     let logged = log.lanes.iter().find(|lane| lane.owner == owner)?;
@@ -301,13 +326,14 @@ fn copy_lane(model: Model, log: &IncidentLog, restore: &Restore) -> Option<Lane>
         .backups
         .iter()
         .rfind(|backup| Some(&backup.name) == restore.backup.as_ref() && backup.started <= restore.started)?;
-    let reached = restore
-        .restored_to
-        .or(restore.writes.as_ref().map(|_| backup.finished))?;
-    let (left_out, missing) = restore
-        .writes
-        .as_ref()
-        .map_or((0, 0), |writes| (writes.left_out, writes.missing));
+    let reached = match restore.restored_to {
+        Some(at) => at,
+        None if restore.writes.is_some() => backup.finished,
+        None => return None,
+    };
+
+    let left_out = restore.writes.as_ref().map_or(0, |writes| writes.left_out);
+    let missing = restore.writes.as_ref().map_or(0, |writes| writes.missing);
     let count = |writes: u64| {
         if writes > 0 {
             SpanDetail::Writes(writes)
@@ -315,6 +341,7 @@ fn copy_lane(model: Model, log: &IncidentLog, restore: &Restore) -> Option<Lane>
             SpanDetail::None
         }
     };
+
     let has_target = restore.target.is_some();
     let mut lane = Lane {
         owner,
@@ -325,19 +352,24 @@ fn copy_lane(model: Model, log: &IncidentLog, restore: &Restore) -> Option<Lane>
     } else {
         SpanDetail::None
     };
-    begin(
+
+    begin_span(
         &mut lane,
         backup.finished,
         LaneState::Replayed,
         Some(&backup.name),
         detail,
     );
-    let (rest, detail) = match (has_target, missing) {
-        (true, _) => (LaneState::LeftOut, count(left_out)),
-        (false, 0) => (LaneState::Absent, SpanDetail::None),
-        (false, _) => (LaneState::Missing, count(missing)),
+
+    let (rest, detail) = if has_target {
+        (LaneState::LeftOut, count(left_out))
+    } else if missing > 0 {
+        (LaneState::Missing, count(missing))
+    } else {
+        (LaneState::Absent, SpanDetail::None)
     };
-    begin(&mut lane, reached.min(restore.started), rest, None, detail);
+    begin_span(&mut lane, reached.min(restore.started), rest, None, detail);
+
     let first = logged
         .spans
         .partition_point(|span| span.from <= restore.started)
@@ -348,7 +380,7 @@ fn copy_lane(model: Model, log: &IncidentLog, restore: &Restore) -> Option<Lane>
         } else {
             span.detail
         };
-        begin(
+        begin_span(
             &mut lane,
             span.from.max(restore.started),
             span.state,

@@ -1,20 +1,25 @@
-//! An incident on a time axis: bars and brackets with their columns and labels. The screen and the HTML report draw the same diagram.
+//! An incident on a time axis: bars and brackets with their columns and labels. The screen and the HTML report draw the
+//! same diagram.
 
 use std::ops::Range;
 
-use crate::model::basics::text::{count_with_noun, format_micros, singular_or_plural};
-use crate::model::basics::time_axis::TimeAxis;
-use crate::model::failover::lineage::RejoinedBy;
-use crate::model::incident::archive::{self, ArchiveLanes};
-use crate::model::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
-use crate::model::incident::{Incident, IncidentLog, Loss};
-use crate::model::{NodeName, Stamp};
+use crate::basics::text::{count_with_noun, format_micros, singular_or_plural};
+use crate::basics::time_axis::TimeAxis;
+use crate::failover::lineage::RejoinedBy;
+use crate::incident::archive::{self, ArchiveLanes};
+use crate::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
+use crate::incident::{Incident, IncidentLog, Loss};
+use crate::{NodeName, Stamp};
 
 /// The time shown before an incident and after it, at least.
 const BEFORE_US: u64 = 1_000_000;
 const AFTER_US: u64 = 1_500_000;
 /// The time shown while there is no incident.
-const CALM_US: u64 = 60_000_000;
+const NO_INCIDENT_US: u64 = 60_000_000;
+/// The axis is at least this long while there is no incident.
+const MIN_NO_INCIDENT_MS: u64 = 15_000;
+/// After its last change, an incident that isn't resolved grows on the axis for at most this long.
+const MAX_GROWTH_MS: u64 = 60_000;
 /// Time travel shows an incident from so long before it.
 const APPROACH_MS: u64 = 5_000;
 /// The lab learns of a stop a little late, so two primaries may seem to overlap for this long in a switchover.
@@ -88,7 +93,8 @@ impl IncidentLog {
             .or_else(|| of_run().next())
     }
 
-    /// The diagram of an incident, or of the last minute. The axis includes `cursor`; see [`TimeAxis::covering`] for the sizes.
+    /// The diagram of an incident, or of the last minute. The axis includes `cursor`; see [`TimeAxis::covering`] for
+    /// the sizes.
     pub fn diagram(
         &self,
         incident: Option<&Incident>,
@@ -103,7 +109,7 @@ impl IncidentLog {
         self.diagram_with_archive(&NO_ARCHIVE, incident, cursor, columns, min_tick_columns)
     }
 
-    /// The same with the archive's lanes, and in its period if it has one.
+    /// Like [`Self::diagram`], with the archive's lanes, and in the archive's period if it has one.
     pub fn diagram_with_archive<'a>(
         &'a self,
         archive: &'a ArchiveLanes,
@@ -112,15 +118,21 @@ impl IncidentLog {
         columns: usize,
         min_tick_columns: usize,
     ) -> Diagram<'a> {
-        let own = || incident.map_or_else(|| self.calm_period(cursor), |incident| self.period_around(incident));
-        let wanted = archive.period.clone().unwrap_or_else(own);
-        let (from, to) = cursor.map_or((wanted.start, wanted.end), |at| {
-            (wanted.start.min(at), wanted.end.max(at))
-        });
-        let axis = TimeAxis::covering(from, to, columns, min_tick_columns);
+        let mut period = match (&archive.period, incident) {
+            (Some(period), _) => period.clone(),
+            (None, Some(incident)) => self.period_around(incident),
+            (None, None) => self.period_without_incident(cursor),
+        };
+        if let Some(cursor) = cursor {
+            period = period.start.min(cursor)..period.end.max(cursor);
+        }
+
+        let axis = TimeAxis::covering(period.start, period.end, columns, min_tick_columns);
         let run = incident.map_or(Stamp(0)..self.now, |i| i.run_start..i.run_end.unwrap_or(self.now));
+
         // The current span may have begun a moment after `now`: see `Lane::enter`.
         let shown = axis.period().start.max(run.start)..axis.period().end.min(run.end.plus_ms(1));
+
         let row = |lane| self.row(lane, axis, &shown, run.end);
         let logged = self
             .lanes
@@ -136,9 +148,13 @@ impl IncidentLog {
             .filter(|row| !row.bars.is_empty())
             .collect();
         let brackets = self.brackets(&rows, incident, axis, &shown);
-        let is_last = |incident: &&Incident| self.incidents.last() == Some(incident) && incident.run_end.is_none();
+
         let has_ended = archive.period.is_none() && self.now >= axis.period().end;
-        let unchanged_since = incident.filter(is_last).filter(|_| has_ended).map(|i| i.to);
+        let unchanged_since = match incident {
+            Some(incident) if has_ended && self.is_current(incident) => Some(incident.to),
+            _ => None,
+        };
+
         Diagram {
             axis,
             rows,
@@ -147,78 +163,84 @@ impl IncidentLog {
         }
     }
 
-    fn calm_period(&self, cursor: Option<Stamp>) -> Range<Stamp> {
-        let to = cursor.unwrap_or(self.now);
-        let start = self.run_start.filter(|start| *start <= to).unwrap_or_default();
-        let from = start.max(Stamp(to.0.saturating_sub(CALM_US)));
-        from..to.max(from.plus_ms(CALM_US / 4_000))
+    /// Whether this is the last incident, and its cluster still exists.
+    fn is_current(&self, incident: &Incident) -> bool {
+        self.incidents.last() == Some(incident) && incident.run_end.is_none()
     }
 
-    /// Until when the current incident is shown. It grows while the clients can't write; and for a while if they write to one of two
-    /// primaries, or during a fault that no promotion has answered.
+    /// The minute before the cursor or the present, as far as the cluster existed.
+    fn period_without_incident(&self, cursor: Option<Stamp>) -> Range<Stamp> {
+        let to = cursor.unwrap_or(self.now);
+        let start = self.run_start.filter(|start| *start <= to).unwrap_or_default();
+        let from = start.max(Stamp(to.0.saturating_sub(NO_INCIDENT_US)));
+        from..to.max(from.plus_ms(MIN_NO_INCIDENT_MS))
+    }
+
+    /// Until when the current incident is shown. It grows while the clients can't write; and for a while if they write
+    /// to one of two primaries, or during a fault that no promotion has answered.
     fn end_of_current(&self, incident: &Incident) -> Stamp {
         let count = |state: LaneState| self.lanes.iter().filter(|lane| lane.state() == state).count();
         let is_promotion =
             |span: &LaneSpan| span.from >= incident.from && matches!(span.detail, SpanDetail::Fork { .. });
         let is_unanswered =
             !self.is_healthy && !self.lanes.iter().filter_map(|lane| lane.spans.last()).any(is_promotion);
+
         if self.lanes.iter().any(|lane| lane.state().is_outage()) {
             self.now
         } else if count(LaneState::Acknowledged) > 0 && (is_unanswered || count(LaneState::Primary) > 1) {
-            self.now.min(incident.to.plus_ms(CALM_US / 1_000))
+            self.now.min(incident.to.plus_ms(MAX_GROWTH_MS))
         } else {
             incident.to
         }
     }
 
-    /// The time after the incident has room for the last labels.
+    /// The incident with a margin on each side. The margin after it leaves space for the last labels.
     fn period_around(&self, incident: &Incident) -> Range<Stamp> {
-        let is_current = self.incidents.last() == Some(incident) && incident.run_end.is_none();
-        let to = if is_current {
+        let to = if self.is_current(incident) {
             self.end_of_current(incident)
         } else {
             incident.to
         };
+
         let length_us = to.us_since(incident.from);
-        let (before, after) = ((length_us / 4).max(BEFORE_US), (length_us / 3).max(AFTER_US));
+        let before = (length_us / 4).max(BEFORE_US);
+        let after = (length_us / 3).max(AFTER_US);
         Stamp(incident.from.0.saturating_sub(before))..Stamp(to.0.saturating_add(after))
     }
 
-    /// A span gets a column even if it is shorter, unless another short one has taken that. A landmark then gets the next.
+    /// The bars of a lane in the period `shown`; its last span lasts until `end`. A span gets a column even if it is
+    /// shorter, unless another short one has taken that column. A landmark then gets the next one.
     fn row<'a>(&self, lane: &'a Lane, axis: TimeAxis, shown: &Range<Stamp>, end: Stamp) -> LaneRow<'a> {
         let first = lane
             .spans
             .partition_point(|span| span.from <= shown.start)
             .saturating_sub(1);
         let mut pieces = Vec::new();
-        for (n, span) in lane
-            .spans
-            .iter()
-            .enumerate()
-            .skip(first)
-            .take_while(|(_, span)| span.from < shown.end)
-        {
-            self.split_at_losses(
-                span,
-                lane.spans.get(n + 1).map_or(end.max(span.from), |next| next.from),
-                &mut pieces,
-            );
+        for (n, span) in lane.spans.iter().enumerate().skip(first) {
+            if span.from >= shown.end {
+                break;
+            }
+
+            let to = lane.spans.get(n + 1).map_or(end.max(span.from), |next| next.from);
+            self.split_at_losses(span, to, &mut pieces);
         }
-        let (mut bars, mut free) = (Vec::new(), 0);
+
+        let mut bars = Vec::new();
+        let mut first_free_column = 0;
         for (span, to) in pieces {
             let is_clipped = span.from < shown.start;
             if span.state == LaneState::Absent || span.from >= shown.end || (is_clipped && to <= shown.start) {
                 continue;
             }
-            let start = axis.clamped_column(span.from.max(shown.start));
-            let start = if span.state.is_landmark() {
-                start.max(free)
-            } else {
-                start
-            };
-            let columns = start.max(free)..axis.clamped_column(to).max(start + 1).min(axis.columns());
+
+            let mut start = axis.clamped_column(span.from.max(shown.start));
+            if span.state.is_landmark() {
+                start = start.max(first_free_column);
+            }
+            let columns = start.max(first_free_column)..axis.clamped_column(to).max(start + 1).min(axis.columns());
+
             if !columns.is_empty() {
-                free = columns.end;
+                first_free_column = columns.end;
                 bars.push(Bar {
                     columns,
                     span,
@@ -227,36 +249,44 @@ impl IncidentLog {
                 });
             }
         }
+
         LaneRow {
             owner: &lane.owner,
             bars,
         }
     }
 
-    /// Adds a span with its end to `pieces`; of acknowledged writes, the missing ones as spans of their own.
+    /// Adds a span that ends at `to` to `pieces`. In a span of acknowledged writes, each loss becomes a piece of its
+    /// own.
     fn split_at_losses(&self, span: &LaneSpan, to: Stamp, pieces: &mut Vec<(LaneSpan, Stamp)>) {
+        if span.state != LaneState::Acknowledged {
+            pieces.push((span.clone(), to));
+            return;
+        }
+
         let mut from = span.from;
         let add_rest = |pieces: &mut Vec<(LaneSpan, Stamp)>, from: Stamp, to: Stamp| match pieces.last_mut() {
             // While the clients move to another server nothing is acknowledged, so nothing is shown as safe.
             Some((_, end)) if from > span.from && to.ms_since(from) < MOVE_MS => *end = to,
             _ => pieces.push((LaneSpan { from, ..span.clone() }, to)),
         };
-        for loss in self.losses.iter().filter(|_| span.state == LaneState::Acknowledged) {
-            let (start, end) = (
-                loss.period.from.max(from),
-                Stamp(loss.period.to.0.saturating_add(1)).min(to),
-            );
+
+        for loss in &self.losses {
+            let start = loss.period.from.max(from);
+            let end = Stamp(loss.period.to.0.saturating_add(1)).min(to);
             if start >= end {
                 continue;
             }
             if from < start {
                 add_rest(pieces, from, start);
             }
+
             let state = if loss.is_one_sided {
                 LaneState::OneSided
             } else {
                 LaneState::Lost
             };
+
             // The last answers of an old primary may arrive after the clients have moved.
             let continued = pieces.pop_if(|(last, to)| last.state == state && *to == start && start > loss.period.from);
             let start = continued.map_or(start, |(last, _)| last.from);
@@ -266,6 +296,7 @@ impl IncidentLog {
             } else {
                 SpanDetail::None
             };
+
             pieces.push((
                 LaneSpan {
                     from: start,
@@ -277,6 +308,7 @@ impl IncidentLog {
             ));
             from = end;
         }
+
         add_rest(pieces, from, to);
     }
 
@@ -298,17 +330,20 @@ impl IncidentLog {
                 });
             }
         };
+
         for loss in &self.losses {
             add(BracketKind::Loss, loss.period.from, loss.period.to, &|| {
                 loss_labels(loss)
             });
         }
+
         for outage in &self.outages {
             add(BracketKind::Outage, outage.from, outage.to, &|| {
                 let length = format_micros(outage.to.us_since(outage.from));
                 vec![format!("RTO {length} without writes"), format!("RTO {length}")]
             });
         }
+
         for bar in rows.iter().flat_map(|row| &row.bars) {
             if let SpanDetail::Segments { first, count } = bar.span.detail {
                 let short = format!("hole: {}", count_with_noun(count, "segment"));
@@ -317,17 +352,17 @@ impl IncidentLog {
                 });
             }
         }
+
         let mut primaries: Vec<(&str, &Bar)> = Vec::new();
         for row in rows {
             let bars = row.bars.iter().filter(|bar| bar.span.state == LaneState::Primary);
             primaries.extend(bars.map(|bar| (row.owner.name(), bar)));
         }
+
         primaries.sort_by_key(|(_, bar)| bar.span.from);
         for (n, (name, bar)) in primaries.iter().enumerate() {
-            let (from, earlier) = (
-                bar.span.from,
-                primaries[..n].iter().max_by_key(|(_, earlier)| earlier.to),
-            );
+            let from = bar.span.from;
+            let earlier = primaries[..n].iter().max_by_key(|(_, earlier)| earlier.to);
             if let Some((other, to)) = earlier.map(|(other, earlier)| (other, earlier.to.min(bar.to)))
                 && to.ms_since(from) >= MIN_OVERLAP_MS
             {
@@ -339,24 +374,24 @@ impl IncidentLog {
                 };
                 add(BracketKind::SplitBrain, from, to, &labels);
             }
+
             if let SpanDetail::Fork { timeline, parent, lsn } = bar.span.detail {
-                let place = lsn.map_or(String::new(), |lsn| format!(" at {lsn}"));
+                let position = lsn.map_or(String::new(), |lsn| format!(" at {lsn}"));
                 let short = format!("timeline {timeline} forks from {parent}");
                 add(BracketKind::Fork, from, from, &|| {
-                    vec![format!("{short}{place}"), short.clone()]
+                    vec![format!("{short}{position}"), short.clone()]
                 });
             }
         }
+
         let promotion = primaries
             .iter()
             .rfind(|(_, bar)| matches!(bar.span.detail, SpanDetail::Fork { .. }));
-        if let Some((incident, at)) = incident.zip(promotion.map(|(_, bar)| bar.span.from))
-            && incident.verified_at.is_some_and(|verified| verified >= at)
-            && !self
-                .losses
-                .iter()
-                .any(|loss| (incident.run_start..=at).contains(&loss.period.from))
+        if let Some(incident) = incident
+            && let Some((_, promoted)) = promotion
+            && self.is_verified_without_loss(incident, promoted.span.from)
         {
+            let at = promoted.span.from;
             let labels = || {
                 ["RPO 0: no acknowledged write is lost", "RPO 0: nothing lost", "RPO 0"]
                     .map(str::to_owned)
@@ -364,21 +399,28 @@ impl IncidentLog {
             };
             add(BracketKind::NoLoss, at, at, &labels);
         }
+
         all.sort_by_key(|bracket| (bracket.kind, std::cmp::Reverse(bracket.columns.start)));
         all
+    }
+
+    /// Whether `verify` has run since a promotion, and misses no write that was acknowledged before it.
+    fn is_verified_without_loss(&self, incident: &Incident, promoted_at: Stamp) -> bool {
+        let is_verified = incident.verified_at.is_some_and(|verified| verified >= promoted_at);
+        let is_before_promotion = |loss: &Loss| (incident.run_start..=promoted_at).contains(&loss.period.from);
+        is_verified && !self.losses.iter().any(is_before_promotion)
     }
 }
 
 fn loss_labels(loss: &Loss) -> Vec<String> {
     let Loss { period, server, .. } = loss;
-    let (writes, are) = (
-        count_with_noun(period.writes, "acknowledged write"),
-        singular_or_plural(period.writes, "is", "are"),
-    );
+    let writes = count_with_noun(period.writes, "acknowledged write");
+    let are = singular_or_plural(period.writes, "is", "are");
     if loss.is_one_sided {
         let short = format!("{} only on {server}", period.writes);
         return vec![format!("{writes} only on {server}"), short, period.writes.to_string()];
     }
+
     // Answers are reported in batches, so a shorter time can't be measured.
     let us = period.to.us_since(period.from);
     let length = if us < 100_000 {
@@ -409,7 +451,7 @@ impl Bar {
         }
     }
 
-    /// The longest first.
+    /// All labels that describe it, the longest first.
     fn labels(&self) -> Vec<String> {
         let LaneSpan {
             from,
@@ -417,12 +459,18 @@ impl Bar {
             peer,
             detail,
         } = &self.span;
-        let with_peer = |word: &str, link: &str| {
-            let long = peer.as_ref().map(|peer: &NodeName| format!("{word} {link} {peer}"));
-            long.into_iter().chain([word.to_owned()]).collect::<Vec<_>>()
+
+        let with_peer = |word: &str, preposition: &str| match peer {
+            Some(peer) => vec![format!("{word} {preposition} {peer}"), word.to_owned()],
+            None => vec![word.to_owned()],
         };
-        let or = |long: String, short: &[&str]| [long].into_iter().chain(short.iter().map(|&s| s.to_owned())).collect();
+        let or = |long: String, shorter: &[&str]| {
+            let mut labels = vec![long];
+            labels.extend(shorter.iter().map(|&label| label.to_owned()));
+            labels
+        };
         let timed = |word: &str| or(format!("{word} {}", format_micros(self.to.us_since(*from))), &[word]);
+
         match (state, detail) {
             (LaneState::Primary, SpanDetail::Fork { timeline, .. }) if !self.is_clipped => {
                 let middle = format!("primary, timeline {timeline}");
@@ -496,7 +544,7 @@ impl Bar {
 
 /// A bracket with its row, and with the label that fits there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlacedBracket<'a> {
+pub struct PositionedBracket<'a> {
     pub bracket: &'a Bracket,
     /// From 0.
     pub row: usize,
@@ -508,44 +556,59 @@ pub struct PlacedBracket<'a> {
 impl Diagram<'_> {
     /// Distributes the brackets over so many rows, so that nothing overlaps. Those that don't fit are left out.
     /// A character of a label takes `char_columns`.
-    pub fn place_brackets(&self, rows: usize, char_columns: usize) -> Vec<PlacedBracket<'_>> {
-        let mut placed: Vec<PlacedBracket> = Vec::new();
+    pub fn lay_out_brackets(&self, rows: usize, char_columns: usize) -> Vec<PositionedBracket<'_>> {
+        let mut positioned: Vec<PositionedBracket> = Vec::new();
         for bracket in &self.brackets {
             let Range { start, end } = bracket.columns;
             let is_free = |row: usize, from: usize, to: usize| {
                 let is_apart = |other: &Range<usize>| to.max(end) <= other.start || other.end <= from.min(start);
-                let mut others = placed.iter().filter(|other| other.row == row);
+                let mut others = positioned.iter().filter(|other| other.row == row);
                 to <= self.axis.columns() && others.all(|o| is_apart(&o.bracket.columns) && is_apart(&o.label_columns))
             };
-            // Within the bracket a label is clearest, even the short one; then to its right.
-            let mut spots = Vec::new();
-            for (labels, side) in bracket
-                .labels
-                .chunks(2)
-                .flat_map(|labels| (0..3).map(move |side| (labels, side)))
-            {
-                for label in labels {
-                    let width = (label.len() + 2) * char_columns;
-                    let inside = (width + 2 <= end - start).then(|| start + (end - start - width) / 2);
-                    let from = [inside, Some(end), start.checked_sub(width)][side];
-                    spots.extend(
-                        from.into_iter()
-                            .flat_map(|from| (0..rows).map(move |row| (label, row, from, width))),
-                    );
-                }
-            }
-            let found = spots
+
+            let free_position = label_positions(bracket, char_columns)
                 .into_iter()
-                .find(|(_, row, from, width)| is_free(*row, *from, from + width));
-            if let Some((label, row, from, width)) = found {
-                placed.push(PlacedBracket {
+                .find_map(|(label, columns)| {
+                    let row = (0..rows).find(|row| is_free(*row, columns.start, columns.end))?;
+                    Some((label, row, columns))
+                });
+            if let Some((label, row, label_columns)) = free_position {
+                positioned.push(PositionedBracket {
                     bracket,
                     row,
                     label,
-                    label_columns: from..from + width,
+                    label_columns,
                 });
             }
         }
-        placed
+        positioned
     }
+}
+
+/// A bracket's labels with the columns that each could take, the best choice first. Within the bracket a label is
+/// clearest, even the short one; then to its right, then to its left. The label for very narrow screens comes last.
+fn label_positions(bracket: &Bracket, char_columns: usize) -> Vec<(&str, Range<usize>)> {
+    let Range { start, end } = bracket.columns;
+    let mut positions = Vec::new();
+    for labels in bracket.labels.chunks(2) {
+        let with_widths = labels
+            .iter()
+            .map(|label| (label.as_str(), (label.len() + 2) * char_columns));
+
+        for (label, width) in with_widths.clone() {
+            if width + 2 <= end - start {
+                let from = start + (end - start - width) / 2;
+                positions.push((label, from..from + width));
+            }
+        }
+        for (label, width) in with_widths.clone() {
+            positions.push((label, end..end + width));
+        }
+        for (label, width) in with_widths {
+            if width <= start {
+                positions.push((label, start - width..start));
+            }
+        }
+    }
+    positions
 }

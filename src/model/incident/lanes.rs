@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::segment::Segment;
-use crate::model::commands::{Command, CommandFacts};
-use crate::model::failover::lineage::RejoinedBy;
-use crate::model::nodes::sample::NodeState;
-use crate::model::{Lsn, Model, Node, NodeName, Stamp};
+use crate::archive::segment::Segment;
+use crate::commands::{Command, CommandFacts};
+use crate::failover::lineage::RejoinedBy;
+use crate::network::links::DirectionFaults;
+use crate::nodes::sample::NodeState;
+use crate::{Lsn, Model, Node, NodeName, Stamp};
 
 /// A lane keeps this many spans, and drops the oldest.
 pub const MAX_SPANS: usize = 512;
@@ -32,7 +33,8 @@ impl LaneOwner {
     }
 }
 
-/// A state of a node (from `Primary` to `Down`), of the clients (from `Acknowledged` to `OneSided`), or of backups and WAL.
+/// A state of a node (from `Primary` to `Down`), of the clients (from `Acknowledged` to `OneSided`), or of backups and
+/// WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LaneState {
     /// It doesn't exist, or the lab is being reset.
@@ -133,7 +135,8 @@ pub enum SpanDetail {
 pub struct LaneSpan {
     pub from: Stamp,
     pub state: LaneState,
-    /// A standby's upstream, the primary that a promoted node forked from, the server that the clients write to, or a backup.
+    /// A standby's upstream, the primary that a promoted node forked from, the server that the clients write to, or a
+    /// backup.
     pub peer: Option<NodeName>,
     pub detail: SpanDetail,
 }
@@ -150,7 +153,8 @@ impl Lane {
         self.spans.last().map_or(LaneState::Absent, |span| span.state)
     }
 
-    /// Begins a span at `from`, or just after the start of the current one if that is later. Returns its start; None if nothing changes.
+    /// Begins a span at `from`, or just after the start of the current one if that is later. Returns its start; None if
+    /// nothing changes.
     pub fn enter(&mut self, from: Stamp, state: LaneState, peer: Option<&NodeName>) -> Option<Stamp> {
         let last = self.spans.last();
         // A primary's peer is set later, with its fork.
@@ -161,7 +165,7 @@ impl Lane {
         Some(self.push(from, state, peer))
     }
 
-    /// The same, also if nothing changes.
+    /// Begins a span like [`Self::enter`], but also if the state and the peer stay the same. Returns its start.
     pub(super) fn push(&mut self, from: Stamp, state: LaneState, peer: Option<&NodeName>) -> Stamp {
         let from = self
             .spans
@@ -170,6 +174,7 @@ impl Lane {
         if self.spans.len() == MAX_SPANS {
             self.spans.remove(0);
         }
+
         self.spans.push(LaneSpan {
             from,
             state,
@@ -179,7 +184,7 @@ impl Lane {
         from
     }
 
-    /// Follows a node. Returns the start of a new span.
+    /// Brings the lane up to date with its node. Returns the start of the new span, if one begins.
     pub(super) fn follow_node(&mut self, model: Model, node: &Node) -> Option<Stamp> {
         let state = node_state(model, node, self.state());
         let has_upstream = !matches!(
@@ -192,35 +197,42 @@ impl Lane {
                 | LaneState::Frozen
                 | LaneState::Down
         );
-        let began = self.enter(model.shared.now, state, node.upstream.as_ref().filter(|_| has_upstream));
+        let upstream = if has_upstream { node.upstream.as_ref() } else { None };
+
+        let began = self.enter(model.shared.now, state, upstream);
         if state == LaneState::Primary {
             self.record_timeline(model, node);
         }
         began
     }
 
-    /// The lab learns of a new timeline only after the promotion, so the current span is updated.
+    /// Adds a primary's WAL timeline to its current span. The lab learns of a new timeline only after the promotion,
+    /// when the span has already begun.
     fn record_timeline(&mut self, model: Model, node: &Node) {
         let Some(timeline) = node.history.and_then(|at| model.timelines.get(at)) else {
             return;
         };
+
         // A primary that was only restarted had its timeline before the previous span.
-        let is_new =
-            timeline.node == node.name && self.spans.iter().rev().nth(1).is_some_and(|s| s.from <= timeline.at);
+        let previous_span = self.spans.iter().rev().nth(1);
+        let is_new = timeline.node == node.name && previous_span.is_some_and(|span| span.from <= timeline.at);
+
         let Some(span) = self.spans.last_mut() else { return };
-        let detail = match timeline.parent.filter(|_| is_new) {
-            Some(parent) => SpanDetail::Fork {
+        let detail = match timeline.parent {
+            Some(parent) if is_new => SpanDetail::Fork {
                 timeline: timeline.id,
                 parent,
                 lsn: timeline.fork,
             },
-            None => SpanDetail::Timeline(timeline.id),
+            _ => SpanDetail::Timeline(timeline.id),
         };
-        if std::mem::replace(&mut span.detail, detail) != detail {
-            let parent = timeline
-                .parent_index
-                .filter(|_| is_new)
-                .and_then(|at| model.timelines.get(at));
+
+        if span.detail != detail {
+            let parent = match timeline.parent_index {
+                Some(index) if is_new => model.timelines.get(index),
+                _ => None,
+            };
+            span.detail = detail;
             span.peer = parent.map(|parent| parent.node.clone());
         }
     }
@@ -228,11 +240,12 @@ impl Lane {
 
 /// A node's state now; `before` is its state so far.
 fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
-    let is_sampled = node.sample.is_some() && node.seen >= Some(node.state_since);
+    let is_sampled = node.sample.is_some() && node.sampled_at >= Some(node.state_since);
     let rejoins = |facts: CommandFacts| facts.is_rejoin() && facts.may_terminate_node(&node.name);
     if model.active_commands().map(Command::facts).any(rejoins) {
         return LaneState::Rejoining;
     }
+
     match node.state {
         NodeState::Frozen => LaneState::Frozen,
         NodeState::Exited(_) => LaneState::Down,
@@ -259,13 +272,14 @@ fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
 
 fn standby_state(model: Model, node: &Node) -> LaneState {
     // This runs at every tick, and mostly no link has a fault.
-    let upstream = model.upstream_of(node).filter(|_| !model.shared.links.is_healthy());
-    let faults = upstream
-        .map(|upstream| model.link_faults(upstream, node))
-        .unwrap_or_default();
+    let faults = match model.upstream_of(node) {
+        Some(upstream) if !model.shared.links.is_healthy() => model.link_faults(upstream, node),
+        _ => Default::default(),
+    };
+
     if node.reported.forked {
         LaneState::Diverged
-    } else if faults.iter().any(|fault| fault.cut || fault.refuse) {
+    } else if faults.iter().any(DirectionFaults::blocks) {
         LaneState::CutOff
     } else if node.sample.as_ref().is_some_and(|sample| sample.replay_paused) {
         LaneState::ReplayPaused
@@ -273,7 +287,7 @@ fn standby_state(model: Model, node: &Node) -> LaneState {
         LaneState::FromArchive
     } else if node.receiver().is_none() {
         LaneState::Disconnected
-    } else if faults.iter().any(|fault| fault.slow.is_some() || fault.rate.is_some()) {
+    } else if faults.iter().any(DirectionFaults::delays) {
         LaneState::SlowLink
     } else {
         LaneState::Standby

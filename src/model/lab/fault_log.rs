@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::terms::WalStatus;
-use crate::model::{Fault, LabStage, Model, ModelMut, NodeName, Stamp};
+use crate::basics::terms::WalStatus;
+use crate::{Fault, LabStage, Model, ModelMut, NodeName, Stamp};
 
 /// Spans kept; a chaos run has hundreds.
 const MAX_SPANS: usize = 10_000;
@@ -22,23 +22,26 @@ pub struct FaultSpan {
 }
 
 /// Records which faults have started or ended since the last call.
-pub(in crate::model) fn record_faults(model: &mut ModelMut) {
+pub(crate) fn record_faults(model: &mut ModelMut) {
     if model.shared.stage != LabStage::Live {
         return;
     }
+
     // What `reset` does to nodes is not a fault.
-    let now = if model.shared.is_resetting() {
+    let active = if model.shared.is_resetting() {
         Vec::new()
     } else {
         active_fault_kinds_and_texts(model.view())
     };
+
     let at = model.shared.now;
     for span in model.fault_log.iter_mut().filter(|s| s.to.is_none()) {
-        if !now.iter().any(|(_, what)| *what == span.what) {
+        if !active.iter().any(|(_, what)| *what == span.what) {
             span.to = Some(at);
         }
     }
-    for (kind, what) in now {
+
+    for (kind, what) in active {
         if !model.fault_log.iter().any(|s| s.to.is_none() && s.what == what) {
             model.fault_log.push(FaultSpan {
                 kind: kind.to_owned(),
@@ -48,13 +51,15 @@ pub(in crate::model) fn record_faults(model: &mut ModelMut) {
             });
         }
     }
+
     let over = model.fault_log.len().saturating_sub(MAX_SPANS);
     model.fault_log.drain(..over);
 }
 
 /// Logs a server process that died and ended all sessions: that fault is over at once.
-pub(in crate::model) fn record_crash(model: &mut ModelMut, node: &NodeName) {
-    let (at, what) = (model.shared.now, format!("a process of {node} died"));
+pub(crate) fn record_crash(model: &mut ModelMut, node: &NodeName) {
+    let at = model.shared.now;
+    let what = format!("a process of {node} died");
     model.fault_log.push(FaultSpan {
         kind: "crash".to_owned(),
         what,
@@ -65,24 +70,25 @@ pub(in crate::model) fn record_crash(model: &mut ModelMut, node: &NodeName) {
 
 /// The faults that `heal` knows, and those that it can't repair.
 fn active_fault_kinds_and_texts(model: Model) -> Vec<(&'static str, String)> {
-    let engine = model
-        .shared
-        .engine_down
+    let faults = model.faults();
+    let mut active: Vec<_> = faults
         .iter()
-        .map(|_| ("engine-lost", "the engine doesn't answer".to_owned()));
-    let slots = model
-        .nodes
-        .iter()
-        .flat_map(|n| n.sample.iter().flat_map(|s| &s.slots).map(move |slot| (&n.name, slot)));
-    let lost = slots.filter(|(_, slot)| slot.wal_status == Some(WalStatus::Lost));
-    let lost = lost.map(|(on, slot)| ("slot-lost", format!("slot {} on {on} is lost", slot.name)));
-    model
-        .faults()
-        .iter()
-        .map(|f| (fault_kind_name(f), describe(f)))
-        .chain(engine)
-        .chain(lost)
-        .collect()
+        .map(|fault| (fault_kind_name(fault), describe(fault)))
+        .collect();
+    if model.shared.engine_down.is_some() {
+        active.push(("engine-lost", "the engine doesn't answer".to_owned()));
+    }
+
+    for node in &model.nodes {
+        let Some(sample) = &node.sample else { continue };
+        let on = &node.name;
+        for slot in &sample.slots {
+            if slot.wal_status == Some(WalStatus::Lost) {
+                active.push(("slot-lost", format!("slot {} on {on} is lost", slot.name)));
+            }
+        }
+    }
+    active
 }
 
 fn fault_kind_name(fault: &Fault) -> &'static str {

@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::segment::Segment;
-use crate::model::network::links::{LinkEnd, LinkFault, LinkFaultKind};
-use crate::model::nodes::sample::NodeState;
-use crate::model::nodes::standby_settings::PauseReason;
-use crate::model::nodes::topology::RegionName;
-use crate::model::{Group, Lab, Model, Node, NodeName};
+use crate::archive::segment::Segment;
+use crate::network::links::{LinkEnd, LinkFault, LinkFaultKind};
+use crate::nodes::sample::NodeState;
+use crate::nodes::standby_settings::PauseReason;
+use crate::nodes::topology::RegionName;
+use crate::{Group, Lab, Model, Node, NodeName};
 
 /// A fault in force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,8 @@ impl Group {
         self.nodes.iter().filter(|n| n.is_running() && self.is_rival_primary(n))
     }
 
-    /// All running primaries of this cluster, the lab's first; None if there is only one. One that is down or frozen accepts no writes.
+    /// All running primaries of this cluster, the lab's first; None if there is only one. One that is down or frozen
+    /// accepts no writes.
     pub fn split_brain_primaries(&self) -> Option<Vec<&NodeName>> {
         let runs = |n: &&Node| n.is_running() && n.is_primary();
         let all: Vec<&NodeName> = self
@@ -66,13 +67,16 @@ impl Model<'_> {
         if self.shared.links.is_healthy() {
             return Vec::new();
         }
+
         let regions = self.shared.regions.isolated_regions(&self.shared.links);
         let by_region =
             |a: &LinkEnd, b: &LinkEnd| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
-        let mut isolated = self.shared.links.isolated_ends(self.linked_nodes().into_iter());
-        if !regions.is_empty() {
-            isolated.clear();
-        }
+        let isolated = if regions.is_empty() {
+            self.shared.links.isolated_ends(self.linked_nodes().into_iter())
+        } else {
+            Vec::new()
+        };
+
         let is_covered = |f: &LinkFault| {
             let whole = by_region(&f.from, &f.to) || isolated.contains(&f.from) || isolated.contains(&f.to);
             f.both && f.kind == LinkFaultKind::Cut && whole
@@ -119,15 +123,13 @@ impl Model<'_> {
 
 impl Lab {
     /// Lets each of several groups see the faults of the others.
-    pub(in crate::model) fn share_node_faults(&mut self) {
+    pub(crate) fn share_node_faults(&mut self) {
         if self.group_count() > 1 {
-            let of = |group: &Group| {
-                group
-                    .node_faults()
-                    .map(|fault| (group.number, fault))
-                    .collect::<Vec<_>>()
-            };
-            self.shared.node_faults = self.groups.iter().flat_map(of).collect();
+            let faults = self
+                .groups
+                .iter()
+                .flat_map(|group| group.node_faults().map(|fault| (group.number, fault)));
+            self.shared.node_faults = faults.collect();
         }
     }
 }
@@ -139,7 +141,7 @@ impl Group {
             // Its restore has failed, and is about to remove it.
             NodeState::Exited(_) if n.is_restored && n.sample.is_none() => None,
             NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
-            // To pause at its target is what it is for.
+            // A restored copy is meant to pause at its target, so that is no fault.
             NodeState::Created | NodeState::Running | NodeState::Unknown if n.is_restored => None,
             NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival_primary(n) => {
                 Some(Fault::Rival(n.name.clone()))

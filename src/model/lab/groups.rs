@@ -1,18 +1,18 @@
-//! A lab: its groups, and what they have in common ([`Shared`]). A group is the nodes of one history: a primary with its standbys, a rule,
-//! clients and a ledger.
+//! A lab: its groups, and what they have in common ([`Shared`]). A group is the nodes of one history: a primary with
+//! its standbys, a rule, clients and a ledger.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::lessons::condition::{Condition, Metric, QuantityValue};
-use crate::model::lessons::script::{Script, Step, StepProgress};
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::topology::GroupName;
-use crate::model::{Group, NodeName, Shared, Stamp};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::lessons::condition::{Condition, Metric, QuantityValue};
+use crate::lessons::script::{Script, Step, StepProgress};
+use crate::nodes::sql_result::SqlResult;
+use crate::nodes::topology::GroupName;
+use crate::{Group, NodeName, Shared, Stamp};
 
 /// How many client numbers each group has.
 pub const CLIENTS_PER_GROUP: u32 = 1_000_000;
@@ -107,7 +107,7 @@ impl Lab {
     }
 
     /// The group with this number, to change it.
-    pub(in crate::model) fn nth_mut(&mut self, number: usize) -> ModelMut<'_> {
+    pub(crate) fn nth_mut(&mut self, number: usize) -> ModelMut<'_> {
         ModelMut {
             shared: &mut self.shared,
             group: &mut self.groups[number],
@@ -131,7 +131,7 @@ impl Lab {
     }
 
     /// The number of the group that a condition names, or of the group of its node; else the first.
-    pub(in crate::model) fn group_of(&self, condition: &Condition) -> Option<usize> {
+    pub(crate) fn group_of(&self, condition: &Condition) -> Option<usize> {
         match condition.group() {
             Some(name) => self.group_index_by_name(name),
             None => Some(
@@ -144,11 +144,11 @@ impl Lab {
     }
 
     /// Whether a condition holds in its group, and its value.
-    pub(in crate::model) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
-        let group = self.group_of(condition);
-        group.map_or((false, QuantityValue::Unknown), |number| {
-            condition.holds_with_value(self.group_at(number))
-        })
+    pub(crate) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
+        match self.group_of(condition) {
+            Some(number) => condition.holds_with_value(self.group_at(number)),
+            None => (false, QuantityValue::Unknown),
+        }
     }
 
     /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
@@ -162,6 +162,7 @@ impl Lab {
             .map_or(&[][..], Step::conditions)
             .iter()
             .map(Condition::metric);
+
         let value_of = |metric: &Metric| {
             let group_model = self
                 .iter()
@@ -173,12 +174,18 @@ impl Lab {
     }
 
     /// Sets up groups with these names; a lab of one group needs no name.
-    pub(in crate::model) fn init_groups(&mut self, names: Vec<Option<GroupName>>) {
-        let alone = names.len() < 2;
-        self.shared.group_names = names.iter().flatten().filter(|_| !alone).cloned().collect();
+    pub(crate) fn init_groups(&mut self, names: Vec<Option<GroupName>>) {
+        let has_several = names.len() > 1;
+        self.shared.group_names = if has_several {
+            names.iter().flatten().cloned().collect()
+        } else {
+            Vec::new()
+        };
+
         self.groups.resize_with(names.len().max(1), Group::default);
         for (number, (group, name)) in self.groups.iter_mut().zip(names).enumerate() {
-            (group.number, group.group_name) = (number, name.filter(|_| !alone));
+            group.number = number;
+            group.group_name = if has_several { name } else { None };
         }
     }
 
@@ -201,13 +208,18 @@ impl Lab {
         else {
             return lab;
         };
+
         let asks = script.question_at_step(step).is_some();
         // If the text was skipped, the next actions have already started. They could reveal the answer.
         let was_passed = script.at > step;
-        (script.at, script.reread, script.interactive, script.hints) = (step, None, true, 0);
+        script.at = step;
+        script.reread = None;
+        script.interactive = true;
+        script.hints = 0;
         if let Some(result) = script.results.get(step) {
             journal.truncate(result.after);
         }
+
         script.results.truncate(step);
         script.progress = if asks {
             StepProgress::Asking(*now)
@@ -218,7 +230,8 @@ impl Lab {
         lab
     }
 
-    /// A redacted copy, without the journal entries, running commands and results of SQL and steps whose text `is_secret`.
+    /// A redacted copy, without the journal entries, running commands and results of SQL and steps whose text
+    /// `is_secret`.
     #[must_use]
     pub fn redacted(&self, is_secret: impl Fn(&str) -> bool) -> Self {
         let mut lab = self.clone();
@@ -228,12 +241,13 @@ impl Lab {
         let Shared {
             journal,
             ops,
-            sql_results: answers,
+            sql_results,
             sql,
             script,
             ..
         } = &mut lab.shared;
-        let shows = |result: &SqlResult| {
+
+        let shows_secret = |result: &SqlResult| {
             let error = result.error.iter().map(|(_, text)| text);
             result
                 .rows
@@ -243,71 +257,67 @@ impl Lab {
                 .chain(error)
                 .any(|text| is_secret(text))
         };
+
         journal.redact(&is_secret);
         ops.retain(|_, op| {
             op.command
                 .as_ref()
                 .is_none_or(|command| !is_secret(&command.to_string()))
         });
-        answers.retain(|_, result| !shows(result));
-        sql.take_if(|(_, result)| shows(result));
+        sql_results.retain(|_, result| !shows_secret(result));
+        sql.take_if(|(_, result)| shows_secret(result));
+
         if let Some(script) = script {
             script.transcript.clear();
             script.last_error.take_if(|text| is_secret(text));
             script.goal.feedback.take_if(|text| is_secret(text));
-        }
-        for result in script.iter_mut().flat_map(|script| &mut script.results) {
-            for text in [&mut result.detail, &mut result.wording]
-                .into_iter()
-                .filter(|text| is_secret(text))
-            {
-                text.clear();
+            for result in &mut script.results {
+                for text in [&mut result.detail, &mut result.wording] {
+                    if is_secret(text) {
+                        text.clear();
+                    }
+                }
             }
         }
         lab
     }
 
     /// Writes a message about no particular group into the journal.
-    pub(in crate::model) fn log(&mut self, who: Actor, tone: Tone, text: impl Into<String>) {
+    pub(crate) fn log(&mut self, who: Actor, tone: Tone, text: impl Into<String>) {
         self.shared.announce(who, tone, text, Vec::new());
     }
 
     /// Changes one group, and addresses the effects to it.
-    pub(in crate::model) fn with_group(
-        &mut self,
-        group: usize,
-        apply: impl FnOnce(&mut ModelMut) -> Vec<Effect>,
-    ) -> Vec<Effect> {
+    pub(crate) fn with_group(&mut self, group: usize, apply: impl FnOnce(&mut ModelMut) -> Vec<Effect>) -> Vec<Effect> {
         route_effects(group, apply(&mut self.nth_mut(group)))
     }
 
-    /// The same on each group in turn.
-    pub(in crate::model) fn for_each_group(
-        &mut self,
-        mut apply: impl FnMut(&mut ModelMut) -> Vec<Effect>,
-    ) -> Vec<Effect> {
+    /// Changes each group in turn, and addresses the effects to it.
+    pub(crate) fn for_each_group(&mut self, mut apply: impl FnMut(&mut ModelMut) -> Vec<Effect>) -> Vec<Effect> {
         (0..self.group_count())
             .flat_map(|group| self.with_group(group, &mut apply))
             .collect()
     }
 }
 
-/// Wraps effects for a group's clients or nodes in [`Effect::Of`]; the first group's stay bare, as in a lab that has no other.
-pub(in crate::model) fn route_effects(group: usize, effects: Vec<Effect>) -> Vec<Effect> {
+/// Wraps effects for a group's clients or nodes in [`Effect::Of`]; the first group's stay bare, as in a lab that has no
+/// other.
+pub(crate) fn route_effects(group: usize, effects: Vec<Effect>) -> Vec<Effect> {
     let is_for_group = |e: &Effect| {
         matches!(
             e,
             Effect::Writer(_) | Effect::Readers(_) | Effect::Burst(_) | Effect::Heartbeat(_) | Effect::Probe(_)
         )
     };
-    let to = |e: Effect| {
+
+    let route = |e: Effect| {
         if group > 0 && is_for_group(&e) {
             Effect::Of(group, Box::new(e))
         } else {
             e
         }
     };
-    effects.into_iter().map(to).collect()
+    effects.into_iter().map(route).collect()
 }
 
 impl Deref for Model<'_> {

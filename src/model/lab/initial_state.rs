@@ -1,21 +1,21 @@
 //! The initial state of a lab, also after `reset`.
 
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::action::Action;
-use crate::model::failover::detector::Detector;
-use crate::model::failover::handover::Timeline;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, LabConfig, OpOutput};
-use crate::model::network::links::Links;
-use crate::model::network::regions::Regions;
-use crate::model::nodes::sample::NodeState;
-use crate::model::nodes::topology::NodePlan;
-use crate::model::primaries::shared_rows::ConflictPolicy;
-use crate::model::restore::RecoveryLog;
-use crate::model::work::client_log::ClientLog;
-use crate::model::work::durability_guarantee::RuleCoverage;
-use crate::model::work::ledger::Ledger;
-use crate::model::{Lab, LabStage, ModelMut, Node, Writer};
+use crate::commands::CommandOrigin;
+use crate::commands::action::Action;
+use crate::failover::detector::Detector;
+use crate::failover::handover::Timeline;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, LabConfig, OpOutput};
+use crate::network::links::Links;
+use crate::network::regions::Regions;
+use crate::nodes::sample::NodeState;
+use crate::nodes::topology::NodePlan;
+use crate::primaries::shared_rows::ConflictPolicy;
+use crate::restore::RecoveryLog;
+use crate::work::client_log::ClientLog;
+use crate::work::durability_guarantee::RuleCoverage;
+use crate::work::ledger::Ledger;
+use crate::{Lab, LabStage, ModelMut, Node, Writer};
 
 /// Sets up the groups and starts bring-up.
 pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
@@ -33,6 +33,7 @@ pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
         follows: true,
         ..Writer::default()
     };
+
     lab.for_each_group(|model| {
         model.heartbeat = true;
         model.writer = writer.clone();
@@ -46,13 +47,14 @@ pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
 impl ModelMut<'_> {
     fn reset_to_topology(&mut self) {
         let topology = self.shared.topology.clone();
-        let here = |plan: &&NodePlan| self.group_name.is_none() || plan.group == self.group_name;
-        let plans: Vec<&NodePlan> = topology.nodes.iter().filter(here).collect();
+        let is_in_group = |plan: &&NodePlan| self.group_name.is_none() || plan.group == self.group_name;
+        let plans: Vec<&NodePlan> = topology.nodes.iter().filter(is_in_group).collect();
         self.nodes = plans
             .iter()
             .map(|n| Node::new(n.name.clone(), n.upstream.clone()))
             .collect();
         self.primary = plans.iter().find(|n| n.upstream.is_none()).map(|n| n.name.clone());
+
         self.shared.links = Links::default();
         self.archive.reset(topology.archive);
         self.shared.regions = Regions::from_topology(&topology);
@@ -60,7 +62,7 @@ impl ModelMut<'_> {
     }
 
     /// Forgets everything that happened before a `reset`.
-    pub(in crate::model) fn reset_state(&mut self, happened: &OpOutput) -> Vec<Effect> {
+    pub(crate) fn reset_state(&mut self, output: &OpOutput) -> Vec<Effect> {
         self.reset_to_topology();
         self.group.writer.plan.clone_from(&self.group.writer.first);
         self.readers.set_plan(None);
@@ -72,17 +74,23 @@ impl ModelMut<'_> {
         self.timelines.clear();
         self.rejoins.clear();
         self.recovery = RecoveryLog::default();
-        (self.shared.copies, self.shared.exam, self.shared.shop) = (None, None, None);
+        self.shared.copies = None;
+        self.shared.exam = None;
+        self.shared.shop = None;
         self.shared.comparisons.clear();
         self.shared.traces.clear();
-        (self.writer.away, self.writer.guests) = (None, None);
+        self.writer.away = None;
+        self.writer.guests = None;
         self.shared.subscription_status.clear();
         self.shared.conflict_policy = ConflictPolicy::Off;
         for node in &mut self.nodes {
             node.state = NodeState::Running;
         }
-        let mut effects = start_writer_and_heartbeat(self, happened);
-        effects.extend(self.shared.watch.take().map(|_| Effect::Watch(None)));
+
+        let mut effects = start_writer_and_heartbeat(self, output);
+        if self.shared.watch.take().is_some() {
+            effects.push(Effect::Watch(None));
+        }
         effects
     }
 }
@@ -100,14 +108,14 @@ pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Ve
     else {
         return Vec::new();
     };
+
     model.shared.stage = LabStage::Live;
     model.shared.bring_up_ms = Some(*ms);
     let now = model.shared.now;
-    model
-        .shared
-        .subscription_status
-        .iter_mut()
-        .for_each(|subscription| subscription.since = now);
+    for subscription in &mut model.shared.subscription_status {
+        subscription.since = now;
+    }
+
     model.shared.postgres.clone_from(postgres);
     let identifiers: Vec<u64> = std::iter::once(*system_identifier)
         .chain(others.iter().copied())
@@ -116,16 +124,18 @@ pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Ve
     model.foreign_node = None;
     model.shared.platform.clone_from(platform);
     model.shared.phase.clear();
+
     if model.number == 0 {
-        let frozen = platform
-            .no_freezer
-            .iter()
-            .map(|why| format!("nodes can't be frozen here: {why}"));
-        let direct = platform.direct_links.iter();
-        let direct = direct.map(|why| format!("links between nodes are direct and can't be faulted: {why}"));
-        for text in frozen.chain(direct) {
+        if let Some(why) = &platform.no_freezer {
+            let text = format!("nodes can't be frozen here: {why}");
             model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
         }
+
+        if let Some(why) = &platform.direct_links {
+            let text = format!("links between nodes are direct and can't be faulted: {why}");
+            model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
+        }
+
         if let Some(why) = &platform.sidecar_reason {
             model.log(
                 Actor::Lab,
@@ -134,31 +144,38 @@ pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Ve
             );
         }
     }
+
     model.ledger = Ledger::default();
     model.writer.log = ClientLog::default();
     model.verification = None;
     model.unsafe_election = None;
     model.rule_coverage = RuleCoverage::default();
     model.sampled_rule = None;
-    (model.shared.sql, model.shared.user_sql) = (None, None);
+    model.shared.sql = None;
+    model.shared.user_sql = None;
     model.shared.sql_results.clear();
     model.shared.sessions.clear();
     model.writer.follows = true;
     model.group.writer.plan.target.clone_from(&model.group.primary);
+
     // No earlier target has writes left to answer.
     model.group.writer.arrived.clone_from(&model.group.primary);
+
     for node in &mut model.nodes {
-        (node.phase, node.history) = (None, Some(0));
-        if let Some((_, sample)) = samples
-            .iter()
-            .find(|(name, _)| *name == node.name && node.sample.is_none())
+        node.phase = None;
+        node.history = Some(0);
+        if node.sample.is_none()
+            && let Some((_, sample)) = samples.iter().find(|(name, _)| *name == node.name)
         {
-            (node.sample, node.seen) = (Some(sample.clone()), Some(now));
+            node.sample = Some(sample.clone());
+            node.sampled_at = Some(now);
             if node.state == NodeState::Created {
-                (node.state, node.state_since) = (NodeState::Running, now);
+                node.state = NodeState::Running;
+                node.state_since = now;
             }
         }
     }
+
     if let Some(node) = model.primary.clone() {
         model.timelines = vec![Timeline {
             id: 1,
@@ -169,12 +186,13 @@ pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Ve
             parent_index: None,
         }];
     }
+
     model.detector = Detector::default();
-    let beat = model.primary.clone().filter(|_| model.heartbeat);
+    let heartbeat_target = if model.heartbeat { model.primary.clone() } else { None };
     model.heartbeat_since = model.shared.now;
     vec![
         Effect::Writer(model.writer.plan.clone()),
-        Effect::Heartbeat(beat),
+        Effect::Heartbeat(heartbeat_target),
         Effect::Probe(None),
     ]
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, CommandScope};
-use crate::model::{ExactStep, Model, ModelMut, Stamp};
+use crate::commands::{Command, CommandScope};
+use crate::{ExactStep, Model, ModelMut, Stamp};
 
 const MAX_ENTRIES: usize = 2_000;
 
@@ -34,7 +34,7 @@ impl Actor {
     }
 }
 
-/// Whether an entry is good or bad news.
+/// The severity of an entry, which decides its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tone {
     /// Neither good nor bad.
@@ -53,7 +53,6 @@ pub struct JournalEntry {
     /// Where it comes from.
     #[serde(rename = "who")]
     pub actor: Actor,
-    /// Whether it is good or bad news.
     pub tone: Tone,
     /// One sentence.
     pub text: String,
@@ -82,7 +81,7 @@ impl Journal {
     }
 
     /// Removes the entries from this number on.
-    pub(in crate::model) fn truncate(&mut self, entry: usize) {
+    pub(crate) fn truncate(&mut self, entry: usize) {
         self.entries.truncate(entry.saturating_sub(self.dropped));
     }
 
@@ -111,18 +110,19 @@ impl Journal {
     }
 
     /// The number of the newest entry that ends with this text.
-    pub(in crate::model) fn last_with(&self, text: &str) -> Option<usize> {
+    pub(crate) fn last_with(&self, text: &str) -> Option<usize> {
         self.entries
             .iter()
             .rposition(|entry| entry.text.ends_with(text))
             .map(|i| self.dropped + i)
     }
 
-    /// The newest entry is the result of the command whose entry is `asked`.
-    pub(in crate::model) fn link_result(&mut self, asked: Option<usize>) {
-        if let Some(asked) = asked {
+    /// Records that the newest entry is the result of the command in the entry `command_entry`, and forgets such links
+    /// of dropped entries.
+    pub(crate) fn link_result(&mut self, command_entry: Option<usize>) {
+        if let Some(command_entry) = command_entry {
             self.results
-                .insert(asked, self.total_entries_written().saturating_sub(1));
+                .insert(command_entry, self.total_entries_written().saturating_sub(1));
         }
         self.results = self.results.split_off(&self.dropped);
     }
@@ -168,18 +168,12 @@ impl<'a> Model<'a> {
 
 impl ModelMut<'_> {
     /// Writes a message about this group into the journal.
-    pub(in crate::model) fn log(&mut self, actor: Actor, tone: Tone, text: impl Into<String>) {
+    pub(crate) fn log(&mut self, actor: Actor, tone: Tone, text: impl Into<String>) {
         self.log_with_steps(actor, tone, text, Vec::new());
     }
 
-    /// The same, with the exact steps.
-    pub(in crate::model) fn log_with_steps(
-        &mut self,
-        actor: Actor,
-        tone: Tone,
-        text: impl Into<String>,
-        steps: Vec<ExactStep>,
-    ) {
+    /// Writes a message about this group into the journal, with the exact steps behind it.
+    pub(crate) fn log_with_steps(&mut self, actor: Actor, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
         let text = text.into();
         // SQL results start with the node's name, which can also be the group's: don't repeat it.
         let is_named = |name: &str| {
@@ -187,6 +181,7 @@ impl ModelMut<'_> {
                 .iter()
                 .any(|verb| text.starts_with(&format!("{name} {verb}: ")))
         };
+
         let text = match &self.group_name {
             Some(name) if !is_named(&name.to_string()) => format!("{name}: {text}"),
             _ => text,
@@ -194,8 +189,9 @@ impl ModelMut<'_> {
         self.shared.announce(actor, tone, text, steps);
     }
 
-    /// The same about a command. It leaves out the group's name where the command concerns several groups.
-    pub(in crate::model) fn log_command(
+    /// Writes a message about a command into the journal. It leaves out the group's name where the command concerns
+    /// several groups.
+    pub(crate) fn log_command(
         &mut self,
         command: &Command,
         actor: Actor,

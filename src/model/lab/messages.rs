@@ -1,34 +1,35 @@
-//! Messages (everything that can happen) and effects (work for the adapters). The stream of messages is the lab's whole history.
+//! Messages (everything that can happen) and effects (work for the adapters). The stream of messages is the lab's whole
+//! history.
 
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::segment::Segment;
-use crate::model::basics::terms::CommitLevel;
-use crate::model::commands::action::Action;
-use crate::model::commands::{Command, CommandOrigin, Rate};
-use crate::model::failover::detector::Probe;
-use crate::model::failover::election::PollAnswer;
-use crate::model::failover::lineage::Rejoined;
-use crate::model::lessons::script::{GoalQuery, QueryRun, Script};
-use crate::model::nodes::sample::{NodeObservation, Observation, OtherSlots, Sample};
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::topology::{GroupName, Topology};
-use crate::model::nodes::watch::WatchAnswer;
-use crate::model::primaries::row_changes::{ContentionResult, WriteMix};
-use crate::model::primaries::schema_change::SchemaChange;
-use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
-use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::model::restore::RestoreOutput;
-use crate::model::work::comparison::ComparisonTable;
-use crate::model::work::exam::{Grade, Trial};
-use crate::model::work::ledger::{Ack, IdRange, WriteIds};
-use crate::model::work::node_rows::ClusterReading;
-use crate::model::work::readers::{ReadPulse, ReadTargets};
-use crate::model::work::shop::ShopActivity;
-use crate::model::work::trace::CommitTrace;
-use crate::model::{ExactStep, Lsn, NodeName, OpId};
+use crate::archive::segment::Segment;
+use crate::basics::terms::CommitLevel;
+use crate::commands::action::Action;
+use crate::commands::{Command, CommandOrigin, Rate};
+use crate::failover::detector::Probe;
+use crate::failover::election::PollAnswer;
+use crate::failover::lineage::Rejoined;
+use crate::lessons::script::{GoalQuery, QueryRun, Script};
+use crate::nodes::sample::{NodeObservation, Observation, OtherSlots, Sample};
+use crate::nodes::sql_result::SqlResult;
+use crate::nodes::topology::{GroupName, Topology};
+use crate::nodes::watch::WatchAnswer;
+use crate::primaries::row_changes::{ContentionResult, WriteMix};
+use crate::primaries::schema_change::SchemaChange;
+use crate::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
+use crate::primaries::subscriptions::ResolvedSubscription;
+use crate::restore::RestoreOutput;
+use crate::work::comparison::ComparisonTable;
+use crate::work::exam::{Grade, Trial};
+use crate::work::ledger::{Ack, IdRange, WriteIds};
+use crate::work::node_rows::ClusterReading;
+use crate::work::readers::{ReadPulse, ReadTargets};
+use crate::work::shop::ShopActivity;
+use crate::work::trace::CommitTrace;
+use crate::{ExactStep, Lsn, NodeName, OpId};
 
 /// What the first message says about the lab.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -74,12 +75,11 @@ pub struct WriterPlan {
 
 impl Default for WriterPlan {
     fn default() -> Self {
-        let (rate, level) = (Rate::PerSecond(20), CommitLevel::On);
         Self {
             target: None,
             clients: 4,
-            rate,
-            level,
+            rate: Rate::PerSecond(20),
+            level: CommitLevel::On,
             mix: None,
             paused: false,
             held: false,
@@ -128,7 +128,7 @@ pub struct Platform {
     /// Why the relays run in a container on the nodes' network; None where they run in this program.
     #[serde(rename = "beside", default, skip_serializing_if = "Option::is_none")]
     pub sidecar_reason: Option<String>,
-    /// Why nodes can't be frozen; None where they can.
+    /// Why nodes couldn't be frozen. Only older recordings have it.
     #[serde(default)]
     pub no_freezer: Option<String>,
 }
@@ -355,7 +355,7 @@ pub enum Msg {
     FirstAck(NodeName),
     /// A session ended while it was idle, and the server's message; empty if the connection broke without one.
     SessionEnded(NodeName, String),
-    /// A node is a standby again, and this became of its slots that the lab did not create.
+    /// A node is a standby again: what happened to those of its slots that the lab did not create.
     OtherSlots(NodeName, OtherSlots),
     /// These answers to the query that this operation began to watch have changed.
     Watched(OpId, Vec<(NodeName, WatchAnswer)>),
@@ -404,7 +404,8 @@ impl Msg {
     }
 }
 
-/// Work for the adapters. Each `Run` is answered by one `Msg::Done` with its number; an operation may need several in turn.
+/// Work for the adapters. Each `Run` is answered by one `Msg::Done` with its number; an operation may need several in
+/// turn.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Execute this action.
@@ -421,13 +422,15 @@ pub enum Effect {
     Probe(Option<u64>),
     /// Answer a command from outside: the operations to wait for, or why it is refused.
     Answer(u64, Result<Vec<OpId>, String>),
-    /// Keep reading the query that this operation began to watch, and send `Msg::Watched` when an answer changes; None stops that.
+    /// Keep reading the query that this operation began to watch, and send `Msg::Watched` when an answer changes; None
+    /// stops that.
     Watch(Option<(OpId, String)>),
     /// Run a goal's query; `Msg::Queried` answers it.
     Query(QueryRun, GoalQuery),
     /// Ask a node why its configuration files aren't in force; `Msg::Queried` answers it.
     CheckConfigFiles(QueryRun, NodeName),
-    /// Submit `verify` as the lab's own command. It returns as a message, so a replay never starts one that its recording lacks.
+    /// Submit `verify` as the lab's own command. It returns as a message, so a replay never starts one that its
+    /// recording lacks.
     Verify,
     /// Close the lesson's sessions, even if a statement runs in them.
     CloseSql,

@@ -1,19 +1,20 @@
 //! Observations of servers and the passing of time: what changes the model without a command.
 
-use crate::model::archive::reports as archive_reports;
-use crate::model::basics::terms::{Stream, WalStatus};
-use crate::model::basics::text::{count_with_noun, singular_or_plural};
-use crate::model::commands::requests;
-use crate::model::failover::{late_standbys, poll_standbys};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::lab::{fault_log, wording};
-use crate::model::nodes::sample::{LockWait, LogLine, NodeObservation, NodeState, Observation, Role, Sample, SlotRow};
-use crate::model::nodes::standby_settings::Shortfall;
-use crate::model::nodes::{clean_stop, disk, lifecycle, recovery, roles, subscribers};
-use crate::model::replication::status::LinkStatus;
-use crate::model::work::write_results;
-use crate::model::{LabStage, LogEntry, ModelMut, Node, NodeName, Stamp, restore};
+use crate::archive::reports as archive_reports;
+use crate::basics::terms::{Stream, WalStatus};
+use crate::basics::text::{count_with_noun, singular_or_plural};
+use crate::commands::requests;
+use crate::failover::{late_standbys, poll_standbys};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::lab::{fault_log, wording};
+use crate::nodes::node::SampledPosition;
+use crate::nodes::sample::{LockWait, LogLine, NodeObservation, NodeState, Observation, Role, Sample, SlotRow};
+use crate::nodes::standby_settings::Shortfall;
+use crate::nodes::{clean_stop, disk, lifecycle, recovery, roles, subscribers};
+use crate::replication::status::LinkStatus;
+use crate::work::write_results;
+use crate::{LabStage, LogEntry, ModelMut, Node, NodeName, Stamp, restore};
 
 const LOG_LINES: usize = 500;
 
@@ -24,7 +25,7 @@ const REPORT_UNREACHABLE_AFTER_MS: u64 = 500;
 /// Applies an observation of a node or of shared infrastructure.
 pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
     match observation {
-        // `disk_space_line::record_free_space` handles it for the whole lab.
+        // `update` passes it to `disk::record_free_space`, for the whole lab.
         Observation::Disk(_) => {}
         Observation::Store(listing) => {
             model.archive.store = *listing;
@@ -70,38 +71,41 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
             recovery::follow_log(model, &name, &lines);
             archive_reports::follow_log(model, &name, &lines);
             disk::report_full_disk(model, &name, &lines);
+
             let at = model.shared.now;
             if let Some(node) = model.node_mut(&name) {
                 node.logs.extend(lines.into_iter().map(|line| LogEntry { at, line }));
                 let over = node.logs.len().saturating_sub(LOG_LINES);
                 node.logs.drain(..over);
             }
+
             lifecycle::report_exits(model);
         }
     }
     Vec::new()
 }
 
-/// A standby that is ahead of its upstream's fork only repeats a line in its log (facts, "Electing safely").
+/// A standby that is ahead of its upstream's fork only repeats a line in its log (`docs/facts.md`, "Electing safely").
 fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let forked = |l: &LogLine| l.text.contains("forked off current database system timeline");
-    let Some(node) = model
-        .node_mut(name)
-        .filter(|n| !n.reported.forked && lines.iter().any(forked))
-    else {
+    let Some(node) = model.node_mut(name) else { return };
+    if node.reported.forked || !lines.iter().any(forked) {
         return;
-    };
+    }
+
     node.reported.forked = true;
     let text = wording::describe_standby_past_fork(model.view(), name);
     model.log(Actor::Lab, Tone::Bad, text);
 }
 
-/// A server process killed by a signal ends all sessions, and only the log says so. With the startup process the whole server ends.
+/// Reports a server process that was killed by a signal. That ends all sessions, and only the log says so. The startup
+/// process doesn't count: its death ends the whole server, which is reported as an exit.
 fn report_crash(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let crash = |l: &LogLine| l.text.contains(") was terminated by signal ") && !l.text.starts_with("startup process");
     if !lines.iter().any(crash) {
         return;
     }
+
     let text = format!(
         "a server process of {name} was killed: PostgreSQL ends all its sessions and recovers. Clients are warned to \
          expect a rollback, but what was flushed is committed"
@@ -110,31 +114,35 @@ fn report_crash(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     fault_log::record_crash(model, name);
 }
 
-/// PostgreSQL finds a setting lower than the primary's: it pauses replay, or ends. The severity of the log line before shows which.
+/// Reports that PostgreSQL has found a setting lower than the primary's. It then pauses replay or shuts down; the
+/// severity of the preceding log line shows which.
 fn report_setting_below_primary(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let Some(node) = model.node(name) else { return };
-    let mut before = node.logs.back().map(|l| l.line.severity.clone());
+    let mut previous_severity = node.logs.back().map(|l| l.line.severity.clone());
     let mut logged_shortfalls = Vec::new();
     for line in lines {
         if let Some(low) = Shortfall::from_log(&line.text) {
-            logged_shortfalls.push((low, before.as_deref() == Some("FATAL")));
+            logged_shortfalls.push((low, previous_severity.as_deref() == Some("FATAL")));
         }
-        before = Some(line.severity.clone());
+        previous_severity = Some(line.severity.clone());
     }
-    for (mut low, ends) in logged_shortfalls {
+
+    for (mut low, shuts_down) in logged_shortfalls {
         let Some(node) = model.node(name) else { return };
         let known = node.shortfall.clone().filter(|old| old.is_same(&low));
-        low.source = known
-            .as_ref()
-            .map_or_else(|| model.source_of_value(node, &low), |old| old.source.clone());
+        low.source = match &known {
+            Some(old) => old.source.clone(),
+            None => model.source_of_value(node, &low),
+        };
         let why = low.to_string();
         if let Some(node) = model.node_mut(name) {
             node.shortfall = Some(low);
         }
-        if known.is_some() && !ends {
+        if known.is_some() && !shuts_down {
             continue;
         }
-        let text = if ends {
+
+        let text = if shuts_down {
             format!(
                 "{name} shuts down, because it can't replay: {why}. `raise {name}` raises the setting and starts {name}"
             )
@@ -148,21 +156,24 @@ fn report_setting_below_primary(model: &mut ModelMut, name: &NodeName, lines: &[
     }
 }
 
-/// Records whether the user paused replay: two samples saw the pause, one at the primary came between, and no setting is too low.
-/// A pause by PostgreSQL comes with a line in the log.
+/// Records whether the user paused replay. That is so if two samples in a row show the pause, the primary was sampled
+/// since the first of them, and no setting is too low. A pause by PostgreSQL comes with a line in the log.
 fn record_replay_pause(model: &mut ModelMut, name: &NodeName, was_paused: bool) {
     let Some(node) = model.node(name) else { return };
     let Some(sample) = &node.sample else { return };
-    let over = node.shortfall.as_ref().is_some_and(|low| low.is_resolved(sample));
-    let paused = sample.replay_paused;
+    let is_shortfall_resolved = node.shortfall.as_ref().is_some_and(|low| low.is_resolved(sample));
+
     // The primary may have restarted, or be restarting, with settings that no sample has shown yet.
-    let since = node.before.map(|(at, ..)| at);
-    let shown = |source: &Node| !source.is_running() || (source.is_responding() && source.seen > since);
-    let known = model.source_of(node).is_none_or(shown);
-    let by_hand = paused && (node.paused_by_user || (was_paused && known && model.setting_shortfalls(node).is_empty()));
+    let previous_sample_at = node.previous_position.map(|position| position.sampled_at);
+    let has_known_settings =
+        |source: &Node| !source.is_running() || (source.is_responding() && source.sampled_at > previous_sample_at);
+    let are_settings_known = model.source_of(node).is_none_or(has_known_settings);
+    let paused_by_user = sample.replay_paused
+        && (node.paused_by_user || (was_paused && are_settings_known && model.setting_shortfalls(node).is_empty()));
+
     let Some(node) = model.node_mut(name) else { return };
-    node.paused_by_user = by_hand;
-    if over {
+    node.paused_by_user = paused_by_user;
+    if is_shortfall_resolved {
         node.shortfall = None;
     }
 }
@@ -213,49 +224,61 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
     let Some(node) = model.node_mut(name) else {
         return Vec::new();
     };
+
     let was_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
-    let silent = node.unreachable.take();
+    let outage = node.unreachable.take();
     if node.state == NodeState::Created {
         node.state = NodeState::Running;
         node.state_since = now;
     }
-    let ruled = sample.role == Role::Primary && !sample.settings.synchronous_standby_names.is_empty();
+
+    let has_sync_rule = sample.role == Role::Primary && !sample.settings.synchronous_standby_names.is_empty();
     let last = node.sample.as_ref().filter(|s| s.role == sample.role);
     node.wal_rates = [wal_bytes_per_second(node, now, &sample), node.wal_rates[0]];
-    node.before = node.seen.zip(last).map(|(at, s)| (at, s.timeline, s.wal));
-    node.seen = Some(now);
-    let before = node.sample.replace(sample);
+    node.previous_position = node.sampled_at.zip(last).map(|(sampled_at, last)| SampledPosition {
+        sampled_at,
+        timeline: last.timeline,
+        wal: last.wal,
+    });
+    node.sampled_at = Some(now);
+    let previous = node.sample.replace(sample);
     let was_reported = std::mem::take(&mut node.reported.unreachable);
+
     record_replay_pause(model, name, was_paused);
     if model.shared.is_resetting() {
         return Vec::new();
     }
-    model.ledger.had_sync_rule |= ruled;
-    if let Some((since, _)) = silent.filter(|_| was_reported) {
+
+    model.ledger.had_sync_rule |= has_sync_rule;
+    if was_reported && let Some((since, _)) = outage {
         let text = format!("{name} answers again after {:.1} s", now.ms_since(since) as f64 / 1e3);
         model.log(Actor::Lab, Tone::Good, text);
     }
-    let effects = roles::follow_sample(model, name, before.as_ref());
-    subscribers::report_changes(model, name, before.as_ref());
-    archive_reports::follow_sample(model, name, before.as_ref());
+
+    let effects = roles::follow_sample(model, name, previous.as_ref());
+    subscribers::report_changes(model, name, previous.as_ref());
+    archive_reports::follow_sample(model, name, previous.as_ref());
     if model.primary.as_ref() == Some(name) {
         write_results::resolve_guarantee(model);
     }
-    let serves = model.write_target_name() == Some(name);
-    if serves {
+
+    let is_write_target = model.write_target_name() == Some(name);
+    if is_write_target {
         report_blocked_commits(model);
     }
+
     report_link_state_changes(model, Some(name));
     report_slot_status_changes(model, name);
-    if serves {
+    if is_write_target {
         report_unknown_sync_standbys(model);
     }
     effects
 }
 
-/// WAL bytes per second since the last sample. After a late sample the next comes early, so the interval counts as `SAMPLE_INTERVAL_MS` at least.
+/// WAL bytes per second since the last sample. After a late sample the next comes early, so the interval counts as
+/// `SAMPLE_INTERVAL_MS` at least.
 fn wal_bytes_per_second(node: &Node, now: Stamp, sample: &Sample) -> u64 {
-    let Some((seen, last)) = node.seen.zip(node.sample.as_ref()) else {
+    let Some((seen, last)) = node.sampled_at.zip(node.sample.as_ref()) else {
         return 0;
     };
     sample.wal.bytes_ahead_of(last.wal).saturating_mul(1_000) / now.ms_since(seen).max(SAMPLE_INTERVAL_MS)
@@ -269,11 +292,12 @@ fn report_slot_status_changes(model: &mut ModelMut, name: &NodeName) {
         .map(|s| s.row)
         .collect();
     for row in rows {
-        let (Some(node), Some(status)) = (model.node_mut(name), row.wal_status) else {
-            continue;
-        };
-        let before = node.reported.slots.insert(row.name.clone(), status);
-        if before.is_some_and(|b| b != status) || (before.is_none() && status != WalStatus::Reserved) {
+        let Some(node) = model.node_mut(name) else { continue };
+        let Some(status) = row.wal_status else { continue };
+
+        // A new slot is reported only if it isn't healthy.
+        let previous = node.reported.slots.insert(row.name.clone(), status);
+        if status != previous.unwrap_or(WalStatus::Reserved) {
             let (tone, text) = wording::describe_slot_wal_status(model.view(), name, &row);
             model.log(Actor::Lab, tone, text);
         }
@@ -282,12 +306,14 @@ fn report_slot_status_changes(model: &mut ModelMut, name: &NodeName) {
 
 /// Reports once which connections the rule counts though they are not, or may not be, standbys of the lab.
 fn report_unknown_sync_standbys(model: &mut ModelMut) {
-    let now = model.view().describe_foreign_senders();
-    let before = std::mem::replace(&mut model.reported_impostors, now.clone());
-    for text in now.iter().filter(|text| !before.contains(text)) {
+    let current = model.view().describe_foreign_senders();
+    let reported = std::mem::replace(&mut model.reported_impostors, current.clone());
+    for text in current.iter().filter(|text| !reported.contains(text)) {
         model.log(Actor::Lab, Tone::Warn, text.clone());
     }
-    if now.is_empty() && !before.is_empty() && !model.write_target_rule_text().unwrap_or_default().trim().is_empty() {
+
+    let are_all_gone = current.is_empty() && !reported.is_empty();
+    if are_all_gone && !model.write_target_rule_text().unwrap_or_default().trim().is_empty() {
         let server = model
             .write_target_name()
             .map_or(String::new(), |server| format!(" of {server}"));
@@ -302,18 +328,17 @@ fn report_unknown_sync_standbys(model: &mut ModelMut) {
 fn report_blocked_commits(model: &mut ModelMut) {
     let waiting = model.view().blocked_commits().iter().filter(|w| w.listed).count();
     // Without a rule PostgreSQL is just releasing them.
-    let ruled = model
+    let has_sync_rule = model
         .write_target_rule_text()
         .is_some_and(|text| !text.trim().is_empty());
-    let own = model.view().replab_recently_stalled() || model.view().is_comparing_rules();
+    let is_caused_by_replab = model.view().replab_recently_stalled() || model.view().is_comparing_rules();
+
     match (model.reported_waiting, waiting) {
-        (0, 1..) if ruled && !own => {
+        (0, 1..) if has_sync_rule && !is_caused_by_replab => {
             let whom = model.view().required_standbys().describe();
             let server = model.write_target_name().map_or("the primary", NodeName::as_str);
-            let (commits, wait) = (
-                count_with_noun(waiting as u64, "commit"),
-                singular_or_plural(waiting as u64, "waits", "wait"),
-            );
+            let commits = count_with_noun(waiting as u64, "commit");
+            let wait = singular_or_plural(waiting as u64, "waits", "wait");
             let text =
                 format!("{commits} {wait} for a synchronous standby ({whom}): done on {server}, not acknowledged");
             model.log(Actor::Lab, Tone::Warn, text);
@@ -329,13 +354,13 @@ fn report_blocked_commits(model: &mut ModelMut) {
 
 fn report_lock_wait(model: &mut ModelMut, name: &NodeName, locked: Option<LockWait>) {
     let Some(node) = model.node_mut(name) else { return };
-    let before = std::mem::replace(&mut node.reported.lock_holder, locked.as_ref().map(|locked| locked.pid));
+    let reported_holder = std::mem::replace(&mut node.reported.lock_holder, locked.as_ref().map(|locked| locked.pid));
     match locked {
-        Some(locked) if before != Some(locked.pid) => {
+        Some(locked) if reported_holder != Some(locked.pid) => {
             let text = wording::describe_lock_wait(name, &locked);
             model.log(Actor::Lab, Tone::Warn, text);
         }
-        None if before.is_some() => {
+        None if reported_holder.is_some() => {
             model.log(
                 Actor::Lab,
                 Tone::Good,
@@ -346,12 +371,14 @@ fn report_lock_wait(model: &mut ModelMut, name: &NodeName, locked: Option<LockWa
     }
 }
 
-/// Reports once when the state of a standby's link changes: of links that a sample of `seen` can show, or of all.
+/// Reports once when the state of a standby's link changes. With `sampled_node`, only the links of that node and of its
+/// standbys are checked.
 fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeName>) {
     if model.shared.is_resetting() || model.view().is_comparing_rules() {
         return;
     }
-    let concerns = |n: &Node| sampled_node.is_none_or(|seen| n.name == *seen || n.follows(seen));
+
+    let concerns = |n: &Node| sampled_node.is_none_or(|sampled| n.name == *sampled || n.follows(sampled));
     for status in model.view().replication_status_of(concerns) {
         let word = match &status.link {
             LinkStatus::Connected(state) => state.to_string(),
@@ -363,33 +390,36 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
         let Some(upstream) = status.upstream.as_ref() else {
             continue;
         };
+
         // An upstream that doesn't answer has only old values, and its own state is reported elsewhere.
         let upstream_answers = model.node(upstream).is_some_and(Node::is_responding);
+
         // Links that broke while replab was stalled recover automatically; those that don't are reported later.
         let lost = matches!(status.link, LinkStatus::LastKnown { .. } | LinkStatus::Disconnected);
-        let own = lost && model.view().replab_recently_stalled();
+        let is_caused_by_stall = lost && model.view().replab_recently_stalled();
         let cut = model.shared.links.faults_between_nodes(upstream, &status.name).cut;
         let Some(node) = model.node_mut(&status.name) else {
             continue;
         };
+
         let frozen = node.is_frozen();
-        let receives = node
-            .sample
-            .as_ref()
-            .is_some_and(|s| s.receiver.as_ref().is_some_and(|r| r.status == Stream::Streaming));
+        let receives = node.receiver().is_some_and(|r| r.status == Stream::Streaming);
         let believes_connected = cut && receives && node.is_responding();
-        if own && node.is_running() {
+        if is_caused_by_stall && node.is_running() {
             continue;
         }
+
         // A standby whose upstream lacks its WAL connects again and again, and never streams.
         let is_attempt = matches!(status.link, LinkStatus::Connected(state) if state != Stream::Streaming);
         if is_attempt && node.reported.link == "disconnected" {
             continue;
         }
-        let before = std::mem::replace(&mut node.reported.link, word.clone());
-        if before == word || before.is_empty() {
+
+        let reported = std::mem::replace(&mut node.reported.link, word.clone());
+        if reported == word || reported.is_empty() {
             continue;
         }
+
         let name = &status.name;
         let (tone, text) = match status.link {
             LinkStatus::LastKnown { state, .. } if frozen => (
@@ -419,20 +449,23 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
 }
 
 fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
-    let (now, resetting) = (model.shared.now, model.shared.is_resetting());
+    let now = model.shared.now;
+    let resetting = model.shared.is_resetting();
     let Some(node) = model.node_mut(name) else { return };
     let since = node.unreachable.as_ref().map_or(now, |(since, _)| *since);
     node.unreachable = Some((since, why.clone()));
+
     // One missed sample only means a busy machine, and a node that is down or frozen was reported already.
-    let new = !node.reported.unreachable && node.sample.is_some() && node.is_running();
-    let lasts = now.ms_since(since) >= REPORT_UNREACHABLE_AFTER_MS;
-    if new && lasts && !resetting && !model.node(name).is_some_and(|node| model.view().is_starting(node)) {
-        model
-            .node_mut(name)
-            .iter_mut()
-            .for_each(|node| node.reported.unreachable = true);
+    let is_unreported = !node.reported.unreachable && node.sample.is_some() && node.is_running();
+    let has_lasted = now.ms_since(since) >= REPORT_UNREACHABLE_AFTER_MS;
+    if is_unreported && has_lasted && !resetting && !model.node(name).is_some_and(|node| model.view().is_starting(node))
+    {
+        if let Some(node) = model.node_mut(name) {
+            node.reported.unreachable = true;
+        }
         model.log(Actor::Lab, Tone::Warn, wording::describe_unreachable_node(name, &why));
     }
+
     report_link_state_changes(model, Some(name));
 }
 
@@ -445,17 +478,21 @@ pub fn record_operation_phase(model: &mut ModelMut, node: Option<&NodeName>, tex
     Vec::new()
 }
 
-/// replab itself was stalled: it sampled no server and its relays carried nothing, so silence during that time doesn't count.
+/// replab itself was stalled: it sampled no server and its relays carried nothing, so silence during that time doesn't
+/// count.
 pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
     let now = model.shared.now;
+    model.shared.stall_ended_at = Some(now);
     // The heartbeat was stalled, too.
-    (model.shared.stall_ended_at, model.heartbeat_since) = (Some(now), now);
+    model.heartbeat_since = now;
     model.detector.reset_timers(now);
+
     let lasted = if stalled_ms < 10_000 {
         format!("{:.1} s", stalled_ms as f64 / 1e3)
     } else {
         format!("{} s", stalled_ms / 1_000)
     };
+
     let text = format!(
         "replab was stalled for {lasted}. Meanwhile it sampled no node, wrote nothing and carried nothing on its links: no \
          node is to blame for that silence"
@@ -468,18 +505,20 @@ pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
 
 /// Checks what time alone changes: silent links, slow stops, the failure detector and late standbys.
 pub fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
-    if model.shared.stage == LabStage::Live {
-        report_link_state_changes(model, None);
-        lifecycle::report_exits(model);
-        clean_stop::explain_slow_stops(model);
-        restore::follow_store(model);
-        let mut effects = roles::follow_primary(model);
-        effects.extend(archive_reports::check_store(model));
-        effects.extend(poll_standbys::fail_over_if_primary_dead(model));
-        for command in late_standbys::repoint_returned_standbys(model) {
-            effects.extend(requests::run_lab_issued_command(model, command));
-        }
-        return effects;
+    if model.shared.stage != LabStage::Live {
+        return Vec::new();
     }
-    Vec::new()
+
+    report_link_state_changes(model, None);
+    lifecycle::report_exits(model);
+    clean_stop::explain_slow_stops(model);
+    restore::follow_store(model);
+
+    let mut effects = roles::follow_primary(model);
+    effects.extend(archive_reports::check_store(model));
+    effects.extend(poll_standbys::fail_over_if_primary_dead(model));
+    for command in late_standbys::repoint_returned_standbys(model) {
+        effects.extend(requests::run_lab_issued_command(model, command));
+    }
+    effects
 }

@@ -1,12 +1,12 @@
 //! Which groups a message or a command concerns.
 
-use crate::model::commands::requests::{self, Accepted};
-use crate::model::commands::{Command, CommandFacts, CommandOrigin, CommandScope};
-use crate::model::lab::groups::route_effects;
-use crate::model::lab::messages::{Effect, Msg};
-use crate::model::nodes::sample::Observation;
-use crate::model::nodes::topology::GroupName;
-use crate::model::{Group, Lab, ModelMut, NodeName, OpId};
+use crate::commands::requests::{self, Accepted};
+use crate::commands::{Command, CommandFacts, CommandOrigin, CommandScope};
+use crate::lab::groups::route_effects;
+use crate::lab::messages::{Effect, Msg};
+use crate::nodes::sample::Observation;
+use crate::nodes::topology::GroupName;
+use crate::{Group, Lab, ModelMut, NodeName, OpId};
 
 /// The groups that a message concerns.
 pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
@@ -49,11 +49,12 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
 fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a Command), String> {
     let (group, command) = command.split_group();
     if let Some(name) = group {
-        return lab
+        let number = lab
             .group_index_by_name(name)
-            .map(|number| (vec![number], command))
-            .ok_or_else(|| unknown_group_message(lab, name));
+            .ok_or_else(|| unknown_group_message(lab, name))?;
+        return Ok((vec![number], command));
     }
+
     let facts = command.facts();
     let groups = match facts.scope {
         CommandScope::Lab => vec![0],
@@ -64,28 +65,17 @@ fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a
     Ok((groups, command))
 }
 
-/// The group that has all these nodes; None if there are no nodes.
+/// The group that has all nodes that a command names; None if it names none.
 fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, String> {
     let mut found: Option<(usize, &NodeName)> = None;
     for name in &facts.names {
-        let group = lab.group_index_of_node(name).ok_or_else(|| {
-            let names: Vec<&str> = lab
-                .groups
-                .iter()
-                .flat_map(Group::node_names)
-                .map(NodeName::as_str)
-                .collect();
-            format!("there is no node {name}; the nodes are {}", names.join(", "))
-        })?;
+        let group = lab
+            .group_index_of_node(name)
+            .ok_or_else(|| unknown_node_message(lab, name))?;
         match found {
             Some((other, first)) if other != group => {
-                if facts.crosses_groups
-                    && lab
-                        .shared
-                        .subscription_status
-                        .iter()
-                        .any(|subscription| subscription.uses_link_between(first, name))
-                {
+                let subscriptions = &lab.shared.subscription_status;
+                if facts.crosses_groups && subscriptions.iter().any(|status| status.uses_link_between(first, name)) {
                     continue;
                 }
                 return Err(format!(
@@ -95,7 +85,18 @@ fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, Stri
             _ => found = Some((group, name)),
         }
     }
+
     Ok(found.map(|(group, _)| group))
+}
+
+fn unknown_node_message(lab: &Lab, name: &NodeName) -> String {
+    let names: Vec<&str> = lab
+        .groups
+        .iter()
+        .flat_map(Group::node_names)
+        .map(NodeName::as_str)
+        .collect();
+    format!("there is no node {name}; the nodes are {}", names.join(", "))
 }
 
 fn unknown_group_message(lab: &Lab, name: &GroupName) -> String {
@@ -150,17 +151,25 @@ fn start_in_groups(
     }))
 }
 
-/// Combines the results of several groups: an error only if all refused.
+/// Combines the results of several groups. It is an error, the last one, only if all refused.
 fn combine_results(all: impl Iterator<Item = Result<Accepted, String>>) -> Result<Accepted, String> {
-    let (started, refused): (Vec<_>, Vec<_>) = all.partition(Result::is_ok);
-    match refused.into_iter().next_back() {
-        Some(why) if started.is_empty() => why,
-        _ => {
-            let (ids, effects): (Vec<_>, Vec<_>) = started.into_iter().flatten().unzip();
-            Ok((
-                ids.into_iter().flatten().collect(),
-                effects.into_iter().flatten().collect(),
-            ))
+    let mut all_ids = Vec::new();
+    let mut all_effects = Vec::new();
+    let mut any_started = false;
+    let mut last_refusal = None;
+    for result in all {
+        match result {
+            Ok((ids, effects)) => {
+                any_started = true;
+                all_ids.extend(ids);
+                all_effects.extend(effects);
+            }
+            Err(why) => last_refusal = Some(why),
         }
+    }
+
+    match last_refusal {
+        Some(why) if !any_started => Err(why),
+        _ => Ok((all_ids, all_effects)),
     }
 }

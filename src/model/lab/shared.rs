@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::CommandOrigin;
-use crate::model::commands::action::SqlRights;
-use crate::model::lab::journal::{Actor, Journal, JournalEntry, Tone};
-use crate::model::lab::messages::Platform;
-use crate::model::lessons::script::Script;
-use crate::model::network::links::{Links, Traffic};
-use crate::model::network::regions::Regions;
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::sql_sessions::SqlSessionStatus;
-use crate::model::nodes::topology::{GroupName, Subscription, Topology};
-use crate::model::nodes::watch::Watch;
-use crate::model::primaries::shared_rows::{ConflictPolicy, DiffResult};
-use crate::model::primaries::subscriptions::SubscriptionStatus;
-use crate::model::work::comparison::ComparisonTable;
-use crate::model::work::exam::{Grade, Trial};
-use crate::model::work::shop::ShopActivity;
-use crate::model::work::trace::CommitTrace;
-use crate::model::{ExactStep, Fault, LabStage, NodeName, Op, OpId, Stamp};
+use crate::commands::CommandOrigin;
+use crate::commands::action::SqlRights;
+use crate::lab::journal::{Actor, Journal, JournalEntry, Tone};
+use crate::lab::messages::Platform;
+use crate::lessons::script::Script;
+use crate::network::links::{Links, Traffic};
+use crate::network::regions::Regions;
+use crate::nodes::sql_result::SqlResult;
+use crate::nodes::sql_sessions::SqlSessionStatus;
+use crate::nodes::topology::{GroupName, Subscription, Topology};
+use crate::nodes::watch::Watch;
+use crate::primaries::shared_rows::{ConflictPolicy, DiffResult};
+use crate::primaries::subscriptions::SubscriptionStatus;
+use crate::work::comparison::ComparisonTable;
+use crate::work::exam::{Grade, Trial};
+use crate::work::shop::ShopActivity;
+use crate::work::trace::CommitTrace;
+use crate::{ExactStep, Fault, LabStage, NodeName, Op, OpId, Stamp};
 
 /// The state that all groups share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -78,7 +78,7 @@ pub struct Shared {
     pub unplanned_status: Vec<SubscriptionStatus>,
     /// Two groups, and the last comparison of their copies.
     pub copies: Option<([GroupName; 2], DiffResult)>,
-    /// When that was.
+    /// When `copies` was last compared.
     pub compared_at: Stamp,
     #[serde(rename = "settling")]
     pub conflict_policy: ConflictPolicy,
@@ -164,18 +164,12 @@ impl Shared {
         self.script.as_ref().or(self.suspended_script.as_ref())
     }
 
-    pub(in crate::model) fn lesson_mut(&mut self) -> Option<&mut Script> {
+    pub(crate) fn lesson_mut(&mut self) -> Option<&mut Script> {
         self.script.as_mut().or(self.suspended_script.as_mut())
     }
 
     /// Writes a message about the whole lab into the journal.
-    pub(in crate::model) fn announce(
-        &mut self,
-        actor: Actor,
-        tone: Tone,
-        text: impl Into<String>,
-        steps: Vec<ExactStep>,
-    ) {
+    pub(crate) fn announce(&mut self, actor: Actor, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
         let at = self.now;
         self.journal.add(JournalEntry {
             at,

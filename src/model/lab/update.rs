@@ -1,24 +1,26 @@
 //! The only place where the model changes: it passes each message to the module that handles it.
 
-use crate::model::commands::{Command, CommandOrigin, admit, member, outcomes, requests, trace};
-use crate::model::failover::{client_failover, downtime, poll_standbys, promotion};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
-use crate::model::lab::{fault_log, initial_state, observations, routing, wording};
-use crate::model::lessons::playing;
-use crate::model::nodes::sample::{NodeObservation, Observation};
-use crate::model::nodes::{disk, watch};
-use crate::model::primaries::subscription_status;
-use crate::model::work::{client_limit, comparison, read_routing, write_results};
-use crate::model::{Lab, ModelMut, Stamp, incident};
+use crate::commands::{Command, CommandOrigin, admit, member, outcomes, requests, trace};
+use crate::failover::{client_failover, downtime, poll_standbys, promotion};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
+use crate::lab::{fault_log, initial_state, observations, routing, wording};
+use crate::lessons::playing;
+use crate::nodes::sample::{NodeObservation, Observation};
+use crate::nodes::{disk, watch};
+use crate::primaries::subscription_status;
+use crate::work::{client_limit, comparison, read_routing, write_results};
+use crate::{Lab, ModelMut, Stamp, incident};
 
 /// Applies what happened at `at`, and returns the work that follows.
 pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     lab.shared.now = lab.shared.now.max(at);
     let writes = matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..));
-    // What these frequent messages change, the next tick adds to the timeline.
+
+    // Changes by these frequent messages are added to the timeline at the next tick, not at once.
     let is_sample = matches!(msg, Msg::Observed(Observation::Node(_, NodeObservation::Sample(_))));
     let is_frequent = writes || is_sample || matches!(msg, Msg::Pulse(_) | Msg::Reads(_));
+
     let mut effects = match msg {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
         Msg::Command(command, origin) => on_command(lab, command, origin),
@@ -39,9 +41,11 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
                 result: Ok(up.clone()),
                 steps,
             };
-            let first = lab.with_group(0, |model| outcomes::complete_operation(model, id, outcome));
-            let others = (1..lab.group_count()).flat_map(|group| lab.with_group(group, |model| model.reset_state(&up)));
-            first.into_iter().chain(others.collect::<Vec<_>>()).collect()
+            let mut effects = lab.with_group(0, |model| outcomes::complete_operation(model, id, outcome));
+            for group in 1..lab.group_count() {
+                effects.extend(lab.with_group(group, |model| model.reset_state(&up)));
+            }
+            effects
         }
         msg @ (Msg::Observed(_)
         | Msg::Tried(_)
@@ -69,6 +73,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
                 .collect()
         }
     };
+
     if !writes {
         lab.share_node_faults();
         effects.extend(subscription_status::refresh_subscriptions(lab));
@@ -76,11 +81,15 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         effects.extend(client_limit::limit_clients(lab));
         effects.extend(lab.for_each_group(read_routing::route_reads));
     }
+
     lab.close_dead_sessions();
     effects.extend(lab.for_each_group(requests::resume_deferred));
     if !is_frequent {
-        (0..lab.group_count()).for_each(|group| incident::record_changes(&mut lab.nth_mut(group)));
+        for group in 0..lab.group_count() {
+            incident::record_changes(&mut lab.nth_mut(group));
+        }
     }
+
     effects.extend(playing::advance_lesson(lab));
     lab.for_each_group(|model| {
         fault_log::record_faults(model);
@@ -96,12 +105,13 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
 fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Effect> {
     let is_from_exam = lab.shared.is_from_exam(origin);
     let undo = command.inverse(lab.first_group());
-    let is_learners = origin != CommandOrigin::Lab && !is_from_exam;
-    let allowed = if is_learners {
+    let is_from_learner = origin != CommandOrigin::Lab && !is_from_exam;
+    let allowed = if is_from_learner {
         admit::check_task_allows(&lab.shared, &command)
     } else {
         Ok(())
     };
+
     let (answer, mut effects) = match allowed.and_then(|()| routing::request_command(lab, command.clone(), origin)) {
         Ok((ops, effects)) => {
             if !is_from_exam {
@@ -114,8 +124,9 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Eff
             (Err(why), Vec::new())
         }
     };
+
     let now = lab.shared.now;
-    if let Some(script) = lab.shared.lesson_mut().filter(|_| is_learners) {
+    if is_from_learner && let Some(script) = lab.shared.lesson_mut() {
         script.record_command(now, &command, answer.is_err());
     }
     if let CommandOrigin::External(number) = origin {
@@ -177,7 +188,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             Vec::new()
         }
         Msg::Shop(activity) => {
-            // A reset has ended the trial, if there is none.
+            // Without a trial the report is late: a reset has ended it.
             model.shared.shop = model.shared.exam.is_some().then_some(activity);
             Vec::new()
         }

@@ -1,24 +1,27 @@
 //! Journal messages about events that no command caused.
 
-use crate::model::basics::terms::WalStatus;
-use crate::model::basics::text::{count_with_noun, singular_or_plural};
-use crate::model::failover::downtime;
-use crate::model::failover::lineage::HistoryEntry;
-use crate::model::lab::journal::Tone;
-use crate::model::nodes::sample::{LockWait, OtherSlots, SlotRow};
-use crate::model::primaries::subscriptions::SubscriptionStatus;
-use crate::model::{Model, Node, NodeName};
+use crate::basics::terms::WalStatus;
+use crate::basics::text::{count_with_noun, singular_or_plural};
+use crate::failover::downtime;
+use crate::failover::lineage::HistoryEntry;
+use crate::lab::journal::Tone;
+use crate::nodes::sample::{LockWait, OtherSlots, SlotRow};
+use crate::primaries::subscriptions::SubscriptionStatus;
+use crate::{Model, Node, NodeName};
 
 /// For a running node that can't be queried, with the error of the server or the operating system.
 pub fn describe_unreachable_node(name: &NodeName, why: &str) -> String {
     if why.contains("53300") {
         return format!("{name} has too many connections: the lab can't open a session to monitor it ({why})");
     }
+
     // 57P03 is cannot_connect_now: the server starts or shuts down.
-    let what = match (why.contains("57P03"), why.contains("shutting down")) {
-        (true, false) => "does not accept connections yet",
-        (true, true) => "does not accept connections any more",
-        (false, _) => "does not answer SQL",
+    let what = if !why.contains("57P03") {
+        "does not answer SQL"
+    } else if why.contains("shutting down") {
+        "does not accept connections any more"
+    } else {
+        "does not accept connections yet"
     };
     format!("{name} {what} ({why})")
 }
@@ -33,15 +36,14 @@ pub fn describe_lock_wait(name: &NodeName, locked: &LockWait) -> String {
         query,
         open_s,
     } = locked;
-    let (sessions, wait) = (
-        count_with_noun(*waiting, "session"),
-        singular_or_plural(*waiting, "waits", "wait"),
-    );
+    let sessions = count_with_noun(*waiting, "session");
+    let wait = singular_or_plural(*waiting, "waits", "wait");
     let holder = if holder.is_empty() {
         String::new()
     } else {
         format!(" ({holder})")
     };
+
     format!(
         "{sessions} on {name} {wait} for a lock on {table}. Process {pid}{holder} holds it, in a transaction that has been open for {open_s} s; its last \
          statement is `{query}`. End that transaction: `sql {name} SELECT pg_terminate_backend({pid})`"
@@ -54,6 +56,7 @@ pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
     let Some(upstream) = upstream else {
         return format!("{name} can't follow its upstream: their histories have diverged");
     };
+
     let pair = model.history_pair(name, &upstream);
     let why = match (pair.node.last(), pair.source.get(pair.node.len())) {
         (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.index == b.index) => {
@@ -70,20 +73,19 @@ pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
 /// For a standby whose history differs from its upstream's.
 pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeName) -> String {
     let pair = model.history_pair(name, upstream);
-    let on = |line: &[HistoryEntry]| {
-        line.last()
+    let last_timeline = |history: &[HistoryEntry]| {
+        history
+            .last()
             .map_or_else(|| "a history of its own".to_owned(), ToString::to_string)
     };
-    let why = pair.describe_timeline_id_clash().map_or_else(
-        || {
-            format!(
-                "{name} is on {}, and {upstream} on {}",
-                on(&pair.node),
-                on(&pair.source)
-            )
-        },
-        |why| format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
-    );
+    let why = match pair.describe_timeline_id_clash() {
+        Some(why) => format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
+        None => format!(
+            "{name} is on {}, and {upstream} on {}",
+            last_timeline(&pair.node),
+            last_timeline(&pair.source)
+        ),
+    };
     format!("{name} has diverged from {upstream}: {why}. {name} is not a copy of {upstream}; `rejoin {name}` fixes it")
 }
 
@@ -91,7 +93,7 @@ pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeN
 pub fn describe_lost_session(model: Model, session: &NodeName, node: &NodeName, message: &str) -> String {
     let during = model
         .active_commands()
-        .find(|command| downtime::ends(model, command, node));
+        .find(|command| downtime::may_stop_node(model, command, node));
     match (message, during) {
         ("", Some(command)) => {
             format!(
@@ -108,19 +110,21 @@ pub fn describe_lost_session(model: Model, session: &NodeName, node: &NodeName, 
 /// For a slot whose `wal_status` has changed; if it is lost, with PostgreSQL's reason where it gives one.
 /// A slot that no standby of this node uses may belong to a former standby, another program or the user.
 pub fn describe_slot_wal_status(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
-    let (slot, status) = (&row.name, row.wal_status.unwrap_or(WalStatus::Unknown));
-    let is_its = |n: &Node| n.name.as_str() == slot && n.follows(on);
-    let is_a_standbys = !row.logical && model.nodes.iter().any(is_its);
+    let slot = &row.name;
+    let status = row.wal_status.unwrap_or(WalStatus::Unknown);
+    let uses_slot = |node: &&Node| !row.logical && node.slot_name() == Some(slot) && node.follows(on);
+    let standby = model.nodes.iter().find(uses_slot).map(|node| node.name.as_str());
     let subscription = model
         .shared
         .subscription_status
         .iter()
         .find(|subscription| subscription.publisher == *on && subscription.name() == *slot);
+
     let who = match subscription {
         Some(subscription) => subscription.to.as_str(),
-        None if is_a_standbys => slot,
-        None => "its consumer",
+        None => standby.unwrap_or("its consumer"),
     };
+
     let why = row
         .invalidated
         .as_ref()
@@ -143,7 +147,7 @@ pub fn describe_slot_wal_status(model: Model, on: &NodeName, row: &SlotRow) -> (
                  what {to} has missed stays missing"
             ),
         ),
-        WalStatus::Lost if !is_a_standbys => (
+        WalStatus::Lost if standby.is_none() => (
             Tone::Bad,
             format!(
                 "{is}: it can't be used any more, and no standby of {on} streams from it. \
@@ -153,13 +157,13 @@ pub fn describe_slot_wal_status(model: Model, on: &NodeName, row: &SlotRow) -> (
         WalStatus::Lost if model.has_archive() => (
             Tone::Bad,
             format!(
-                "{is}: {slot} can't stream the WAL that it lacks. `archive fetch {slot}` lets it catch up from the archive"
+                "{is}: {who} can't stream the WAL that it lacks. `archive fetch {who}` lets it catch up from the archive"
             ),
         ),
         WalStatus::Lost => (
             Tone::Bad,
             format!(
-                "{is}: the standby {slot} can't use this slot any more. `rejoin {slot}` brings the standby back with a new slot"
+                "{is}: the standby {who} can't use this slot any more. `rejoin {who}` brings the standby back with a new slot"
             ),
         ),
         WalStatus::Unknown => (Tone::Plain, is),
@@ -168,7 +172,8 @@ pub fn describe_slot_wal_status(model: Model, on: &NodeName, row: &SlotRow) -> (
 
 /// For the slots of other programs on a node that is a standby again.
 pub fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
-    let (source, mut sentences) = (&slots.source, Vec::new());
+    let source = &slots.source;
+    let mut sentences = Vec::new();
     if let Some(first) = slots.kept.first() {
         sentences.push(format!(
             "{node} still has slots of other programs: {}. They did not move to {source}. Each keeps its WAL on {node} until it is dropped: \
@@ -176,23 +181,24 @@ pub fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, Str
             slots.kept.join(", ")
         ));
     }
+
     if !slots.gone.is_empty() {
         let gone = slots.gone.join(", ");
         sentences.push(format!(
             "Slots of other programs were discarded with the old data of {node}: {gone}"
         ));
     }
+
     if !slots.moved.is_empty() {
         let moved = slots.moved.join(", ");
         sentences.push(format!(
             "Failover slots are on {source} now, and {node} has dropped its old ones: {moved}"
         ));
     }
-    let is_left_alone = slots.kept.is_empty() && slots.gone.is_empty();
-    (
-        if is_left_alone { Tone::Plain } else { Tone::Warn },
-        sentences.join(". "),
-    )
+
+    let needs_attention = !slots.kept.is_empty() || !slots.gone.is_empty();
+    let tone = if needs_attention { Tone::Warn } else { Tone::Plain };
+    (tone, sentences.join(". "))
 }
 
 #[cfg(test)]

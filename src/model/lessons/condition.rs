@@ -1,4 +1,5 @@
-//! Conditions that lessons wait for and check, such as `replay_lag(s1) < 1MB`: a quantity of the model, a comparison, a value with its unit.
+//! Conditions that lessons wait for and check, such as `replay_lag(s1) < 1MB`: a quantity of the model, a comparison, a
+//! value with its unit.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,16 +11,16 @@ mod metric;
 mod quantities;
 mod words;
 
-pub use crate::model::basics::units::Dimension;
 pub use metric::Metric;
 pub use quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 pub use words::SESSION_NAME_RULE;
 pub(super) use words::format_log_line;
 
-use crate::model::basics::aliases::{spelling_for_recordings, with_alias_resolved};
-use crate::model::basics::units;
-use crate::model::nodes::topology::GroupName;
-use crate::model::{Model, NodeName};
+use crate::basics::aliases::{spelling_for_recordings, with_alias_resolved};
+use crate::basics::units;
+pub use crate::basics::units::Dimension;
+use crate::nodes::topology::GroupName;
+use crate::{Model, NodeName};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Comparison {
@@ -74,11 +75,13 @@ pub struct ConditionError(String);
 impl Condition {
     /// Whether it holds now, and the quantity's value. With an unknown value it never holds.
     pub fn holds_with_value(&self, model: Model) -> (bool, QuantityValue) {
-        let now = self.metric.current_value(model);
-        if let (Comparison::Contains | Comparison::NotContains, QuantityValue::Text(part)) = (self.cmp, &self.value) {
-            return words::match_substring(now, self.cmp == Comparison::Contains, part);
+        let actual = self.metric.current_value(model);
+        if self.cmp.is_substring_match()
+            && let QuantityValue::Text(part) = &self.value
+        {
+            return words::match_substring(actual, self.cmp == Comparison::Contains, part);
         }
-        (comparison_holds(&now, self.cmp, &self.value), now)
+        (comparison_holds(&actual, self.cmp, &self.value), actual)
     }
 
     /// A value of its quantity, with the unit.
@@ -105,7 +108,8 @@ impl Condition {
         self.metric.group.as_ref()
     }
 
-    /// Whether it must name a group where a lab has several: it names no node or session, and its value isn't the same for all groups.
+    /// Whether it must name a group where a lab has several: it names no node or session, and its value isn't the same
+    /// for all groups.
     pub fn needs_group_name(&self) -> bool {
         const SHARED: [&str; 6] = [
             "copies",
@@ -128,26 +132,29 @@ impl Condition {
 
     /// The word that its quantity must equal, if it is a word.
     pub fn expected_word(&self) -> Option<&str> {
-        if let (QuantityValue::Text(word), Comparison::Eq) = (&self.value, self.cmp) {
-            Some(word)
-        } else {
-            None
+        match &self.value {
+            QuantityValue::Text(word) if self.cmp == Comparison::Eq => Some(word),
+            QuantityValue::Text(_) | QuantityValue::Number(_) | QuantityValue::Lines(_) | QuantityValue::Unknown => {
+                None
+            }
         }
     }
 
     /// A lint: why this well-formed condition can never hold, or never fail.
     pub fn why_always_true_or_false(&self) -> Option<String> {
-        let (quantity, name) = (self.metric.quantity, self.quantity_name());
-        let is_of_sign = |c: &char| "!=<>~".contains(*c);
+        let quantity = self.metric.quantity;
+        let name = self.quantity_name();
+        let is_sign_char = |c: &char| "!=<>~".contains(*c);
         let sign: String = self
             .text
             .chars()
-            .skip_while(|c| !is_of_sign(c))
-            .take_while(is_of_sign)
+            .skip_while(|c| !is_sign_char(c))
+            .take_while(is_sign_char)
             .collect();
         if COMPARISONS.iter().all(|(known, _)| *known != sign) {
             return Some(format!("`{sign}` is no comparison; there are = != < <= > >= ~ !~"));
         }
+
         let ordered = matches!(
             self.cmp,
             Comparison::Lt | Comparison::Le | Comparison::Gt | Comparison::Ge
@@ -165,13 +172,16 @@ impl Condition {
 
     /// The quantity's session argument.
     pub fn session_argument(&self) -> Option<&NodeName> {
-        self.metric
-            .of
-            .as_ref()
-            .filter(|_| self.metric.quantity.of == ArgumentKind::Session)
+        if self.metric.quantity.of == ArgumentKind::Session {
+            self.metric.of.as_ref()
+        } else {
+            None
+        }
     }
 }
 
+/// Compares two numbers or two texts. Texts that differ only in case are equal, and texts that are both numbers are
+/// compared as numbers.
 fn comparison_holds(actual: &QuantityValue, cmp: Comparison, expected: &QuantityValue) -> bool {
     let order = match (actual, expected) {
         (QuantityValue::Number(a), QuantityValue::Number(b)) => a.partial_cmp(b),
@@ -225,14 +235,19 @@ impl FromStr for Condition {
             .filter_map(|(sign, cmp)| text.find(sign).map(|at| (at, *sign, *cmp)))
             .min_by_key(|(at, sign, _)| (*at, std::cmp::Reverse(sign.len())))
             .ok_or_else(metric::syntax_error)?;
-        let (left, right) = (text[..at].trim(), text[at + sign.len()..].trim());
+        let left = text[..at].trim();
+        let right = text[at + sign.len()..].trim();
+
         let metric: Metric = left.parse()?;
         let quantity = metric.quantity;
         words::check_comparison(quantity, cmp).map_err(ConditionError)?;
         let value = parse_value(quantity, right)?;
-        if let (QuantityValue::Text(word), false) = (&value, cmp.is_substring_match()) {
+        if !cmp.is_substring_match()
+            && let QuantityValue::Text(word) = &value
+        {
             words::require_allowed_value(quantity.name, word).map_err(ConditionError)?;
         }
+
         Ok(Self {
             text: with_alias_resolved(text.trim()),
             metric,
@@ -249,11 +264,8 @@ fn parse_value(quantity: &Quantity, value_text: &str) -> Result<QuantityValue, C
     if matches!(quantity.dimension, Dimension::Text | Dimension::Lines) {
         return Ok(QuantityValue::Text(value_text.trim_matches(['\'', '"']).to_owned()));
     }
-    Ok(QuantityValue::Number(parse_number(
-        quantity.name,
-        quantity.dimension,
-        value_text,
-    )?))
+
+    parse_number(quantity.name, quantity.dimension, value_text).map(QuantityValue::Number)
 }
 
 /// Parses a size with its unit, such as `1MB`, into bytes.
@@ -266,38 +278,43 @@ pub fn parse_size_bytes(text: &str) -> Result<u64, ConditionError> {
     }
 }
 
-/// A number with its unit, in the base unit of the quantity `name`.
+/// Parses a number with its unit into the base unit of `dimension`. `name` is the quantity's, for error messages.
 fn parse_number(name: &str, dimension: Dimension, text: &str) -> Result<f64, ConditionError> {
     let (digits, unit) = units::split_number_and_unit(text);
     let number: f64 = digits
         .parse()
         .map_err(|_| ConditionError(format!("`{text}` is not a number")))?;
-    let (known, base) = dimension.units_and_base_factor();
-    if let Some(factor) = units::unit_factor(known, units::normalize_unit(unit)) {
+
+    let (known_units, base) = dimension.units_and_base_factor();
+    if let Some(factor) = units::unit_factor(known_units, units::normalize_unit(unit)) {
         return Ok(number * factor as f64 / base as f64);
     }
-    match (dimension == Dimension::Count, unit) {
-        (is_count, "") if is_count || number == 0.0 => Ok(number),
-        (true, _) => Err(ConditionError(format!(
-            "`{name}` is a plain count; `{unit:.12}` doesn't belong there"
-        ))),
-        (false, "") => Err(ConditionError(format!(
-            "`{name}` needs a unit: {}",
-            units::list_unit_names(known)
-        ))),
-        (false, _) => Err(ConditionError(format!(
-            "`{unit:.12}` is no unit of `{name}`: use {}",
-            units::list_unit_names(known)
-        ))),
+
+    let is_count = dimension == Dimension::Count;
+    if unit.is_empty() && (is_count || number == 0.0) {
+        return Ok(number);
     }
+
+    let why = if is_count {
+        format!("`{name}` is a plain count; `{unit:.12}` doesn't belong there")
+    } else if unit.is_empty() {
+        format!("`{name}` needs a unit: {}", units::list_unit_names(known_units))
+    } else {
+        format!(
+            "`{unit:.12}` is no unit of `{name}`: use {}",
+            units::list_unit_names(known_units)
+        )
+    };
+    Err(ConditionError(why))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::model::nodes::sample::NodeState;
-    use crate::model::{Group, Lab, Node};
     use proptest::prelude::*;
+
+    use super::*;
+    use crate::nodes::sample::NodeState;
+    use crate::{Group, Lab, Node};
 
     #[test]
     fn conditions_are_parsed_and_evaluated() {
@@ -306,21 +323,20 @@ mod tests {
             ..Group::default()
         });
         model.groups[0].nodes[0].state = NodeState::Frozen;
-        let line = crate::model::nodes::sample::LogLine {
+        let line = crate::nodes::sample::LogLine {
             severity: "LOG".into(),
             text: "it forked off".into(),
         };
-        model.groups[0].nodes[0].logs.push_back(crate::model::LogEntry {
-            at: crate::model::Stamp(1),
+        model.groups[0].nodes[0].logs.push_back(crate::LogEntry {
+            at: crate::Stamp(1),
             line,
         });
-        model.groups[0]
-            .ledger
-            .record_attempts(&[crate::model::work::ledger::IdRange {
-                client: 1,
-                first: 1,
-                last: 5,
-            }]);
+        model.groups[0].ledger.record_attempts(&[crate::work::ledger::IdRange {
+            client: 1,
+            first: 1,
+            last: 5,
+        }]);
+
         for (text, holds) in [
             ("state(s1) = frozen", true),
             ("state(s1) != frozen", false),

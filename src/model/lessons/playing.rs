@@ -1,6 +1,7 @@
 //! Advances a lesson after each message, as far as possible. `reader` handles the user's keys.
 //!
-//! Each function that plays a step returns whether the lesson has moved: false means that it waits for the next message.
+//! Each function that plays a step returns whether the lesson has moved: false means that it waits for the next
+//! message.
 
 mod actions;
 mod checks;
@@ -17,24 +18,26 @@ pub use goal_queries::on_goal_answer;
 pub use reader::handle_playback_key;
 pub use your_turn::{on_shell_opened, on_user_command};
 
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::lessons::condition::Condition;
-use crate::model::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind, StepProgress, StepResult};
-use crate::model::{Lab, LabStage, NodeName, Stamp};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::lessons::condition::Condition;
+use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind, StepProgress, StepResult};
+use crate::{Lab, LabStage, NodeName, Stamp};
 
 /// Advances the lesson until it has to wait.
 pub fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
-    let Some(mut playing) = LessonRunner::for_active_lesson(lab) else {
+    let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
         return Vec::new();
     };
-    if playing.lab.shared.stage == LabStage::Live && playing.poll_reset_before_jump() {
-        playing.play_until_blocked();
-        playing.track_mistakes();
+
+    if runner.lab.shared.stage == LabStage::Live && runner.poll_reset_before_jump() {
+        runner.play_until_blocked();
+        runner.track_mistakes();
     }
-    let now = playing.now();
-    playing.script_mut().record_attempts(now);
-    playing.effects
+
+    let now = runner.now();
+    runner.script_mut().record_attempts(now);
+    runner.effects
 }
 
 /// A lab with a lesson in progress, and the effects that its steps have requested.
@@ -98,17 +101,20 @@ impl<'a> LessonRunner<'a> {
                 return;
             }
         }
+
         if self.lab.shared.close_lesson_sessions() {
             self.effects.push(Effect::CloseSql);
         }
     }
 
+    /// Plays the current step as far as it goes now. Returns whether the lesson has moved.
     fn try_complete_step(&mut self) -> bool {
-        let done = self.script().progress.command_or_attempt_index();
+        let commands_done = self.script().progress.command_or_attempt_index();
         let is_watching = matches!(self.script().progress, StepProgress::Watching { .. });
         if self.current_step().is_solution && !self.is_left_to_the_learner() {
             self.script_mut().record_given_away();
         }
+
         match self.current_step().kind.clone() {
             _ if self.is_left_to_the_learner() => self.finish_step(true, LEFT_TO_LEARNER.to_owned()),
             StepKind::Task(_) => self.finish_step(true, String::new()),
@@ -120,11 +126,13 @@ impl<'a> LessonRunner<'a> {
             StepKind::Say(_) if self.is_next_step_learner_action() => self.finish_step(true, String::new()),
             StepKind::Say(_) | StepKind::Observe(_) => self.poll_text_step(String::new()),
             StepKind::Ask(question) => self.poll_question_step(&question),
-            StepKind::Reveal(of) => self.poll_text_step(self.script().revealed(of)),
+            StepKind::Reveal(question_step) => self.poll_text_step(self.script().describe_answer(question_step)),
             StepKind::Do(_) | StepKind::Together(_) if self.waits_for_learner() => self.finish_if_target_is_reached(),
             StepKind::Do(_) | StepKind::Together(_) if is_watching => self.poll_target_state(),
-            StepKind::Do(commands) if done < commands.len() => self.run_commands(&commands[done..=done]),
-            StepKind::Together(commands) if done == 0 => self.run_commands(&commands),
+            StepKind::Do(commands) if commands_done < commands.len() => {
+                self.run_commands(std::slice::from_ref(&commands[commands_done]))
+            }
+            StepKind::Together(commands) if commands_done == 0 => self.run_commands(&commands),
             StepKind::Do(_) | StepKind::Together(_) => self.on_action_succeeded(String::new()),
             StepKind::Expect { .. } if self.script().has_given_up => self.finish_step(true, "not checked".to_owned()),
             StepKind::Sql(query) => self.poll_query_step(&query),
@@ -138,7 +146,7 @@ impl<'a> LessonRunner<'a> {
         }
     }
 
-    /// The current step waits in this state.
+    /// Lets the current step wait in this state. Returns false, since the lesson hasn't moved.
     fn keep_step_waiting(&mut self, progress: StepProgress) -> bool {
         self.script_mut().progress = progress;
         false
@@ -157,12 +165,10 @@ impl<'a> LessonRunner<'a> {
         self.finish_with_summary(ok, detail, String::new())
     }
 
-    /// Like `finish`; `wording` is the result as shown to the user.
+    /// Like [`Self::finish_step`]; `user_summary` is the result as shown to the user.
     fn finish_with_summary(&mut self, ok: bool, detail: String, user_summary: String) -> bool {
-        let (ms, after) = (
-            self.now().ms_since(self.step_started_at()),
-            self.lab.shared.journal.total_entries_written(),
-        );
+        let ms = self.now().ms_since(self.step_started_at());
+        let after = self.lab.shared.journal.total_entries_written();
         if !ok {
             let name = self.current_step().name_for_result(ok);
             let text = if detail.starts_with(name) {
@@ -172,6 +178,7 @@ impl<'a> LessonRunner<'a> {
             };
             self.log_to_journal(Tone::Bad, text);
         }
+
         let step = self.current_step();
         let conditions = step.conditions().iter().chain(&step.holds);
         let sessions: Vec<NodeName> = conditions.filter_map(Condition::session_argument).cloned().collect();
@@ -202,14 +209,17 @@ impl<'a> LessonRunner<'a> {
         self.end_lesson_early()
     }
 
-    /// Ends the lesson: its next texts would be wrong. A learner who has given up a task knows that, and gets the remaining questions.
+    /// Ends the lesson, because its next texts would be wrong. It continues for a learner who has given up a task: they
+    /// know that, and get the remaining questions.
     fn end_lesson_early(&mut self) -> bool {
         let script = self.script_mut();
         if script.has_given_up {
             return true;
         }
+
         let steps = script.steps.len();
-        (script.at, script.jump) = (steps, None);
+        script.at = steps;
+        script.jump = None;
         if let Some(step) = script.fatal_step_index().map(|at| at + 1) {
             let text = format!("the lesson stops here, at step {step} of {steps}: the remaining texts would be wrong");
             self.log_to_journal(Tone::Bad, text);

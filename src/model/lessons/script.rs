@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::toml_file_stem;
-use crate::model::commands::{Command, CompareCommand, ProcessEffect};
-use crate::model::lessons::condition::Condition;
-use crate::model::nodes::topology::Topology;
-use crate::model::work::comparison::ComparisonSubject;
-use crate::model::{NodeName, OpId, Stamp};
+use crate::basics::text::toml_file_stem;
+use crate::commands::{Command, CompareCommand};
+use crate::lessons::condition::Condition;
+use crate::nodes::topology::Topology;
+use crate::work::comparison::ComparisonSubject;
+use crate::{NodeName, OpId, Stamp};
 
 mod feedback;
 mod goal;
@@ -153,13 +153,16 @@ pub struct Script {
     /// The learner's progress in the current step.
     #[serde(default, skip_serializing_if = "is_default")]
     pub goal: GoalProgress,
-    /// Whether steps and goals are recognised by their effect. False in older recordings, which must replay as they were played.
+    /// Whether steps and goals are recognised by their effect. False in older recordings, which must replay as they
+    /// were played.
     #[serde(default, skip_serializing_if = "is_default")]
     pub by_effect: bool,
-    /// Whether the learner may have changed the cluster in a way that the lesson didn't plan, since the last rebuild or goal.
+    /// Whether the learner may have changed the cluster in a way that the lesson didn't plan, since the last rebuild or
+    /// goal.
     #[serde(default, skip_serializing_if = "is_default")]
     pub learner_acted: bool,
-    /// Whether the learner's SQL has only the lesson's rights: an untrusted file could have left a function or trigger for a superuser to run.
+    /// Whether the learner's SQL has only the lesson's rights: an untrusted file could have left a function or trigger
+    /// for a superuser to run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits_learner_sql: bool,
     /// Whether the user has passed `--allow-shell`. The limit then stays only where the student's copy has it.
@@ -169,7 +172,8 @@ pub struct Script {
     #[serde(default)]
     #[serde(rename = "shows_way")]
     pub showing_solution: bool,
-    /// Whether the learner has given up a task since the cluster was last rebuilt. Later steps may then fail, and are passed over.
+    /// Whether the learner has given up a task since the cluster was last rebuilt. Later steps may then fail, and are
+    /// passed over.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_given_up: bool,
     /// Whether a jump has passed over steps since the beginning.
@@ -179,7 +183,8 @@ pub struct Script {
     #[serde(default)]
     #[serde(rename = "acted")]
     pub action_started_at: Stamp,
-    /// The last command since then that was not the lesson's own, given while the condition of the text still held.
+    /// The last command since `action_started_at` that was not the lesson's own, given while the condition of the text
+    /// still held.
     #[serde(rename = "meddled")]
     pub interfering_command: Option<String>,
     /// The last such command since the cluster was last rebuilt: why a later check may fail.
@@ -192,7 +197,8 @@ pub struct Script {
     /// Since when autoplay is on; None if each text waits for the user.
     #[serde(rename = "auto")]
     pub autoplay_since: Option<Stamp>,
-    /// Steps faster (or slower, below 0) than the usual pace: see [`Script::reading_speed_factor`].
+    /// How many levels faster than the usual pace autoplay is, or slower if negative: see
+    /// [`Script::reading_speed_factor`].
     #[serde(default)]
     pub speed: i8,
     /// When its first step began.
@@ -202,7 +208,7 @@ pub struct Script {
     #[serde(default)]
     #[serde(rename = "chapters_begun")]
     pub chapter_starts: Vec<(usize, Stamp)>,
-    /// The cluster when each of them began, in one line.
+    /// A one-line summary of the cluster for each entry of `chapter_starts`, as it was at that time.
     #[serde(default)]
     pub scenes: Vec<String>,
     /// What the learner has done, in all attempts.
@@ -235,11 +241,10 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 impl Script {
     /// A lesson that has not started.
     pub fn new(name: &str, title: &str, summary: &str, steps: Vec<Step>) -> Self {
-        let [name, title, summary] = [name, title, summary].map(str::to_owned);
         Self {
-            name,
-            title,
-            summary,
+            name: name.to_owned(),
+            title: title.to_owned(),
+            summary: summary.to_owned(),
             steps,
             by_effect: true,
             ..Self::default()
@@ -251,26 +256,17 @@ impl Script {
         toml_file_stem(&self.name)
     }
 
-    /// Whether links between nodes need relays: the lesson adds faults to them, regions have latency between them, or groups subscribe to each other.
+    /// Whether links between nodes need relays: the lesson adds faults to them, regions have latency between them, or
+    /// groups subscribe to each other.
     pub fn needs_link_relays(&self, topology: &Topology) -> bool {
         let nodes = || topology.nodes.iter().map(|plan| &plan.name);
-        let between = |command: &Command| {
+        let faults_link_between_nodes = |command: &Command| {
             command.facts().cuts_links
                 || command
                     .link_fault()
                     .is_some_and(|(_, which)| which.includes_node_to_node_link(nodes()))
         };
-        topology.needs_relays() || self.required_commands().any(between)
-    }
-
-    /// Whether it freezes nodes.
-    pub fn freezes_nodes(&self) -> bool {
-        self.required_commands().any(|command| {
-            command
-                .facts()
-                .process_effect
-                .is_some_and(|(fate, _)| fate == ProcessEffect::Freezes)
-        })
+        topology.needs_relays() || self.required_commands().any(faults_link_between_nodes)
     }
 
     /// Whether each server gets its share of the processors, as `compare reads` needs it.
@@ -295,7 +291,8 @@ impl Script {
 
     /// The failed step that ended the lesson early.
     pub fn fatal_step_index(&self) -> Option<usize> {
-        (self.is_over() && self.results.len() < self.steps.len()).then(|| self.results.len().saturating_sub(1))
+        let has_ended_early = self.is_over() && self.results.len() < self.steps.len();
+        has_ended_early.then(|| self.results.len().saturating_sub(1))
     }
 
     /// Whether a step after the current one checks the last SQL result, before other SQL runs.
@@ -313,7 +310,7 @@ impl Script {
     /// Whether a step after the current one uses one of these quantities, before other SQL runs.
     fn later_step_checks(&self, quantities: &[&str]) -> bool {
         let runs_sql = |step: &Step| step.query().is_some() || step.commands().iter().any(|c| c.sql().is_some());
-        let asks = |step: &Step| {
+        let uses_quantity = |step: &Step| {
             let mut metrics = step
                 .conditions()
                 .iter()
@@ -322,11 +319,12 @@ impl Script {
                 .chain(&step.show);
             metrics.any(|metric| quantities.contains(&metric.quantity_name()))
         };
+
         self.steps
             .iter()
             .skip(self.at + 1)
             .take_while(|step| !runs_sql(step))
-            .any(asks)
+            .any(uses_quantity)
     }
 
     /// The current step; the failed one if the lesson ended early.
@@ -339,9 +337,13 @@ impl Script {
     }
 
     /// Makes a step the current one, not yet started.
-    pub(in crate::model) fn go_to(&mut self, step: usize) {
-        (self.at, self.progress, self.hints) = (step, StepProgress::NotStarted, 0);
-        (self.reread, self.last_mismatch, self.condition_broken_at) = (None, None, None);
+    pub(crate) fn go_to(&mut self, step: usize) {
+        self.at = step;
+        self.progress = StepProgress::NotStarted;
+        self.hints = 0;
+        self.reread = None;
+        self.last_mismatch = None;
+        self.condition_broken_at = None;
         self.goal = GoalProgress::default();
         self.expected_roles = None;
     }
@@ -376,8 +378,8 @@ impl Script {
             .filter(|(s, r)| s.has_check() || !r.ok)
             .map(|(_, r)| r.ok)
             .collect();
-        let good = checks.iter().filter(|ok| **ok).count();
-        (good, checks.len() - good)
+        let passed = checks.iter().filter(|ok| **ok).count();
+        (passed, checks.len() - passed)
     }
 
     /// The chapters: the first step of each, and its name.
@@ -389,7 +391,7 @@ impl Script {
     }
 
     /// Records the time if the current step starts a chapter.
-    pub(in crate::model) fn record_chapter(&mut self, now: Stamp) {
+    pub(crate) fn record_chapter(&mut self, now: Stamp) {
         let begins = self.current_step().is_some_and(|step| step.chapter.is_some());
         if begins && !self.is_fast_forwarding() && self.chapter_starts.last().is_none_or(|(at, _)| *at != self.at) {
             self.chapter_starts.push((self.at, now));
@@ -405,26 +407,33 @@ impl Script {
             .map(|(n, (_, name))| (n + 1, name))
     }
 
-    /// The step that `[` and `]` start from: the current one, the target of a jump, or the one where the lesson ended early.
+    /// The step that `[` and `]` start from: the current one, the target of a jump, or the one where the lesson ended
+    /// early.
     pub fn navigation_step_index(&self) -> usize {
         self.jump
             .as_ref()
             .map_or(self.current_index().min(self.results.len()), |jump| jump.to)
     }
 
-    /// Where `[` goes: to the beginning of this chapter; from there, to the chapter before. 0 is the lesson's beginning.
+    /// Where `[` goes: to the beginning of this chapter; from there, to the chapter before. 0 is the lesson's
+    /// beginning.
     pub fn previous_chapter(&self) -> usize {
-        let here = self.navigation_step_index().min(self.steps.len());
-        let begins = |at: usize| {
+        let current = self.navigation_step_index().min(self.steps.len());
+        let chapter_start_before = |at: usize| {
             self.chapters()
                 .map(|(step, _)| step)
                 .take_while(|step| *step < at)
                 .last()
                 .unwrap_or(0)
         };
-        let this = begins((here + 1).min(self.steps.len()));
-        let read = self.steps[this..here.max(this)].iter().any(Step::is_text);
-        if read { this } else { begins(this) }
+
+        let start = chapter_start_before((current + 1).min(self.steps.len()));
+        let has_passed_text = self.steps[start..current.max(start)].iter().any(Step::is_text);
+        if has_passed_text {
+            start
+        } else {
+            chapter_start_before(start)
+        }
     }
 
     /// Where `]` goes: to the next chapter.

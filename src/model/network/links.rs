@@ -1,15 +1,16 @@
-//! Links and their faults. Faults are kept for each direction between two ends, whether a connection exists now or only later.
+//! Links and their faults. Faults are kept for each direction between two ends, whether a connection exists now or only
+//! later.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeName;
+use crate::NodeName;
 
 mod words;
 
 pub use words::LinkSyntaxError;
-pub(in crate::model) use words::rate;
+pub(crate) use words::rate;
 
 const LONGEST_DELAY_US: u64 = 60_000_000;
 
@@ -73,7 +74,35 @@ pub enum LinkFaultKind {
     Expire(u64),
 }
 
+impl LinkFaultKind {
+    /// Whether it keeps everything from arriving. Every kind either blocks or [delays](Self::delays).
+    pub fn blocks(self) -> bool {
+        match self {
+            Self::Cut | Self::Refuse => true,
+            Self::Slow(_) | Self::Throttle(_) | Self::Expire(_) => false,
+        }
+    }
+
+    /// Whether data still arrives, but may be late. After a connection has expired, data waits for the next one.
+    pub fn delays(self) -> bool {
+        match self {
+            Self::Slow(_) | Self::Throttle(_) | Self::Expire(_) => true,
+            Self::Cut | Self::Refuse => false,
+        }
+    }
+}
+
 impl DirectionFaults {
+    /// Whether one of its faults keeps everything from arriving, silently or with an error.
+    pub fn blocks(&self) -> bool {
+        self.active_faults_worst_first().any(LinkFaultKind::blocks)
+    }
+
+    /// Whether one of its faults makes data late.
+    pub fn delays(&self) -> bool {
+        self.active_faults_worst_first().any(LinkFaultKind::delays)
+    }
+
     fn inject(&mut self, kind: LinkFaultKind) {
         match kind {
             LinkFaultKind::Cut => self.cut = true,
@@ -86,22 +115,27 @@ impl DirectionFaults {
 
     /// Whether exactly this fault is active.
     pub fn has(&self, kind: LinkFaultKind) -> bool {
-        let mut more = *self;
-        more.inject(kind);
-        more == *self
+        let mut with_fault = *self;
+        with_fault.inject(kind);
+        with_fault == *self
     }
 
     /// All faults, the worst first.
     pub fn active_faults_worst_first(&self) -> impl Iterator<Item = LinkFaultKind> + use<> {
-        let cut = self.cut.then_some(LinkFaultKind::Cut);
-        let refuse = self.refuse.then_some(LinkFaultKind::Refuse);
-        let expire = self.expires_us.map(LinkFaultKind::Expire);
-        [
+        // No `..` here: a new field must not compile until it is listed, or it would neither block nor delay.
+        let Self {
             cut,
             refuse,
-            expire,
-            self.slow.map(LinkFaultKind::Slow),
-            self.rate.map(LinkFaultKind::Throttle),
+            slow,
+            rate,
+            expires_us,
+        } = *self;
+        [
+            cut.then_some(LinkFaultKind::Cut),
+            refuse.then_some(LinkFaultKind::Refuse),
+            expires_us.map(LinkFaultKind::Expire),
+            slow.map(LinkFaultKind::Slow),
+            rate.map(LinkFaultKind::Throttle),
         ]
         .into_iter()
         .flatten()
@@ -223,8 +257,8 @@ pub struct Traffic {
 pub struct Links(BTreeMap<(LinkEnd, LinkEnd), DirectionFaults>);
 
 impl From<Vec<((LinkEnd, LinkEnd), DirectionFaults)>> for Links {
-    fn from(lanes: Vec<((LinkEnd, LinkEnd), DirectionFaults)>) -> Self {
-        Self(lanes.into_iter().collect())
+    fn from(directions: Vec<((LinkEnd, LinkEnd), DirectionFaults)>) -> Self {
+        Self(directions.into_iter().collect())
     }
 }
 
@@ -240,7 +274,7 @@ impl Links {
         self.0.get(&(from.clone(), to.clone())).copied().unwrap_or_default()
     }
 
-    /// The same between nodes.
+    /// The faults of the direction from one node to another.
     pub fn faults_between_nodes(&self, from: &NodeName, to: &NodeName) -> DirectionFaults {
         self.direction_faults(&LinkEnd::Node(from.clone()), &LinkEnd::Node(to.clone()))
     }
@@ -306,8 +340,8 @@ impl Links {
     /// All faults, each once.
     pub fn faults(&self) -> Vec<LinkFault> {
         let mut found = Vec::new();
-        for ((from, to), lane) in &self.0 {
-            for kind in lane.active_faults_worst_first() {
+        for ((from, to), faults) in &self.0 {
+            for kind in faults.active_faults_worst_first() {
                 let both = self.direction_faults(to, from).has(kind);
                 if !both || from < to {
                     found.push(LinkFault {
@@ -351,6 +385,7 @@ mod tests {
             ("s1 p", LinkFaultKind::Cut),
             ("p -> s2", LinkFaultKind::Refuse),
         ]);
+
         assert_eq!(
             links
                 .direction_faults(&end("s1"), &end("p"))
@@ -358,6 +393,7 @@ mod tests {
                 .collect::<Vec<_>>(),
             [LinkFaultKind::Cut, slow]
         );
+
         let faults: Vec<_> = links
             .faults()
             .into_iter()

@@ -1,14 +1,15 @@
-//! The regions of nodes and clients, and the latency between them. A distance is not a fault: faults add to it, and `heal` keeps it.
+//! The regions of nodes and clients, and the latency between them. A distance is not a fault: faults add to it, and
+//! `heal` keeps it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeName;
-use crate::model::basics::units::{self, TIMES};
-use crate::model::network::links::{DirectionFaults, LinkDelay, LinkEnd, Links};
-use crate::model::nodes::topology::{Distance, NodePlan, RegionName, Topology};
+use crate::NodeName;
+use crate::basics::units::{self, TIMES};
+use crate::network::links::{DirectionFaults, LinkDelay, LinkEnd, Links};
+use crate::nodes::topology::{Distance, NodePlan, RegionName, Topology};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Placement {
@@ -30,24 +31,23 @@ pub struct Regions {
 impl Regions {
     /// The map of a topology. Clients are where the topology says, else where the first primary of their group is.
     pub fn from_topology(topology: &Topology) -> Self {
-        let home = |group| {
-            topology
+        let primary_region = |group| {
+            let primary = topology
                 .nodes
                 .iter()
-                .find(|n| n.upstream.is_none() && n.group == group)?
-                .region
-                .clone()
+                .find(|n| n.upstream.is_none() && n.group == group)?;
+            primary.region.clone()
         };
+
         let placement = |plan: &NodePlan| {
-            let clients = topology.clients.clone().or_else(|| home(plan.group.clone()))?;
-            Some((
-                plan.name.clone(),
-                Placement {
-                    region: plan.region.clone()?,
-                    clients,
-                },
-            ))
+            let clients = topology
+                .clients
+                .clone()
+                .or_else(|| primary_region(plan.group.clone()))?;
+            let region = plan.region.clone()?;
+            Some((plan.name.clone(), Placement { region, clients }))
         };
+
         Self {
             placements: topology.nodes.iter().filter_map(placement).collect(),
             distances: topology.distances.clone(),
@@ -118,10 +118,16 @@ impl Regions {
     /// Regions that are cut off from all others, with the cut links. If the lab has only two, both are named.
     pub fn isolated_regions(&self, links: &Links) -> Vec<(Vec<&RegionName>, Directions)> {
         let all = self.region_names();
-        let named = all.chunks(if all.len() == 2 { 2 } else { 1 });
-        let each = named.map(|regions| (regions.to_vec(), self.directions_crossing(regions[0])));
-        each.filter(|(_, lanes)| !lanes.is_empty() && lanes.iter().all(|(a, b)| links.direction_faults(a, b).cut))
-            .collect()
+        let regions_per_entry = if all.len() == 2 { 2 } else { 1 };
+
+        let mut isolated = Vec::new();
+        for regions in all.chunks(regions_per_entry) {
+            let directions = self.directions_crossing(regions[0]);
+            if !directions.is_empty() && directions.iter().all(|(a, b)| links.direction_faults(a, b).cut) {
+                isolated.push((regions.to_vec(), directions));
+            }
+        }
+        isolated
     }
 
     /// Moves the clients of a node to another region.
@@ -152,21 +158,21 @@ impl Regions {
         }
     }
 
-    /// The same between two nodes.
+    /// The round trip between two nodes without any fault.
     pub fn node_round_trip_us(&self, a: &NodeName, b: &NodeName) -> u64 {
         self.region(a)
             .zip(self.region(b))
             .map_or(0, |(a, b)| self.region_round_trip_us(a, b))
     }
 
-    /// The same between a node and its clients.
+    /// The round trip between a node and its clients without any fault.
     pub fn client_round_trip_us(&self, node: &NodeName) -> u64 {
         self.placements.get(node).map_or(0, |placement| {
             self.region_round_trip_us(&placement.clients, &placement.region)
         })
     }
 
-    /// The same between two regions.
+    /// The round trip between two regions; 0 if no distance is set.
     pub fn region_round_trip_us(&self, a: &RegionName, b: &RegionName) -> u64 {
         self.distances
             .iter()
@@ -183,9 +189,9 @@ impl Regions {
     }
 
     /// Adds the distance to the faults of one direction.
-    pub fn add_distance(&self, lane: DirectionFaults, (from, to): (&LinkEnd, &LinkEnd)) -> DirectionFaults {
+    pub fn add_distance(&self, faults: DirectionFaults, (from, to): (&LinkEnd, &LinkEnd)) -> DirectionFaults {
         let distance_us = self.round_trip_us(from, to) / 2;
-        let slow = lane.slow.unwrap_or(LinkDelay {
+        let slow = faults.slow.unwrap_or(LinkDelay {
             delay_us: 0,
             jitter_us: 0,
         });
@@ -195,13 +201,14 @@ impl Regions {
         };
         DirectionFaults {
             slow: (slow.delay_us > 0).then_some(slow),
-            ..lane
+            ..faults
         }
     }
 
     /// The distance between two ends, if there is one.
     pub fn distance_between(&self, a: &LinkEnd, b: &LinkEnd) -> Option<RoundTrip> {
-        Some(self.round_trip_us(a, b)).filter(|us| *us > 0).map(RoundTrip)
+        let us = self.round_trip_us(a, b);
+        (us > 0).then_some(RoundTrip(us))
     }
 }
 
@@ -218,13 +225,14 @@ impl fmt::Display for RoundTrip {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::network::links::LinkFaultKind;
+    use crate::network::links::LinkFaultKind;
 
     fn map() -> Regions {
         let mut topology = Topology::primary_with_standbys(2);
         for (plan, region) in topology.nodes.iter_mut().zip(["eu", "eu", "us"]) {
             plan.region = Some(region.parse().unwrap());
         }
+
         let between = ["us", "eu"].map(|region| region.parse().unwrap());
         topology.distances = vec![Distance {
             between,
@@ -281,7 +289,9 @@ mod tests {
 
     #[test]
     fn faults_add_to_the_distance() {
-        let (map, p, s2) = (map(), "p".parse().unwrap(), "s2".parse().unwrap());
+        let map = map();
+        let p = "p".parse().unwrap();
+        let s2 = "s2".parse().unwrap();
         let healthy = map.add_distance(DirectionFaults::default(), (&p, &s2));
         assert_eq!(healthy.slow, LinkDelay::new(40_000, 0));
         let faulty = DirectionFaults {

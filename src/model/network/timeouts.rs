@@ -1,12 +1,13 @@
-//! Which timeout ends a silent link, and when: `wal_sender_timeout` on the upstream's side, `wal_receiver_timeout` on the standby's, each
-//! counted from the last message that this side received. Until then PostgreSQL calls the link streaming on both sides (facts, "Cutting the
-//! network"). A closed connection is noticed at once and never counted here.
+//! Which timeout ends a silent link, and when: `wal_sender_timeout` on the upstream's side, `wal_receiver_timeout` on
+//! the standby's, each counted from the last message that this side received. Until then PostgreSQL calls the link
+//! streaming on both sides (`docs/facts.md`, "Cutting the network"). A closed connection is noticed at once and never
+//! counted here.
 
-use crate::model::basics::terms::Stream;
-use crate::model::failover::detector::FailoverCause;
-use crate::model::network::links::{LinkFault, LinkFaultKind};
-use crate::model::replication::status::{LinkStatus, SILENT_US, reply_due_us};
-use crate::model::{Fault, Group, Model, Node, NodeName};
+use crate::basics::terms::Stream;
+use crate::failover::detector::FailoverCause;
+use crate::network::links::{LinkFault, LinkFaultKind};
+use crate::replication::status::{LinkStatus, SILENT_US, reply_due_us};
+use crate::{Fault, Group, Model, Node, NodeName};
 
 /// A server that will give up on another one unless a message comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +32,8 @@ impl TimeoutCountdown {
 }
 
 impl Group {
-    /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets nothing anyway.
+    /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets
+    /// nothing anyway.
     pub fn standbys_able_to_stream(&self, primary: &NodeName) -> Vec<NodeName> {
         let can_show = |n: &&Node| !n.reported.forked && !self.slot_of(n).is_some_and(|s| s.is_lost());
         self.standbys_of(primary)
@@ -42,7 +44,8 @@ impl Group {
 }
 
 impl Model<'_> {
-    /// All running timeouts of links, the soonest first. The failure detector has its own probes and timeout ([`Model::ms_until_failover`]).
+    /// All running timeouts of links, the soonest first. The failure detector has its own probes and timeout
+    /// ([`Model::ms_until_failover`]).
     pub fn link_timeout_countdowns(self) -> Vec<TimeoutCountdown> {
         let both = |standby| [self.sender_countdown(standby), self.receiver_countdown(standby)];
         let mut all: Vec<TimeoutCountdown> = self.nodes.iter().flat_map(both).flatten().collect();
@@ -57,11 +60,13 @@ impl Model<'_> {
         let sample = upstream.sample.as_ref()?;
         let age_us = self.sender_of(upstream, standby).row()?.reply_age_us?;
         let [down, back] = self.link_faults(upstream, standby);
-        // Behind a cut toward it a standby confirms nothing, but its regular replies arrive, and each restarts the upstream's timeout.
+
+        // Behind a cut toward it a standby confirms nothing, but its regular replies arrive, and each restarts the
+        // upstream's timeout.
         let still_replies = down.cut && !back.cut && age_us <= reply_due_us(upstream);
         let silent = matches!(self.standby_status(standby).link, LinkStatus::LastKnown { .. }) && !still_replies;
-        let known = back.cut && age_us > self.silence_threshold_us(upstream, standby);
-        (silent || known).then(|| TimeoutCountdown {
+        let is_known_cut = back.cut && age_us > self.silence_threshold_us(upstream, standby);
+        (silent || is_known_cut).then(|| TimeoutCountdown {
             by: upstream.name.clone(),
             on: standby.name.clone(),
             setting: "wal_sender_timeout",
@@ -70,9 +75,14 @@ impl Model<'_> {
         })
     }
 
-    /// The countdown of this standby while it hears nothing from its upstream. At its end the WAL receiver ends, and a new one connects.
+    /// The countdown of this standby while it hears nothing from its upstream. At its end the WAL receiver ends, and a
+    /// new one connects.
     pub fn receiver_countdown(self, standby: &Node) -> Option<TimeoutCountdown> {
-        let sample = standby.sample.as_ref().filter(|_| standby.is_responding())?;
+        if !standby.is_responding() {
+            return None;
+        }
+
+        let sample = standby.sample.as_ref()?;
         let age_us = sample
             .receiver
             .as_ref()
@@ -90,8 +100,8 @@ impl Model<'_> {
         })
     }
 
-    /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a fault; else half of its
-    /// timeout, when the receiver itself asks for a reply (manual, "Standby Servers").
+    /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a
+    /// fault; else half of its timeout, when the receiver itself asks for a reply (manual, "Standby Servers").
     fn receiver_grace_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
         let cut = self
             .shared
@@ -107,8 +117,9 @@ impl Model<'_> {
         }
     }
 
+    /// An age that a node's last sample reported, plus the time since that sample.
     fn current_age_ms(self, age_us: i64, reported_by: &Node) -> u64 {
-        let sampled_at = reported_by.seen.unwrap_or(self.shared.now);
+        let sampled_at = reported_by.sampled_at.unwrap_or(self.shared.now);
         age_us.max(0).unsigned_abs() / 1_000 + self.shared.now.ms_since(sampled_at)
     }
 
@@ -145,12 +156,16 @@ impl Model<'_> {
 
     /// Milliseconds until the failure detector declares the primary dead, and why it will.
     pub fn ms_until_failover(self) -> Option<(FailoverCause, u64)> {
-        let primary = self.primary.as_ref().filter(|_| self.active_handover().is_none())?;
+        if self.active_handover().is_some() {
+            return None;
+        }
+
+        let primary = self.primary.as_ref()?;
         self.detector
             .time_to_detection(self.shared.now, primary, &self.standbys_able_to_stream(primary))
     }
 
-    /// When the clients' server gives up on the silent standby that commits wait for.
+    /// The countdown of the server that the clients write to, for a silent standby that commits wait for.
     pub fn sync_standby_countdown(self) -> Option<TimeoutCountdown> {
         let needs = self.required_standbys();
         let standbys = self
@@ -167,9 +182,9 @@ impl Model<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::network::links::{LinkEnd, LinkSelector};
-    use crate::model::nodes::sample::{NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow};
-    use crate::model::{Lab, LabStage, Lsn, Stamp};
+    use crate::network::links::{LinkEnd, LinkSelector};
+    use crate::nodes::sample::{NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow};
+    use crate::{Lab, LabStage, Lsn, Stamp};
 
     fn sample(role: Role) -> Sample {
         Sample {
@@ -217,6 +232,7 @@ mod tests {
             replay_lag_us: None,
             reply_age_us: Some(reply_age_ms * 1_000),
         };
+
         let receiver = ReceiverRow {
             status: "streaming".into(),
             sender: String::new(),
@@ -237,8 +253,9 @@ mod tests {
         let mut nodes = vec![p, s1];
         for node in &mut nodes {
             node.state = NodeState::Running;
-            node.seen = Some(Stamp(9_900_000));
+            node.sampled_at = Some(Stamp(9_900_000));
         }
+
         let primary = Some("p".parse().unwrap());
         let mut model = Lab::from(Group {
             nodes,
@@ -318,11 +335,10 @@ mod tests {
         let mut model = model(1_900, 1_900);
         model.groups[0].heartbeat = false;
         assert_eq!(left(model.first_group()), [""; 0]);
-        let (p, s1) = (
-            model.groups[0].nodes[0].name.clone(),
-            model.groups[0].nodes[1].name.clone(),
-        );
-        let (p, s1) = (LinkEnd::Node(p), LinkEnd::Node(s1));
+        let p = model.groups[0].nodes[0].name.clone();
+        let s1 = model.groups[0].nodes[1].name.clone();
+        let p = LinkEnd::Node(p);
+        let s1 = LinkEnd::Node(s1);
         model.shared.links.inject(
             LinkSelector::Between(p.clone(), s1.clone()).directed_pairs([].iter()),
             LinkFaultKind::Cut,
@@ -334,6 +350,7 @@ mod tests {
             both: true,
             kind: LinkFaultKind::Cut,
         };
+
         assert_eq!(
             model.first_group().ms_until_fault_noticed(&Fault::Link(cut)),
             Some(2_000)

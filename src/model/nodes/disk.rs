@@ -1,11 +1,11 @@
 //! Stops the writer while the disk of the nodes' data is nearly full.
 
-use crate::model::basics::text::format_bytes;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::nodes::sample::LogLine;
-use crate::model::work::client_limit;
-use crate::model::{Lab, LabStage, ModelMut, NodeName};
+use crate::basics::text::format_bytes;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::nodes::sample::LogLine;
+use crate::work::client_limit;
+use crate::{Lab, LabStage, ModelMut, NodeName};
 
 /// Hysteresis, in percent of the floor: the writer resumes only with this much free space.
 const RESUME_PERCENT: u64 = 110;
@@ -17,16 +17,21 @@ const MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
 pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> {
     lab.shared.disk_free = free_bytes;
     if free_bytes.is_some_and(|free| free >= MIN_FREE_BYTES) {
-        lab.groups
-            .iter_mut()
-            .flat_map(|group| &mut group.nodes)
-            .for_each(|node| node.reported.disk_full = false);
+        for node in lab.groups.iter_mut().flat_map(|group| &mut group.nodes) {
+            node.reported.disk_full = false;
+        }
     }
-    // Free space that can't be seen changes nothing.
-    let Some(free) = free_bytes.filter(|_| lab.shared.disk_floor > 0) else {
+
+    // Nothing changes while the free space is unknown, or the floor is turned off.
+    let Some(free) = free_bytes else {
         return Vec::new();
     };
-    let (left, floor) = (format_bytes(free), format_bytes(lab.shared.disk_floor));
+    if lab.shared.disk_floor == 0 {
+        return Vec::new();
+    }
+
+    let left = format_bytes(free);
+    let floor = format_bytes(lab.shared.disk_floor);
     if !lab.shared.disk_low && free < lab.shared.disk_floor {
         lab.shared.disk_low = true;
         let text = format!(
@@ -45,6 +50,7 @@ pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> 
     } else {
         return Vec::new();
     }
+
     let live = lab.shared.stage == LabStage::Live;
     lab.for_each_group(|model| {
         if live {
@@ -59,8 +65,8 @@ pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> 
 pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     // Shared memory lies in /dev/shm, whose size says nothing about the disk.
     let is_memory = |line: &LogLine| line.text.contains("shared memory segment");
-    let full = |line: &LogLine| line.text.contains("No space left on device");
-    if let Some(line) = lines.iter().find(|line| full(line) && is_memory(line)) {
+    let is_out_of_space = |line: &LogLine| line.text.contains("No space left on device");
+    if let Some(line) = lines.iter().find(|line| is_out_of_space(line) && is_memory(line)) {
         let text = format!(
             "a query on {name} failed: it needs more shared memory than /dev/shm has free ({}). The disk is not full, and {name} keeps running. \
              A lower `work_mem` or `max_parallel_workers_per_gather` helps",
@@ -68,13 +74,13 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]
         );
         model.log(Actor::Lab, Tone::Warn, text);
     }
-    let full = |line: &LogLine| full(line) && !is_memory(line);
-    let Some(node) = model
-        .node_mut(name)
-        .filter(|node| !node.reported.disk_full && lines.iter().any(full))
-    else {
+
+    let is_disk_full = |line: &LogLine| is_out_of_space(line) && !is_memory(line);
+    let Some(node) = model.node_mut(name) else { return };
+    if node.reported.disk_full || !lines.iter().any(is_disk_full) {
         return;
-    };
+    }
+
     node.reported.disk_full = true;
     let text = format!(
         "the disk of {name}'s data is full (No space left on device): {name} can write nothing more, and that is why writes fail \

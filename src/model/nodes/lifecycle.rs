@@ -1,11 +1,12 @@
-//! Starts and exits of servers. One that no command asked for is an accident, unless the server says that it was asked to shut down.
+//! Starts and exits of servers. An exit that no command asked for is reported as unexpected, unless the server's log
+//! shows a shutdown request.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::failover::downtime;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::nodes::sample::NodeState;
-use crate::model::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
+use crate::failover::downtime;
+use crate::lab::journal::{Actor, Tone};
+use crate::nodes::sample::NodeState;
+use crate::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
 
 /// A server's last log lines may arrive this long after its exit.
 const LOG_DELAY_MS: u64 = 1_500;
@@ -17,7 +18,8 @@ const LAST_ANSWER_MS: u64 = 1_000;
 pub struct UnaskedExit {
     at: Stamp,
     /// When the server last answered before it.
-    seen: Option<Stamp>,
+    #[serde(rename = "seen")]
+    last_answer_at: Option<Stamp>,
     /// None for a server that was started in a shell: only its parent gets its exit code.
     code: Option<i64>,
 }
@@ -28,49 +30,64 @@ pub fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) 
     let is_asked = model
         .view()
         .active_commands()
-        .any(|c| downtime::ends(model.view(), c, name));
-    let is_news = model.shared.stage == LabStage::Live && !is_asked;
+        .any(|c| downtime::may_stop_node(model.view(), c, name));
+    let should_report = model.shared.stage == LabStage::Live && !is_asked;
     let has_shells = may_have_shells(model.view());
+
     let Some(node) = model.node_mut(name) else { return };
     if std::mem::discriminant(&node.state) == std::mem::discriminant(&state) {
         return;
     }
+
     let was_down = node.is_down() || node.state == NodeState::Created;
-    (node.state, node.state_since) = (state, now);
-    if let (NodeState::Exited(code), true) = (&node.state, is_news) {
+    node.state = state;
+    node.state_since = now;
+    if !should_report {
+        return;
+    }
+
+    if let NodeState::Exited(code) = node.state {
         node.reported.exit = Some(UnaskedExit {
             at: now,
-            seen: node.seen,
-            code: *code,
+            last_answer_at: node.sampled_at,
+            code,
         });
         report_exits(model);
-    } else if node.is_running() && was_down && is_news && has_shells {
+    } else if node.is_running() && was_down && has_shells {
         model.heartbeat_since = now;
         report_exit(model, name, true);
         model.log(Actor::Lab, Tone::Good, format!("{name} was started by hand"));
     }
 }
 
-/// False in recordings of versions that had none.
+/// Whether the user may have started or stopped servers in a shell. False in recordings of versions without shells,
+/// whose samples have no setup.
 fn may_have_shells(model: Model) -> bool {
     model.nodes.iter().any(|node| node.setup().is_some())
 }
 
-/// Reports the exits whose cause is known by now, or won't be.
+/// Reports each exit whose cause is known by now, or whose log lines are overdue.
 pub fn report_exits(model: &mut ModelMut) {
-    let ended = model.nodes.iter().filter(|node| node.reported.exit.is_some());
-    for name in ended.map(|node| node.name.clone()).collect::<Vec<_>>() {
+    let exited = model.nodes.iter().filter(|node| node.reported.exit.is_some());
+    let names: Vec<NodeName> = exited.map(|node| node.name.clone()).collect();
+    for name in names {
         report_exit(model, &name, false);
     }
 }
 
-/// `is_back`: the server runs again, so the report can't wait for its log.
+/// Reports a node's exit, unless its log may still explain it. If the server runs again (`is_back`), the report doesn't
+/// wait for the log.
 fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
-    let Some((node, exit)) = model.node(name).and_then(|node| Some((node, node.reported.exit?))) else {
-        return;
-    };
+    let Some(node) = model.node(name) else { return };
+    let Some(exit) = node.reported.exit else { return };
+
     let may_be_asked = may_have_shells(model.view()) && exit.code.is_none_or(|code| code == 0);
-    let (tone, text) = match requested_shutdown_mode(node, exit).filter(|_| may_be_asked) {
+    let shutdown_mode = if may_be_asked {
+        requested_shutdown_mode(node, exit)
+    } else {
+        None
+    };
+    let (tone, text) = match shutdown_mode {
         _ if recent_log(node, exit).any(|text| text == "shutdown at recovery target") => (
             Tone::Warn,
             format!("{name} has shut down at its recovery target, and does so again at each start"),
@@ -90,10 +107,10 @@ fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
             (Tone::Bad, format!("{name} went down unexpectedly{how}"))
         }
     };
-    model
-        .node_mut(name)
-        .iter_mut()
-        .for_each(|node| node.reported.exit = None);
+
+    if let Some(node) = model.node_mut(name) {
+        node.reported.exit = None;
+    }
     model.log(Actor::Lab, tone, text);
 }
 
@@ -108,6 +125,6 @@ fn recent_log(node: &Node, exit: UnaskedExit) -> impl Iterator<Item = &str> {
         .logs
         .iter()
         .rev()
-        .take_while(move |l| exit.seen.is_none_or(|at| at.ms_since(l.at) < LAST_ANSWER_MS));
+        .take_while(move |l| exit.last_answer_at.is_none_or(|at| at.ms_since(l.at) < LAST_ANSWER_MS));
     recent.map(|l| l.line.text.as_str())
 }

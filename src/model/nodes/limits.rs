@@ -2,16 +2,18 @@
 
 use std::fmt;
 
-use crate::model::nodes::topology::Topology;
+use crate::nodes::topology::Topology;
 
-/// What all servers start with (`pg/conf.rs`). PostgreSQL starts no standby with less than its primary ran with (manual, "Hot Standby").
+/// What all servers start with (`pg/conf.rs`). PostgreSQL starts no standby with less than its primary ran with
+/// (manual, "Hot Standby").
 pub const INITIAL_LIMITS: [(&str, u64); 4] = [
     ("max_connections", 150),
     ("max_worker_processes", 40),
     ("max_wal_senders", 40),
     ("max_locks_per_transaction", 64),
 ];
-/// From PostgreSQL 18 on it limits how many servers a server gets changes from; before that `max_replication_slots` does.
+/// The setting that limits how many publishers a server gets changes from, from PostgreSQL 18 on. Before that,
+/// `max_replication_slots` does.
 pub const ORIGINS: &str = "max_active_replication_origins";
 /// Sessions of the lab itself and of its writers, and those that PostgreSQL reserves.
 const SESSIONS: u64 = 20;
@@ -43,7 +45,8 @@ impl Topology {
     /// The topology's settings that are too low for it.
     pub fn too_low_settings(&self) -> Vec<SettingTooLow> {
         let validate = |(name, value): (&String, &String)| {
-            let (setting, value) = (name.to_ascii_lowercase(), value.trim().parse().ok()?);
+            let setting = name.to_ascii_lowercase();
+            let value = value.trim().parse().ok()?;
             let (least, why) = self.setting_minimum_and_reason(&setting)?;
             (value < least).then_some(SettingTooLow {
                 setting,
@@ -57,25 +60,25 @@ impl Topology {
 
     fn setting_minimum_and_reason(&self, setting: &str) -> Option<(u64, String)> {
         let has_standbys = self.nodes.iter().any(|node| node.upstream.is_some());
-        let at_start = INITIAL_LIMITS
-            .iter()
-            .find(|(name, _)| *name == setting)
-            .filter(|_| has_standbys);
-        if let Some((_, least)) = at_start {
+        let initial = INITIAL_LIMITS.iter().find(|(name, _)| *name == setting);
+        if has_standbys && let Some((_, least)) = initial {
             let why =
                 "replab's servers start with that, and PostgreSQL starts no standby with less than its primary had";
             return Some((*least, why.to_owned()));
         }
+
         if setting == "max_connections" {
             return Some((SESSIONS, "replab and its writers connect, too".to_owned()));
         }
+
         let (_, least) = self.required_limits().into_iter().find(|(name, _)| *name == setting)?;
         Some((least, "each standby and each subscription takes one".to_owned()))
     }
 
     /// What the busiest server needs of each limit: any server of a group may become its primary.
     pub fn required_limits(&self) -> [(&'static str, u64); 5] {
-        let (mut readers, mut sources) = (0, 0);
+        let mut senders = 0;
+        let mut sources = 0;
         for group in self.groups() {
             let standbys = self.nodes.iter().filter(|node| node.group == group).count() - 1;
             let published = self
@@ -83,17 +86,19 @@ impl Topology {
                 .iter()
                 .filter(|s| Some(&s.from) == group.as_ref())
                 .count();
+
             let subscribed = self
                 .subscriptions
                 .iter()
                 .filter(|s| Some(&s.to) == group.as_ref())
                 .count();
-            readers = readers.max((standbys + published) as u64);
+            senders = senders.max((standbys + published) as u64);
             sources = sources.max(subscribed as u64);
         }
+
         [
-            ("max_wal_senders", readers),
-            ("max_replication_slots", readers.max(sources)),
+            ("max_wal_senders", senders),
+            ("max_replication_slots", senders.max(sources)),
             (ORIGINS, sources),
             ("max_logical_replication_workers", sources),
             // The launcher of the workers is a worker process, too.
@@ -132,6 +137,7 @@ mod tests {
             [""; 0],
             "no standbys"
         );
+
         assert_eq!(
             diagnostics(Topology::primary_with_standbys(0), &[("max_connections", "5")]).len(),
             1
@@ -143,6 +149,7 @@ mod tests {
             ("max_replication_slots", "11"),
         ];
         assert_eq!(mesh(&enough), [""; 0]);
+
         for low in [
             (ORIGINS, "10"),
             ("max_worker_processes", "11"),

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::archiver::ArchiveActivity;
-use crate::model::basics::terms::WalStatus;
-use crate::model::nodes::lifecycle::UnaskedExit;
-use crate::model::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, SubscriberSample};
-use crate::model::nodes::setup::{Setup, Source};
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::standby_settings::Shortfall;
-use crate::model::{Group, Lsn, NodeName, Stamp};
+use crate::archive::archiver::ArchiveActivity;
+use crate::basics::terms::WalStatus;
+use crate::nodes::lifecycle::UnaskedExit;
+use crate::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, SubscriberSample};
+use crate::nodes::setup::{Setup, Source};
+use crate::nodes::sql_result::SqlResult;
+use crate::nodes::standby_settings::Shortfall;
+use crate::{Group, Lsn, NodeName, Stamp};
 
 /// A line of a server's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,11 +21,37 @@ pub struct LogEntry {
     pub line: LogLine,
 }
 
-/// A node and what the lab last learned of it. Old values stay until there are new ones; `seen` gives their age.
+/// The position in the WAL that a sample showed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(Stamp, u32, Lsn)", into = "(Stamp, u32, Lsn)")]
+pub struct SampledPosition {
+    pub sampled_at: Stamp,
+    pub timeline: u32,
+    pub wal: Lsn,
+}
+
+impl From<(Stamp, u32, Lsn)> for SampledPosition {
+    fn from((sampled_at, timeline, wal): (Stamp, u32, Lsn)) -> Self {
+        Self {
+            sampled_at,
+            timeline,
+            wal,
+        }
+    }
+}
+
+impl From<SampledPosition> for (Stamp, u32, Lsn) {
+    fn from(position: SampledPosition) -> Self {
+        (position.sampled_at, position.timeline, position.wal)
+    }
+}
+
+/// A node and what the lab last learned of it. Old values stay until there are new ones; `sampled_at` gives their age.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
     pub name: NodeName,
-    /// The node that it is configured to follow; None for a primary, and where `primary_conninfo` leads to no node of its group.
+    /// The node that it is configured to follow; None for a primary, and where `primary_conninfo` leads to no node of
+    /// its group.
     pub upstream: Option<NodeName>,
     /// When a command's result last set `upstream`.
     #[serde(default)]
@@ -35,10 +61,12 @@ pub struct Node {
     pub state_since: Stamp,
     /// The last successful sample.
     pub sample: Option<Sample>,
-    /// When `sample` arrived.
-    pub seen: Option<Stamp>,
-    /// The sample before `sample`, if the node had the same role then: time, timeline, WAL position.
-    pub before: Option<(Stamp, u32, Lsn)>,
+    /// When the last successful sample arrived.
+    #[serde(rename = "seen")]
+    pub sampled_at: Option<Stamp>,
+    /// The position in the sample before `sample`; None if the node had another role then.
+    #[serde(rename = "before")]
+    pub previous_position: Option<SampledPosition>,
     /// Bytes of WAL per second between the last three samples, the latest first.
     #[serde(rename = "grew")]
     pub wal_rates: [u64; 2],
@@ -49,8 +77,9 @@ pub struct Node {
     pub unreachable: Option<(Stamp, String)>,
     /// What is being done to it now, such as "pg_basebackup" or "starting".
     pub phase: Option<String>,
-    /// Settings that were changed on it since it was created, with the values as the lab wrote them.
-    pub changed: BTreeMap<String, String>,
+    /// The settings that were changed on this node since it was created: each name, with the value that the lab wrote.
+    #[serde(rename = "changed")]
+    pub changed_settings: BTreeMap<String, String>,
     /// The lines of its files that differ from the defaults, and when `files` last read them.
     pub files: Option<(Stamp, SqlResult)>,
     /// The last lines of its log.
@@ -95,8 +124,8 @@ pub struct ReportedState {
     /// The process that holds a lock which others wait for.
     pub lock_holder: Option<i32>,
     /// The address in a standby's `primary_conninfo`, if it leads to no node.
-    #[serde(default)]
-    pub astray: Option<String>,
+    #[serde(default, rename = "astray")]
+    pub unknown_upstream: Option<String>,
     /// An exit that is not reported yet.
     #[serde(default)]
     pub exit: Option<UnaskedExit>,
@@ -115,13 +144,13 @@ impl Node {
             state: NodeState::Created,
             state_since: Stamp(0),
             sample: None,
-            seen: None,
-            before: None,
+            sampled_at: None,
+            previous_position: None,
             wal_rates: [0; 2],
             last_action_at: None,
             unreachable: None,
             phase: None,
-            changed: BTreeMap::new(),
+            changed_settings: BTreeMap::new(),
             files: None,
             logs: VecDeque::new(),
             history: None,
@@ -143,12 +172,13 @@ impl Node {
     /// When the last successful sample began: what was done later isn't in it.
     pub fn sample_started_at(&self) -> Option<Stamp> {
         let took = self.sample.as_ref()?.took_us;
-        self.seen.map(|seen| Stamp(seen.0.saturating_sub(took)))
+        self.sampled_at.map(|at| Stamp(at.0.saturating_sub(took)))
     }
 
-    /// Whether it has reported itself a primary since `state` last changed. An older sample says nothing of a server that was just started.
+    /// Whether it has reported itself a primary since `state` last changed. An older sample says nothing of a server
+    /// that was just started.
     pub fn is_primary_now(&self) -> bool {
-        self.is_primary() && self.seen.is_some_and(|seen| seen >= self.state_since)
+        self.is_primary() && self.sampled_at.is_some_and(|at| at >= self.state_since)
     }
 
     /// Whether it runs and the last sample succeeded, so that what is known of it is fresh.
@@ -211,7 +241,10 @@ impl Node {
 
     /// Where it streams from, if its last sample shows a standby.
     pub fn source(&self) -> Option<&Source> {
-        self.setup()?.source.as_ref().filter(|_| self.is_standby())
+        if !self.is_standby() {
+            return None;
+        }
+        self.setup()?.source.as_ref()
     }
 
     /// The name that a synchronous rule knows it by. The lab gives its standbys their own names.
@@ -220,7 +253,7 @@ impl Node {
             .map_or(self.name.as_str(), |source| &source.application_name)
     }
 
-    /// Whether that is this name: PostgreSQL compares without case.
+    /// Whether this is its `application_name`. PostgreSQL compares these names without case.
     pub fn connects_as(&self, name: &str) -> bool {
         self.application_name().eq_ignore_ascii_case(name)
     }
@@ -248,7 +281,8 @@ impl Group {
         self.node(node.upstream.as_ref()?)
     }
 
-    /// The node that `server` knows by this `application_name`. Of several, one that follows it comes first, and the server itself last.
+    /// The node that `server` knows by this `application_name`. Of several, one that follows it comes first, and the
+    /// server itself last.
     pub fn node_by_application_name(&self, server: &Node, name: &str) -> Option<&Node> {
         let named = self.nodes.iter().filter(|node| node.connects_as(name));
         named.min_by_key(|node| (!node.follows(&server.name), node.name == server.name))

@@ -1,16 +1,17 @@
-//! Standbys that stay behind on purpose: by `recovery_min_apply_delay`, or by a recovery target (manual, "Recovery Target").
+//! Standbys that stay behind on purpose: by `recovery_min_apply_delay`, or by a recovery target (manual, "Recovery
+//! Target").
 //!
-//! Both keep receiving WAL. A promotion replays all that a delayed standby has received, but nothing after a recovery target. Resuming replay at
-//! the target ends recovery, as a promotion does.
+//! Both keep receiving WAL. A promotion replays all that a delayed standby has received, but nothing after a recovery
+//! target. Resuming replay at the target ends recovery, as a promotion does.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::units::{TIMES, format_exact};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::nodes::sample::{LogLine, Role, Sample};
-use crate::model::{Group, Lsn, ModelMut, Node, NodeName};
+use crate::basics::units::{TIMES, format_exact};
+use crate::lab::journal::{Actor, Tone};
+use crate::nodes::sample::{LogLine, Role, Sample};
+use crate::{Group, Lsn, ModelMut, Node, NodeName};
 
 /// Where a standby stops replaying. Only a restart changes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,40 +42,49 @@ impl RecoveryTarget {
 impl Sample {
     /// A standby's `recovery_min_apply_delay` in milliseconds; None if it has none.
     pub fn apply_delay_ms(&self) -> Option<u64> {
-        self.setup
-            .as_ref()?
-            .apply_delay_ms
-            .filter(|_| self.role == Role::Standby)
+        if self.role != Role::Standby {
+            return None;
+        }
+        self.setup.as_ref()?.apply_delay_ms
     }
 
     /// A standby's recovery target, reached or not.
     pub fn recovery_target(&self) -> Option<&RecoveryTarget> {
-        self.setup
-            .as_ref()?
-            .recovery_target
-            .as_ref()
-            .filter(|_| self.role == Role::Standby)
+        if self.role != Role::Standby {
+            return None;
+        }
+        self.setup.as_ref()?.recovery_target.as_ref()
     }
 
-    /// Where replay is held, if a promotion may stop there: WAL that the standby has received after it may lie beyond its recovery target.
+    /// The replay position of a paused or delayed standby that has a recovery target. A promotion may stop there,
+    /// because the WAL received after it may lie beyond the target.
     pub fn promotion_limit(&self) -> Option<Lsn> {
         let is_held = self.replay_paused || self.apply_delay_ms().is_some();
-        self.replayed.filter(|_| is_held && self.recovery_target().is_some())
+        if is_held && self.recovery_target().is_some() {
+            self.replayed
+        } else {
+            None
+        }
     }
 
-    /// Why the standby `node` can't replay new WAL within `limit_ms`, and what changes that; None if nothing is known to hold it back.
+    /// Why the standby `node` can't replay new WAL within `limit_ms`, and what changes that; None if nothing is known
+    /// to hold it back.
     pub fn describe_replay_hold(&self, node: &NodeName, limit_ms: u64) -> Option<String> {
-        match (self.replay_paused, self.recovery_target()) {
-            (true, Some(target)) => Some(format!(
-                "replay on {node} is paused, with {target} ({})",
-                target.removal_advice(node)
-            )),
-            (true, None) => Some(format!("replay on {node} is paused (`heal` resumes it)")),
-            (false, _) => self.apply_delay_ms().filter(|ms| *ms >= limit_ms).map(|ms| {
-                let delay = format_delay(ms);
-                format!("{node} delays replay by {delay} (`set recovery_min_apply_delay 0 on {node}` ends the delay)")
-            }),
+        if self.replay_paused {
+            return Some(match self.recovery_target() {
+                Some(target) => format!(
+                    "replay on {node} is paused, with {target} ({})",
+                    target.removal_advice(node)
+                ),
+                None => format!("replay on {node} is paused (`heal` resumes it)"),
+            });
         }
+
+        let delay_ms = self.apply_delay_ms().filter(|ms| *ms >= limit_ms)?;
+        let delay = format_delay(delay_ms);
+        Some(format!(
+            "{node} delays replay by {delay} (`set recovery_min_apply_delay 0 on {node}` ends the delay)"
+        ))
     }
 }
 
@@ -102,7 +112,7 @@ impl Node {
     /// Whether a start may end its recovery, by its last sample and by what the lab has written into its files since.
     pub fn promotes_at_recovery_target(&self) -> bool {
         let sampled = self.recovery_target().map(|target| &target.action);
-        self.changed
+        self.changed_settings
             .get("recovery_target_action")
             .or(sampled)
             .is_some_and(|action| action == "promote")
@@ -125,16 +135,19 @@ pub fn format_delay(ms: u64) -> String {
     format_exact(ms.saturating_mul(1_000), TIMES)
 }
 
-/// Notes that a standby has paused at its target. SQL shows the same as for any other pause; only the log says which it is.
-pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+/// Notes that a standby has paused at its target. SQL shows the same as for any other pause; only the log says which it
+/// is.
+pub(crate) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     for line in lines.iter().filter(|line| line.severity == "LOG") {
         let Some(node) = model.node_mut(name) else { return };
         if line.text.starts_with("starting PostgreSQL") {
             node.reached_target = false;
-        } else if line.text == "pausing at the end of recovery"
-            && !std::mem::replace(&mut node.reached_target, true)
-            && !node.is_restored
-        {
+        } else if line.text == "pausing at the end of recovery" && !node.reached_target {
+            node.reached_target = true;
+            if node.is_restored {
+                continue;
+            }
+
             let text = format!(
                 "{name} has paused at its recovery target. It keeps receiving WAL; `promote {name}` or resuming replay ends recovery \
                  there, and discards that WAL"

@@ -1,30 +1,34 @@
-//! Who is the primary, who follows whom, and on which history. Samples decide, whoever made the change: a command, a user in a shell, or
-//! another program. A command's result only gets there before the next sample, through [`set_upstream`] and `promotion::become_primary`.
+//! Who is the primary, who follows whom, and on which history. Samples decide, whoever made the change: a command, a
+//! user in a shell, or another program. A command's result only records the change ahead of the next sample, through
+//! [`set_upstream`] and `promotion::become_primary`.
 //!
-//! Recordings of earlier versions have no [`Setup`] in their samples. There the commands' results are all that is known.
+//! Recordings of earlier versions have no [`Setup`] in their samples. There the commands' results are all that is
+//! known.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, PrimaryEffect};
-use crate::model::failover::election::PollAnswer;
-use crate::model::failover::handover::HandoverKind;
-use crate::model::failover::promotion;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::lab::wording;
-use crate::model::nodes::sample::{Role, Sample};
-use crate::model::nodes::setup::{Setup, Source};
-use crate::model::restore::copies;
-use crate::model::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
+use crate::commands::{Command, PrimaryEffect};
+use crate::failover::election::PollAnswer;
+use crate::failover::handover::HandoverKind;
+use crate::failover::promotion;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::lab::wording;
+use crate::nodes::sample::{Role, Sample};
+use crate::nodes::setup::{Setup, Source};
+use crate::restore::copies;
+use crate::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
 
-/// For this long after a command's result, a sample that contradicts it may be older than the command, or than its reload.
+/// For this long after a command's result, a sample that contradicts it may be older than the command, or than its
+/// reload.
 const SETTLE_MS: u64 = 500;
 
 /// A promotion that a sample has shown, until its node is the lab's primary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeenPromotion {
     /// The node, and how much WAL it had as a standby.
-    had: PollAnswer,
+    #[serde(rename = "had")]
+    standby_position: PollAnswer,
     /// The name that the old primary's rule knew it by.
     application_name: String,
     at: Stamp,
@@ -34,8 +38,8 @@ pub struct SeenPromotion {
 
 impl SeenPromotion {
     /// Whether this is the promoted node, and it connected with this name.
-    pub(in crate::model) fn is_of(&self, node: &Node, application_name: &str) -> bool {
-        self.had.node == node.name && self.application_name.eq_ignore_ascii_case(application_name)
+    pub(crate) fn is_of(&self, node: &Node, application_name: &str) -> bool {
+        self.standby_position.node == node.name && self.application_name.eq_ignore_ascii_case(application_name)
     }
 }
 
@@ -63,51 +67,59 @@ fn store_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&NodeN
     }
 }
 
-/// Derives the cluster's shape from a node's new sample. `before`: the sample that it replaced.
-pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) -> Vec<Effect> {
-    if let Some(effects) = copies::follow_sample(model, name, before) {
+/// Derives the cluster's shape from a node's new sample, which has replaced `previous`.
+pub fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) -> Vec<Effect> {
+    if let Some(effects) = copies::follow_sample(model, name, previous) {
         return effects;
     }
-    let Some(now) = model.node(name).and_then(|n| n.sample.as_ref()) else {
+    let Some(sample) = model.node(name).and_then(|n| n.sample.as_ref()) else {
         return Vec::new();
     };
-    let (role, timeline, setup) = (now.role, now.timeline, now.setup.clone());
-    let is_ours = Some(now.system_identifier) == model.system_identifier;
-    if !is_ours && before.is_some_and(|b| Some(b.system_identifier) == model.system_identifier) {
+
+    let role = sample.role;
+    let timeline = sample.timeline;
+    let setup = sample.setup.clone();
+    let is_ours = Some(sample.system_identifier) == model.system_identifier;
+    if !is_ours && previous.is_some_and(|old| Some(old.system_identifier) == model.system_identifier) {
         report_other_system_identifier(model, name);
     }
-    if let Some(before) = before.map(|b| (b.role, b.timeline)).filter(|b| *b != (role, timeline)) {
-        report_role_change(model, name, before, (role, timeline));
+    if let Some(previous) = previous
+        && (previous.role != role || previous.timeline != timeline)
+    {
+        report_role_or_timeline_change(model, name, previous, role, timeline);
     }
+
     let mut effects = Vec::new();
-    match setup.filter(|_| model.shared.stage == LabStage::Live) {
-        Some(setup) => {
+    match setup {
+        Some(setup) if model.shared.stage == LabStage::Live => {
             // A standby's history is found through its new upstream, and a promoted node's through its old one.
             if role == Role::Standby {
                 effects.extend(follow_upstream(model, name, &setup));
             }
             if is_ours {
-                follow_history(model, name, &setup, before);
+                follow_history(model, name, &setup, previous);
             }
             if role == Role::Primary {
                 effects.extend(follow_upstream(model, name, &setup));
             }
-            report_rule_change(model, name, before);
+
+            report_rule_change(model, name, previous);
         }
         // A promotion always starts a new timeline.
-        None if is_ours && role == Role::Primary && before.is_some_and(|b| b.timeline < timeline) => {
-            promotion::start_timeline(model, name, timeline, before.map(|b| b.timeline), None);
+        _ if is_ours && role == Role::Primary && previous.is_some_and(|old| old.timeline < timeline) => {
+            promotion::start_timeline(model, name, timeline, previous.map(|old| old.timeline), None);
         }
-        None => {}
+        _ => {}
     }
-    model.seen_on(name, timeline);
+
+    model.record_standby_timeline(name, timeline);
     effects.extend(follow_primary(model));
     report_divergence(model, name);
     report_second_primary(model, name);
     effects
 }
 
-/// Whether a command is changing the node's role, upstream or data: its samples then show steps on the way.
+/// Whether a command is changing the node's role, upstream or data: its samples then show intermediate states.
 fn is_being_changed(model: Model, name: &NodeName) -> bool {
     let changes = |command: &Command| {
         let facts = command.facts();
@@ -117,7 +129,7 @@ fn is_being_changed(model: Model, name: &NodeName) -> bool {
     is_handing_over(model) || model.active_commands().any(changes)
 }
 
-/// Whether a command is making another node the primary. An election that has chosen none isn't yet.
+/// Whether a command is making another node the primary. An election doesn't count until it has chosen a standby.
 fn is_handing_over(model: Model) -> bool {
     let moves = |command: &Command| command.facts().primary_effect == PrimaryEffect::Changes;
     let is_electing = model
@@ -126,6 +138,8 @@ fn is_handing_over(model: Model) -> bool {
     model.is_promoting() || (!is_electing && model.active_commands().any(moves))
 }
 
+/// Whether the node's last sample can be trusted: no command is changing the node, or changed it just before the
+/// sample.
 fn is_settled(model: Model, node: &Node) -> bool {
     let is_recent = |at| {
         node.sample_started_at()
@@ -134,32 +148,40 @@ fn is_settled(model: Model, node: &Node) -> bool {
     !node.commanded_at.is_some_and(is_recent) && !is_being_changed(model, &node.name)
 }
 
-/// A node follows the node of its group that its `primary_conninfo` leads to.
+/// Records that a node follows the node of its group that its `primary_conninfo` leads to. Returns an effect if that is
+/// a change.
 fn follow_upstream(model: &mut ModelMut, name: &NodeName, setup: &Setup) -> Option<Effect> {
     let node = model.node(name)?;
     let source = setup.source.as_ref();
     let upstream = source
         .and_then(|s| s.peer.node.as_ref())
         .filter(|up| *up != name && model.node(up).is_some());
-    let astray = source.filter(|_| upstream.is_none()).map(|s| s.peer.address.clone());
+    let unknown_upstream = match source {
+        Some(source) if upstream.is_none() => Some(source.peer.address.clone()),
+        _ => None,
+    };
+
     let has_moved = node.upstream.as_ref() != upstream;
-    if (!has_moved && node.reported.astray == astray) || !is_settled(model.view(), node) {
+    if (!has_moved && node.reported.unknown_upstream == unknown_upstream) || !is_settled(model.view(), node) {
         return None;
     }
-    model.node_mut(name)?.reported.astray = astray;
+
+    model.node_mut(name)?.reported.unknown_upstream = unknown_upstream;
     if let Some(source) = source {
         let (tone, text) = describe_source(name, source, upstream);
         model.log(Actor::Lab, tone, text);
     }
-    has_moved.then(|| {
-        store_upstream(model, name, upstream);
-        // It doesn't stream from there yet, and the journal is to say when it does.
-        model
-            .node_mut(name)
-            .iter_mut()
-            .for_each(|node| "disconnected".clone_into(&mut node.reported.link));
-        Effect::Upstream(name.clone(), upstream.cloned())
-    })
+
+    if !has_moved {
+        return None;
+    }
+
+    store_upstream(model, name, upstream);
+    // It doesn't stream from there yet. This makes the journal report when it does.
+    if let Some(node) = model.node_mut(name) {
+        "disconnected".clone_into(&mut node.reported.link);
+    }
+    Some(Effect::Upstream(name.clone(), upstream.cloned()))
 }
 
 fn describe_source(name: &NodeName, source: &Source, upstream: Option<&NodeName>) -> (Tone, String) {
@@ -168,6 +190,7 @@ fn describe_source(name: &NodeName, source: &Source, upstream: Option<&NodeName>
         application_name,
         slot,
     } = source;
+
     let problem = match (upstream, &peer.node) {
         (Some(upstream), _) => {
             let slot = slot
@@ -187,63 +210,71 @@ fn describe_source(name: &NodeName, source: &Source, upstream: Option<&NodeName>
     (Tone::Warn, format!("{name} is a standby of no node: {problem}"))
 }
 
-/// Follows a node's data to another history: when it was copied, or when it began a timeline.
-fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setup, before: Option<&Sample>) {
-    let is_new_copy = before
-        .and_then(|b| b.setup.as_ref())
+/// Updates the history that a node's data belongs to, if the data is a new copy or the node has begun a timeline. It
+/// also records a promotion that the lab's primary has yet to follow.
+fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setup, previous: Option<&Sample>) {
+    let is_new_copy = previous
+        .and_then(|old| old.setup.as_ref())
         .is_some_and(|old| old.copy != setup.copy);
-    let is_unplaced = model.node(name).is_some_and(|node| node.history.is_none());
-    let is_copied = (is_new_copy || is_unplaced) && !is_being_changed(model.view(), name);
+    let is_history_unknown = model.node(name).is_some_and(|node| node.history.is_none());
+    let is_copied = (is_new_copy || is_history_unknown) && !is_being_changed(model.view(), name);
     if is_copied {
-        place_copy(model, name, setup);
+        assign_history_to_copy(model, name, setup);
     }
-    let before = before.filter(|_| !is_copied);
+
+    // The previous sample describes the data that the copy has replaced.
+    let previous = if is_copied { None } else { previous };
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
         return;
     };
     let Some(timeline) = node.sample.as_ref().map(|s| s.timeline) else {
         return;
     };
-    let known = node.history.and_then(|at| model.timelines.get(at)).map(|t| t.id);
-    let began = known.is_some_and(|id| id < timeline) || before.is_some_and(|b| b.timeline < timeline);
-    let as_standby = before.filter(|b| b.role == Role::Standby);
-    // Without `standby.signal` a standby starts as a primary on its old timeline. That is a slip, unless it replaces a primary.
-    let replaces = as_standby.is_some() && !model.primary_node().is_some_and(Node::is_responding);
-    if (began || replaces) && model.primary.as_ref() != Some(name) {
-        let had = PollAnswer {
+
+    let known_timeline = node.history.and_then(|at| model.timelines.get(at)).map(|t| t.id);
+    let began_timeline =
+        known_timeline.is_some_and(|id| id < timeline) || previous.is_some_and(|old| old.timeline < timeline);
+    let as_standby = previous.filter(|old| old.role == Role::Standby);
+
+    // Without `standby.signal` a standby starts as a primary on its old timeline. That counts as a promotion only if
+    // the lab's primary doesn't respond; otherwise it is taken for a mistake.
+    let replaces_primary = as_standby.is_some() && !model.primary_node().is_some_and(Node::is_responding);
+    if (began_timeline || replaces_primary) && model.primary.as_ref() != Some(name) {
+        let earlier_timelines = [known_timeline, as_standby.map(|old| old.timeline)];
+        let standby_timeline = earlier_timelines
+            .into_iter()
+            .flatten()
+            .filter(|id| *id < timeline)
+            .max();
+        let fork = if began_timeline { setup.fork } else { None };
+        let standby_wal = fork.max(as_standby.map(|old| old.wal));
+        let standby_position = PollAnswer {
             node: name.clone(),
-            timeline: known
-                .into_iter()
-                .chain(as_standby.map(|b| b.timeline))
-                .filter(|id| *id < timeline)
-                .max()
-                .unwrap_or(timeline),
-            wal: setup
-                .fork
-                .filter(|_| began)
-                .max(as_standby.map(|b| b.wal))
-                .unwrap_or_default(),
+            timeline: standby_timeline.unwrap_or(timeline),
+            wal: standby_wal.unwrap_or_default(),
         };
+
         let diverged = model.has_diverged_from_primary(node);
-        let source = as_standby.and_then(|b| b.setup.as_ref()?.source.as_ref());
+        let source = as_standby.and_then(|old| old.setup.as_ref()?.source.as_ref());
         let application_name = source.map_or_else(|| name.to_string(), |s| s.application_name.clone());
         model.group.seen_promotion = Some(SeenPromotion {
-            had,
+            standby_position,
             application_name,
             at: model.shared.now,
             diverged,
         });
     }
-    if began {
-        promotion::start_timeline(model, name, timeline, before.map(|b| b.timeline), setup.fork);
+
+    if began_timeline {
+        promotion::start_timeline(model, name, timeline, previous.map(|old| old.timeline), setup.fork);
     }
 }
 
 /// A copy has the history of the server that it follows, else of the primary, up to its own timeline.
-fn place_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) {
-    let Some((node, sample)) = model.node(name).and_then(|n| Some((n, n.sample.as_ref()?))) else {
-        return;
-    };
+fn assign_history_to_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) {
+    let Some(node) = model.node(name) else { return };
+    let Some(sample) = &node.sample else { return };
+
     let others = model
         .upstream_of(node)
         .into_iter()
@@ -252,16 +283,19 @@ fn place_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) {
     let Some(source) = others.into_iter().find(|n| n.name != *name && n.history.is_some()) else {
         return;
     };
+
     let history = model
         .history_of(source)
         .into_iter()
         .rfind(|entry| entry.id <= sample.timeline)
         .map(|e| e.index);
+
     let role = if node.is_standby() {
         "a standby"
     } else {
         "a primary, as it has no standby.signal"
     };
+
     let text = match &setup.copy {
         Some(copy) if copy.rewound => {
             format!("{name} was rewound by pg_rewind, which discarded what only {name} had. It runs as {role}")
@@ -274,18 +308,24 @@ fn place_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) {
     model.forget_replaced_data(name);
 }
 
-/// The lab's primary is the node that was promoted last. If that one is a standby again, it is the only primary that runs.
+/// Updates the lab's primary: it is the node that was promoted last. If that one is a standby again, the first other
+/// node that accepts writes takes its role.
 pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
     let is_demoted = |node: &&Node| node.setup().is_some() && node.is_standby() && is_settled(model.view(), node);
     let demoted = model.primary_node().filter(is_demoted).map(|node| node.name.clone());
-    let is_open = model.seen_promotion.is_some() || demoted.is_some() || model.primary.is_none();
-    if !is_open || model.shared.stage != LabStage::Live || model.shared.is_resetting() || is_handing_over(model.view())
+    let is_undecided = model.seen_promotion.is_some() || demoted.is_some() || model.primary.is_none();
+    if !is_undecided
+        || model.shared.stage != LabStage::Live
+        || model.shared.is_resetting()
+        || is_handing_over(model.view())
     {
         return Vec::new();
     }
+
     if let Some(seen) = model.seen_promotion.clone() {
         return adopt_promoted(model, &seen);
     }
+
     let runs = |n: &&Node| n.accepts_writes() && model.has_own_system_identifier(n);
     let running: Vec<NodeName> = model.nodes.iter().filter(runs).map(|n| n.name.clone()).collect();
     if let Some(name) = running.first() {
@@ -300,23 +340,27 @@ pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
             Some(format!("{name} became the primary without an election")),
         );
     }
+
     let Some(old) = demoted else { return Vec::new() };
     model.log(
         Actor::Lab,
         Tone::Warn,
         format!("{old} is a standby now: there is no primary until one is promoted"),
     );
-    (model.primary, model.sampled_rule) = (None, None);
+    model.primary = None;
+    model.sampled_rule = None;
     vec![Effect::Heartbeat(None)]
 }
 
-/// Whether the promotion lost guaranteed writes depends on what the other standbys have: it waits for their next samples.
+/// Makes a promoted node the lab's primary. Whether the promotion lost guaranteed writes depends on what the other
+/// standbys have, so this waits for their next samples.
 fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
-    let name = &seen.had.node;
+    let name = &seen.standby_position.node;
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
         model.seen_promotion = None;
         return Vec::new();
     };
+
     let since = model
         .primary_node()
         .filter(|old| old.is_down())
@@ -325,15 +369,15 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
     if model.nodes.iter().any(is_outdated) {
         return Vec::new();
     }
+
     let loss_risk = match &model.primary {
         Some(old) if seen.diverged => Some(format!("{name} is on another history than {old}")),
-        Some(_) => model.promotion_loss_risk(name, Some(&seen.had)),
+        Some(_) => model.promotion_loss_risk(name, Some(&seen.standby_position)),
         None => Some(format!("{name} became the primary without an election")),
     };
-    let (timeline, fork) = (
-        node.sample.as_ref().map_or(0, |s| s.timeline),
-        node.setup().and_then(|s| s.fork),
-    );
+
+    let timeline = node.sample.as_ref().map_or(0, |s| s.timeline);
+    let fork = node.setup().and_then(|s| s.fork);
     let (tone, text) = model.describe_promotion(name, timeline, fork, node.sync_rule_text().unwrap_or_default());
     let risk = loss_risk
         .as_ref()
@@ -343,24 +387,25 @@ fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
 }
 
 /// Reports a synchronous rule that no command has set.
-fn report_rule_change(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
+fn report_rule_change(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) {
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
         return;
     };
-    let was = before
-        .filter(|b| b.role == Role::Primary)
-        .map(|b| b.settings.synchronous_standby_names.as_str());
-    let Some((_, rule)) = was.zip(node.sync_rule_text()).filter(|(was, rule)| was != rule) else {
+
+    let Some(previous) = previous.filter(|old| old.role == Role::Primary) else {
         return;
     };
-    let view = model.view();
-    if !is_settled(view, node)
-        || view
-            .active_commands()
-            .any(|c| c.facts().configures || c.facts().cuts_links)
-    {
+    let Some(rule) = node.sync_rule_text() else { return };
+    if rule == previous.settings.synchronous_standby_names {
         return;
     }
+
+    let view = model.view();
+    let may_set_rule = |command: &Command| command.facts().configures || command.facts().cuts_links;
+    if !is_settled(view, node) || view.active_commands().any(may_set_rule) {
+        return;
+    }
+
     let text = match rule.trim() {
         "" => format!("the rule on {name} is off now: commits return when {name} has flushed them"),
         rule if model.write_target_name() == Some(name) => {
@@ -379,8 +424,8 @@ fn report_rule_change(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
     model.log(Actor::Lab, Tone::Plain, text);
 }
 
-fn report_role_change(model: &mut ModelMut, name: &NodeName, before: (Role, u32), after: (Role, u32)) {
-    let text = match (before, after) {
+fn report_role_or_timeline_change(model: &mut ModelMut, name: &NodeName, previous: &Sample, role: Role, timeline: u32) {
+    let text = match ((previous.role, previous.timeline), (role, timeline)) {
         ((Role::Standby, _), (Role::Primary, tl)) => format!("{name} says that it is a primary now, on timeline {tl}"),
         ((Role::Primary, _), (Role::Standby, tl)) => format!("{name} says that it is a standby now, on timeline {tl}"),
         ((_, old), (_, new)) => format!("{name} went from timeline {old} to {new}"),
@@ -388,7 +433,7 @@ fn report_role_change(model: &mut ModelMut, name: &NodeName, before: (Role, u32)
     model.log(Actor::Lab, Tone::Plain, text);
 }
 
-/// A server may silently initialise an empty data directory and continue as if nothing had happened (facts, "What a failover loses").
+/// A server may silently initialise an empty data directory and continue as if nothing had happened.
 fn report_other_system_identifier(model: &mut ModelMut, name: &NodeName) {
     let text = format!(
         "{name} is another cluster now: its system identifier has changed, so its data directory was reinitialised outside \
@@ -398,7 +443,8 @@ fn report_other_system_identifier(model: &mut ModelMut, name: &NodeName) {
     model.foreign_node.get_or_insert(text);
 }
 
-/// The standby's log may say nothing: with equal timeline numbers PostgreSQL may stream for good, though the standby has diverged.
+/// Reports once that a standby has diverged from its upstream. Its log may say nothing: with equal timeline numbers
+/// PostgreSQL may keep streaming.
 fn report_divergence(model: &mut ModelMut, name: &NodeName) {
     let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else {
         return;
@@ -409,25 +455,30 @@ fn report_divergence(model: &mut ModelMut, name: &NodeName) {
     if model.view().pending_start_of(name).is_some() || !model.has_diverged_from(node, upstream) {
         return;
     }
+
     let text = wording::describe_diverged_standby(model.view(), name, &upstream.name);
     if let Some(node) = model.node_mut(name) {
         node.reported.forked = true;
     }
+
     model.log(Actor::Lab, Tone::Bad, text);
 }
 
 /// Reports a second primary once; not during a handover, when the last sample may be outdated.
 fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
-    let moving = model.view().primary_may_change() || model.seen_promotion.is_some();
-    let rival = model
-        .split_brain_primaries()
-        .is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
-    let Some(node) = model.node_mut(name).filter(|_| !moving) else {
-        return;
-    };
-    if std::mem::replace(&mut node.reported.rival, rival) || !rival {
+    if model.view().primary_may_change() || model.seen_promotion.is_some() {
         return;
     }
+
+    let is_rival = model
+        .split_brain_primaries()
+        .is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
+    let Some(node) = model.node_mut(name) else { return };
+    let was_reported = std::mem::replace(&mut node.reported.rival, is_rival);
+    if was_reported || !is_rival {
+        return;
+    }
+
     let primary_name = model.primary.as_ref().map_or("no other", NodeName::as_str);
     let text = format!(
         "{name} is a primary too, alongside {primary_name}: two histories diverge, and each may acknowledge what the other \
@@ -437,12 +488,15 @@ fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
 }
 
 impl ModelMut<'_> {
-    /// A node has another server's data and settings now: the rows that only it had are gone, and the last verification must not report them.
-    pub(in crate::model) fn forget_replaced_data(&mut self, name: &NodeName) {
+    /// A node has another server's data and settings now: the rows that only it had are gone, and the last verification
+    /// must not report them.
+    pub(crate) fn forget_replaced_data(&mut self, name: &NodeName) {
         if let Some(node) = self.node_mut(name) {
-            (node.shortfall, node.reported.forked) = (None, false);
+            node.shortfall = None;
+            node.reported.forked = false;
         }
-        let read = self.verification.take();
-        self.verification = read.and_then(|v| v.without_node(name, self.primary.as_ref()));
+
+        let verification = self.verification.take();
+        self.verification = verification.and_then(|v| v.without_node(name, self.primary.as_ref()));
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::archive::archiver::ArchiverSample;
-use crate::model::archive::listing::StoreListing;
-use crate::model::basics::terms::{Stream, SyncState, WalStatus};
-use crate::model::network::links::Traffic;
-use crate::model::nodes::setup::Setup;
-use crate::model::{Lsn, NodeName};
+use crate::archive::archiver::ArchiverSample;
+use crate::archive::listing::StoreListing;
+use crate::basics::terms::{Stream, SyncState, WalStatus};
+use crate::network::links::Traffic;
+use crate::nodes::setup::Setup;
+use crate::{Lsn, NodeName};
 
 /// The state of a node's container or process tree, by the engine or the operating system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub struct SenderRow {
     pub pid: i32,
     /// The state of the stream.
     pub state: Stream,
-    /// What it is to the synchronous rule.
+    /// Its role in the synchronous rule.
     pub sync_state: SyncState,
     /// Sent up to here.
     pub sent: Option<Lsn>,
@@ -104,7 +104,8 @@ pub struct SlotRow {
     /// Why it is lost (`wal_removed`, `idle_timeout`); PostgreSQL says so from 17 on.
     #[serde(default)]
     pub invalidated: Option<String>,
-    /// Whether this copy of a subscription's slot on a standby would survive a promotion (manual, "Replication Slot Synchronization"); None if it is no copy.
+    /// Whether this copy of a subscription's slot on a standby would survive a promotion (manual, "Replication Slot
+    /// Synchronization"); None if it is no copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<bool>,
 }
@@ -190,7 +191,8 @@ pub struct Sample {
     pub waiting: Vec<WaitingCommit>,
     /// Effective settings.
     pub settings: NodeSettings,
-    /// Settings that may not be lower than the primary's, in the order of [`AT_LEAST`](crate::model::nodes::standby_settings::AT_LEAST).
+    /// The values of the settings that may not be lower on a standby than on its primary, in the order of
+    /// [`AT_LEAST`](crate::nodes::standby_settings::AT_LEAST).
     #[serde(default)]
     pub limits: Option<[u64; 5]>,
     /// How it is set up; None in recordings of earlier versions.
@@ -249,7 +251,8 @@ pub struct LogLine {
 }
 
 impl LogLine {
-    /// Whether it is a FATAL or a PANIC. A client that connects while the server starts or stops gets a FATAL of its own, which doesn't count.
+    /// Whether it is a FATAL or a PANIC. A client that connects while the server starts or stops gets a FATAL of its
+    /// own, which doesn't count.
     pub fn is_fatal(&self) -> bool {
         ["FATAL", "PANIC"].contains(&self.severity.as_str()) && !self.text.starts_with("the database system is ")
     }

@@ -1,9 +1,10 @@
-//! How a server is set up, by its own account: where it streams from, where its data came from, and what it subscribes to.
+//! How a server is set up, by its own account: where it streams from, where its data came from, and what it subscribes
+//! to.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::nodes::recovery::RecoveryTarget;
-use crate::model::{Lsn, NodeName};
+use crate::nodes::recovery::RecoveryTarget;
+use crate::{Lsn, NodeName};
 
 /// The part of a sample from which `roles` derives the shape of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +31,8 @@ pub struct Setup {
     /// Whether `restore_command` is set.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_restore_command: bool,
-    /// Whether it runs archive recovery from a base backup, or may have been promoted after one. That says something only of new data.
+    /// Whether it runs archive recovery from a base backup, or may have been promoted after one. So this identifies a
+    /// restored copy only when the node's data has just been replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_restored: bool,
 }

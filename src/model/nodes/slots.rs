@@ -1,8 +1,8 @@
 //! Replication slots: how much WAL each keeps, its limit, and its state in PostgreSQL's own words.
 
-use crate::model::basics::terms::WalStatus;
-use crate::model::nodes::sample::SlotRow;
-use crate::model::{Group, Node, NodeName};
+use crate::basics::terms::WalStatus;
+use crate::nodes::sample::SlotRow;
+use crate::{Group, Node, NodeName};
 
 /// A replication slot.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,10 +25,10 @@ impl Slot {
 
     /// Bytes of WAL that it keeps; None if it keeps none or is lost.
     pub fn retained_wal_bytes(&self) -> Option<u64> {
-        self.row
-            .kept_bytes
-            .map(|b| b.max(0).unsigned_abs())
-            .filter(|_| !self.is_lost())
+        if self.is_lost() {
+            return None;
+        }
+        self.row.kept_bytes.map(|bytes| bytes.max(0).unsigned_abs())
     }
 }
 

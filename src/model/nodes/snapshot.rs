@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::basics::text::joined;
-use crate::model::nodes::topology::{NodePlan, Topology};
-use crate::model::{Lab, Model, Node, NodeName};
+use crate::basics::text::joined;
+use crate::nodes::topology::{NodePlan, Topology};
+use crate::{Lab, Model, Node, NodeName};
 
 /// The current cluster, with the changes made since it began.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +28,7 @@ impl Lab {
             archive: self.first_group().archive.mode,
             ..self.shared.topology.clone()
         };
+
         let rule = |group: Model| {
             let names = group.sync_rule_text().filter(|names| !names.is_empty())?;
             Some((group.primary.clone()?, names.to_owned()))
@@ -36,11 +37,14 @@ impl Lab {
             .groups
             .iter()
             .flat_map(|group| &group.nodes)
-            .filter(|node| !node.changed.is_empty());
+            .filter(|node| !node.changed_settings.is_empty());
+
         ClusterSnapshot {
             topology,
             rules: self.iter().filter_map(rule).collect(),
-            node_settings: changed.map(|node| (node.name.clone(), node.changed.clone())).collect(),
+            node_settings: changed
+                .map(|node| (node.name.clone(), node.changed_settings.clone()))
+                .collect(),
         }
     }
 
@@ -61,6 +65,7 @@ impl Lab {
                 }
             }
         }
+
         let subscriptions = &self.shared.subscription_status;
         if !subscriptions.is_empty() {
             let each = subscriptions
@@ -68,6 +73,7 @@ impl Lab {
                 .map(|status| format!("{} → {}", status.from, status.to));
             parts.push(format!("writes also go {}", joined(each, ", ")));
         }
+
         parts.join("; ")
     }
 }
@@ -89,22 +95,25 @@ fn node_name_with_state(group: Model, node: &Node) -> String {
 
 fn current_node_plans(group: Model) -> Vec<NodePlan> {
     let primary = group.primary.as_ref();
+    let upstream_of = |node: &Node| {
+        if primary == Some(&node.name) {
+            return None;
+        }
+        node.upstream.as_ref().or(primary).cloned()
+    };
     let plan = |node: &Node| NodePlan {
         name: node.name.clone(),
-        upstream: node
-            .upstream
-            .as_ref()
-            .or(primary)
-            .filter(|_| primary != Some(&node.name))
-            .cloned(),
+        upstream: upstream_of(node),
         group: group.group_name.clone(),
         region: group.shared.regions.region(&node.name).cloned(),
     };
+
     // A server that was initialised separately can't follow another one.
     let is_copy = |node: &&Node| {
-        let own = node.sample.as_ref().map(|sample| sample.system_identifier);
-        own.zip(group.system_identifier)
-            .is_none_or(|(own, wanted)| own == wanted)
+        let identifier = node.sample.as_ref().map(|sample| sample.system_identifier);
+        identifier
+            .zip(group.system_identifier)
+            .is_none_or(|(of_node, of_group)| of_node == of_group)
     };
     let is_empty = |node: &Node| node.sample.is_none() && node.upstream.is_none() && primary != Some(&node.name);
     group
@@ -125,9 +134,10 @@ fn sort_upstreams_first(mut rest: Vec<NodePlan>) -> Vec<NodePlan> {
         };
         let ready: Vec<NodePlan> = rest.extract_if(.., is_ready).collect();
         if ready.is_empty() {
-            // None of the rest, if there is any, has its upstream in the list.
+            // No remaining node has its upstream in the list: they keep their order.
             return [nodes, rest].concat();
         }
+
         nodes.extend(ready);
     }
 }

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::CommandOrigin;
-use crate::model::nodes::sql_result::{SessionState, SqlResult};
-use crate::model::{Lab, NodeName, OpId, Shared};
+use crate::commands::CommandOrigin;
+use crate::nodes::sql_result::{SessionState, SqlResult};
+use crate::{Lab, NodeName, OpId, Shared};
 
 /// A session that stays open between statements.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl SqlSessionStatus {
 
 impl Shared {
     /// Whether this session may run a statement on this node now; the error says why not.
-    pub(in crate::model) fn check_session(&self, name: &NodeName, node: &NodeName) -> Result<(), String> {
+    pub(crate) fn check_session(&self, name: &NodeName, node: &NodeName) -> Result<(), String> {
         match self.sessions.get(name) {
             Some(s) if s.op.is_some() => Err(format!("session {name} still runs its last statement")),
             Some(s) if s.is_open() && s.node != *node => Err(format!("session {name} is on {}, not on {node}", s.node)),
@@ -51,13 +51,7 @@ impl Shared {
     }
 
     /// Records the start of a statement, opening the session if necessary.
-    pub(in crate::model) fn statement_started(
-        &mut self,
-        name: &NodeName,
-        node: &NodeName,
-        op: OpId,
-        origin: CommandOrigin,
-    ) {
+    pub(crate) fn statement_started(&mut self, name: &NodeName, node: &NodeName, op: OpId, origin: CommandOrigin) {
         let fresh = SqlSessionStatus {
             node: node.clone(),
             origin,
@@ -70,12 +64,13 @@ impl Shared {
         if session.state == SessionState::Closed {
             *session = fresh;
         }
+
         session.op = Some(op);
         session.result = None;
     }
 
     /// Records that a statement ended; without a result the connection is gone.
-    pub(in crate::model) fn statement_ended(&mut self, op: OpId, result: Option<&SqlResult>) {
+    pub(crate) fn statement_ended(&mut self, op: OpId, result: Option<&SqlResult>) {
         if let Some(session) = self.sessions.values_mut().find(|s| s.op == Some(op)) {
             session.op = None;
             session.state = result.map_or(SessionState::Closed, |r| r.session_state);
@@ -84,58 +79,58 @@ impl Shared {
     }
 
     /// Whether a session with this name is open.
-    pub(in crate::model) fn has_session(&self, name: &NodeName) -> bool {
+    pub(crate) fn has_session(&self, name: &NodeName) -> bool {
         self.sessions.get(name).is_some_and(SqlSessionStatus::is_open)
     }
 
-    /// Records that a condition of the lesson has looked at this session.
-    pub(in crate::model) fn session_checked(&mut self, name: &NodeName) {
+    /// Records that a condition of the lesson has checked this session.
+    pub(crate) fn session_checked(&mut self, name: &NodeName) {
         if let Some(session) = self.sessions.get_mut(name) {
             session.is_end_seen = !session.is_open();
         }
     }
 
     /// Whether the lesson has seen this session close, and its current step doesn't ask for the error that closed it.
-    pub(in crate::model) fn has_lesson_accepted_end_of(&self, name: &NodeName) -> bool {
+    pub(crate) fn has_lesson_accepted_end_of(&self, name: &NodeName) -> bool {
         let is_end_seen = self.sessions.get(name).is_some_and(|session| session.is_end_seen);
         is_end_seen && self.script.as_ref().is_some_and(|script| !script.expects_sql_error())
     }
 
-    /// Records that an idle session was disconnected, and returns its node. None if it was closed already, or if a new statement will report it.
-    pub(in crate::model) fn session_lost(&mut self, name: &NodeName) -> Option<NodeName> {
+    /// Records that an idle session was disconnected, and returns its node. None if it was closed already, or if a new
+    /// statement will report it.
+    pub(crate) fn session_lost(&mut self, name: &NodeName) -> Option<NodeName> {
         let session = self.sessions.get_mut(name).filter(|s| s.op.is_none() && s.is_open())?;
         session.state = SessionState::Closed;
         Some(session.node.clone())
     }
 
     /// Marks the lesson's sessions as closed, and returns whether any was open.
-    pub(in crate::model) fn close_lesson_sessions(&mut self) -> bool {
-        let open = |s: &&mut SqlSessionStatus| s.origin == CommandOrigin::Script && s.is_open();
-        let mut any = false;
-        for session in self.sessions.values_mut().filter(open) {
-            session.state = SessionState::Closed;
-            any = true;
+    pub(crate) fn close_lesson_sessions(&mut self) -> bool {
+        let mut any_was_open = false;
+        for session in self.sessions.values_mut() {
+            if session.origin == CommandOrigin::Script && session.is_open() {
+                session.state = SessionState::Closed;
+                any_was_open = true;
+            }
         }
-        any
+        any_was_open
     }
 }
 
 impl Lab {
     /// Marks idle sessions on servers that are down as closed.
-    pub(in crate::model) fn close_dead_sessions(&mut self) {
+    pub(crate) fn close_dead_sessions(&mut self) {
         let is_up = |name: &NodeName| {
             self.groups
                 .iter()
                 .filter_map(|group| group.node(name))
                 .any(|n| !n.is_down())
         };
-        for session in self
-            .shared
-            .sessions
-            .values_mut()
-            .filter(|s| s.op.is_none() && s.is_open() && !is_up(&s.node))
-        {
-            session.state = SessionState::Closed;
+
+        for session in self.shared.sessions.values_mut() {
+            if session.op.is_none() && session.is_open() && !is_up(&session.node) {
+                session.state = SessionState::Closed;
+            }
         }
     }
 }

@@ -1,13 +1,14 @@
-//! Settings that a standby may not have lower than its primary. Where one is lower, PostgreSQL pauses replay itself; if the standby is
-//! resumed or restarted like that, it shuts down (manual, "Hot Standby"). So a pause may be the user's or PostgreSQL's. The settings of
-//! both servers show which, and so does the standby's log, which names one setting with both values.
+//! Settings that a standby may not have lower than its primary. Where one is lower, PostgreSQL pauses replay itself; if
+//! the standby is resumed or restarted like that, it shuts down (manual, "Hot Standby"). So a pause may be the user's
+//! or PostgreSQL's. The settings of both servers show which, and so does the standby's log, which names one setting
+//! with both values.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::nodes::sample::{Role, Sample};
-use crate::model::{Group, Node, NodeName};
+use crate::nodes::sample::{Role, Sample};
+use crate::{Group, Node, NodeName};
 
 /// The settings, in the order of [`Sample::limits`].
 pub const AT_LEAST: [&str; 5] = [
@@ -43,7 +44,10 @@ impl Shortfall {
         let (setting, rest) = line.split_once(" = ")?;
         let (own, rest) = rest.split_once(" is a lower setting than on the primary server, where its value was ")?;
         let needed = rest.trim_end_matches('.').parse().ok()?;
-        AT_LEAST.contains(&setting).then_some(())?;
+        if !AT_LEAST.contains(&setting) {
+            return None;
+        }
+
         Some(Self {
             setting: setting.to_owned(),
             own: own.parse().ok()?,
@@ -53,12 +57,12 @@ impl Shortfall {
     }
 
     /// Whether setting and values are the same, whatever their source.
-    pub(in crate::model) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         (&self.setting, self.own, self.needed) == (&other.setting, other.own, other.needed)
     }
 
     /// Whether a sample shows that the problem is over: the setting was raised, or the node is a primary now.
-    pub(in crate::model) fn is_resolved(&self, sample: &Sample) -> bool {
+    pub(crate) fn is_resolved(&self, sample: &Sample) -> bool {
         sample.role == Role::Primary || self.setting_value_in(sample).is_some_and(|has| has >= self.needed)
     }
 
@@ -93,17 +97,20 @@ impl PauseReason {
 }
 
 impl Group {
-    /// Why replay is paused on a node; None if it isn't. The log decides. Without a line there, a pause that came while a setting was too
-    /// low is PostgreSQL's, and one that was there before is the user's.
+    /// Why replay is paused on a node; None if it isn't. The log decides. Without a line there, a pause that came while
+    /// a setting was too low is PostgreSQL's, and one that was there before is the user's.
     pub fn replay_pause_reason(&self, node: &Node) -> Option<PauseReason> {
-        node.sample.as_ref().filter(|s| s.replay_paused)?;
-        let seen = || {
-            self.sampled_setting_shortfalls(node)
-                .into_iter()
-                .next()
-                .filter(|_| !node.paused_by_user)
+        if !node.sample.as_ref()?.replay_paused {
+            return None;
+        }
+
+        let shortfall = match &node.shortfall {
+            Some(logged) => Some(logged.clone()),
+            None if node.paused_by_user => None,
+            None => self.sampled_setting_shortfalls(node).into_iter().next(),
         };
-        Some(match node.shortfall.clone().or_else(seen) {
+
+        Some(match shortfall {
             Some(shortfall) => PauseReason::Postgres(shortfall),
             None if node.is_at_recovery_target() => PauseReason::Target,
             None if node.paused_by_user => PauseReason::User,
@@ -116,8 +123,8 @@ impl Group {
         let mut found = self.sampled_setting_shortfalls(node);
         if let Some(logged) = &node.shortfall {
             match found.iter_mut().find(|s| s.setting == logged.setting) {
-                Some(seen) if seen.needed >= logged.needed => {}
-                Some(seen) => seen.clone_from(logged),
+                Some(sampled) if sampled.needed >= logged.needed => {}
+                Some(sampled) => sampled.clone_from(logged),
                 None => found.push(logged.clone()),
             }
         }
@@ -130,6 +137,7 @@ impl Group {
         let Some((own, needed)) = limits(node).zip(from.and_then(limits)) else {
             return Vec::new();
         };
+
         let source = from.map(|n| n.name.clone());
         let each = AT_LEAST.iter().zip(own.into_iter().zip(needed));
         let low = each.filter(|(_, (own, needed))| own < needed);
@@ -142,28 +150,24 @@ impl Group {
         .collect()
     }
 
-    /// The primary whose value a standby's log has just named: the one that it follows, unless that has another value and a former primary
-    /// has this one. The replayed WAL may be older than the last failover.
-    pub(in crate::model) fn source_of_value(&self, node: &Node, low: &Shortfall) -> Option<NodeName> {
-        let has = |n: &Node| {
-            n.sample
-                .as_ref()
-                .and_then(|s| low.setting_value_in(s))
-                .map(|has| has == low.needed)
-        };
-        let from = self.source_of(node);
-        let was_primary = |n: &&Node| n.name != node.name && self.timelines.iter().any(|t| t.node == n.name);
-        let other = || self.nodes.iter().filter(was_primary).find(|n| has(n) == Some(true));
-        let source = if from.and_then(has) == Some(false) {
-            other().or(from)
+    /// The primary whose value a standby's log has just named: the one that it follows, unless that has another value
+    /// and a former primary has this one. The replayed WAL may be older than the last failover.
+    pub(crate) fn source_of_value(&self, node: &Node, low: &Shortfall) -> Option<NodeName> {
+        let has_value = |n: &Node| Some(low.setting_value_in(n.sample.as_ref()?)? == low.needed);
+        let was_primary = |n: &Node| n.name != node.name && self.timelines.iter().any(|t| t.node == n.name);
+
+        let followed = self.source_of(node);
+        let source = if followed.and_then(has_value) == Some(false) {
+            let former = self.nodes.iter().find(|n| was_primary(n) && has_value(n) == Some(true));
+            former.or(followed)
         } else {
-            from
+            followed
         };
         source.map(|n| n.name.clone())
     }
 
     /// The primary at the top of a standby's cascade.
-    pub(in crate::model) fn source_of<'a>(&'a self, node: &'a Node) -> Option<&'a Node> {
+    pub(crate) fn source_of<'a>(&'a self, node: &'a Node) -> Option<&'a Node> {
         let mut at = node;
         for _ in 0..self.nodes.len() {
             match &at.upstream {

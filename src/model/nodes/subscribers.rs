@@ -1,11 +1,12 @@
-//! Subscriptions that the lab didn't plan, such as those that a user creates between any two servers. `primaries` follows the planned ones.
+//! Subscriptions that the lab didn't plan, such as those that a user creates between any two servers. `primaries`
+//! follows the planned ones.
 
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::nodes::sample::{Role, Sample};
-use crate::model::nodes::setup::SampledSubscription;
-use crate::model::primaries::subscription_status::{WorkerError, logged_worker_errors};
-use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use crate::model::{Lab, Model, ModelMut, Node, NodeName, Stamp};
+use crate::lab::journal::{Actor, Tone};
+use crate::nodes::sample::{Role, Sample};
+use crate::nodes::setup::SampledSubscription;
+use crate::primaries::subscription_status::{WorkerError, logged_worker_errors};
+use crate::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
+use crate::{Lab, Model, ModelMut, Node, NodeName, Op, Stamp};
 
 /// A subscription counts as failing for this long after an error: by default PostgreSQL tries again after five seconds.
 const FAILING_MS: u64 = 7_000;
@@ -47,7 +48,7 @@ impl<'a> Model<'a> {
         self.shared.subscriptions.iter().any(|plan| plan.name() == row.name)
     }
 
-    /// One of them that doesn't stream, else any, with its state in a word.
+    /// One of a node's unplanned subscriptions that doesn't stream, else any, with its state in a word.
     pub fn worst_subscription(self, node: &Node) -> Option<(&SampledSubscription, &'static str)> {
         let all = node.setup()?.subscriptions.iter().filter(|row| !self.is_planned(row));
         all.map(|row| (row, self.subscription_word(node, row)))
@@ -72,19 +73,24 @@ impl<'a> Model<'a> {
     fn subscription_state(self, node: &Node, row: &SampledSubscription) -> State {
         let failed_at = node.reported.subscription_errors.get(&row.name);
         let failing_ms = if row.receives { RECOVERED_MS } else { FAILING_MS };
-        match row {
-            _ if !node.is_responding() => State::Unseen,
-            SampledSubscription { enabled: false, .. } => State::Disabled,
-            _ if failed_at.is_some_and(|at| self.shared.now.ms_since(*at) < failing_ms) => State::Failing,
-            SampledSubscription { copies: true, .. } => State::Copying,
-            SampledSubscription { receives: true, .. } => State::Streaming,
-            SampledSubscription { .. } => State::Idle,
+        if !node.is_responding() {
+            State::Unseen
+        } else if !row.enabled {
+            State::Disabled
+        } else if failed_at.is_some_and(|at| self.shared.now.ms_since(*at) < failing_ms) {
+            State::Failing
+        } else if row.copies {
+            State::Copying
+        } else if row.receives {
+            State::Streaming
+        } else {
+            State::Idle
         }
     }
 }
 
-/// The unplanned subscriptions from one group to another, as the screen draws them. A pair of groups has one arrow in each direction: that
-/// of its planned subscription, else of its worst unplanned one.
+/// The unplanned subscriptions from one group to another, as the screen draws them. A pair of groups has one arrow in
+/// each direction: that of its planned subscription, else of its worst unplanned one.
 pub fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
     let mut all = Vec::new();
     for group in lab.iter().filter(|group| group.group_name.is_some()) {
@@ -95,36 +101,44 @@ pub fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
                 .filter_map(|row| status_of(lab, group, node, row)),
         );
     }
-    all.retain(|one| {
-        !lab.shared
-            .subscriptions
-            .iter()
-            .any(|plan| plan.from == one.from && plan.to == one.to)
-    });
+
+    let planned = &lab.shared.subscriptions;
+    all.retain(|one| !planned.iter().any(|plan| plan.from == one.from && plan.to == one.to));
     all.sort_by_key(|one| (one.from.clone(), one.to.clone(), one.state.is_healthy()));
     all.dedup_by_key(|one| (one.from.clone(), one.to.clone()));
     all
 }
 
-/// None unless the publisher is a node of another group. The heartbeat may not be published, so the lag is unknown.
+/// The status of an unplanned subscription of `node`; None unless the publisher is a node of another group. The
+/// heartbeat may not be published, so the lag is unknown.
 fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -> Option<SubscriptionStatus> {
     let publisher = row.publisher.node.as_ref()?;
-    let source = lab.group_at(
-        lab.group_index_of_node(publisher)
-            .filter(|number| *number != target.number)?,
-    );
+    let source_number = lab.group_index_of_node(publisher)?;
+    if source_number == target.number {
+        return None;
+    }
+
+    let source = lab.group_at(source_number);
     let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
     let failed_at = node.reported.subscription_errors.get(&row.name).copied();
     let state = target.subscription_state(node, row);
-    let errors = failed_at
-        .filter(|_| state == State::Failing)
-        .map(|at| logged_worker_errors(node, at));
+    let errors = match failed_at {
+        Some(at) if state == State::Failing => Some(logged_worker_errors(node, at)),
+        _ => None,
+    };
     let error = errors.as_ref().and_then(|errors| errors.first());
+
     // PostgreSQL counts an unreachable publisher as an error, too.
     let is_unreachable =
         state == State::Failing && (publisher_is_down || error.is_some_and(WorkerError::is_connection_error));
+
     // The log doesn't name the subscription, so its error is certain only where the server has no other.
     let is_alone = node.setup().is_some_and(|setup| setup.subscriptions.len() == 1);
+    let last_error = match error {
+        Some(error) if is_alone && !is_unreachable => Some(error.text.to_owned()),
+        _ => None,
+    };
+
     Some(SubscriptionStatus {
         from: source.group_name.clone()?,
         to: target.group_name.clone()?,
@@ -140,9 +154,7 @@ fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -
         no_row: None,
         origin_differs: None,
         missing: None,
-        last_error: error
-            .filter(|_| is_alone && !is_unreachable)
-            .map(|error| error.text.to_owned()),
+        last_error,
         stuck_at: None,
         repointed_to: [None, None],
         reported: State::Unseen,
@@ -151,35 +163,37 @@ fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -
 
 /// Reports what has become of a node's unplanned subscriptions since the sample `before`.
 pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
-    let (view, now) = (model.view(), model.shared.now);
+    let view = model.view();
+    let now = model.shared.now;
     let Some(node) = view.node(name).filter(|n| n.is_primary()) else {
         return;
     };
+
     let Some(old) = before
         .filter(|b| b.role == Role::Primary)
         .and_then(|b| b.setup.as_ref())
     else {
         return;
     };
-    if view
-        .shared
-        .ops
-        .values()
-        .any(|op| op.command.as_ref().is_some_and(|c| c.facts().uses_subscriptions))
-    {
+
+    let uses_subscriptions = |op: &Op| op.command.as_ref().is_some_and(|c| c.facts().uses_subscriptions);
+    if view.shared.ops.values().any(uses_subscriptions) {
         return;
     }
+
     let is_same = |a: &SampledSubscription, b: &SampledSubscription| a.name == b.name && a.database == b.database;
-    let (mut news, mut failed) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut failed = Vec::new();
     for row in view.unplanned_subscriptions(node) {
-        let (what, from) = (&row.name, row.describe_publisher());
-        match old
+        let what = &row.name;
+        let from = row.describe_publisher();
+        let previous = old
             .subscriptions
             .iter()
-            .find(|was| is_same(was, row) && was.publisher == row.publisher)
-        {
+            .find(|was| is_same(was, row) && was.publisher == row.publisher);
+        match previous {
             None => {
-                news.push((
+                entries.push((
                     Tone::Plain,
                     format!("{name} subscribes to {from}: {what}, in database {}", row.database),
                 ));
@@ -190,17 +204,13 @@ pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
                 } else {
                     (Tone::Warn, "disabled")
                 };
-                news.push((tone, format!("the subscription {what} on {name} is {state}")));
+                entries.push((tone, format!("the subscription {what} on {name} is {state}")));
             }
             Some(was) if was.errors < row.errors => {
                 failed.push(what.clone());
-                if node
-                    .reported
-                    .subscription_errors
-                    .get(what)
-                    .is_none_or(|at| now.ms_since(*at) >= FAILING_MS)
-                {
-                    news.push((
+                let last_failed_at = node.reported.subscription_errors.get(what);
+                if last_failed_at.is_none_or(|at| now.ms_since(*at) >= FAILING_MS) {
+                    entries.push((
                         Tone::Bad,
                         format!("the subscription {what} on {name} fails; the log of {name} says why"),
                     ));
@@ -209,24 +219,23 @@ pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
             Some(_) => {}
         }
     }
-    let is_gone = |was: &&SampledSubscription| !view.unplanned_subscriptions(node).any(|row| is_same(was, row));
-    let gone = old
-        .subscriptions
-        .iter()
-        .filter(|was| !view.is_planned(was))
-        .filter(is_gone);
-    news.extend(gone.map(|was| {
-        (
-            Tone::Plain,
-            format!("the subscription {} on {name} is dropped", was.name),
-        )
-    }));
+
+    for was in old.subscriptions.iter().filter(|was| !view.is_planned(was)) {
+        if !view.unplanned_subscriptions(node).any(|row| is_same(was, row)) {
+            entries.push((
+                Tone::Plain,
+                format!("the subscription {} on {name} is dropped", was.name),
+            ));
+        }
+    }
+
     if let Some(node) = model.node_mut(name) {
         node.reported
             .subscription_errors
             .extend(failed.into_iter().map(|what| (what, now)));
     }
-    for (tone, text) in news {
+
+    for (tone, text) in entries {
         model.log(Actor::Lab, tone, text);
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeName;
-use crate::model::archive::{ArchiveMode, ONE_GROUP_ONLY};
+use crate::NodeName;
+use crate::archive::{ArchiveMode, ONE_GROUP_ONLY};
 
 /// The cluster that startup creates and `reset` returns to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl Topology {
         topology
     }
 
-    /// The same with the lab's archive. Fails if there are several groups.
+    /// This topology with the lab's archive in this mode. Fails if the archive is on and there are several groups.
     pub fn with_archive(self, archive: ArchiveMode) -> Result<Self, &'static str> {
         if archive.is_off() || self.groups().len() < 2 {
             Ok(Self { archive, ..self })
@@ -70,7 +70,8 @@ impl Topology {
         }
     }
 
-    /// The oldest major version that works, if not any: 16 brought `origin = none`, and applies changes with the rights of the table's owner.
+    /// The oldest major version that works; None if all do. Subscriptions need 16, which brought `origin = none`, and
+    /// applies changes with the rights of the table's owner.
     pub fn min_postgres_major(&self) -> Option<u32> {
         (!self.subscriptions.is_empty()).then_some(16)
     }
@@ -110,7 +111,7 @@ impl Topology {
     }
 }
 
-/// A primary, and standbys whose names are `prefix` and a number.
+/// A primary, and standbys whose names are `standby_prefix` and a number.
 fn primary_and_standbys(
     primary: &str,
     standby_prefix: &str,

@@ -1,13 +1,13 @@
-//! The watched query, and its result on each server. `drive` reports a result only when it has changed, so the last one holds until a
-//! failure is reported.
+//! The watched query, and its result on each server. `drive` reports a result only when it has changed, so the last one
+//! holds until a failure is reported.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::joined;
-use crate::model::lab::messages::Effect;
-use crate::model::{Lab, Node, NodeName, OpId, Stamp};
+use crate::basics::text::joined;
+use crate::lab::messages::Effect;
+use crate::{Lab, Node, NodeName, OpId, Stamp};
 
 pub mod comparison;
 
@@ -51,9 +51,14 @@ pub struct ServerRows {
 }
 
 impl ServerRows {
-    /// When the newest result was last read, unless it is live. A sample may find the server gone before the query times out.
+    /// When the newest result was last read, unless it is live. A sample may find the server gone before the query
+    /// times out.
     pub fn outdated_since(&self, node: &Node) -> Option<Stamp> {
-        self.last_read.or(node.seen.filter(|_| !node.is_responding()))
+        if node.is_responding() {
+            self.last_read
+        } else {
+            self.last_read.or(node.sampled_at)
+        }
     }
 }
 
@@ -73,16 +78,16 @@ impl Watch {
             let server = self.servers.entry(node).or_default();
             match answer {
                 WatchAnswer::Rows(rows) => {
-                    (server.last_read, server.error) = (None, None);
+                    server.last_read = None;
+                    server.error = None;
                     if server.results.first() != Some(&rows) {
                         server.results.insert(0, rows);
                         server.results.truncate(KEPT_RESULTS);
                     }
                 }
                 WatchAnswer::Failed { error, read_ms_ago } => {
-                    server
-                        .last_read
-                        .get_or_insert(Stamp(now.0.saturating_sub(read_ms_ago.saturating_mul(1_000))));
+                    let read_at = Stamp(now.0.saturating_sub(read_ms_ago.saturating_mul(1_000)));
+                    server.last_read.get_or_insert(read_at);
                     server.error = error;
                 }
             }
@@ -119,7 +124,7 @@ pub fn row_text(values: &[Option<String>]) -> String {
 }
 
 /// Stores changed answers, unless their query is no longer watched.
-pub(in crate::model) fn on_answers(lab: &mut Lab, id: OpId, answers: Vec<(NodeName, WatchAnswer)>) -> Vec<Effect> {
+pub(crate) fn on_answers(lab: &mut Lab, id: OpId, answers: Vec<(NodeName, WatchAnswer)>) -> Vec<Effect> {
     if let Some(watch) = lab.shared.watch.as_mut().filter(|watch| watch.id == id) {
         watch.record(lab.shared.now, answers);
     }

@@ -1,5 +1,6 @@
-//! Changes of the rows that groups share: how many the writers make, and which are lost. Each version of a row names the
-//! one that it was made from, so a change that no row descends from was overwritten by a writer that hadn't seen it.
+//! Changes of the rows that groups share: how many the writers make, and which are lost. Each version of a row names
+//! the one that it was made from, so a change that no row descends from was overwritten by a writer that hadn't seen
+//! it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,9 +8,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{count_with_noun, joined, quote_input};
-use crate::model::nodes::topology::GroupName;
-use crate::model::primaries::shared_rows::DiffResult;
+use crate::basics::text::{count_with_noun, joined, quote_input};
+use crate::nodes::topology::GroupName;
+use crate::primaries::shared_rows::DiffResult;
 
 /// What the writers do besides inserting: some writes also change or delete a row that all groups share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,8 +23,9 @@ pub struct WriteMix {
     pub rows: u32,
 }
 
-/// Default and greatest number of shared rows.
-const ROWS: (u32, u32) = (100, 10_000);
+/// The number of shared rows if a mix names none.
+const DEFAULT_ROWS: u32 = 100;
+const MAX_ROWS: u32 = 10_000;
 
 impl fmt::Display for WriteMix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -38,20 +40,16 @@ impl FromStr for WriteMix {
     fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let (shares, rows) = match words[..] {
-            [shares] => (shares, Some(ROWS.0)),
+            [shares] => (shares, Some(DEFAULT_ROWS)),
             [shares, "over", rows, "row" | "rows"] | [shares, "over", rows] => (shares, rows.parse().ok()),
             _ => return Err("write three shares, and optionally the rows, as in `60/30/10 over 100 rows`".to_owned()),
         };
-        let rows = rows.filter(|rows| (1..=ROWS.1).contains(rows));
-        let rows = rows.ok_or_else(|| format!("the number of rows is from 1 to {}", ROWS.1))?;
+        let rows = rows.filter(|rows| (1..=MAX_ROWS).contains(rows));
+        let rows = rows.ok_or_else(|| format!("the number of rows is from 1 to {MAX_ROWS}"))?;
 
         let share = |part: &str| part.parse::<u32>().ok().filter(|n| *n <= 100);
-        match shares
-            .split('/')
-            .map(share)
-            .collect::<Option<Vec<u32>>>()
-            .unwrap_or_default()[..]
-        {
+        let percentages: Option<Vec<u32>> = shares.split('/').map(share).collect();
+        match percentages.unwrap_or_default()[..] {
             [inserts, updates, deletes] if inserts + updates + deletes == 100 => Ok(Self { updates, deletes, rows }),
             _ => Err(format!(
                 "{} is not three shares that add up to 100, such as 60/30/10",
@@ -73,14 +71,15 @@ pub struct WriterChanges {
 }
 
 /// "12 of 264 changes to shared rows lost a conflict: 9 by a, 3 by b"; None if no row was changed.
-pub fn describe_lost_changes(all: &[WriterChanges]) -> Option<String> {
-    let (changes, lost) = all.iter().fold((0, 0), |(c, l), of| (c + of.changes, l + of.lost));
+pub fn describe_lost_changes(by_writer: &[WriterChanges]) -> Option<String> {
+    let changes: u64 = by_writer.iter().map(|counts| counts.changes).sum();
+    let lost: u64 = by_writer.iter().map(|counts| counts.lost).sum();
+    let losers = by_writer.iter().filter(|counts| counts.lost > 0);
     let whose = joined(
-        all.iter()
-            .filter(|of| of.lost > 0)
-            .map(|of| format!("{} by {}", of.lost, of.writer)),
+        losers.map(|counts| format!("{} by {}", counts.lost, counts.writer)),
         ", ",
     );
+
     let all = count_with_noun(changes, "change");
     match (changes, lost) {
         (0, _) => None,
@@ -109,7 +108,8 @@ pub struct ContentionResult {
 }
 
 impl ContentionResult {
-    /// `lost`: the versions that each side has lost. Their names begin with the writer's.
+    /// Counts the changes of each of `writers` that are lost on both sides. `lost` has the versions that each side has
+    /// lost; a version's name begins with the name of its writer.
     pub fn evaluate(
         rows: u64,
         changes: [u64; 2],
@@ -117,17 +117,18 @@ impl ContentionResult {
         lost: &[BTreeSet<String>; 2],
         copies: DiffResult,
     ) -> Self {
-        let everywhere: Vec<&String> = lost[0].intersection(&lost[1]).collect();
-        let by = |writer: &str| {
-            everywhere
+        let lost_on_both: Vec<&String> = lost[0].intersection(&lost[1]).collect();
+        let lost_by = |writer: &str| {
+            lost_on_both
                 .iter()
-                .filter(|v| v.split(' ').next() == Some(writer))
+                .filter(|version| version.split(' ').next() == Some(writer))
                 .count() as u64
         };
+
         Self {
             rows,
             changes,
-            lost: writers.map(by),
+            lost: writers.map(lost_by),
             copies,
             ..Self::default()
         }
@@ -135,7 +136,8 @@ impl ContentionResult {
 
     /// "diverged; 12 of 180 lost"
     pub fn summary(&self) -> String {
-        let [changes, lost] = [self.changes, self.lost].map(|sides| sides.iter().sum::<u64>());
+        let changes: u64 = self.changes.iter().sum();
+        let lost: u64 = self.lost.iter().sum();
         let refused = match self.refused.iter().sum::<u64>() {
             0 => String::new(),
             n => format!(", {n} refused"),
@@ -145,8 +147,10 @@ impl ContentionResult {
 
     /// What both sides did, and what is left of it.
     pub fn describe(&self, [a, b]: [&GroupName; 2]) -> String {
-        let ([one, other], lost) = (self.changes, self.lost.iter().sum::<u64>());
-        let (all, rows) = (one + other, count_with_noun(self.rows, "row"));
+        let [one, other] = self.changes;
+        let lost = self.lost.iter().sum::<u64>();
+        let all = one + other;
+        let rows = count_with_noun(self.rows, "row");
         let refused = match self.refused {
             [0, 0] => String::new(),
             [one, other] => format!(". Refused: {one} on {a}, {other} on {b}"),
@@ -156,19 +160,17 @@ impl ContentionResult {
             0 => "No change is lost".to_owned(),
             n => format!("{n} of these {all} changes lost a conflict, and no client got an error"),
         };
+        let mut sentences = vec![done, lost];
+
         let [in_rows, in_journal] = self.counted;
-        let counted = (in_rows < in_journal).then(|| {
-            format!(
-                "The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}: a change that loses a conflict takes its count with it"
-            )
-        });
-        joined(
-            [done, lost]
-                .into_iter()
-                .chain(counted)
-                .chain([self.copies.describe([a, b])]),
-            ". ",
-        )
+        if in_rows < in_journal {
+            sentences.push(format!(
+"The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}: a change that loses a conflict takes its count with it"
+));
+        }
+
+        sentences.push(self.copies.describe([a, b]));
+        sentences.join(". ")
     }
 }
 
@@ -196,6 +198,7 @@ mod tests {
                 rows: 100
             })
         );
+
         for wrong in [
             "",
             "60/30",

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{count_with_noun, joined};
+use crate::basics::text::{count_with_noun, joined};
 
 /// The most items of a list that a message names.
 const MAX_ITEMS_SHOWN: usize = 3;
@@ -32,27 +32,46 @@ impl SchemaChange {
     }
 
     pub fn describe(&self) -> String {
-        let list = |lead: &str, items: &[String], separator: &str| {
-            let shown = joined(items.iter().take(MAX_ITEMS_SHOWN), separator);
-            let more = items.len().saturating_sub(MAX_ITEMS_SHOWN);
-            let more = if more > 0 {
-                format!(" and {more} more")
-            } else {
-                String::new()
-            };
-            (!items.is_empty()).then(|| format!("{lead}{shown}{more}"))
-        };
-        let identical = format!("{} identical in ", count_with_noun(self.rows, "row"));
-        let sentences = [
-            Some("every group has the change".to_owned()),
-            list("The servers differed before, and still do: ", &self.differences, "; "),
-            list("Not replicated: ", &self.unreplicated, ", "),
-            self.differences
-                .is_empty()
-                .then(|| "What it touched has the same definitions and publications".to_owned()),
-            list(&identical, &self.compared, ", ").filter(|_| self.rows > 0 || self.compared != self.published),
-            list("Replicated from now on: ", &self.published, ", "),
-        ];
-        joined(sentences.iter().flatten().chain(&self.leftovers), ". ")
+        let mut sentences = vec!["every group has the change".to_owned()];
+        if !self.differences.is_empty() {
+            let differences = list_first_items(&self.differences, "; ");
+            sentences.push(format!("The servers differed before, and still do: {differences}"));
+        }
+        if !self.unreplicated.is_empty() {
+            sentences.push(format!(
+                "Not replicated: {}",
+                list_first_items(&self.unreplicated, ", ")
+            ));
+        }
+        if self.differences.is_empty() {
+            sentences.push("What it touched has the same definitions and publications".to_owned());
+        }
+
+        let compared_only_new_empty_tables = self.rows == 0 && self.compared == self.published;
+        if !self.compared.is_empty() && !compared_only_new_empty_tables {
+            let rows = count_with_noun(self.rows, "row");
+            sentences.push(format!(
+                "{rows} identical in {}",
+                list_first_items(&self.compared, ", ")
+            ));
+        }
+        if !self.published.is_empty() {
+            sentences.push(format!(
+                "Replicated from now on: {}",
+                list_first_items(&self.published, ", ")
+            ));
+        }
+
+        sentences.extend_from_slice(&self.leftovers);
+        sentences.join(". ")
+    }
+}
+
+/// "a, b, c and 2 more"
+fn list_first_items(items: &[String], separator: &str) -> String {
+    let shown = joined(items.iter().take(MAX_ITEMS_SHOWN), separator);
+    match items.len().saturating_sub(MAX_ITEMS_SHOWN) {
+        0 => shown,
+        hidden => format!("{shown} and {hidden} more"),
     }
 }

@@ -1,18 +1,20 @@
 //! The rows that all groups share (`replab.items`), as two groups have them: the writer of each, and the version that
-//! it was derived from. That distinguishes an overwrite by a writer that had seen the old value from one by a writer that hadn't.
+//! it was derived from. That distinguishes an overwrite by a writer that had seen the old value from one by a writer
+//! that hadn't.
 
 use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeName;
-use crate::model::basics::terms::worded;
-use crate::model::basics::text::{count_with_noun, joined, singular_or_plural};
-use crate::model::nodes::topology::GroupName;
+use crate::NodeName;
+use crate::basics::terms::worded;
+use crate::basics::text::{count_with_noun, joined, singular_or_plural};
+use crate::nodes::topology::GroupName;
 
 /// The table that conflicts are provoked in, and that conflict policies apply to.
 pub const ITEMS: &str = "replab.items";
-/// Stands for all published tables in `diff` and `resolve`. It is a reserved word in SQL, so no table has this name without quotes.
+/// Stands for all published tables in `diff` and `resolve`. It is a reserved word in SQL, so no table has this name
+/// without quotes.
 pub const ALL_TABLES: &str = "all";
 
 worded! {
@@ -128,7 +130,8 @@ pub struct DiffResult {
     pub other_tables: Vec<OtherRowDifference>,
     /// Whether more rows may differ: the comparison stopped early.
     #[serde(default)]
-    pub more: bool,
+    #[serde(rename = "more")]
+    pub is_incomplete: bool,
     /// The tables that differ, if several were compared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differing_tables: Vec<String>,
@@ -150,18 +153,32 @@ pub struct OtherRowDifference {
 }
 
 impl DiffResult {
+    /// Whether all writes have arrived, and all rows were compared and are identical.
+    pub fn has_converged(&self) -> bool {
+        self.drained == [true, true] && self.differing == 0 && self.changing == 0 && !self.is_incomplete
+    }
+
+    /// Whether rows differ although all writes have arrived.
+    pub fn has_diverged(&self) -> bool {
+        self.drained == [true, true] && self.differing > 0
+    }
+
     /// "converged", "diverged", or "unknown" while writes are in transit or rows still change.
     pub fn convergence_label(&self) -> &'static str {
-        match self.drained {
-            [true, true] if self.differing > 0 => "diverged",
-            [true, true] if self.changing == 0 && !self.more => "converged",
-            _ => "unknown",
+        if self.has_converged() {
+            "converged"
+        } else if self.has_diverged() {
+            "diverged"
+        } else {
+            "unknown"
         }
     }
 
     /// The result for two groups, in sentences.
     pub fn describe(&self, groups: [&GroupName; 2]) -> String {
-        joined([&self.describe_rows(groups)].into_iter().chain(&self.notes), ". ")
+        let mut sentences = vec![self.describe_rows(groups)];
+        sentences.extend_from_slice(&self.notes);
+        sentences.join(". ")
     }
 
     /// A row's key, with its table if several were compared.
@@ -173,25 +190,26 @@ impl DiffResult {
         }
     }
 
+    /// The first difference in the lab's own table, or else in another table.
+    fn describe_first_difference(&self, groups: [&GroupName; 2]) -> Option<String> {
+        if let Some(row) = self.differences.first() {
+            return Some(row.describe(groups));
+        }
+
+        let row = self.other_tables.first()?;
+        let sides = row.sides.each_ref().map(Option::as_deref);
+        Some(describe_row(self.row_label(row), groups, sides))
+    }
+
     fn describe_rows(&self, [a, b]: [&GroupName; 2]) -> String {
         let unknown = |why: &str| format!("it is not known yet whether {a} and {b} are identical: {why}");
         match self.drained {
             [true, true] if self.differing > 0 => {
-                let own = self.differences.first().map(|row| row.describe([a, b]));
-                let first = own.or_else(|| {
-                    let row = self.other_tables.first()?;
-                    Some(describe_row(
-                        self.row_label(row),
-                        [a, b],
-                        row.sides.each_ref().map(Option::as_deref),
-                    ))
-                });
+                let first = self.describe_first_difference([a, b]);
                 let first = first.map_or(String::new(), |text| format!(". {text}"));
-                let (rows, differ) = (
-                    count_with_noun(self.differing, "row"),
-                    singular_or_plural(self.differing, "differs", "differ"),
-                );
-                let least = if self.more { "at least " } else { "" };
+                let rows = count_with_noun(self.differing, "row");
+                let differ = singular_or_plural(self.differing, "differs", "differ");
+                let least = if self.is_incomplete { "at least " } else { "" };
                 let tables = match self.differing_tables.as_slice() {
                     [] | [_] => String::new(),
                     several => format!(" in {}", several.join(", ")),
@@ -199,7 +217,9 @@ impl DiffResult {
                 format!("{a} and {b} have diverged: {least}{rows} {differ}{tables}{first}")
             }
             [true, true] => match self.changing {
-                0 if self.more => unknown("not all rows were read in time. Stop the writers, then `diff` again"),
+                0 if self.is_incomplete => {
+                    unknown("not all rows were read in time. Stop the writers, then `diff` again")
+                }
                 0 => format!(
                     "{a} and {b} have converged: {} identical",
                     count_with_noun(self.identical, "row")
@@ -224,15 +244,14 @@ fn describe_row(key: impl Display, [a, b]: [&GroupName; 2], sides: [Option<&str>
 impl RowDifference {
     /// Both values, their writers, and whether one had seen the other.
     pub fn describe(&self, groups: [&GroupName; 2]) -> String {
-        let value = |SharedRow {
-                         value, writer, added, ..
-                     }: &SharedRow| match added {
-            Some(added) => format!("\"{value}\" and {added} from {writer}"),
-            None => format!("\"{value}\" from {writer}"),
+        let value = |row: &SharedRow| match &row.added {
+            Some(added) => format!("\"{}\" and {added} from {}", row.value, row.writer),
+            None => format!("\"{}\" from {}", row.value, row.writer),
         };
         let values = self.sides.each_ref().map(|item| item.as_ref().map(value));
         let text = describe_row(self.id, groups, values.each_ref().map(Option::as_deref));
         let knew = |a: &SharedRow, b: &SharedRow| a.version == b.version || a.made_from.as_ref() == Some(&b.version);
+
         match &self.sides {
             [Some(a), Some(b)] if !knew(a, b) && !knew(b, a) => {
                 format!("{text}; neither writer knew the other's value")
@@ -263,9 +282,13 @@ pub struct ConflictOutcome {
 }
 
 impl ConflictOutcome {
-    /// The side whose write is lost: the other one than the writer of the row that is left, or the first if no row is left.
-    fn loser<'a>(&self, sides: [&'a GroupName; 2]) -> &'a GroupName {
-        sides[usize::from(matches!(self.survivor, Some((_, 0))))]
+    /// The side whose write is lost: the other one than the writer of the row that is left, or the first if no row is
+    /// left.
+    fn loser<'a>(&self, [first, second]: [&'a GroupName; 2]) -> &'a GroupName {
+        match self.survivor {
+            Some((_, 0)) => second,
+            _ => first,
+        }
     }
 
     /// The outcome in a few words, for a table.
@@ -273,11 +296,12 @@ impl ConflictOutcome {
         if self.refused.is_some() {
             return format!("refused on {}", sides[1]);
         }
-        match (self.stopped, self.copies.convergence_label()) {
-            ([false, false], "converged") if kind != ConflictKind::DeleteDelete => {
+
+        match self.stopped {
+            [false, false] if self.copies.has_converged() && kind != ConflictKind::DeleteDelete => {
                 format!("converged; {}'s write is lost", self.loser(sides))
             }
-            ([false, false], word) => word.to_owned(),
+            [false, false] => self.copies.convergence_label().to_owned(),
             _ => "stopped".to_owned(),
         }
     }
@@ -290,6 +314,7 @@ impl ConflictOutcome {
                 self.copies.describe([a, b])
             );
         }
+
         let counted = [a, b]
             .into_iter()
             .zip(&self.counted)
@@ -298,12 +323,15 @@ impl ConflictOutcome {
             counted.map(|(group, kinds)| format!("{} on {group}", kinds.join(" and "))),
             ", ",
         );
-        let counters = match counted.as_str() {
-            _ if !self.counts => "PostgreSQL before 18 counts no conflicts".to_owned(),
-            "" => "PostgreSQL counted no conflict".to_owned(),
-            all => format!("PostgreSQL counted {all}"),
+        let counters = if !self.counts {
+            "PostgreSQL before 18 counts no conflicts".to_owned()
+        } else if counted.is_empty() {
+            "PostgreSQL counted no conflict".to_owned()
+        } else {
+            format!("PostgreSQL counted {counted}")
         };
-        let done = match self.stopped {
+
+        let effect = match self.stopped {
             [true, true] => {
                 format!(
                     "replication has stopped in both directions: neither {a} nor {b} can apply what the other wrote"
@@ -318,17 +346,21 @@ impl ConflictOutcome {
                 )
             }
         };
-        format!("{done}. {counters}")
+        format!("{effect}. {counters}")
     }
 
     fn describe_survivor(&self, kind: ConflictKind, sides: [&GroupName; 2]) -> String {
+        if !self.copies.has_converged() {
+            return self.copies.describe(sides);
+        }
+
         let loser = self.loser(sides);
-        match (self.copies.convergence_label(), kind, &self.survivor) {
-            ("converged", ConflictKind::DeleteDelete, _) => "Both deleted the row, and it is gone on both".to_owned(),
-            ("converged", _, Some((SharedRow { value, .. }, _))) => {
+        match (kind, &self.survivor) {
+            (ConflictKind::DeleteDelete, _) => "Both deleted the row, and it is gone on both".to_owned(),
+            (_, Some((SharedRow { value, .. }, _))) => {
                 format!("Both have \"{value}\". What {loser} wrote is lost, and its client saw a successful commit")
             }
-            ("converged", ConflictKind::UpdateDelete, None) => {
+            (ConflictKind::UpdateDelete, None) => {
                 format!("The row is gone on both, and the change of {loser} is lost: no comparison shows that")
             }
             _ => self.copies.describe(sides),

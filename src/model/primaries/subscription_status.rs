@@ -1,16 +1,16 @@
 //! The status of the subscriptions between groups, updated after each message that may have changed it.
 
-use crate::model::basics::text::count_with_noun;
-use crate::model::commands::{SubscriptionCommand, requests};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::Effect;
-use crate::model::nodes::sample::LogLine;
-use crate::model::nodes::subscribers;
-use crate::model::nodes::topology::{GroupName, Subscription};
-use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use crate::model::replication::status::HEARTBEAT_WARMUP_MS;
-use crate::model::work::ledger::{count, ids_difference};
-use crate::model::{Lab, LabStage, LogEntry, Lsn, Model, ModelMut, Node, Op, Stamp};
+use crate::basics::text::count_with_noun;
+use crate::commands::{SubscriptionCommand, requests};
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::Effect;
+use crate::nodes::sample::LogLine;
+use crate::nodes::subscribers;
+use crate::nodes::topology::{GroupName, Subscription};
+use crate::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
+use crate::replication::status::HEARTBEAT_WARMUP_MS;
+use crate::work::ledger::{count, ids_difference};
+use crate::{Lab, LabStage, LogEntry, Lsn, Model, ModelMut, Node, Op, Stamp};
 
 /// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
 const LATE_US: u64 = 1_000_000;
@@ -18,14 +18,15 @@ const LATE_US: u64 = 1_000_000;
 const EXPLAINED_MS: u64 = 300;
 /// A failure is seen at the next sample, which may come this much later than the line in the log.
 const SEEN_AFTER_MS: u64 = 2_000;
-/// A change that can't be applied is tried again sooner than this.
+/// PostgreSQL retries a change that can't be applied within this time.
 const RETRY_US: u64 = 3_000_000;
 /// PostgreSQL's names for a change whose row isn't there; it skips the change (manual, Logical Replication, Conflicts).
 const NO_ROW: [&str; 3] = ["update_missing", "delete_missing", "update_deleted"];
-/// Its names for a change of a row that another server had written last. It can't know whether the writer had seen that.
+/// PostgreSQL's names for a change of a row that another server had written last. PostgreSQL can't know whether the
+/// writer of the change had seen that row.
 const ORIGIN_DIFFERS: [&str; 2] = ["update_origin_differs", "delete_origin_differs"];
 
-/// A worker that restarts is back sooner.
+/// A worker that only restarts is back within this time, so a shorter absence isn't reported.
 const RESTART_MS: u64 = 1_000;
 /// Severities of log lines that belong to the line before them.
 const DETAILS: [&str; 6] = ["DETAIL", "HINT", "CONTEXT", "STATEMENT", "QUERY", ""];
@@ -48,18 +49,21 @@ pub fn refresh_subscriptions(lab: &mut Lab) -> Vec<Effect> {
     if lab.shared.subscriptions.is_empty() || lab.shared.is_resetting() {
         return Vec::new();
     }
-    let mut all: Vec<_> = lab
+
+    let mut statuses: Vec<_> = lab
         .shared
         .subscriptions
         .iter()
         .filter_map(|plan| status_of(lab, plan))
         .collect();
+
     if lab.shared.stage == LabStage::Live {
-        for status in &mut all {
+        for status in &mut statuses {
             report_changes(lab, status);
         }
     }
-    lab.shared.subscription_status = all;
+
+    lab.shared.subscription_status = statuses;
     lab.for_each_group(|group| {
         if needs_repointing(group.view()) {
             repoint_subscriptions(group)
@@ -79,97 +83,125 @@ fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a
 fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
     // During a handover a group's clients get no answers, and the other groups get no changes.
     let source = lab.group_index_by_name(&status.from).map(|number| lab.group_at(number));
-    let moves = source.is_some_and(|group| group.primary_may_change() || group.is_comparing_rules());
+    let is_changing = source.is_some_and(|group| group.primary_may_change() || group.is_comparing_rules());
     let is_primary = |group: &GroupName, node| lab.shared.primaries.get(group) == Some(node);
-    let is_stable = !moves && is_primary(&status.from, &status.publisher) && is_primary(&status.to, &status.subscriber);
-    let news = if is_stable || status.state == State::Failing {
-        state_message(lab, status)
-    } else {
-        None
-    };
-    let missing = last_status(lab, &status.from, &status.to).and_then(|old| missing_writes_message(old, status));
-    for (tone, text) in news.into_iter().chain(missing) {
+    let is_stable =
+        !is_changing && is_primary(&status.from, &status.publisher) && is_primary(&status.to, &status.subscriber);
+    if (is_stable || status.state == State::Failing)
+        && let Some((tone, text)) = state_message(lab, status)
+    {
+        lab.log(Actor::Lab, tone, text);
+    }
+
+    if let Some(old) = last_status(lab, &status.from, &status.to)
+        && let Some((tone, text)) = missing_writes_message(old, status)
+    {
         lab.log(Actor::Lab, tone, text);
     }
 }
 
-/// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it yet.
+/// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it
+/// yet.
 fn needs_repointing(group: Model) -> bool {
     let Some(node) = group.primary_node().filter(|node| node.accepts_writes()) else {
         return false;
     };
-    let own = group.group_name.as_ref();
-    let elsewhere = |status: &SubscriptionStatus| {
+
+    let group_name = group.group_name.as_ref();
+    let leads_elsewhere = |status: &SubscriptionStatus| {
         let ends = [
             (&status.from, &status.publisher, &status.repointed_to[0]),
             (&status.to, &status.subscriber, &status.repointed_to[1]),
         ];
-        ends.into_iter()
-            .any(|(of, now, led)| Some(of) == own && *now != node.name && led.as_ref() != Some(&node.name))
+        ends.into_iter().any(|(end_group, server, repointed_to)| {
+            Some(end_group) == group_name && *server != node.name && repointed_to.as_ref() != Some(&node.name)
+        })
     };
-    let busy = |op: &Op| {
+
+    let uses_subscriptions = |op: &Op| {
         op.command
             .as_ref()
             .is_some_and(|command| command.facts().uses_subscriptions)
     };
+
     group.shared.stage == LabStage::Live
         && !group.primary_may_change()
-        && !group.shared.ops.values().any(busy)
-        && group.shared.subscription_status.iter().any(elsewhere)
+        && !group.shared.ops.values().any(uses_subscriptions)
+        && group.shared.subscription_status.iter().any(leads_elsewhere)
 }
 
-/// Only once for each new primary: a user can request a retry.
+/// Repoints the group's subscriptions to its primary. The lab tries that once for each new primary; a user can request
+/// a retry.
 fn repoint_subscriptions(group: &mut ModelMut) -> Vec<Effect> {
-    let (own, node) = (group.group_name.clone(), group.primary.clone());
+    let group_name = group.group_name.clone();
+    let primary = group.primary.clone();
     for status in &mut group.shared.subscription_status {
-        for (of, led) in [&status.from, &status.to].into_iter().zip(&mut status.repointed_to) {
-            if Some(of) == own.as_ref() {
-                led.clone_from(&node);
+        for (end_group, repointed_to) in [&status.from, &status.to].into_iter().zip(&mut status.repointed_to) {
+            if Some(end_group) == group_name.as_ref() {
+                repointed_to.clone_from(&primary);
             }
         }
     }
+
     requests::run_lab_issued_command(group, SubscriptionCommand::Reconnect.into())
 }
 
+/// The present status of a planned subscription, from the subscriber's last sample and its log. None while a group has
+/// no primary, or the subscriber is unknown.
 fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
-    let (now, old) = (lab.shared.now, last_status(lab, &plan.from, &plan.to));
-    let first = (
+    let now = lab.shared.now;
+    let old = last_status(lab, &plan.from, &plan.to);
+    let primaries = (
         lab.shared.primaries.get(&plan.from)?,
         lab.shared.primaries.get(&plan.to)?,
     );
-    let (publisher, subscriber) = old.map_or(first, |old| (&old.publisher, &old.subscriber));
+    let (publisher, subscriber) = old.map_or(primaries, |old| (&old.publisher, &old.subscriber));
     let source = lab.group_at(lab.group_index_by_name(&plan.from)?);
     let target = lab.group_at(lab.group_index_of_node(subscriber)?);
     let node = target.node(subscriber)?;
+
     // A sample from before the node went away, or before replab was stalled, says nothing about now.
     let seen = node
         .subscribed
         .as_ref()
         .filter(|(at, _)| node.is_responding() && now.us_since(*at) < LATE_US);
-    let warm = now.ms_since(source.heartbeat_since) > HEARTBEAT_WARMUP_MS;
     let row = seen.and_then(|(_, found)| found.rows.iter().find(|row| row.name == plan.name()));
+    let counts_conflicts = seen.is_some_and(|(_, found)| found.counts_conflicts);
+    let counted = if counts_conflicts { row } else { None };
+
+    let is_heartbeat_warm = now.ms_since(source.heartbeat_since) > HEARTBEAT_WARMUP_MS;
     let age_us = seen.and_then(|(at, found)| Some(found.beats_us.get(&source.number)? + now.us_since(*at)));
-    let age_us = age_us.filter(|age| source.heartbeat && (warm || *age < LATE_US));
-    let counted = row.filter(|_| seen.is_some_and(|(_, found)| found.counts_conflicts));
+    let age_us = age_us.filter(|age| source.heartbeat && (is_heartbeat_warm || *age < LATE_US));
+
     let errors = row.map_or(old.map_or(0, |old| old.errors), |row| row.errors);
     let failed_at = old.and_then(|old| if errors > old.errors { Some(now) } else { old.failed_at });
-    // What arrived last was sent then: nothing has come through since.
-    let sent = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
+
     let errors_logged = failed_at.map(|at| logged_worker_errors(node, at)).unwrap_or_default();
     let origin = row.map(|row| row.origin.as_str()).filter(|origin| !origin.is_empty());
-    let own = errors_logged
+    let attributed = errors_logged
         .iter()
         .find(|error| error.origin.is_some() && error.origin == origin);
     let unattributed = errors_logged
         .iter()
         .find(|error| error.origin.is_none() || origin.is_none());
+
     // An error without an origin is this subscription's only if the server has no other.
-    let failure = own.or(unattributed.filter(|_| seen.is_some_and(|(_, found)| found.rows.len() == 1)));
+    let is_only_subscription = seen.is_some_and(|(_, found)| found.rows.len() == 1);
+    let failure = if is_only_subscription {
+        attributed.or(unattributed)
+    } else {
+        attributed
+    };
+
     // PostgreSQL counts an unreachable publisher as an error, too.
     let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
     let is_unreachable =
-        own.is_none() && (publisher_is_down || unattributed.is_some_and(WorkerError::is_connection_error));
-    let fails = failed_at > Some(sent) && !is_unreachable;
+        attributed.is_none() && (publisher_is_down || unattributed.is_some_and(WorkerError::is_connection_error));
+
+    // A failure is over once a change has arrived that was sent after it.
+    let last_arrival_sent_at = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
+    let fails = failed_at > Some(last_arrival_sent_at) && !is_unreachable;
+
     let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
     let state = match (row, age_us) {
         _ if seen.is_none() => State::Unseen,
@@ -181,6 +213,11 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         (_, None) => State::Connected,
         (_, Some(_)) => State::Silent,
     };
+    let last_error = match failure {
+        Some(error) if state == State::Failing => Some(error.text.to_owned()),
+        _ => None,
+    };
+
     Some(SubscriptionStatus {
         from: plan.from.clone(),
         to: plan.to.clone(),
@@ -195,9 +232,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         no_row: counted.map(|row| row.conflict_count(&NO_ROW)),
         origin_differs: counted.map(|row| row.conflict_count(&ORIGIN_DIFFERS)),
         missing: count_unreplicated_writes(source, target, old.and_then(|old| old.missing)),
-        last_error: failure
-            .filter(|_| state == State::Failing)
-            .map(|error| error.text.to_owned()),
+        last_error,
         since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
         stuck_at: failure.and_then(|error| error.end),
         repointed_to: old.map(|old| old.repointed_to.clone()).unwrap_or_default(),
@@ -205,19 +240,19 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     })
 }
 
-/// How many acknowledged writes had not arrived at the last reading. They are counted again only after another reading.
+/// When both groups were last asked to be read, and how many acknowledged writes of `from` had not arrived at `to`
+/// then. `last_count` is reused until there is another reading.
 fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
     let sent = from.verification.as_ref()?;
-    let came = to
-        .verification
-        .as_ref()
-        .filter(|v| v.evaluated && v.asked == sent.asked)?;
-    let counted = || (sent.asked, count(&ids_difference(&sent.acked, &came.foreign)));
-    Some(
-        last_count
-            .filter(|(asked, _)| *asked == sent.asked)
-            .unwrap_or_else(counted),
-    )
+    let received = to.verification.as_ref()?;
+    if !received.evaluated || received.asked != sent.asked {
+        return None;
+    }
+
+    match last_count {
+        Some((asked, _)) if asked == sent.asked => last_count,
+        _ => Some((sent.asked, count(&ids_difference(&sent.acked, &received.foreign)))),
+    }
 }
 
 /// An error that a background worker has logged.
@@ -236,8 +271,9 @@ impl WorkerError<'_> {
     }
 }
 
-/// The errors of workers that may belong to a failure seen at `failed_at`, the newest first. An apply error has the context "processing remote
-/// data for replication origin "pg_16412" ... in transaction 742, finished at 0/14F3EE8" (manual, Logical Replication, Conflicts).
+/// The errors of workers that may belong to a failure seen at `failed_at`, the newest first. An apply error has the
+/// context "processing remote data for replication origin "pg_16412" ... in transaction 742, finished at 0/14F3EE8"
+/// (manual, Logical Replication, Conflicts).
 pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<WorkerError<'_>> {
     let is_recent = |logged: &&LogEntry| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
     let mut details: Vec<&LogLine> = Vec::new();
@@ -247,9 +283,11 @@ pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<WorkerError<'_
             details.push(line);
             continue;
         }
+
         let context = details
             .iter()
             .find_map(|detail| Some(detail.text.split_once("replication origin \"")?.1));
+
         // A client's error has a STATEMENT line after it; a worker's has none.
         let is_from_worker = context.is_some() || details.iter().all(|detail| detail.severity != "STATEMENT");
         if line.severity == "ERROR" && is_from_worker {
@@ -261,15 +299,18 @@ pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<WorkerError<'_
                 end,
             });
         }
+
         details.clear();
     }
     errors
 }
 
-/// Why a subscription is late if the servers send each other's changes on for ever, and what ends that; None if they don't.
+/// Why a subscription is late if the servers send each other's changes on for ever, and what ends that; None if they
+/// don't.
 fn describe_forwarding_loop(subscriptions: &[Subscription], status: &SubscriptionStatus) -> Option<String> {
+    let subscription = forwarding_subscriptions(subscriptions, &status.from).find(|plan| plan.to == status.to)?;
+
     let mut reached = vec![&status.to];
-    let own = forwarding_subscriptions(subscriptions, &status.from).find(|plan| plan.to == status.to)?;
     let mut next = 0;
     while let Some(from) = reached.get(next).copied() {
         for plan in forwarding_subscriptions(subscriptions, from) {
@@ -279,6 +320,7 @@ fn describe_forwarding_loop(subscriptions: &[Subscription], status: &Subscriptio
         }
         next += 1;
     }
+
     let SubscriptionStatus {
         from, to, subscriber, ..
     } = status;
@@ -286,7 +328,7 @@ fn describe_forwarding_loop(subscriptions: &[Subscription], status: &Subscriptio
         format!(
             "what {from} writes is forwarded back to {from} in an endless loop, so {to} is late. Subscriptions with `origin = none` send only what was \
              written at their publisher: `sql {subscriber} ALTER SUBSCRIPTION {} SET (origin = none)`",
-            own.name()
+subscription.name()
         )
     })
 }
@@ -301,14 +343,17 @@ fn forwarding_subscriptions<'a>(
         .filter(move |plan| plan.forwards && plan.from == *from)
 }
 
-/// The sentence about a state that the journal hasn't reported yet, once it is worth one.
+/// The sentence about a state that the journal hasn't reported yet, once the state has lasted long enough. The state is
+/// then marked as reported.
 fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, String)> {
-    let (now, before) = (lab.shared.now, status.reported);
+    let now = lab.shared.now;
+    let before = status.reported;
     let state = if status.waits_for_publisher() {
         State::Idle
     } else {
         status.state
     };
+
     let awaits_log = status.last_error.is_none() && status.failed_at.is_some_and(|at| now.ms_since(at) < EXPLAINED_MS);
     let is_brief = now.ms_since(status.since) < RESTART_MS;
     let is_too_early = match state {
@@ -322,8 +367,10 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
     if state == before || is_too_early {
         return None;
     }
+
     status.reported = state;
-    let (from, to) = (&status.from, &status.to);
+    let from = &status.from;
+    let to = &status.to;
     Some(match state {
         State::Streaming | State::Connected if before.is_healthy() || before == State::Unseen => return None,
         State::Streaming | State::Connected => (Tone::Good, format!("{to} receives the changes from {from} again")),
@@ -332,8 +379,11 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
                 .last_error
                 .as_ref()
                 .map_or(String::new(), |why| format!(" ({why})"));
-            let then = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
-            (Tone::Bad, format!("{to} can't apply a change of {from}{why}: {then}"))
+            let consequence = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
+            (
+                Tone::Bad,
+                format!("{to} can't apply a change of {from}{why}: {consequence}"),
+            )
         }
         State::Idle if status.publisher_is_down => (
             Tone::Warn,
@@ -353,14 +403,18 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
     })
 }
 
+/// The sentence about writes that hadn't arrived, if a new reading has found any.
 fn missing_writes_message(old: &SubscriptionStatus, new: &SubscriptionStatus) -> Option<(Tone, String)> {
-    let (_, missing) = new.missing.filter(|read| *read != old.missing.unwrap_or_default())?;
-    let (from, to) = (&new.from, &new.to);
+    let (_, missing) = new.missing?;
+    if missing == 0 || new.missing == old.missing {
+        return None;
+    }
+
+    let from = &new.from;
+    let to = &new.to;
     let writes = count_with_noun(missing, "acknowledged write");
-    (missing > 0).then(|| {
-        (
-            Tone::Warn,
-            format!("{writes} of {from} had not reached {to} when {to} was read"),
-        )
-    })
+    Some((
+        Tone::Warn,
+        format!("{writes} of {from} had not reached {to} when {to} was read"),
+    ))
 }

@@ -1,12 +1,12 @@
 //! Subscriptions between groups. The heartbeat shows how late one is, as it is published too: the newest beat
 //! that is visible at the subscriber is as old as the last change that has surely arrived. WAL positions
-//! don't show that: they move with what isn't published, too. `subscription_status` updates all of them.
+//! don't show that: they move with what isn't published, too. `subscription_status` keeps the statuses up to date.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::terms::worded;
-use crate::model::nodes::topology::{GroupName, Subscription};
-use crate::model::{Lsn, Model, NodeName, Shared, Stamp};
+use crate::basics::terms::worded;
+use crate::nodes::topology::{GroupName, Subscription};
+use crate::{Lsn, Model, NodeName, Shared, Stamp};
 
 worded! {
     /// The state of a subscription.
@@ -71,7 +71,8 @@ pub struct SubscriptionStatus {
     pub errors: u64,
     /// When an error was last counted.
     pub failed_at: Option<Stamp>,
-    /// All conflicts that PostgreSQL counted: failed attempts, and those of the next two fields; None before PostgreSQL 18.
+    /// All conflicts that PostgreSQL counted: failed attempts, and those of the next two fields; None before
+    /// PostgreSQL 18.
     pub conflicts: Option<u64>,
     /// Changes that PostgreSQL skipped, as their row isn't there.
     pub no_row: Option<u64>,
@@ -102,7 +103,8 @@ impl SubscriptionStatus {
         .name()
     }
 
-    /// Whether nothing arrives because the publisher is down. Its worker then keeps starting and ending, so `state` alternates.
+    /// Whether nothing arrives because the publisher is down. Its worker then keeps starting and ending, so `state`
+    /// alternates.
     pub fn waits_for_publisher(&self) -> bool {
         use SubscriptionState::{Connected, Idle, Silent};
         self.publisher_is_down && matches!(self.state, Connected | Silent | Idle)
@@ -120,7 +122,7 @@ impl Shared {
         self.subscription_status.iter().chain(&self.unplanned_status)
     }
 
-    /// Whether there is any.
+    /// Whether the screen draws any subscription.
     pub fn has_drawn_subscriptions(&self) -> bool {
         self.drawn_subscriptions().next().is_some()
     }
@@ -137,17 +139,17 @@ impl<'a> Model<'a> {
 
     /// The nodes that this group's nodes have links with, its own first.
     pub fn linked_nodes(self) -> Vec<&'a NodeName> {
-        let mut all: Vec<&NodeName> = self.group.node_names().collect();
+        let mut nodes: Vec<&NodeName> = self.group.node_names().collect();
         for status in &self.shared.subscription_status {
             for (one, other) in [
                 (&status.publisher, &status.subscriber),
                 (&status.subscriber, &status.publisher),
             ] {
-                if self.node(one).is_some() && !all.contains(&other) {
-                    all.push(other);
+                if self.node(one).is_some() && !nodes.contains(&other) {
+                    nodes.push(other);
                 }
             }
         }
-        all
+        nodes
     }
 }

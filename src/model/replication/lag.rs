@@ -1,8 +1,8 @@
-//! Lag as the screen shows it: against the current primary, and without the heartbeat. Conditions and reports use `status`, which compares
-//! each standby with its own upstream, as `pg_stat_replication` does.
+//! Lag as the screen shows it: against the current primary, and without the heartbeat. Conditions and reports use
+//! `status`, which compares each standby with its own upstream, as `pg_stat_replication` does.
 
-use crate::model::replication::status::{LinkStatus, StandbyStatus};
-use crate::model::{Lsn, Model, Node};
+use crate::replication::status::{LinkStatus, StandbyStatus};
+use crate::{Lsn, Model, Node};
 
 /// Up to five heartbeats of 200 bytes may be in transit to a standby that is up to date.
 const HEARTBEATS_IN_TRANSIT_BYTES: u64 = 1_024;
@@ -29,7 +29,8 @@ impl Model<'_> {
             .collect()
     }
 
-    /// A standby's status, with `wal`, `behind`, `lag_us` and `idle` relative to the primary. One that follows a second primary is compared with that.
+    /// A standby's status, with `wal`, `behind`, `lag_us` and `idle` relative to the primary. One that follows a second
+    /// primary is compared with that.
     pub fn lag_of(self, node: &Node) -> StandbyStatus {
         let (mut status, streams) = self.status_against_primary(node, self.nodes.len());
         let is_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
@@ -42,12 +43,15 @@ impl Model<'_> {
             && status.behind.is_some_and(|bytes| bytes <= allowed)
             && self.only_heartbeat_is_written(self.upstream_of(node));
         if status.idle {
-            (status.wal, status.behind, status.lag_us) = (status.stages[3], Some(0), Some(0));
+            status.wal = status.stages[3];
+            status.behind = Some(0);
+            status.lag_us = Some(0);
         }
         status
     }
 
-    /// Also returns whether every link from the primary to the node is connected. `hops` ends a circle of upstreams.
+    /// A standby's status relative to the primary, and whether every link from the primary to it is connected. `hops`
+    /// limits the recursion in a cycle of upstreams.
     fn status_against_primary(self, node: &Node, hops: usize) -> (StandbyStatus, bool) {
         let mut status = self.standby_status(node);
         let is_connected = matches!(status.link, LinkStatus::Connected(_));
@@ -55,9 +59,15 @@ impl Model<'_> {
         let Some(upstream) = self.upstream_of(node).filter(|up| !is_source(up)) else {
             return (status, is_connected);
         };
-        let above = (is_connected && hops > 0).then(|| self.status_against_primary(upstream, hops - 1));
-        let above = above.and_then(|(above, streams)| streams.then_some(above));
-        if let Some(above) = &above {
+
+        let upstream_status = if is_connected && hops > 0 {
+            let (upstream_status, streams) = self.status_against_primary(upstream, hops - 1);
+            streams.then_some(upstream_status)
+        } else {
+            None
+        };
+
+        if let Some(above) = &upstream_status {
             // Servers are sampled at different moments, so the gaps of the links are added up: each is from one sample.
             status.wal = status
                 .wal
@@ -75,17 +85,18 @@ impl Model<'_> {
                 .and_then(|p| p.sample.as_ref())
                 .map(|s| s.wal)
                 .filter(|w| Some(*w) > status.stages[3]);
-            let own = node
-                .sample
-                .as_ref()
-                .filter(|_| node.is_responding() && status.wal.is_some());
-            (status.lag_us, status.lags_us) = (own.and_then(|s| s.replay_age_us), [None; 2]);
+            status.lag_us = match &node.sample {
+                Some(sample) if node.is_responding() && status.wal.is_some() => sample.replay_age_us,
+                _ => None,
+            };
+            status.lags_us = [None; 2];
         }
+
         status.behind = status
             .wal
             .zip(status.stages[3])
             .map(|(wal, replay)| wal.bytes_ahead_of(replay));
-        (status, above.is_some())
+        (status, upstream_status.is_some())
     }
 
     /// Whether a standby has replayed nothing that the history of `source` lacks, as far as the lab knows.
@@ -93,6 +104,7 @@ impl Model<'_> {
         if node.reported.forked || self.has_diverged_from(node, source) {
             return false;
         }
+
         let history = self.history_of(source);
         let fork = history
             .iter()
@@ -102,11 +114,13 @@ impl Model<'_> {
         fork.is_none_or(|fork| node.sample.as_ref().is_none_or(|s| s.replayed.unwrap_or(s.wal) <= fork))
     }
 
-    /// While no primary runs: each standby against the one that has received the most WAL, by what each reports itself. `behind` is what it
-    /// hasn't received, because a promotion replays the rest.
+    /// While no primary runs: each standby against the one that has received the most WAL, by what each reports itself.
+    /// `behind` is what it hasn't received, because a promotion replays the rest.
     pub fn lags_without_primary(self) -> Option<Vec<StandbyStatus>> {
-        self.primary_node()
-            .filter(|p| p.is_down() && self.rival_primaries().next().is_none())?;
+        if !self.primary_node()?.is_down() || self.rival_primaries().next().is_some() {
+            return None;
+        }
+
         let sample_of = |status: &StandbyStatus| {
             let node = self
                 .group
@@ -116,11 +130,14 @@ impl Model<'_> {
         };
         let mut standbys = self.replication_status();
         let most = standbys.iter().filter_map(sample_of).map(|s| s.wal).max()?;
+
         for status in &mut standbys {
             let sample = sample_of(status);
             status.stages = sample.map_or([None; 4], |s| [None, None, Some(s.wal), s.replayed]);
             status.wal = sample.map(|_| most);
-            (status.behind, status.lag_us, status.idle) = (status.unreceived_bytes(), None, false);
+            status.behind = status.unreceived_bytes();
+            status.lag_us = None;
+            status.idle = false;
         }
         Some(standbys)
     }

@@ -1,16 +1,21 @@
-//! What a commit waits for now on the server that the clients write to, as sentences. `sync_rule/words.rs` has those about the rule itself.
+//! What a commit waits for now on the server that the clients write to, as sentences. `sync_rule/words.rs` has those
+//! about the rule itself.
 
-use crate::model::basics::text::joined;
-use crate::model::replication::sync_rule::{self, RuleContext, SyncRule};
-use crate::model::{Model, NodeName};
+use crate::basics::text::joined;
+use crate::replication::sync_rule::{self, RuleContext, SyncRule};
+use crate::{Model, NodeName};
 
 impl Model<'_> {
     /// What a commit waits for now where the clients write; if several primaries run, that comes first.
     pub fn describe_commit_wait(self) -> String {
         let rule = self.describe_rule();
-        let (Some(split), Some(serving)) = (self.describe_split_brain(), self.write_target_name()) else {
+        let Some(split) = self.describe_split_brain() else {
             return rule;
         };
+        let Some(serving) = self.write_target_name() else {
+            return rule;
+        };
+
         match rule.strip_prefix("A commit") {
             Some(rest) if self.writer.plan.paused => format!("{split} On {serving}, a commit{rest}"),
             Some(rest) => format!("{split} There, a commit{rest}"),
@@ -33,20 +38,23 @@ impl Model<'_> {
         Some(format!("{count} primaries: {}. {writer}", joined(primaries, " and ")))
     }
 
-    /// The rule there and what it means now, in plain words.
+    /// The rule of the server that the clients write to, and what it means now, in plain words.
     pub fn describe_rule(self) -> String {
         let Some(server) = self.write_target_node() else {
             return "There is no primary.".to_owned();
         };
+
         let name = &server.name;
         let Some(rule) = server.sync_rule_text() else {
             return format!("Nothing is known of {name} yet.");
         };
+
         let others = if self.primary.as_ref() == Some(name) {
             "or a standby is promoted"
         } else {
             "or the clients go to another server (`target primary`)"
         };
+
         if server.is_down() {
             format!("{name} is down: no commit returns until {name} is started {others}.")
         } else if server.is_frozen() {
@@ -67,20 +75,23 @@ impl Model<'_> {
         }
     }
 
-    /// What a rule would mean there now.
+    /// What a rule would mean now on the server that the clients write to.
     pub fn explain_rule(self, rule: &SyncRule) -> String {
         let server = self.write_target_name().map_or("", NodeName::as_str);
-        let (effective, sync_candidates) = (self.effective_rule(rule), self.sync_candidates(rule));
-        let outflows = self
+        let effective = self.effective_rule(rule);
+        let sync_candidates = self.sync_candidates(rule);
+        let outgoing = self
             .shared
             .subscription_status
             .iter()
             .filter(|out| Some(&out.from) == self.group_name.as_ref());
-        let others: Vec<&str> = outflows
+
+        let others: Vec<&str> = outgoing
             .filter(|out| out.state.is_healthy())
             .map(|out| out.to.as_str())
             .collect();
-        let (level, followed) = (self.writer.plan.level, self.has_connected_standby());
+        let level = self.writer.plan.level;
+        let followed = self.has_connected_standby();
         let context = RuleContext {
             server,
             level,
@@ -88,6 +99,7 @@ impl Model<'_> {
             followed,
             others: &others,
         };
+
         let mut text = sync_rule::explain(&effective, &context);
         if effective.names().len() < rule.names().len() {
             text +=

@@ -1,23 +1,25 @@
 //! How each standby replicates from its upstream. Streaming, last known, disconnected and
 //! unreachable are different things, idle isn't lag, and old values carry their age.
 
-use crate::model::basics::terms::{Stream, SyncState};
-use crate::model::network::links::DirectionFaults;
-use crate::model::nodes::sample::{ReceiverRow, SenderRow};
-use crate::model::replication::wal_senders::{SenderMatch, has_name};
-use crate::model::{LabStage, Lsn, Model, Node, NodeName};
+use crate::basics::terms::{Stream, SyncState};
+use crate::network::links::DirectionFaults;
+use crate::nodes::sample::{ReceiverRow, SenderRow};
+use crate::replication::wal_senders::{SenderMatch, has_name};
+use crate::{LabStage, Lsn, Model, Node, NodeName};
 
 /// A standby that hasn't replied for this long, while the heartbeat makes it reply every 100 ms, is silent.
-pub(in crate::model) const SILENT_US: i64 = 500_000;
+pub(crate) const SILENT_US: i64 = 500_000;
 
 /// The heartbeat must have run for this long before silence means anything.
-pub(in crate::model) const HEARTBEAT_WARMUP_MS: u64 = 1_500;
+pub(crate) const HEARTBEAT_WARMUP_MS: u64 = 1_500;
 
-/// For this long after replab was stalled, links that broke meanwhile aren't reported: standbys try again every half second.
+/// For this long after replab was stalled, links that broke meanwhile aren't reported: standbys try again every half
+/// second.
 const STALL_GRACE_MS: u64 = 3_000;
 
-/// More WAL than this, in bytes a second, isn't the heartbeat alone. A beat is an update in place and its commit, 200 bytes in
-/// the shipped recordings, so ten beats are 2 kB; the rest is a margin for locks of its row, running-xacts records and a late sample.
+/// More WAL than this, in bytes a second, isn't the heartbeat alone. A beat is an update in place and its commit, 200
+/// bytes in the shipped recordings, so ten beats are 2 kB; the rest is a margin for locks of its row, running-xacts
+/// records and a late sample.
 const HEARTBEAT_BYTES: u64 = 8 * 1024;
 
 /// What is known of a standby's connection to its upstream.
@@ -25,7 +27,8 @@ const HEARTBEAT_BYTES: u64 = 8 * 1024;
 pub enum LinkStatus {
     /// Connected and answering.
     Connected(Stream),
-    /// PostgreSQL still lists it, but it doesn't answer any more, or the upstream itself doesn't: this is the last known state.
+    /// PostgreSQL still lists it, but it doesn't answer any more, or the upstream itself doesn't: this is the last
+    /// known state.
     LastKnown {
         /// State of the stream then.
         state: Stream,
@@ -70,8 +73,8 @@ impl Model<'_> {
         self.replication_status_of(|_| true)
     }
 
-    /// The same for some nodes only.
-    pub(in crate::model) fn replication_status_of(self, wanted: impl Fn(&Node) -> bool) -> Vec<StandbyStatus> {
+    /// The replication status of the standbys that are `wanted`.
+    pub(crate) fn replication_status_of(self, wanted: impl Fn(&Node) -> bool) -> Vec<StandbyStatus> {
         let is_standby = |n: &&Node| (n.upstream.is_some() && !n.is_primary()) || n.source().is_some();
         self.nodes
             .iter()
@@ -84,29 +87,45 @@ impl Model<'_> {
     /// The status of one standby.
     pub fn standby_status(self, node: &Node) -> StandbyStatus {
         let upstream = self.upstream_of(node);
-        let feed = upstream.map_or(SenderMatch::None, |u| self.sender_of(u, node));
-        let row = feed.row();
+        let sender = upstream.map_or(SenderMatch::None, |u| self.sender_of(u, node));
+        let row = sender.row();
         let link = match (upstream, node.receiver()) {
-            (Some(up), Some(own)) if feed == SenderMatch::Ambiguous && !node.reported.forked => {
-                self.link_status_from_receiver(node, up, own)
+            (Some(up), Some(receiver)) if sender == SenderMatch::Ambiguous && !node.reported.forked => {
+                self.link_status_from_receiver(node, up, receiver)
             }
             _ => self.upstream_link_status(node, upstream, row),
         };
+
         // Positions in two histories can't be compared, whether the node runs or not.
         let identifier = |n: &Node| n.sample.as_ref().map(|s| s.system_identifier);
-        let is_stranger = |up: &Node| node.source().is_some() && identifier(node) != identifier(up);
-        let one_history = |up: &Node| !node.reported.forked && !is_stranger(up) && self.are_lsns_comparable(node, up);
+        let is_other_cluster = |up: &Node| node.source().is_some() && identifier(node) != identifier(up);
+        let one_history =
+            |up: &Node| !node.reported.forked && !is_other_cluster(up) && self.are_lsns_comparable(node, up);
         let compared = upstream.filter(|up| one_history(up) && positions_are_comparable(up, &link));
         let wal = compared.and_then(|up| up.sample.as_ref()).map(|s| s.wal);
-        let listed = row.filter(|_| matches!(link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. }));
-        // A standby that isn't connected has no row upstream: what it reports itself is the best there is.
-        let own = node
-            .sample
-            .as_ref()
-            .map_or([None; 4], |s| [None, None, s.flushed, s.replayed]);
-        let stages = listed.map_or(own, |r| [r.sent, r.write, r.flush, r.replay]);
-        let behind = wal.zip(stages[3]).map(|(w, replay)| w.bytes_ahead_of(replay));
+        let is_listed = matches!(link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. });
+        let listed = if is_listed { row } else { None };
+
+        let stages = match (listed, &node.sample) {
+            (Some(row), _) => [row.sent, row.write, row.flush, row.replay],
+            // A standby that isn't connected has no row upstream: what it reports itself is the best there is.
+            (None, Some(sample)) => [None, None, sample.flushed, sample.replayed],
+            (None, None) => [None; 4],
+        };
+        let [_, written, flushed, replayed] = stages;
+        let behind = wal.zip(replayed).map(|(w, replay)| w.bytes_ahead_of(replay));
+
         let fresh = matches!(link, LinkStatus::Connected(_));
+        let stage_lag_us = |position: Option<Lsn>, reported_us: Option<i64>| {
+            if !fresh {
+                None
+            } else if wal.is_some() && wal == position {
+                Some(0)
+            } else {
+                reported_us
+            }
+        };
+
         StandbyStatus {
             name: node.name.clone(),
             upstream: node.upstream.clone(),
@@ -115,17 +134,9 @@ impl Model<'_> {
             stages,
             lag_us: replay_lag_us(behind, row, fresh, node),
             lags_us: [
-                (1, row.and_then(|r| r.write_lag_us)),
-                (2, row.and_then(|r| r.flush_lag_us)),
-            ]
-            .map(|(stage, lag)| {
-                if wal.is_some() && wal == stages[stage] {
-                    Some(0)
-                } else {
-                    lag
-                }
-                .filter(|_| fresh)
-            }),
+                stage_lag_us(written, row.and_then(|r| r.write_lag_us)),
+                stage_lag_us(flushed, row.and_then(|r| r.flush_lag_us)),
+            ],
             idle: fresh && behind == Some(0) && self.only_heartbeat_is_written(upstream),
             from_archive: link == LinkStatus::Disconnected && self.is_fetching_from_archive(node),
             behind,
@@ -133,10 +144,12 @@ impl Model<'_> {
         }
     }
 
-    /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other programs.
+    /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other
+    /// programs.
     pub(super) fn only_heartbeat_is_written(self, upstream: Option<&Node>) -> bool {
-        // Two samples in a row: a checkpoint or autovacuum brings some ten pages at once (68 kB seen), but not every time.
-        let is_written = |node: &Node| node.wal_rates.iter().all(|grew| *grew > HEARTBEAT_BYTES);
+        // Both of the last two rates must be high: a checkpoint or autovacuum writes some ten pages at once (68 kB were
+        // measured), but not in every sample.
+        let is_written = |node: &Node| node.wal_rates.iter().all(|rate| *rate > HEARTBEAT_BYTES);
         self.writer.pulse.commits == 0 && !upstream.into_iter().chain(self.primary_node()).any(is_written)
     }
 
@@ -151,79 +164,89 @@ impl Model<'_> {
                 LinkStatus::Disconnected
             };
         };
-        let Some(seen) = upstream.seen else {
+
+        let Some(sampled_at) = upstream.sampled_at else {
             return LinkStatus::Unseen;
         };
+
         let last_known = |row: &SenderRow, ms: u64| LinkStatus::LastKnown { state: row.state, ms };
         match row {
             _ if node.reported.forked && node.is_running() => LinkStatus::Forked,
             Some(_) if !upstream.is_responding() && has_lost_upstream(node, upstream) => LinkStatus::Disconnected,
-            Some(row) if !upstream.is_responding() => last_known(row, self.shared.now.ms_since(seen)),
+            Some(row) if !upstream.is_responding() => last_known(row, self.shared.now.ms_since(sampled_at)),
             Some(row) if node.is_frozen() => last_known(row, self.shared.now.ms_since(node.state_since)),
             // A connection that is only starting has nothing to reply to yet.
             Some(row) if row.state != Stream::Startup && self.is_silent(upstream, row) => {
                 let age = row.reply_age_us.unwrap_or(0).unsigned_abs() / 1_000;
-                last_known(row, age + self.shared.now.ms_since(seen))
+                last_known(row, age + self.shared.now.ms_since(sampled_at))
             }
             Some(row) => LinkStatus::Connected(row.state),
             None => LinkStatus::Disconnected,
         }
     }
 
-    /// The link as the standby itself reports it, as far as it can know: for when its WAL sender can't be distinguished from others.
-    fn link_status_from_receiver(self, node: &Node, upstream: &Node, own: &ReceiverRow) -> LinkStatus {
-        let last_known = |ms| LinkStatus::LastKnown { state: own.status, ms };
+    /// The link as the standby itself reports it, as far as it can know: for when its WAL sender can't be distinguished
+    /// from others.
+    fn link_status_from_receiver(self, node: &Node, upstream: &Node, receiver: &ReceiverRow) -> LinkStatus {
+        let last_known = |ms| LinkStatus::LastKnown {
+            state: receiver.status,
+            ms,
+        };
         if node.is_down() {
             return LinkStatus::Disconnected;
         }
         if let Some(ms) = self.stale_sample_age_ms(node).max(self.stale_sample_age_ms(upstream)) {
             return last_known(ms);
         }
-        // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most silent one.
+
+        // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most
+        // silent one.
         let [down, back] = self.link_faults(upstream, node);
-        let unheard = upstream
+        let reply_ages_us = upstream
             .senders()
             .filter(|row| has_name(row, node.application_name()))
             .filter_map(|r| r.reply_age_us);
-        let silent_us = own
-            .last_msg_age_us
-            .filter(|_| down.cut)
-            .max(unheard.max().filter(|_| back.cut))
-            .unwrap_or(0);
+        let upstream_silent_us = if down.cut { receiver.last_msg_age_us } else { None };
+        let standby_silent_us = if back.cut { reply_ages_us.max() } else { None };
+        let silent_us = upstream_silent_us.max(standby_silent_us).unwrap_or(0);
+
         if silent_us > self.silence_threshold_us(upstream, node) {
             last_known(silent_us.unsigned_abs() / 1_000)
         } else {
-            LinkStatus::Connected(own.status)
+            LinkStatus::Connected(receiver.status)
         }
     }
 
     /// Whether a reply is overdue: with a heartbeat, for WAL that isn't confirmed; else the regular status reply.
-    pub(in crate::model) fn is_silent(self, upstream: &Node, row: &SenderRow) -> bool {
+    pub(crate) fn is_silent(self, upstream: &Node, row: &SenderRow) -> bool {
         let Some(age) = row.reply_age_us else { return false };
-        let owes = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
+        let has_unconfirmed_wal = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
         let age = self.silence_us(age, upstream);
         let standby = self.node_of_sender(upstream, row);
         let [down, back] = standby.map(|node| self.link_faults(upstream, node)).unwrap_or_default();
-        // A reply is in transit for this long: slow isn't silent, and neither is far.
-        let apart = standby.map_or(0, |node| {
+
+        // The time that a reply spends in transit, over a slow or a long link, isn't silence.
+        let round_trip_us = standby.map_or(0, |node| {
             self.shared.regions.node_round_trip_us(&upstream.name, &node.name)
         });
-        let delay = |lane: DirectionFaults| lane.slow.map_or(0, |slow| slow.delay_us + slow.jitter_us);
-        let age = age.saturating_sub((apart + delay(down) + delay(back)) as i64);
+        let delay = |faults: DirectionFaults| faults.slow.map_or(0, |slow| slow.delay_us + slow.jitter_us);
+        let age = age.saturating_sub((round_trip_us + delay(down) + delay(back)) as i64);
+
         // Behind a cut silence means something without a heartbeat, too: no reply arrives, or no WAL to confirm.
-        let cut = back.cut || (down.cut && owes);
+        let cut = back.cut || (down.cut && has_unconfirmed_wal);
+
         // Behind a throttle, the WAL to confirm may be in transit for any time.
         let throttled = down.rate.is_some() || back.rate.is_some();
         age > reply_due_us(upstream)
-            || (age > SILENT_US && (cut || (owes && !throttled && self.has_heartbeat(upstream))))
+            || (age > SILENT_US && (cut || (has_unconfirmed_wal && !throttled && self.has_heartbeat(upstream))))
     }
 
     /// The part of a silence reported by this node that came after replab itself was last stalled.
-    pub(in crate::model) fn silence_us(self, age_us: i64, reported_by: &Node) -> i64 {
+    pub(crate) fn silence_us(self, age_us: i64, reported_by: &Node) -> i64 {
         let Some(stalled_at) = self.shared.stall_ended_at else {
             return age_us;
         };
-        let since = reported_by.seen.unwrap_or(self.shared.now).us_since(stalled_at);
+        let since = reported_by.sampled_at.unwrap_or(self.shared.now).us_since(stalled_at);
         age_us.min(i64::try_from(since).unwrap_or(i64::MAX))
     }
 
@@ -235,19 +258,19 @@ impl Model<'_> {
     }
 
     /// How old the last message between two nodes may be before that means something: `SILENT_US` and the round trip.
-    pub(in crate::model) fn silence_threshold_us(self, a: &Node, b: &Node) -> i64 {
+    pub(crate) fn silence_threshold_us(self, a: &Node, b: &Node) -> i64 {
         SILENT_US + self.shared.regions.node_round_trip_us(&a.name, &b.name) as i64
     }
 
     /// The faults of a standby's link: down from its upstream, and back.
-    pub(in crate::model) fn link_faults(self, upstream: &Node, standby: &Node) -> [DirectionFaults; 2] {
+    pub(crate) fn link_faults(self, upstream: &Node, standby: &Node) -> [DirectionFaults; 2] {
         self.shared
             .links
             .faults_in_both_directions(&upstream.name.clone().into(), &standby.name.clone().into())
     }
 
     /// Whether the heartbeat has reached a node for long enough that silence behind it means something.
-    pub(in crate::model) fn has_heartbeat(self, node: &Node) -> bool {
+    pub(crate) fn has_heartbeat(self, node: &Node) -> bool {
         let warm =
             self.shared.stage == LabStage::Live && self.shared.now.ms_since(self.heartbeat_since) > HEARTBEAT_WARMUP_MS;
         self.heartbeat && warm && self.heartbeat_reaches(node)
@@ -265,9 +288,13 @@ impl Model<'_> {
             if self.primary.as_ref() == Some(&at.name) {
                 return true;
             }
-            let Some(up) = self.upstream_of(at).filter(|_| !at.is_primary()) else {
+            if at.is_primary() {
+                return false;
+            }
+            let Some(up) = self.upstream_of(at) else {
                 return false;
             };
+
             let row = self.sender_of(up, at).row();
             // By age alone: `is_silent` would recurse forever in a cycle of nodes.
             let carries = row.is_some_and(|r| {
@@ -284,12 +311,12 @@ impl Model<'_> {
 
     /// Age in milliseconds of what is known of a node; None if it is fresh.
     pub fn stale_sample_age_ms(self, node: &Node) -> Option<u64> {
-        (!node.is_responding()).then(|| self.shared.now.ms_since(node.seen.unwrap_or(node.state_since)))
+        (!node.is_responding()).then(|| self.shared.now.ms_since(node.sampled_at.unwrap_or(node.state_since)))
     }
 }
 
 /// When a standby's regular reply is overdue: it comes at least every wal_receiver_status_interval; 0 turns that off.
-pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
+pub(crate) fn reply_due_us(upstream: &Node) -> i64 {
     let interval = upstream
         .sample
         .as_ref()
@@ -301,7 +328,8 @@ pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
     }
 }
 
-/// Whether a standby's position and the last known one of its upstream are equally old. How far a server got before it ended isn't known.
+/// Whether a standby's position and the last known one of its upstream are equally old. How far a server got before it
+/// ended isn't known.
 fn positions_are_comparable(upstream: &Node, link: &LinkStatus) -> bool {
     match link {
         LinkStatus::Connected(_) => true,
@@ -311,26 +339,26 @@ fn positions_are_comparable(upstream: &Node, link: &LinkStatus) -> bool {
     }
 }
 
-/// Whether both servers have ended, or the standby has reported, since its upstream last answered, that it lost it. It notices a death at once, but
-/// neither a frozen upstream nor a cut link. What it reported stays so, whatever becomes of it later.
+/// Whether both servers are down, or the standby has reported no WAL receiver since its upstream last answered. A
+/// standby notices its upstream's death at once, but neither a freeze nor a cut link. Its report still counts if it
+/// goes down later.
 fn has_lost_upstream(node: &Node, upstream: &Node) -> bool {
-    let has_reported = node.seen > upstream.seen && node.is_standby() && node.receiver().is_none();
+    let has_reported = node.sampled_at > upstream.sampled_at && node.is_standby() && node.receiver().is_none();
     has_reported || (node.is_down() && upstream.is_down())
 }
 
-/// `replay_lag` keeps its last value once idle (`docs/facts.md`), so it counts only while bytes are behind. If the standby
-/// doesn't answer its upstream, the lag in time isn't known; if it isn't connected, the age of its last replayed commit counts.
+/// `replay_lag` keeps its last value once idle (`docs/facts.md`, "Lag and detection"), so it counts only while bytes
+/// are behind. If the standby doesn't answer its upstream, the lag in time isn't known; if it isn't connected, the age
+/// of its last replayed commit counts.
 fn replay_lag_us(bytes_behind: Option<u64>, row: Option<&SenderRow>, fresh: bool, node: &Node) -> Option<i64> {
-    let own = || {
-        node.sample
-            .as_ref()
-            .filter(|_| node.is_responding())
-            .and_then(|s| s.replay_age_us)
+    let replay_age_us = || match &node.sample {
+        Some(sample) if node.is_responding() => sample.replay_age_us,
+        _ => None,
     };
     match (bytes_behind?, row) {
         (0, Some(_)) if fresh => Some(0),
-        (_, Some(row)) if fresh => row.replay_lag_us.or_else(own),
+        (_, Some(row)) if fresh => row.replay_lag_us.or_else(replay_age_us),
         (_, Some(_)) => None,
-        (_, None) => own(),
+        (_, None) => replay_age_us(),
     }
 }

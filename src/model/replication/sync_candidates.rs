@@ -1,38 +1,43 @@
-//! Sync candidates: what may confirm a commit on the server that the clients write to. That is the lab's standbys, and anything else that connects
-//! under a listed name (`pg_receivewal`, a subscription, a second standby). PostgreSQL counts connections, not standbys: two of one name are two.
+//! Sync candidates: what may confirm a commit on the server that the clients write to. That is the lab's standbys, and
+//! anything else that connects under a listed name (`pg_receivewal`, a subscription, a second standby). PostgreSQL
+//! counts connections, not standbys: two of one name are two.
 
-use crate::model::basics::terms::{CommitLevel, SyncState};
-use crate::model::nodes::sample::SenderRow;
-use crate::model::replication::status::LinkStatus;
-use crate::model::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
-use crate::model::replication::wal_senders::{SenderMatch, has_name, is_candidate, may_count, streams};
-use crate::model::{Group, Model, Node, NodeName};
+use crate::basics::terms::{CommitLevel, SyncState};
+use crate::nodes::sample::SenderRow;
+use crate::replication::status::LinkStatus;
+use crate::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
+use crate::replication::wal_senders::{SenderMatch, has_name, is_candidate, may_count, streams};
+use crate::{Group, Model, Node, NodeName};
 
 impl Group {
-    /// The rule as it works there: the server's own name matches nothing, unless another connection has it.
+    /// The rule as it works on the server that the clients write to. That server's own name matches nothing, unless
+    /// another connection has it.
     pub fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
         let Some(server) = self.write_target_node() else {
             return rule.clone();
         };
-        let own = server.name.as_str();
+
+        let server_name = server.name.as_str();
         let is_taken = self
             .nodes
             .iter()
-            .any(|node| node.name != server.name && node.connects_as(own));
-        if is_taken || server.senders().any(|row| has_name(row, own)) {
+            .any(|node| node.name != server.name && node.connects_as(server_name));
+        if is_taken || server.senders().any(|row| has_name(row, server_name)) {
             rule.clone()
         } else {
-            rule.effective_on(own)
+            rule.effective_on(server_name)
         }
     }
 }
 
 impl Model<'_> {
-    /// The rule's sync candidates there, in its order. Of one name the node comes first; under FIRST, those that PostgreSQL counts as sync.
+    /// The rule's sync candidates on the server that the clients write to, in the rule's order. Among connections with
+    /// one name the lab's node comes first; under FIRST, those that PostgreSQL counts as sync do.
     pub fn sync_candidates(self, rule: &SyncRule) -> Vec<SyncCandidate> {
         let Some(server) = self.write_target_node() else {
             return Vec::new();
         };
+
         let rule = self.effective_rule(rule);
         let mut listed: Vec<&str> = rule.names().iter().map(String::as_str).collect();
         if listed.contains(&"*") {
@@ -43,6 +48,7 @@ impl Model<'_> {
                 .map(|row| row.name.as_str());
             listed.extend(standbys.map(Node::application_name).chain(others));
         }
+
         let names = unique_names(listed.into_iter().filter(|n| *n != "*"));
         let first = matches!(rule, SyncRule::First(..));
         names
@@ -56,13 +62,13 @@ impl Model<'_> {
         let node = self
             .node_by_application_name(server, name)
             .filter(|n| n.name != server.name);
-        let standing = node.map(|node| self.candidate_state_for_commits(server, node));
+        let state = node.map(|node| self.candidate_state_for_commits(server, node));
         let namesakes = || server.senders().filter(|row| has_name(row, name));
-        let own = node.and_then(|node| match self.sender_of(server, node) {
+        let node_row = node.and_then(|node| match self.sender_of(server, node) {
             SenderMatch::Own(row) => Some(row),
             SenderMatch::None => None,
             // A node that answers has one of the rows that do; a silent node has the most silent one.
-            SenderMatch::Ambiguous => match standing {
+            SenderMatch::Ambiguous => match state {
                 None | Some(CandidateState::Disconnected) => None,
                 Some(CandidateState::Healthy | CandidateState::Paused) => {
                     namesakes().min_by_key(|row| row.reply_age_us)
@@ -70,39 +76,40 @@ impl Model<'_> {
                 Some(_) => namesakes().max_by_key(|row| row.reply_age_us),
             },
         });
-        let others = namesakes().filter(|row| own.is_none_or(|own| !std::ptr::eq(own, *row)) && is_candidate(row));
+        let others = namesakes().filter(|row| node_row.is_none_or(|own| !std::ptr::eq(own, *row)) && is_candidate(row));
+
         let mut found: Vec<(Option<&SenderRow>, SyncCandidate)> = Vec::new();
         if let Some(node) = node {
-            let follows = upstream_other_than(server, node).filter(|_| standing == Some(CandidateState::Disconnected));
-            let (counts, follows) = (own.is_some_and(may_count), follows.map(ToString::to_string));
-            found.push((
-                own,
-                SyncCandidate {
-                    name: name.to_owned(),
-                    state: standing,
-                    counts,
-                    follows,
-                },
-            ));
+            let follows = if state == Some(CandidateState::Disconnected) {
+                upstream_other_than(server, node).map(ToString::to_string)
+            } else {
+                None
+            };
+            let candidate = SyncCandidate {
+                name: name.to_owned(),
+                state,
+                counts: node_row.is_some_and(may_count),
+                follows,
+            };
+            found.push((node_row, candidate));
         }
+
         for row in others {
-            let alone = found.is_empty() && !server.name.as_str().eq_ignore_ascii_case(name);
-            let name = if alone {
+            let is_first_of_name = found.is_empty() && !server.name.as_str().eq_ignore_ascii_case(name);
+            let name = if is_first_of_name {
                 name.to_owned()
             } else {
                 format!("another {name}")
             };
-            let standing = Some(self.sender_state(server, row));
-            found.push((
-                Some(row),
-                SyncCandidate {
-                    name,
-                    state: standing,
-                    counts: may_count(row),
-                    follows: None,
-                },
-            ));
+            let candidate = SyncCandidate {
+                name,
+                state: Some(self.sender_state(server, row)),
+                counts: may_count(row),
+                follows: None,
+            };
+            found.push((Some(row), candidate));
         }
+
         if found.is_empty() {
             return vec![SyncCandidate {
                 name: name.to_owned(),
@@ -111,9 +118,11 @@ impl Model<'_> {
                 follows: None,
             }];
         }
+
         if is_first_rule {
             found.sort_by_key(|(row, _)| row.is_none_or(|row| row.sync_state != SyncState::Sync));
         }
+
         found.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
@@ -121,19 +130,13 @@ impl Model<'_> {
     fn candidate_state(self, server: &Node, node: &Node) -> CandidateState {
         if !node.follows(&server.name) {
             // It may stream from there all the same: repointed outside the lab, or not disconnected yet.
-            let cut = self.is_link_cut(&server.name, &node.name);
-            let by_row = |row| {
-                if cut {
-                    CandidateState::Silent
-                } else {
-                    self.sender_state(server, row)
-                }
+            return match self.sender_of(server, node).row() {
+                None => CandidateState::Disconnected,
+                Some(_) if self.is_link_cut(&server.name, &node.name) => CandidateState::Silent,
+                Some(row) => self.sender_state(server, row),
             };
-            return self
-                .sender_of(server, node)
-                .row()
-                .map_or(CandidateState::Disconnected, by_row);
         }
+
         match self.standby_status(node).link {
             LinkStatus::Connected(state) if !streams(state) => CandidateState::CatchingUp,
             // No sample shows it yet, but the lab knows that nothing gets through.
@@ -153,14 +156,14 @@ impl Model<'_> {
         others.any(|n| self.candidate_state(server, n) != CandidateState::Disconnected)
     }
 
-    /// Like `standing`, but paused replay matters if the writer's commits wait for replay.
+    /// Like [`Self::candidate_state`], but paused replay matters if the writer's commits wait for replay.
     fn candidate_state_for_commits(self, server: &Node, node: &Node) -> CandidateState {
         let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
-        let standing = self.candidate_state(server, node);
-        if standing == CandidateState::Healthy && paused && self.waits_for_replay() {
+        let state = self.candidate_state(server, node);
+        if state == CandidateState::Healthy && paused && self.waits_for_replay() {
             CandidateState::Paused
         } else {
-            standing
+            state
         }
     }
 
@@ -183,7 +186,7 @@ impl Model<'_> {
 }
 
 /// Each name once, at its first position: PostgreSQL compares names without case, and counts no standby twice.
-pub(in crate::model) fn unique_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+pub(crate) fn unique_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut once: Vec<&str> = Vec::new();
     for name in names {
         if !once.iter().any(|n| n.eq_ignore_ascii_case(name)) {

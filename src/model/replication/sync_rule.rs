@@ -63,7 +63,8 @@ impl SyncRule {
         }
     }
 
-    /// The rule as it works on one server. A server is not its own standby, so its name matches nothing; how many standbys are needed stays.
+    /// The rule as it works on one server. A server is not its own standby, so its name matches nothing; how many
+    /// standbys are needed stays.
     #[must_use]
     pub fn effective_on(&self, server: &str) -> Self {
         let others = |names: &[String]| {
@@ -87,14 +88,8 @@ impl SyncRule {
             Self::First(k, names) => ("FIRST", k, names),
             Self::Any(k, names) => ("ANY", k, names),
         };
-        format!(
-            "{word} {k} ({})",
-            names
-                .iter()
-                .map(|n| quote_name_if_needed(n))
-                .collect::<Vec<_>>()
-                .join(", ")
-        )
+        let quoted: Vec<String> = names.iter().map(|n| quote_name_if_needed(n)).collect();
+        format!("{word} {k} ({})", quoted.join(", "))
     }
 
     /// Reads what `SHOW synchronous_standby_names` printed; None if the lab doesn't understand it.
@@ -145,7 +140,9 @@ impl FromStr for SyncRule {
         let Some((head, rest)) = trimmed.split_once('(') else {
             return Ok(Self::First(1, parse_name_list(trimmed).ok_or_else(bad)?));
         };
-        let list = parse_name_list(rest.trim_end().strip_suffix(')').ok_or_else(bad)?).ok_or_else(bad)?;
+
+        let list_text = rest.trim_end().strip_suffix(')').ok_or_else(bad)?;
+        let list = parse_name_list(list_text).ok_or_else(bad)?;
         let count = |k: &str| k.parse().ok().filter(|k| (1..=1000).contains(k)).ok_or_else(bad);
         match head.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
             ["first", k] | [k] => Ok(Self::First(count(k)?, list)),
@@ -168,6 +165,7 @@ fn parse_name_list(text: &str) -> Option<Vec<String>> {
         if name.is_empty() || name.chars().any(char::is_control) || name.len() > 63 {
             return None;
         }
+
         list.push(name);
     }
     Some(list)
@@ -194,6 +192,7 @@ mod tests {
             assert_eq!(rule.to_setting_value().parse::<SyncRule>(), Ok(rule.clone()), "{text}");
             assert_eq!(rule.to_string().parse::<SyncRule>(), Ok(rule), "{text}");
         }
+
         for text in [
             "first (s1)",
             "first 0 (s1)",
@@ -221,6 +220,7 @@ mod tests {
                 "{rule}"
             );
         }
+
         let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().effective_on("p");
         assert!(empty_rule.is_on() && empty_rule.names().is_empty());
     }

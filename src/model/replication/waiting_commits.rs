@@ -1,24 +1,25 @@
 //! Commits that wait for standbys: on which server, for which standbys, and which of them are shown.
 //!
-//! A rule, the commits that wait under it and the standbys that they wait for belong to one server: the one that
-//! the clients write to ([`Group::write_target_name`]). That is the primary, unless `target` keeps the clients elsewhere.
+//! A rule, the commits that wait under it and the standbys that they wait for belong to one server: the one that the
+//! clients write to ([`Group::write_target_name`]). That is the primary, unless `target` keeps the clients elsewhere.
 
-use crate::model::basics::text::{count_with_noun, singular_or_plural};
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::network::links::LinkEnd;
-use crate::model::nodes::sample::WaitingCommit;
-use crate::model::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
-use crate::model::{Group, Model, ModelMut, Node, NodeName};
+use crate::basics::text::{count_with_noun, singular_or_plural};
+use crate::lab::journal::{Actor, Tone};
+use crate::network::links::LinkEnd;
+use crate::nodes::sample::WaitingCommit;
+use crate::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
+use crate::{Group, Model, ModelMut, Node, NodeName};
 
-/// Every synchronous commit waits for a moment. One is shown if it has waited for longer than this, or if a fault holds it.
+/// Every synchronous commit waits for a moment. One is shown if it has waited for longer than this, or if a fault holds
+/// it.
 const BLOCKED_AFTER_US: u64 = 500_000;
 
 /// The standbys that must confirm a commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequiredStandbys {
-    /// All of these must confirm it,
+    /// Each of these must confirm it.
     pub each: Vec<String>,
-    /// and so many of these; of any others, if the list is empty.
+    /// This many of these must confirm it too; if the list is empty, this many of any other standbys.
     pub any: Option<(usize, Vec<String>)>,
     /// Whether one of them can't answer now, so that commits wait until that changes.
     pub blocked: bool,
@@ -41,21 +42,23 @@ impl RequiredStandbys {
         self.each.iter().chain(any).any(|n| n.eq_ignore_ascii_case(standby))
     }
 
-    fn of(mut all_of: Vec<String>, missing: usize, any_of: Vec<String>, held: bool) -> Self {
-        // If there are no more than are needed, each of them is, and others would have to connect.
+    /// Requires each of `all_of`, and `missing` more standbys out of `any_of`.
+    fn new(mut all_of: Vec<String>, missing: usize, any_of: Vec<String>, blocked: bool) -> Self {
+        // If `any_of` has none to spare, each of them is needed, and further standbys may have to connect.
         if missing > 0 && missing >= any_of.len() {
-            let more = missing - any_of.len();
+            let unlisted = missing - any_of.len();
             all_of.extend(any_of);
             return Self {
                 each: all_of,
-                any: (more > 0).then(|| (more, Vec::new())),
-                blocked: held,
+                any: (unlisted > 0).then(|| (unlisted, Vec::new())),
+                blocked,
             };
         }
+
         Self {
             each: all_of,
             any: (missing > 0).then_some((missing, any_of)),
-            blocked: held,
+            blocked,
         }
     }
 }
@@ -76,7 +79,8 @@ pub struct BlockedCommit {
 }
 
 impl Group {
-    /// The server that the clients write to: the primary, or another server that accepts writes, if `target` keeps them there.
+    /// The server that the clients write to: the primary, or another server that accepts writes, if `target` keeps them
+    /// there.
     pub fn write_target_name(&self) -> Option<&NodeName> {
         let takes_writes = |n: &&NodeName| self.node(n).is_some_and(|n| !n.is_standby());
         self.writer
@@ -87,27 +91,28 @@ impl Group {
             .or(self.primary.as_ref())
     }
 
-    /// The same, as a node.
+    /// The node of [`Self::write_target_name`].
     pub fn write_target_node(&self) -> Option<&Node> {
         self.write_target_name().and_then(|name| self.node(name))
     }
 
-    /// Whether texts must name that server, because there is another primary.
+    /// Whether there is a primary besides the server that the clients write to, so that texts must name the server.
     pub fn has_other_primary(&self) -> bool {
         self.write_target_name() != self.primary.as_ref() || self.rival_primaries().next().is_some()
     }
 
-    /// synchronous_standby_names of that server, as it last reported it.
+    /// `synchronous_standby_names` of the server that the clients write to, by its last sample.
     pub fn write_target_rule_text(&self) -> Option<&str> {
         self.write_target_node()?.sync_rule_text()
     }
 
-    /// The active rule there; None if the lab doesn't understand it.
+    /// The rule of the server that the clients write to; None if it is unknown or the lab doesn't understand it.
     pub fn write_target_rule(&self) -> Option<SyncRule> {
         SyncRule::from_setting(self.write_target_rule_text()?)
     }
 
-    /// Commits that wait for a synchronous standby there, as the server last listed them: also those that wait only for a moment.
+    /// Commits that wait for a synchronous standby on the server that the clients write to, by its last sample. They
+    /// include those that wait only for a moment.
     pub fn commits_awaiting_standby(&self) -> &[WaitingCommit] {
         self.write_target_node()
             .and_then(|n| n.sample.as_ref())
@@ -116,45 +121,48 @@ impl Group {
 }
 
 impl Model<'_> {
-    /// The standbys that must confirm a commit there now: of those that count, the ones that hold it
-    /// up (if none does, all that are needed); and if too few count, those that would have to connect.
+    /// The standbys that must confirm a commit now, on the server that the clients write to. If some that count hold
+    /// commits up, only those are named. If too few count, those that would have to connect are added.
     pub fn required_standbys(self) -> RequiredStandbys {
         let Some(rule) = self.write_target_rule().filter(SyncRule::is_on) else {
             return RequiredStandbys::default();
         };
-        let (k, asked) = (rule.required_confirmations() as usize, self.sync_candidates(&rule));
+
+        let k = rule.required_confirmations() as usize;
+        let candidates = self.sync_candidates(&rule);
         let answers = |c: &&SyncCandidate| c.state == Some(CandidateState::Healthy);
         let names = |all: Vec<&SyncCandidate>| all.into_iter().map(|c| c.name.clone()).collect();
         if let SyncRule::Any(..) = rule {
-            let (healthy, others): (Vec<_>, Vec<_>) = asked.iter().partition(answers);
+            let (healthy, others): (Vec<_>, Vec<_>) = candidates.iter().partition(answers);
             return match k.saturating_sub(healthy.len()) {
-                0 => RequiredStandbys::of(Vec::new(), k, names(healthy), false),
-                missing => RequiredStandbys::of(Vec::new(), missing, names(others), true),
+                0 => RequiredStandbys::new(Vec::new(), k, names(healthy), false),
+                missing => RequiredStandbys::new(Vec::new(), missing, names(others), true),
             };
         }
-        let (mut counting, others): (Vec<_>, Vec<_>) = asked.iter().partition(|c| c.counts);
+
+        let (mut counting, others): (Vec<_>, Vec<_>) = candidates.iter().partition(|c| c.counts);
         counting.truncate(k);
         let missing = k - counting.len();
         let silent: Vec<_> = counting.iter().copied().filter(|c| !answers(c)).collect();
-        let held = missing > 0 || !silent.is_empty();
-        RequiredStandbys::of(
-            names(if held { silent } else { counting }),
-            missing,
-            names(others),
-            held,
-        )
+        let blocked = missing > 0 || !silent.is_empty();
+        let awaited = if blocked { silent } else { counting };
+        RequiredStandbys::new(names(awaited), missing, names(others), blocked)
     }
 
-    /// The commits that have waited for long or that a fault holds, the longest wait first: those that the server lists, and those that
-    /// the writer has no answer to. Whether a wait is long goes by its last known age: what has become of the commit since isn't known.
+    /// The commits that have waited for long or that a fault holds, the longest wait first: those that the server
+    /// lists, and those that the writer has no answer to. Whether a wait is long goes by its last known age: what has
+    /// become of the commit since isn't known.
     pub fn blocked_commits(self) -> Vec<BlockedCommit> {
         let Some(server) = self.write_target_node() else {
             return Vec::new();
         };
+
         let held = self.required_standbys().blocked || !server.is_responding();
         // The round trips to the standbys and to the client take time, too.
         let long_us = BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name);
-        let since_us = server.seen.map_or(0, |seen| self.shared.now.us_since(seen));
+        let since_us = server.sampled_at.map_or(0, |seen| self.shared.now.us_since(seen));
+
+        // Each commit comes with whether it is shown.
         let mut all: Vec<(BlockedCommit, bool)> = Vec::new();
         for commit in commits_still_waiting(server) {
             let who = match commit.application.strip_prefix("replab writer ") {
@@ -171,10 +179,9 @@ impl Model<'_> {
             };
             all.push((wait, held || age_us > long_us));
         }
-        let (blocked, since_us) = (
-            self.clients_are_blocked(server),
-            self.shared.now.us_since(self.writer.pulse_at),
-        );
+
+        let blocked = self.clients_are_blocked(server);
+        let since_us = self.shared.now.us_since(self.writer.pulse_at);
         for flight in &self.writer.pulse.waiting {
             let who = format!("client {}", flight.client);
             let is_shown = blocked || flight.age_us > long_us;
@@ -182,19 +189,17 @@ impl Model<'_> {
                 known.seq = Some(flight.seq);
                 *known_is_shown |= is_shown;
             } else {
-                let (age_us, seq) = (flight.age_us + since_us, Some(flight.seq));
-                all.push((
-                    BlockedCommit {
-                        client: who,
-                        age_us,
-                        listed: false,
-                        seq,
-                        query: String::new(),
-                    },
-                    is_shown,
-                ));
+                let wait = BlockedCommit {
+                    client: who,
+                    age_us: flight.age_us + since_us,
+                    listed: false,
+                    seq: Some(flight.seq),
+                    query: String::new(),
+                };
+                all.push((wait, is_shown));
             }
         }
+
         let mut waits: Vec<BlockedCommit> = all
             .into_iter()
             .filter(|(_, is_shown)| *is_shown)
@@ -204,16 +209,15 @@ impl Model<'_> {
         waits
     }
 
-    /// Whether `waits` finds any, at less cost for callers that ask often.
+    /// Whether [`Self::blocked_commits`] finds any, at less cost for callers that ask often.
     pub fn has_blocked_commits(self) -> bool {
         let Some(server) = self.write_target_node() else {
             return false;
         };
+
         let listed = commits_still_waiting(server);
-        let (flights, long_us) = (
-            &self.writer.pulse.waiting,
-            BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name),
-        );
+        let flights = &self.writer.pulse.waiting;
+        let long_us = BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name);
         listed.iter().any(|commit| commit.age_us.unsigned_abs() > long_us)
             || flights.iter().any(|flight| flight.age_us > long_us)
             || (!flights.is_empty() && self.clients_are_blocked(server))
@@ -227,29 +231,30 @@ impl Model<'_> {
 
 /// The commits that a server lists as waiting. One that is down has lost its sessions: no commit waits there any more.
 fn commits_still_waiting(server: &Node) -> &[WaitingCommit] {
-    server
-        .sample
-        .as_ref()
-        .filter(|_| !server.is_down())
-        .map_or(&[], |sample| &sample.waiting)
+    match &server.sample {
+        Some(sample) if !server.is_down() => &sample.waiting,
+        _ => &[],
+    }
 }
 
 impl ModelMut<'_> {
-    /// The clients may have left the server `before`. Commits that wait there keep waiting: the journal must not say that they returned.
-    pub(in crate::model) fn leave_waiting_behind(&mut self, before: Option<&NodeName>) {
-        if self.write_target_name() == before {
+    /// Reports the commits that still wait on `previous_target`, if the clients have left that server. The journal must
+    /// not say that they returned.
+    pub(crate) fn leave_waiting_behind(&mut self, previous_target: Option<&NodeName>) {
+        if self.write_target_name() == previous_target {
             return;
         }
+
         let reported = std::mem::take(&mut self.reported_waiting);
-        let Some(old) = before.and_then(|n| self.node(n)).filter(|n| n.is_responding()) else {
+        let Some(old) = previous_target.and_then(|n| self.node(n)).filter(|n| n.is_responding()) else {
             return;
         };
-        let (name, waiting) = (&old.name, commits_still_waiting(old).len() as u64);
+
+        let name = &old.name;
+        let waiting = commits_still_waiting(old).len() as u64;
         if reported > 0 && waiting > 0 {
-            let (commits, wait) = (
-                count_with_noun(waiting, "commit"),
-                singular_or_plural(waiting, "waits", "wait"),
-            );
+            let commits = count_with_noun(waiting, "commit");
+            let wait = singular_or_plural(waiting, "waits", "wait");
             let them = singular_or_plural(waiting, "it", "them");
             let text =
                 format!("{commits} still {wait} on {name}; the writer moved on and won't learn what becomes of {them}");

@@ -2,11 +2,11 @@
 //! `pg_receivewal` or a subscription may have the same name, and the synchronous rule counts them all. A node's slot
 //! distinguishes its WAL sender from the others; without a slot it may be any of those with its name.
 
-use crate::model::basics::terms::{Stream, SyncState};
-use crate::model::commands::ProcessEffect;
-use crate::model::nodes::sample::{Sample, SenderRow};
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Model, Node};
+use crate::basics::terms::{Stream, SyncState};
+use crate::commands::ProcessEffect;
+use crate::nodes::sample::{Sample, SenderRow};
+use crate::replication::sync_rule::SyncRule;
+use crate::{Model, Node};
 
 /// What is known of a node's own WAL sender on its upstream.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,6 +40,7 @@ impl<'a> Model<'a> {
         let Some(sample) = upstream.sample.as_ref() else {
             return SenderMatch::None;
         };
+
         // While a node is being created, the connection with its name is the base backup.
         let connected = node.is_responding() && node.receiver().is_some();
         if node.name == upstream.name || (self.is_being_created(node) && !connected) {
@@ -48,10 +49,12 @@ impl<'a> Model<'a> {
         if self.streams_from_elsewhere(upstream, node) || self.is_mistaken_for_namesake(upstream, node) {
             return SenderMatch::None;
         }
+
         match_node_sender(sample, node)
     }
 
-    /// Whether the rows with the node's name are those of another node, which streams from `upstream` while this one doesn't.
+    /// Whether the rows with the node's name are those of another node, which streams from `upstream` while this one
+    /// doesn't.
     fn is_mistaken_for_namesake(self, upstream: &Node, node: &Node) -> bool {
         let receives = |n: &Node| {
             n.follows(&upstream.name) && !n.is_down() && n.receiver().is_some_and(|r| r.status == Stream::Streaming)
@@ -60,12 +63,14 @@ impl<'a> Model<'a> {
         !receives(node) && self.nodes.iter().any(|n| is_namesake(n) && receives(n))
     }
 
-    /// Whether the node surely streams from another server, by its slot there. That proves nothing against
-    /// the rows of an `upstream` that no longer answers; and behind a cut the connection that the node left lives on.
+    /// Whether the node surely streams from another server, as its slot there shows. False if `upstream` doesn't
+    /// answer, because its rows are old; and false behind a cut, where the connection that the node has left stays
+    /// open.
     fn streams_from_elsewhere(self, upstream: &Node, node: &Node) -> bool {
         if !upstream.is_responding() || self.is_link_cut(&upstream.name, &node.name) {
             return false;
         }
+
         let other = self
             .upstream_of(node)
             .filter(|other| other.name != upstream.name && other.is_responding());
@@ -81,7 +86,7 @@ impl<'a> Model<'a> {
     }
 
     /// The node that a row of the server's sample surely belongs to.
-    pub(in crate::model) fn node_of_sender(self, server: &Node, row: &SenderRow) -> Option<&'a Node> {
+    pub(crate) fn node_of_sender(self, server: &Node, row: &SenderRow) -> Option<&'a Node> {
         let mut named = self.group.nodes.iter().filter(|node| node.connects_as(&row.name));
         named.find(|node| self.sender_of(server, node).is_certainly_row(row))
     }
@@ -105,12 +110,14 @@ impl<'a> Model<'a> {
         let Some(rule) = server.sync_rule_text().and_then(SyncRule::from_setting) else {
             return Vec::new();
         };
+
         let by_name = |r: &SenderRow| rule.names().iter().any(|n| n.eq_ignore_ascii_case(&r.name));
         let is_foreign = |r: &&SenderRow| match self.node_by_application_name(server, &r.name) {
             Some(_) => self.node_of_sender(server, r).is_none(),
             // If the rule lists the name itself, an election waits for its answer.
             None => !by_name(r),
         };
+
         // A connection that PostgreSQL passes over confirms nothing.
         server
             .senders()
@@ -119,7 +126,8 @@ impl<'a> Model<'a> {
             .collect()
     }
 
-    /// Those of them that PostgreSQL counts now. Another may be next at any moment, so a durability guarantee requires that there are no `impostors`.
+    /// The [`Self::foreign_senders`] that PostgreSQL counts now. Another may be next at any moment, so a durability
+    /// guarantee requires that there are no foreign senders at all.
     pub fn counted_foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
         self.foreign_senders(server)
             .into_iter()
@@ -127,11 +135,13 @@ impl<'a> Model<'a> {
             .collect()
     }
 
-    /// A sentence or two for each name that counts on the server that the clients write to; none while that server doesn't answer.
+    /// A sentence or two for each name among the foreign senders that count on the server that the clients write to;
+    /// none while that server doesn't answer.
     pub fn describe_foreign_senders(self) -> Vec<String> {
         let Some(server) = self.write_target_node().filter(|n| n.is_responding()) else {
             return Vec::new();
         };
+
         let mut names: Vec<&str> = self
             .counted_foreign_senders(server)
             .iter()
@@ -158,14 +168,17 @@ impl<'a> Model<'a> {
                  confirmed it."
             ));
         }
+
         let Some(node) = node else {
             return Some(format!(
                 "{name} is connected to {server} too, and * counts it: a commit may be on no standby when {name} has confirmed it."
             ));
         };
+
         if self.is_being_created(node) {
             return None;
         }
+
         let standby = &node.name;
         Some(match self.sender_of(on, node) {
             SenderMatch::Own(row) if may_count(row) => format!(
@@ -185,22 +198,25 @@ impl<'a> Model<'a> {
 }
 
 /// Whether a WAL sender has this application_name: PostgreSQL compares without case.
-pub(in crate::model) fn has_name(row: &SenderRow, name: &str) -> bool {
+pub(crate) fn has_name(row: &SenderRow, name: &str) -> bool {
     row.name.eq_ignore_ascii_case(name)
 }
 
-/// PostgreSQL's rules count a WAL sender that streams or is stopping, not one that catches up (`SyncRepGetCandidateStandbys` in syncrep.c).
-pub(in crate::model) fn streams(state: Stream) -> bool {
+/// PostgreSQL's rules count a WAL sender that streams or is stopping, not one that catches up
+/// (`SyncRepGetCandidateStandbys` in syncrep.c).
+pub(crate) fn streams(state: Stream) -> bool {
     matches!(state, Stream::Streaming | Stream::Stopping)
 }
 
-/// PostgreSQL also passes over a receiver that has flushed nothing, like `pg_receivewal` without `--synchronous` (`SyncRepGetCandidateStandbys`).
-pub(in crate::model) fn is_candidate(row: &SenderRow) -> bool {
+/// PostgreSQL also passes over a receiver that has flushed nothing, like `pg_receivewal` without `--synchronous`
+/// (`SyncRepGetCandidateStandbys`).
+pub(crate) fn is_candidate(row: &SenderRow) -> bool {
     streams(row.state) && row.flush.is_some()
 }
 
-/// Whether PostgreSQL may count it. A listed standby shows "async" if the sample is older than the rule, so that counts too.
-pub(in crate::model) fn may_count(row: &SenderRow) -> bool {
+/// Whether PostgreSQL may count it. A listed standby shows "async" if the sample is older than the rule, so that counts
+/// too.
+pub(crate) fn may_count(row: &SenderRow) -> bool {
     row.sync_state != SyncState::Potential && streams(row.state)
 }
 
@@ -214,14 +230,16 @@ fn match_node_sender<'a>(sample: &'a Sample, node: &Node) -> SenderMatch<'a> {
     if let Some(row) = slot.and_then(|s| s.pid).and_then(|pid| named().find(|r| r.pid == pid)) {
         return SenderMatch::Own(row);
     }
-    // A standby that streams through its slot isn't connected while the slot is idle; one that reports that it uses no slot may be.
+
+    // A standby that streams through its slot isn't connected while the slot is idle; one that reports that it uses no
+    // slot may be.
     let by_slot = node.receiver().is_none_or(|r| r.slot.is_some());
     let idle = by_slot && slot.is_some_and(|s| !s.active);
     let sends = |r: &SenderRow| matches!(r.state, Stream::Catchup | Stream::Streaming | Stream::Stopping);
-    let elsewhere = |r: &SenderRow| sample.slots.iter().any(|s| s.pid == Some(r.pid));
-    let feeds = |r: &&SenderRow| !(elsewhere(r) || (idle && sends(r)));
-    let mut may = named().filter(feeds);
-    match (may.next(), may.next()) {
+    let uses_other_slot = |r: &SenderRow| sample.slots.iter().any(|s| s.pid == Some(r.pid));
+    let may_be_own = |r: &&SenderRow| !(uses_other_slot(r) || (idle && sends(r)));
+    let mut possible = named().filter(may_be_own);
+    match (possible.next(), possible.next()) {
         (None, _) => SenderMatch::None,
         (Some(row), None) => SenderMatch::Own(row),
         (Some(_), Some(_)) => SenderMatch::Ambiguous,

@@ -1,27 +1,35 @@
 //! Turns a request into what `drive` needs: the backup, and the target in PostgreSQL's terms.
 
-use crate::model::basics::text::joined;
-use crate::model::nodes::standby_settings::AT_LEAST;
-use crate::model::restore::target::{PointName, RestoreRequest, Target, format_lab_time, format_timestamp};
-use crate::model::restore::{Backup, BackupName};
-use crate::model::{Lsn, Model, NodeName, Stamp};
+use crate::basics::text::joined;
+use crate::nodes::standby_settings::AT_LEAST;
+use crate::restore::target::{PointName, RestoreRequest, Target, format_lab_time, format_timestamp};
+use crate::restore::{Backup, BackupName};
+use crate::{Lsn, Model, NodeName, Stamp};
 
-/// The work of this family.
+/// How much a backup or a restored copy may take.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DiskSpace {
+    pub bytes: u64,
+    /// What limits it, as the end of the sentence "the backup needs 30 MB, but …".
+    pub limited_by: String,
+}
+
+/// What `drive` does for the commands about backups and restores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreAction {
-    /// `room`: how many bytes the backup may take, and what limits them.
     Backup {
         name: BackupName,
         source: NodeName,
-        room: Option<(u64, String)>,
+        space: DiskSpace,
     },
     CreatePoint {
         node: NodeName,
         name: PointName,
     },
     Restore(RestorePlan),
+    /// Counts the writes that a restored copy has.
     Count(NodeName),
-    /// `resets_lock_timeout`: the lab has set one for the pause.
+    /// `resets_lock_timeout` is set if the lab gave the copy a `lock_timeout` while it was paused.
     Promote {
         node: NodeName,
         resets_lock_timeout: bool,
@@ -56,7 +64,8 @@ impl Target {
 impl Model<'_> {
     /// The plan for a request that is made now. The error says why it can't succeed.
     pub fn plan_restore(self, request: &RestoreRequest) -> Result<RestorePlan, String> {
-        let (log, now) = (&self.recovery, self.shared.now);
+        let log = &self.recovery;
+        let now = self.shared.now;
         let at = self.time_of_target(&request.target, now);
         let is_timestamp = matches!(request.target, Target::Timestamp(_));
         let zone = if is_timestamp {
@@ -64,6 +73,7 @@ impl Model<'_> {
         } else {
             ""
         };
+
         if let Some(at) = at.filter(|at| *at > now) {
             return Err(format!(
                 "the target {} is in the future: it is {} now{zone}",
@@ -71,10 +81,12 @@ impl Model<'_> {
                 now.format_elapsed()
             ));
         }
+
+        if log.available_backups().next().is_none() {
+            return Err("there is no base backup, and WAL alone can't be restored; `backup` takes one".to_owned());
+        }
+
         let mut backups: Vec<&Backup> = match &request.backup {
-            _ if log.available_backups().next().is_none() => {
-                return Err("there is no base backup, and WAL alone can't be restored; `backup` takes one".to_owned());
-            }
             Some(name) => vec![log.backup(name).ok_or_else(|| {
                 format!(
                     "there is no backup {name}; the backups are {}",
@@ -83,16 +95,19 @@ impl Model<'_> {
             })?],
             None => log.available_backups().collect(),
         };
+
         let is_usable = |backup: &Backup| self.is_before_target(backup, &request.target, at);
         if !is_usable(backups[0]) {
             let older = log.available_backups().rfind(|backup| is_usable(backup));
             return Err(describe_newer_backup(backups[0], older) + zone);
         }
+
         backups.retain(|backup| is_usable(backup));
         // Only the oldest backup surely precedes a restore point that the lab didn't create.
         if matches!(&request.target, Target::Point(name) if log.point(name.as_str()).is_none()) {
             backups.truncate(1);
         }
+
         let is_relative = matches!(request.target, Target::Ago(_) | Target::LabTime(_));
         if is_relative && at.is_none() && backups[0].source.is_none() {
             return Err(
@@ -100,12 +115,14 @@ impl Model<'_> {
                     .to_owned(),
             );
         }
-        let absolute = at
-            .filter(|_| is_relative)
-            .map(|at| Target::Timestamp(log.to_server_time(at)));
+
+        let target = match at {
+            Some(at) if is_relative => Target::Timestamp(log.to_server_time(at)),
+            _ => request.target.clone(),
+        };
         Ok(RestorePlan {
             request: RestoreRequest {
-                target: absolute.unwrap_or_else(|| request.target.clone()),
+                target,
                 ..request.clone()
             },
             backups: backups
@@ -116,8 +133,9 @@ impl Model<'_> {
         })
     }
 
-    /// The lab's time of a target that was asked for at `asked`, if it is a time. A dry run, which never reads a clock, knows none.
-    pub(in crate::model) fn time_of_target(self, target: &Target, asked: Stamp) -> Option<Stamp> {
+    /// The lab's time of a target that was asked for at `asked`, if it is a time. A dry run, which never reads a clock,
+    /// knows none.
+    pub(crate) fn time_of_target(self, target: &Target, asked: Stamp) -> Option<Stamp> {
         self.recovery.epoch_us?;
         match target {
             Target::Ago(us) => Some(Stamp(asked.0.saturating_sub(*us))),
@@ -127,7 +145,8 @@ impl Model<'_> {
         }
     }
 
-    /// False only if the backup is known to be too new. PostgreSQL doesn't notice that for a time, if nothing was committed during the backup.
+    /// Whether a backup ends before the target, whose time is `at`. It is false only if the backup is known to be too
+    /// new. PostgreSQL doesn't notice that of a time target, if nothing was committed during the backup.
     fn is_before_target(self, backup: &Backup, target: &Target, at: Option<Stamp>) -> bool {
         match target {
             Target::Latest | Target::BeforeDrop => true,
@@ -141,20 +160,25 @@ impl Model<'_> {
         }
     }
 
-    /// With a lower value recovery would pause where the WAL has the change (manual, "Hot Standby").
+    /// The highest value of each setting of `AT_LEAST` that was changed on a server. With a lower value, recovery would
+    /// pause where the WAL has the change (manual, "Hot Standby").
     fn raised_limits(self) -> Vec<(&'static str, u64)> {
-        let all: Vec<[u64; 5]> = self
+        let limits_of_nodes: Vec<[u64; 5]> = self
             .nodes
             .iter()
             .filter_map(|node| node.sample.as_ref()?.limits)
             .collect();
-        let is_changed = |name: &str| self.nodes.iter().any(|node| node.changed.contains_key(name));
-        let raised = |(at, name): (usize, &'static str)| {
-            let values = all.iter().map(|limits| limits[at]);
-            let (lowest, highest) = (values.clone().min()?, values.max()?);
-            (lowest < highest || is_changed(name)).then_some((name, highest))
-        };
-        AT_LEAST.into_iter().enumerate().filter_map(raised).collect()
+
+        let mut raised = Vec::new();
+        for (index, name) in AT_LEAST.into_iter().enumerate() {
+            let mut values = limits_of_nodes.iter().map(|limits| limits[index]);
+            let Some(highest) = values.clone().max() else { continue };
+            let differs = values.any(|value| value < highest);
+            if differs || self.nodes.iter().any(|node| node.changed_settings.contains_key(name)) {
+                raised.push((name, highest));
+            }
+        }
+        raised
     }
 }
 

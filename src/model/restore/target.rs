@@ -8,10 +8,10 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::quote_input;
-use crate::model::basics::units::{self, TIMES};
-use crate::model::restore::BackupName;
-use crate::model::{Lsn, NodeName, Stamp};
+use crate::basics::text::quote_input;
+use crate::basics::units::{self, TIMES};
+use crate::restore::BackupName;
+use crate::{Lsn, NodeName, Stamp};
 
 /// The words that begin a clause.
 const KEYWORDS: [&str; 5] = ["from", "to", "before", "timeline", "archive"];
@@ -82,6 +82,7 @@ impl FromStr for PointName {
         } else {
             return Ok(Self(text.to_owned()));
         };
+
         Err(format!(
             "{} can't be the name of a restore point: {rule}",
             quote_input(text)
@@ -112,11 +113,10 @@ impl FromStr for RestoreRequest {
         let mut timeline = None;
         let mut archives = None;
         while let Some((keyword, after)) = rest.split_first() {
-            let length = after
-                .iter()
-                .skip(1)
-                .position(|word| KEYWORDS.contains(word))
-                .map_or(after.len(), |at| at + 1);
+            // A clause has at least one argument, which may be a keyword, and ends before the next keyword.
+            let next_keyword = after.iter().skip(1).position(|word| KEYWORDS.contains(word));
+            let length = next_keyword.map_or(after.len(), |at| at + 1);
+
             let is_repeated = match (*keyword, &after[..length]) {
                 (other, _) if !KEYWORDS.contains(&other) => {
                     return Err(format!(
@@ -133,6 +133,7 @@ impl FromStr for RestoreRequest {
                 (_, [mode @ ("on" | "off")]) => archives.replace(*mode == "on").is_some(),
                 (_, [mode]) => return Err(format!("expected `on` or `off`, not {}", quote_input(mode))),
             };
+
             if is_repeated {
                 let what = if ["to", "before"].contains(keyword) {
                     "the target".to_owned()
@@ -141,8 +142,10 @@ impl FromStr for RestoreRequest {
                 };
                 return Err(format!("{what} is given twice"));
             }
+
             rest = &after[length..];
         }
+
         Ok(Self {
             node,
             backup,
@@ -234,16 +237,16 @@ fn parse_moment(text: &str) -> Result<Target, String> {
 fn parse_lab_time(text: &str) -> Option<Stamp> {
     let (larger, seconds) = text.rsplit_once(':')?;
     let (hours, minutes) = larger.split_once(':').unwrap_or(("0", larger));
-    let (hours, minutes) = (
-        hours.parse::<u8>().ok()?,
-        minutes.parse::<u8>().ok().filter(|n| *n < 60)?,
-    );
+    let hours = hours.parse::<u8>().ok()?;
+    let minutes = minutes.parse::<u8>().ok().filter(|n| *n < 60)?;
     let us = units::parse_quantity(&format!("{seconds}s"), TIMES).filter(|us| *us < 60_000_000)?;
+
     let is_plain = text.bytes().all(|b| b.is_ascii_digit() || b":.".contains(&b));
     is_plain.then_some(Stamp((u64::from(hours) * 60 + u64::from(minutes)) * 60_000_000 + us))
 }
 
-/// As psql, the server's log and `pg_waldump` print it. Without an offset it is in GMT, the servers' time zone.
+/// Parses a timestamp as psql, the server's log and `pg_waldump` print it, into microseconds since 1970. Without an
+/// offset it is in GMT, the servers' time zone.
 fn parse_timestamp(text: &str) -> Option<i64> {
     let text = text.trim_end_matches(" GMT").trim_end_matches(" UTC");
     let in_gmt = || Offset::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
@@ -311,6 +314,9 @@ impl fmt::Display for RestoreRequest {
         if self.timeline != TargetTimeline::Latest {
             write!(f, " timeline {}", self.timeline)?;
         }
-        f.write_str(if self.archives { " archive on" } else { "" })
+        if self.archives {
+            f.write_str(" archive on")?;
+        }
+        Ok(())
     }
 }

@@ -1,11 +1,12 @@
-//! Where in the primary's WAL the acknowledged writes are. A client doesn't receive the LSN of its commit, so the writes acknowledged between
-//! two samples of the primary are taken to be spread evenly over the WAL between them. Only `verify` counts exactly.
+//! Where in the primary's WAL the acknowledged writes are. A client doesn't receive the LSN of its commit, so the
+//! writes acknowledged between two samples of the primary are taken to be spread evenly over the WAL between them. Only
+//! `verify` counts exactly.
 
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Lsn;
+use crate::Lsn;
 
 /// Beyond this many spans (two minutes of samples) the oldest are merged.
 const MAX_SPANS: usize = 480;
@@ -31,29 +32,33 @@ pub struct AckedWal {
     /// The primary's position at its last sample.
     end: Option<Lsn>,
     /// Writes acknowledged since then.
-    unplaced: u64,
+    #[serde(rename = "unplaced")]
+    writes_since_sample: u64,
 }
 
 impl AckedWal {
     /// Counts acknowledged writes, until the next sample shows where they are.
     pub fn record_acks(&mut self, writes: u64) {
-        self.unplaced += writes;
+        self.writes_since_sample += writes;
     }
 
     /// Forgets the writes since the last sample: another server acknowledged them.
-    pub fn discard_unplaced(&mut self) {
-        self.unplaced = 0;
+    pub fn discard_writes_since_sample(&mut self) {
+        self.writes_since_sample = 0;
     }
 
-    /// The rule has changed: what it guarantees says nothing of earlier writes.
+    /// Forgets which writes are guaranteed, because the rule has changed: the new rule says nothing of earlier writes.
     pub fn end_guarantees(&mut self) {
-        self.spans.iter_mut().for_each(|span| span.guaranteed = 0);
+        for span in &mut self.spans {
+            span.guaranteed = 0;
+        }
     }
 
-    /// At a sample of the primary, whose WAL ends at `end`. `guaranteed` of the writes since the last one were guaranteed, and every standby
-    /// has the WAL up to `replicated`.
+    /// Records a sample of the primary, whose WAL ends at `end`. `guaranteed` is how many of the writes since the last
+    /// sample were guaranteed. Every standby has the WAL up to `replicated`.
     pub fn record_sample(&mut self, end: Lsn, guaranteed: u64, replicated: Lsn) {
-        let (start, acked) = (self.end.replace(end).unwrap_or(end), std::mem::take(&mut self.unplaced));
+        let start = self.end.replace(end).unwrap_or(end);
+        let acked = std::mem::take(&mut self.writes_since_sample);
         self.start.get_or_insert(end);
         if acked > 0 {
             self.spans.push_back(WalSpan {
@@ -63,9 +68,11 @@ impl AckedWal {
                 guaranteed: guaranteed.min(acked),
             });
         }
+
         while self.spans.front().is_some_and(|span| span.end <= replicated) {
             self.spans.pop_front();
         }
+
         if self.spans.len() > MAX_SPANS
             && let Some(oldest) = self.spans.pop_front()
         {
@@ -81,7 +88,8 @@ impl AckedWal {
         self.start.is_some_and(|start| start <= position)
     }
 
-    /// About how many acknowledged writes a standby lacks that has the WAL up to `position`; without the guaranteed ones if it surely has those.
+    /// About how many acknowledged writes a standby lacks that has the WAL up to `position`. If it surely has the
+    /// guaranteed writes (`has_guaranteed`), those aren't counted.
     pub fn writes_after(&self, position: Lsn, has_guaranteed: bool) -> u64 {
         let missing = |span: &WalSpan| {
             let writes = span.acked - if has_guaranteed { span.guaranteed } else { 0 };

@@ -1,9 +1,9 @@
 //! The lab's clients leave connections free for the lab's own sessions: a server without a free one can't be observed.
 
-use crate::model::basics::text::count_with_noun;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, WriterPlan};
-use crate::model::{Lab, LabStage, Model};
+use crate::basics::text::count_with_noun;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, WriterPlan};
+use crate::{Lab, LabStage, Model};
 
 /// Connections for the lab's own sessions, and those that PostgreSQL reserves for superusers by default.
 const RESERVED: u64 = 8;
@@ -29,21 +29,28 @@ pub fn writer_plan_in_effect(effect: &mut Effect) -> Option<(usize, &mut WriterP
 
 /// Notifies the writer if the number of clients without a connection has changed, and reports it.
 pub fn limit_clients(lab: &mut Lab) -> Vec<Effect> {
-    let live = lab.shared.stage == LabStage::Live;
+    let is_live = lab.shared.stage == LabStage::Live;
     lab.for_each_group(|model| {
-        let Some(available) = available_connection_count(model.view()).filter(|_| live) else { return Vec::new() };
-        let clients = model.writer.plan.clients;
-        let without = clients.saturating_sub(available);
-        if std::mem::replace(&mut model.writer.over_limit, without) == without {
+if !is_live {
+return Vec::new();
+}
+let Some(available) = available_connection_count(model.view()) else { return Vec::new() };
+
+let clients = model.writer.plan.clients;
+let over_limit = clients.saturating_sub(available);
+if model.writer.over_limit == over_limit {
             return Vec::new();
         }
-        if without > 0 {
+
+model.writer.over_limit = over_limit;
+if over_limit > 0 {
             let clients = count_with_noun(clients.into(), "client");
             let text = format!(
-                "{without} of the {clients} can't connect: max_connections allows {available} in addition to the lab's own sessions"
+                "{over_limit} of the {clients} can't connect: max_connections allows {available} in addition to the lab's own sessions"
             );
             model.log(Actor::Lab, Tone::Warn, text);
         }
+
         vec![Effect::Writer(model.writer.plan.clone())]
     })
 }

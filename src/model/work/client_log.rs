@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Stamp;
-use crate::model::work::ledger::{Ack, IdRange};
+use crate::Stamp;
+use crate::work::ledger::{Ack, IdRange};
 
-const EXCHANGES: usize = 100;
+const MAX_EXCHANGES: usize = 100;
 
 /// Writes that were sent, or answered, together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,13 +37,15 @@ impl ClientLog {
         self.exchanges.iter()
     }
 
-    /// Adds an exchange; those of other clients are left out.
-    pub(in crate::model) fn record(&mut self, at: Stamp, writes: IdRange, answer: Option<Ack>) {
+    /// Adds an exchange, unless a client with a lower number is known.
+    pub(crate) fn record(&mut self, at: Stamp, writes: IdRange, answer: Option<Ack>) {
         if self.client.is_none_or(|client| writes.client < client) {
-            (self.client, self.exchanges) = (Some(writes.client), VecDeque::new());
+            self.client = Some(writes.client);
+            self.exchanges = VecDeque::new();
         }
+
         if self.client == Some(writes.client) {
-            if self.exchanges.len() == EXCHANGES {
+            if self.exchanges.len() == MAX_EXCHANGES {
                 self.exchanges.pop_front();
             }
             self.exchanges.push_back(Exchange { at, writes, answer });
@@ -74,22 +76,21 @@ mod tests {
                 answer,
             );
         }
+
         let kept: Vec<_> = log.exchanges().map(|e| (e.writes.client, e.answer)).collect();
         assert_eq!(
             (log.client(), kept),
             (Some(1), vec![(1, None), (1, Some(Ack::AckedWithWarning))])
         );
-        (0..1_000).for_each(|n| {
-            log.record(
-                Stamp(n),
-                IdRange {
-                    client: 1,
-                    first: n,
-                    last: n,
-                },
-                None,
-            )
-        });
-        assert_eq!(log.exchanges().len(), EXCHANGES);
+
+        for n in 0..1_000 {
+            let writes = IdRange {
+                client: 1,
+                first: n,
+                last: n,
+            };
+            log.record(Stamp(n), writes, None);
+        }
+        assert_eq!(log.exchanges().len(), MAX_EXCHANGES);
     }
 }

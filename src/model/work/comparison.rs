@@ -1,13 +1,11 @@
 //! Alternatives measured side by side on the lab's own servers: the result of `compare`.
 
-use std::iter::once;
-
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeName;
-use crate::model::basics::terms::worded;
-use crate::model::basics::text::{format_bytes, format_micros};
-use crate::model::basics::units::Dimension;
+use crate::NodeName;
+use crate::basics::terms::worded;
+use crate::basics::text::{format_bytes, format_micros};
+use crate::basics::units::Dimension;
 
 worded! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,7 +185,7 @@ impl ComparisonCase {
             .map(|(_, value)| *value)
     }
 
-    /// The same with its unit; a dash if there is none.
+    /// The value in this column with its unit; a dash if there is none.
     pub fn format_value(&self, column: ComparisonColumn) -> String {
         self.get(column)
             .map_or_else(|| "–".to_owned(), |value| column.format_value(value))
@@ -255,40 +253,47 @@ impl ComparisonTable {
     /// As plain text: a table, and the notes under it.
     pub fn lines(&self) -> Vec<String> {
         let columns = self.columns();
-        let heads = once(String::new()).chain(columns.iter().map(|column| column.short_heading().to_owned()));
-        let row = |case: &ComparisonCase| {
-            once(case.label.clone())
-                .chain(columns.iter().map(|c| case.format_value(*c)))
-                .collect()
-        };
-        let rows: Vec<Vec<String>> = once(heads.collect()).chain(self.cases.iter().map(row)).collect();
+        let mut headings = vec![String::new()];
+        headings.extend(columns.iter().map(|column| column.short_heading().to_owned()));
+
+        let mut rows = vec![headings];
+        for case in &self.cases {
+            let mut row = vec![case.label.clone()];
+            row.extend(columns.iter().map(|column| case.format_value(*column)));
+            rows.push(row);
+        }
+
         let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
         let widths: Vec<usize> = (0..=columns.len()).map(width).collect();
-        let line = |row: &Vec<String>| {
-            let cells = row
-                .iter()
-                .zip(&widths)
-                .skip(1)
-                .map(|(cell, width)| format!("  {cell:>width$}"));
-            format!("{:<width$}{}", row[0], cells.collect::<String>(), width = widths[0])
-        };
-        rows.iter().map(line).chain(self.notes.iter().cloned()).collect()
+
+        let mut lines = Vec::new();
+        for row in &rows {
+            let mut line = format!("{:<width$}", row[0], width = widths[0]);
+            for (cell, width) in row.iter().zip(&widths).skip(1) {
+                line.push_str(&format!("  {cell:>width$}"));
+            }
+            lines.push(line);
+        }
+
+        lines.extend_from_slice(&self.notes);
+        lines
     }
 }
 
 /// The value of a case, from the newest table that has it.
-pub fn find_value(all: &[ComparisonTable], case: &NodeName, column: ComparisonColumn) -> Option<f64> {
-    all.iter()
+pub fn find_value(tables: &[ComparisonTable], case: &NodeName, column: ComparisonColumn) -> Option<f64> {
+    tables
+        .iter()
         .rev()
         .flat_map(|table| &table.cases)
         .find(|found| found.name == *case)?
         .get(column)
 }
 
-/// Adds a table in place of the one with the same subject.
-pub fn replace_table(all: &mut Vec<ComparisonTable>, table: ComparisonTable) {
-    all.retain(|old| old.subject != table.subject);
-    all.push(table);
+/// Adds a table, and removes the one with the same subject.
+pub fn replace_table(tables: &mut Vec<ComparisonTable>, table: ComparisonTable) {
+    tables.retain(|old| old.subject != table.subject);
+    tables.push(table);
 }
 
 #[cfg(test)]
@@ -301,6 +306,7 @@ mod tests {
             label: label.to_owned(),
             values: vec![(ComparisonColumn::Far, far), (ComparisonColumn::Trips, trips)],
         };
+
         let cases = vec![
             case("single", "one by one", 8_012.0, 100.0),
             case("copy", "COPY", 243.0, 3.0),

@@ -1,11 +1,12 @@
-//! How long a durability guarantee holds. A synchronous rule guarantees that an acknowledged write survives the loss of the
-//! primary, given an election with enough answers from the listed standbys. If the rule changes (by a command, or because it
-//! moved to a new primary without that one's name), the next election asks the new rule's standbys, which may lack what the
-//! old rule guaranteed. So after a change, earlier guarantees count only once they are seen to be covered again.
+//! How long a durability guarantee holds. A synchronous rule guarantees that an acknowledged write survives the loss of
+//! the primary, given an election with enough answers from the listed standbys. If the rule changes (by a command, or
+//! because it moved to a new primary without that one's name), the next election asks the new rule's standbys, which
+//! may lack what the old rule guaranteed. So after a change, earlier guarantees count only once they are seen to be
+//! covered again.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Lsn;
+use crate::Lsn;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum CoverageState {
@@ -15,7 +16,8 @@ enum CoverageState {
     Covered,
     /// The rule has changed since the last sample of the primary.
     Changed,
-    /// Covered again once every standby has flushed the WAL up to here, which was its end at the first sample after the change.
+    /// Covered again once every standby has flushed the WAL up to here, which was its end at the first sample after the
+    /// change.
     Until(Lsn),
 }
 
@@ -27,8 +29,9 @@ pub struct RuleCoverage {
 }
 
 impl RuleCoverage {
-    /// Records a sample of the primary: its rule, the end of its WAL, whether writes were guaranteed under this same rule since the
-    /// last sample (a standby that confirmed those has all before them), and whether every standby has flushed up to a position.
+    /// Records a sample of the primary, with its rule and the end of its WAL. `guaranteed` says whether writes were
+    /// guaranteed under this same rule since the last sample: a standby that confirmed those has all earlier ones.
+    /// `all_nodes_flushed` says whether every standby has flushed the WAL up to a position.
     pub fn record_sample(
         &mut self,
         rule: &str,
@@ -40,9 +43,11 @@ impl RuleCoverage {
             rule.clone_into(&mut self.rule);
             self.state = CoverageState::Changed;
         }
+
         if guaranteed {
             self.state = CoverageState::Covered;
         }
+
         self.state = match self.state {
             CoverageState::Changed => CoverageState::Until(wal_end),
             CoverageState::Until(at) if all_nodes_flushed(at) => CoverageState::Covered,
@@ -50,7 +55,7 @@ impl RuleCoverage {
         };
     }
 
-    /// Another node is the primary. Returns whether its election covered all earlier guarantees.
+    /// Records that another node has become the primary. Returns whether its election covered all earlier guarantees.
     pub fn take_election_coverage(&mut self) -> bool {
         std::mem::replace(&mut self.state, CoverageState::Changed) == CoverageState::Covered
     }

@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::terms::worded;
-use crate::model::basics::text::quote_input;
-use crate::model::lab::journal::Tone;
+use crate::basics::terms::worded;
+use crate::basics::text::quote_input;
+use crate::lab::journal::Tone;
 
 /// A failure that an application must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -63,13 +63,15 @@ pub const DEFAULT_TRIAL_COUNT: usize = 8;
 impl Trial {
     /// What happens, in a few words.
     pub fn description(self) -> &'static str {
-        TRIALS[self as usize].2
+        let (_, _, description) = TRIALS[self as usize];
+        description
     }
 }
 
 impl fmt::Display for Trial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(TRIALS[*self as usize].1)
+        let (_, name, _) = TRIALS[*self as usize];
+        f.pad(name)
     }
 }
 
@@ -109,7 +111,7 @@ worded! {
 }
 
 impl Grade {
-    /// Whether it is good or bad news.
+    /// How good or bad the grade is.
     pub fn tone(self) -> Tone {
         match self {
             Self::Running => Tone::Plain,

@@ -5,15 +5,16 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::replication::status::{LinkStatus, StandbyStatus};
-use crate::model::{NodeName, Stamp};
+use crate::replication::status::{LinkStatus, StandbyStatus};
+use crate::{NodeName, Stamp};
 
 /// A minute at four points a second, and the few seconds by which a time axis may be longer.
 const RECENT_POINTS: usize = 270;
 /// At this many points the whole run is downsampled by two; must be even.
 const MAX_RUN_POINTS: usize = 1_200;
 
-/// How far a standby's replay is behind the primary. None is a gap in the graph: the standby is disconnected, or the value unknown.
+/// How far a standby's replay is behind the primary. None is a gap in the graph: the standby is disconnected, or the
+/// value unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StandbyLag {
     pub standby: NodeName,
@@ -30,6 +31,7 @@ impl From<StandbyStatus> for StandbyLag {
         } else {
             (None, None)
         };
+
         Self {
             standby: status.name,
             bytes,
@@ -56,7 +58,8 @@ pub struct ChartPoint {
 }
 
 impl ChartPoint {
-    /// Merges a later point into one that stands for `count`. Of latencies and lags the worst stays visible, of throughput the mean.
+    /// Merges a later point into this one, which stands for `merged_count` points. The result has the worst latencies
+    /// and lags, and the mean throughput.
     fn merged(mut self, merged_count: u32, other: &Self) -> Self {
         self.commits_per_s =
             (self.commits_per_s * f64::from(merged_count) + other.commits_per_s) / f64::from(merged_count + 1);
@@ -64,9 +67,13 @@ impl ChartPoint {
         self.p99_us = self.p99_us.max(other.p99_us);
         self.oldest_us = self.oldest_us.max(other.oldest_us);
         self.stale = [self.stale, other.stale].into_iter().flatten().reduce(f64::max);
+
         for lag in &other.lags {
             match self.lags.iter_mut().find(|known| known.standby == lag.standby) {
-                Some(most) => (most.bytes, most.us) = (most.bytes.max(lag.bytes), most.us.max(lag.us)),
+                Some(worst) => {
+                    worst.bytes = worst.bytes.max(lag.bytes);
+                    worst.us = worst.us.max(lag.us);
+                }
                 None => self.lags.push(lag.clone()),
             }
         }
@@ -106,23 +113,19 @@ impl ChartHistory {
     }
 
     fn push_to_whole_run(&mut self, point: &ChartPoint) {
-        let (sum, count) = match self.pending.take() {
-            Some((sum, count)) => (sum.merged(count, point), count + 1),
+        let (merged, count) = match self.pending.take() {
+            Some((pending, count)) => (pending.merged(count, point), count + 1),
             None => (point.clone(), 1),
         };
         if count < 1 << self.halvings {
-            self.pending = Some((sum, count));
+            self.pending = Some((merged, count));
             return;
         }
-        self.whole.push(sum);
+
+        self.whole.push(merged);
         if self.whole.len() == MAX_RUN_POINTS {
-            self.whole = self
-                .whole
-                .as_chunks()
-                .0
-                .iter()
-                .map(|[a, b]| a.clone().merged(1, b))
-                .collect();
+            let (pairs, _) = self.whole.as_chunks();
+            self.whole = pairs.iter().map(|[a, b]| a.clone().merged(1, b)).collect();
             self.halvings += 1;
         }
     }
@@ -130,8 +133,9 @@ impl ChartHistory {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn point(n: u64, lag: u64) -> ChartPoint {
         ChartPoint {
@@ -153,7 +157,8 @@ mod tests {
         /// However long the run, its history stays small and keeps the worst moment.
         #[test]
         fn run_history_is_bounded_and_keeps_the_worst_point(count in 1u64..20_000, worst in any::<prop::sample::Index>()) {
-            let (mut history, worst) = (ChartHistory::default(), worst.index(count as usize) as u64);
+            let mut history = ChartHistory::default();
+            let worst = worst.index(count as usize) as u64;
             for n in 0..count {
                 history.push(point(n, if n == worst { 9_999 } else { 1 }));
             }
@@ -168,7 +173,10 @@ mod tests {
     #[test]
     fn throughput_is_the_mean() {
         let mut history = ChartHistory::default();
-        (0..MAX_RUN_POINTS as u64).for_each(|n| history.push(point(n, 0)));
+        for n in 0..MAX_RUN_POINTS as u64 {
+            history.push(point(n, 0));
+        }
+
         let whole: Vec<f64> = history.whole_run_points().map(|p| p.commits_per_s).collect();
         assert_eq!((whole.len(), whole[0], whole[599]), (600, 0.5, 1_198.5));
     }

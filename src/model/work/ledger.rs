@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::ranges::Ranges;
-use crate::model::basics::text::joined;
-use crate::model::work::acked_wal::AckedWal;
+use crate::basics::ranges::Ranges;
+use crate::basics::text::joined;
+use crate::work::acked_wal::AckedWal;
 
-/// What the client learned of one write. Never decided by time; see `docs/facts.md`.
+/// What the client learned of one write. Never decided by time; see `docs/decisions/05-durability-guarantees.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Ack {
     /// `CommandComplete` with the expected tag.
@@ -66,7 +66,7 @@ pub fn ids_intersection(a: &WriteIds, b: &WriteIds) -> WriteIds {
 /// The first few ids as ranges: `1: 5-9`.
 pub fn format_first_ids(ids: &WriteIds) -> String {
     const SHOWN: usize = 4;
-    let one = |client: &u32, (first, last): &(u64, u64)| {
+    let format_range = |client: &u32, (first, last): &(u64, u64)| {
         if first == last {
             format!("{client}: {first}")
         } else {
@@ -75,7 +75,8 @@ pub fn format_first_ids(ids: &WriteIds) -> String {
     };
     let mut ranges = ids
         .iter()
-        .flat_map(|(client, set)| set.as_slice().iter().map(move |range| one(client, range)));
+        .flat_map(|(client, set)| set.as_slice().iter().map(move |range| format_range(client, range)));
+
     let shown = joined(ranges.by_ref().take(SHOWN), ", ");
     if ranges.next().is_some() {
         format!("{shown}, ...")
@@ -91,15 +92,16 @@ pub fn ids_union(a: &WriteIds, b: &WriteIds) -> WriteIds {
     all
 }
 
-fn add_all(ids: &mut WriteIds, more: &WriteIds) {
-    for (client, set) in more {
+fn add_all(ids: &mut WriteIds, added: &WriteIds) {
+    for (client, set) in added {
         ids.entry(*client).or_default().extend(set);
     }
 }
 
-fn map_ranges(a: &WriteIds, f: impl Fn(&u32, &Ranges) -> Ranges) -> WriteIds {
-    a.iter()
-        .map(|(client, set)| (*client, f(client, set)))
+/// Replaces the ids of each client by what `map` returns, and drops the clients that have none left.
+fn map_ranges(ids: &WriteIds, map: impl Fn(&u32, &Ranges) -> Ranges) -> WriteIds {
+    ids.iter()
+        .map(|(client, set)| (*client, map(client, set)))
         .filter(|(_, set)| !set.is_empty())
         .collect()
 }
@@ -141,7 +143,8 @@ pub struct Ledger {
     pub guaranteed: WriteIds,
     /// Acknowledged since the last sample of the primary: the next one shows whether they were guaranteed.
     fresh: WriteIds,
-    /// Acknowledged under a rule by a primary that was never sampled again: whether they were guaranteed can't be known.
+    /// Acknowledged under a rule by a primary that was never sampled again: whether they were guaranteed can't be
+    /// known.
     open: WriteIds,
     /// Writes that were, or may have been, guaranteed until an unsafe election; keyed by why it was unsafe.
     #[serde(rename = "ended")]
@@ -160,7 +163,7 @@ impl Ledger {
     pub fn record_attempts(&mut self, ranges: &[IdRange]) {
         for range in ranges {
             add_range(&mut self.tried, *range);
-            self.counts.tried += range.last - range.first + 1;
+            self.counts.tried += range.count();
         }
     }
 
@@ -173,7 +176,8 @@ impl Ledger {
                 Ack::Unknown => (&mut self.unknown, &mut self.counts.unknown),
             };
             add_range(set, *range);
-            *total += range.last - range.first + 1;
+            *total += range.count();
+
             if *ack == Ack::Acked {
                 add_range(&mut self.fresh, *range);
             }
@@ -188,7 +192,8 @@ impl Ledger {
         count(&self.fresh)
     }
 
-    /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns whether any is.
+    /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns
+    /// whether any is.
     pub fn resolve_guarantee(&mut self, is_guaranteed: bool) -> bool {
         let fresh = std::mem::take(&mut self.fresh);
         if is_guaranteed {
@@ -197,18 +202,21 @@ impl Ledger {
         is_guaranteed && !fresh.is_empty()
     }
 
-    /// Another node is the primary: whether writes acknowledged since the old one's last sample were guaranteed will never be known.
+    /// Records that another node has become the primary. It will never be known whether the writes were guaranteed that
+    /// were acknowledged since the old primary's last sample.
     pub fn record_primary_change(&mut self) {
         self.acked_wal = AckedWal::default();
         add_all(&mut self.open, &std::mem::take(&mut self.fresh));
     }
 
-    /// Voids the guarantee of all writes so far, because an election doesn't cover them (`why`). Those
-    /// acknowledged since the last sample of the primary belong to them only after `record_primary_change`.
+    /// Voids the guarantee of all writes so far, because an election doesn't cover them (`why`). The writes that were
+    /// acknowledged since the primary's last sample are included only if `record_primary_change` was called first.
     pub fn void_guarantees(&mut self, why: &str) {
-        let given = ids_union(&std::mem::take(&mut self.guaranteed), &std::mem::take(&mut self.open));
-        if !given.is_empty() {
-            add_all(self.voided.entry(why.to_owned()).or_default(), &given);
+        let guaranteed = std::mem::take(&mut self.guaranteed);
+        let perhaps_guaranteed = std::mem::take(&mut self.open);
+        let voided = ids_union(&guaranteed, &perhaps_guaranteed);
+        if !voided.is_empty() {
+            add_all(self.voided.entry(why.to_owned()).or_default(), &voided);
         }
     }
 
@@ -218,10 +226,11 @@ impl Ledger {
     }
 
     pub fn counts(&self) -> LedgerCounts {
-        let c = self.counts;
+        let counts = self.counts;
+        let answered = counts.acked + counts.acked_with_warning + counts.failed + counts.unknown;
         LedgerCounts {
-            pending: c.tried - (c.acked + c.acked_with_warning + c.failed + c.unknown).min(c.tried),
-            ..c
+            pending: counts.tried.saturating_sub(answered),
+            ..counts
         }
     }
 
@@ -230,19 +239,22 @@ impl Ledger {
         let answers = [&self.acked, &self.warned, &self.failed, &self.unknown];
         let total: u64 = answers.iter().map(|ids| count(ids)).sum();
         let union = answers.iter().fold(WriteIds::new(), |all, ids| ids_union(&all, ids));
-        let c = self.counts;
+        let counts = self.counts;
+
         count(&union) == total
             && ids_difference(&union, &self.tried).is_empty()
-            && total == c.acked + c.acked_with_warning + c.failed + c.unknown
-            && count(&self.tried) == c.tried
+            && total == counts.acked + counts.acked_with_warning + counts.failed + counts.unknown
+            && count(&self.tried) == counts.tried
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use proptest::prelude::*;
     use std::collections::HashMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
 
     fn one(client: u32, seq: u64) -> IdRange {
         IdRange {
@@ -256,17 +268,26 @@ mod tests {
         /// Against a map from id to answer, the plainest ledger there is.
         #[test]
         fn ledger_agrees_with_a_plain_map(events in prop::collection::vec((0u32..4, 0u8..6, any::<bool>()), 0..300)) {
-            let (mut ledger, mut naive, mut next) = (Ledger::default(), HashMap::<(u32, u64), Option<Ack>>::new(), HashMap::<u32, u64>::new());
+            let mut ledger = Ledger::default();
+            let mut naive = HashMap::<(u32, u64), Option<Ack>>::new();
+            let mut next = HashMap::<u32, u64>::new();
             let mut guaranteed = 0;
             let mut fresh = 0;
             for (client, what, keep) in events {
                 let seq = next.entry(client).or_insert(1);
-                let ack = match what { 0 => Ack::Acked, 1 => Ack::AckedWithWarning, 2 => Ack::Failed, 3 => Ack::Unknown, _ => {
-                    ledger.resolve_guarantee(keep);
-                    guaranteed += if keep { fresh } else { 0 };
-                    fresh = 0;
-                    continue;
-                } };
+                let ack = match what {
+                    0 => Ack::Acked,
+                    1 => Ack::AckedWithWarning,
+                    2 => Ack::Failed,
+                    3 => Ack::Unknown,
+                    _ => {
+                        ledger.resolve_guarantee(keep);
+                        guaranteed += if keep { fresh } else { 0 };
+                        fresh = 0;
+                        continue;
+                    }
+                };
+
                 ledger.record_attempts(&[one(client, *seq)]);
                 naive.insert((client, *seq), None);
                 if keep {
@@ -276,10 +297,15 @@ mod tests {
                 }
                 *seq += 1;
             }
-            let of = |ack| naive.values().filter(|a| **a == ack).count() as u64;
+
+            let count_of = |ack| naive.values().filter(|a| **a == ack).count() as u64;
             prop_assert_eq!(ledger.counts(), LedgerCounts {
-                tried: naive.len() as u64, acked: of(Some(Ack::Acked)), acked_with_warning: of(Some(Ack::AckedWithWarning)),
-                failed: of(Some(Ack::Failed)), unknown: of(Some(Ack::Unknown)), pending: of(None),
+                tried: naive.len() as u64,
+                acked: count_of(Some(Ack::Acked)),
+                acked_with_warning: count_of(Some(Ack::AckedWithWarning)),
+                failed: count_of(Some(Ack::Failed)),
+                unknown: count_of(Some(Ack::Unknown)),
+                pending: count_of(None),
             });
             prop_assert!(ledger.is_consistent());
             prop_assert_eq!((count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())), (guaranteed, fresh));

@@ -1,9 +1,10 @@
-//! Describes the losses of a verification: "lost" only if every node that may still have a write was read, "stranded" while a node
-//! is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that breaks no durability guarantee.
+//! Describes the losses of a verification: "lost" only if every node that may still have a write was read, "stranded"
+//! while a node is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that
+//! breaks no durability guarantee.
 
-use crate::model::NodeName;
-use crate::model::basics::text::{capitalize, count_with_noun, joined, singular_or_plural};
-use crate::model::work::verdict::{Verdict, Verification};
+use crate::NodeName;
+use crate::basics::text::{capitalize, count_with_noun, joined, singular_or_plural};
+use crate::work::verdict::{Verdict, Verification};
 
 /// The severity of a part of the description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,46 +19,53 @@ pub enum LossSeverity {
 }
 
 impl Verification {
-    /// The parts of the sentence, each with its severity.
+    /// The parts of the sentence about losses, each with its severity.
     pub fn loss_phrases(&self) -> Vec<(LossSeverity, String)> {
-        let Some(primary) = self.primary.as_ref().filter(|_| self.evaluated) else {
-            return vec![(LossSeverity::Info, "it is unknown whether writes are lost".to_owned())];
+        let primary = match &self.primary {
+            Some(primary) if self.evaluated => primary,
+            _ => return vec![(LossSeverity::Info, "it is unknown whether writes are lost".to_owned())],
         };
+
         let mut parts = Vec::new();
-        parts.extend(
-            self.describe_split_brain_costs()
-                .map(|text| (LossSeverity::Missing, text)),
-        );
-        let (stranded, rest) = (self.stranded, self.lost.saturating_sub(self.stranded));
+        if let Some(text) = self.describe_split_brain_costs() {
+            parts.push((LossSeverity::Missing, text));
+        }
+
         if self.lost == 0 {
             parts.push((
                 LossSeverity::Intact,
                 format!("every acknowledged write of the lab's clients is on {primary}"),
             ));
         }
+
+        let stranded = self.stranded;
+        let found_nowhere = self.lost.saturating_sub(stranded);
         let reports_stranded = stranded > 0 && !self.split_brain_explains_stranded(primary);
-        // Only with the stranded ones it is the number that is missing on the primary.
-        let together = reports_stranded && rest > 0 && !self.unread.is_empty();
-        if rest > 0 {
-            parts.push(self.describe_missing_writes(primary, if together { self.lost } else { rest }));
+
+        // While a node is unread, the first number is all that the primary lacks, and the stranded writes are a part of
+        // it.
+        let includes_stranded = reports_stranded && found_nowhere > 0 && !self.unread.is_empty();
+        if found_nowhere > 0 {
+            let count = if includes_stranded { self.lost } else { found_nowhere };
+            parts.push(self.describe_missing_writes(primary, count));
         }
+
         if reports_stranded {
-            let many = if rest > 0 {
+            let many = if found_nowhere > 0 {
                 stranded.to_string()
             } else {
                 format_acked_write_count(stranded)
             };
-            let (are, on) = (
-                singular_or_plural(stranded, "is", "are"),
-                joined(self.held.keys(), " and "),
-            );
-            let text = if together {
+            let are = singular_or_plural(stranded, "is", "are");
+            let on = joined(self.held.keys(), " and ");
+            let text = if includes_stranded {
                 format!("{many} of them {are} on {on}")
             } else {
                 format!("{many} {are} stranded: on {on}, not on {primary}")
             };
             parts.push((LossSeverity::Missing, text));
         }
+
         if self.lost_warned > 0 {
             let were = singular_or_plural(self.lost_warned, "was", "were");
             parts.push((
@@ -65,12 +73,15 @@ impl Verification {
                 format!("{} of them {were} acknowledged with a warning", self.lost_warned),
             ));
         }
-        parts.extend(
-            self.missing_wal
-                .as_ref()
-                .map(|wal| (LossSeverity::Missing, wal.describe(primary))),
-        );
-        parts.extend(self.describe_unknown_outcomes().map(|text| (LossSeverity::Info, text)));
+
+        if let Some(wal) = &self.missing_wal {
+            parts.push((LossSeverity::Missing, wal.describe(primary)));
+        }
+
+        if let Some(text) = self.describe_unknown_outcomes() {
+            parts.push((LossSeverity::Info, text));
+        }
+
         if self.pending > 0 {
             parts.push((
                 LossSeverity::Info,
@@ -81,28 +92,30 @@ impl Verification {
     }
 
     fn describe_unknown_outcomes(&self) -> Option<String> {
-        let (there, are) = (
-            self.unknown_present,
-            singular_or_plural(self.unknown_present, "is", "are"),
-        );
-        Some(match there + self.unknown_absent {
+        let present = self.unknown_present;
+        let are = singular_or_plural(present, "is", "are");
+        Some(match present + self.unknown_absent {
             0 => return None,
-            1 if there == 0 => "1 write has an unknown outcome: it is not there".to_owned(),
+            1 if present == 0 => "1 write has an unknown outcome: it is not there".to_owned(),
             1 => "1 write has an unknown outcome: it is there".to_owned(),
-            all => format!("{all} writes have an unknown outcome, {there} of them {are} there"),
+            all => format!("{all} writes have an unknown outcome, {present} of them {are} there"),
         })
     }
 
-    /// Writes that no node was found to have: gone only if every node was read, and no write was in progress meanwhile.
-    fn describe_missing_writes(&self, primary: &NodeName, n: u64) -> (LossSeverity, String) {
-        let (writes, are) = (format_acked_write_count(n), singular_or_plural(n, "is", "are"));
+    /// Describes `count` writes that the primary lacks. They are called lost only if every node was read, and no write
+    /// was in progress meanwhile.
+    fn describe_missing_writes(&self, primary: &NodeName, count: u64) -> (LossSeverity, String) {
+        let writes = format_acked_write_count(count);
+        let are = singular_or_plural(count, "is", "are");
+        if self.count_writes_on_no_node().is_some() {
+            return (LossSeverity::Lost, format!("{writes} {are} lost"));
+        }
+
         let elsewhere = match joined(&self.unread, " and ").as_str() {
-            _ if self.count_writes_on_no_node().is_some() => {
-                return (LossSeverity::Lost, format!("{writes} {are} lost"));
-            }
             "" => ", nor on any other node".to_owned(),
             unread => format!("; {unread} could not be read and may still hold them"),
         };
+
         (
             LossSeverity::Missing,
             format!("{writes} {are} not on {primary}{elsewhere}"),
@@ -117,16 +130,21 @@ impl Verification {
 
     /// Why lost writes break no durability guarantee; None if none is lost, or the verdict isn't `Sound`.
     pub fn why_not_guaranteed(&self) -> Option<String> {
-        let is_allowed_loss = self.verdict == Verdict::Sound && self.lost > 0;
-        let without_rule = || match (self.lost == self.lost_warned, self.asynchronous) {
-            (true, _) => "writes acknowledged with a warning are not guaranteed",
-            (false, true) => "asynchronous commits are not guaranteed",
-            (false, false) => "no rule guaranteed the missing writes",
+        if self.verdict != Verdict::Sound || self.lost == 0 {
+            return None;
+        }
+        if let Some(reason) = self.unsafe_election_reason() {
+            return Some(reason);
+        }
+
+        let reason = if self.lost == self.lost_warned {
+            "writes acknowledged with a warning are not guaranteed"
+        } else if self.asynchronous {
+            "asynchronous commits are not guaranteed"
+        } else {
+            "no rule guaranteed the missing writes"
         };
-        is_allowed_loss.then(|| {
-            self.unsafe_election_reason("the rule")
-                .unwrap_or_else(|| without_rule().to_owned())
-        })
+        Some(reason.to_owned())
     }
 
     /// Whether the durability guarantees held, and the reason. Shown after the losses.
@@ -139,7 +157,7 @@ impl Verification {
         }
     }
 
-    /// The same as a sentence, without its full stop.
+    /// [`Self::guarantee_status`] as a sentence, without its full stop.
     pub fn describe_guarantee(&self) -> String {
         match self.guarantee_status() {
             (text, None) => text.to_owned(),
@@ -155,7 +173,8 @@ impl Verification {
         format!("{}. {}", self.describe_losses(), self.describe_guarantee())
     }
 
-    /// Whether every guarantee held and no acknowledged write is known to be missing, whichever node is the primary or becomes it.
+    /// Whether every guarantee held and no acknowledged write is known to be missing, whichever node is the primary or
+    /// becomes it.
     pub fn is_healthy(&self) -> bool {
         let missing =
             |(severity, _): (LossSeverity, String)| matches!(severity, LossSeverity::Missing | LossSeverity::Lost);
@@ -163,26 +182,27 @@ impl Verification {
     }
 
     /// The reason if an unsafe election voided the guarantee: then the rule isn't to blame.
-    fn unsafe_election_reason(&self, subject: &str) -> Option<String> {
+    fn unsafe_election_reason(&self) -> Option<String> {
         let why = self.uncovered.join("; ");
-        (!why.is_empty()).then(|| format!("{subject} didn't guarantee the missing writes, because {why}"))
+        (!why.is_empty()).then(|| format!("the rule didn't guarantee the missing writes, because {why}"))
     }
 
     /// The sentences that explain the verdict.
     pub fn findings(&self) -> Vec<String> {
         if self.verdict == Verdict::Sound {
-            return self.unsafe_election_reason("the rule").into_iter().collect();
+            return self.unsafe_election_reason().into_iter().collect();
         }
         self.verdict.findings()
     }
 
-    /// What each choice between several primaries costs. Until one is chosen, all count.
+    /// Which acknowledged writes are lost if each of several primaries is kept; None without a split brain.
     fn describe_split_brain_costs(&self) -> Option<String> {
         let sides: Vec<(&NodeName, u64)> = self.sides.iter().map(|(name, side)| (name, side.acked_only)).collect();
         match sides[..] {
             [] | [_] => None,
             [(a, of_a), (b, of_b)] => {
-                let (writes, are) = (format_acked_write_count(of_b), singular_or_plural(of_b, "is", "are"));
+                let writes = format_acked_write_count(of_b);
+                let are = singular_or_plural(of_b, "is", "are");
                 Some(format!(
                     "two primaries. Keep {a}: {writes} of {b} {are} lost. Keep {b}: {of_a} of {a}"
                 ))
@@ -200,11 +220,17 @@ impl Verification {
         }
     }
 
-    /// Whether the stranded writes are just those that only the other of two primaries has, which `describe_split_brain_costs` has reported.
+    /// Whether the stranded writes are just those that only the other of two primaries has, which
+    /// `describe_split_brain_costs` has reported.
     fn split_brain_explains_stranded(&self, primary: &NodeName) -> bool {
-        let other = self.sides.iter().find(|(name, _)| *name != primary);
-        let other_side = other.filter(|_| self.sides.len() == 2 && self.sides.contains_key(primary));
-        other_side.is_some_and(|(name, side)| side.acked_only == self.stranded && self.held.keys().all(|n| n == name))
+        if self.sides.len() != 2 || !self.sides.contains_key(primary) {
+            return false;
+        }
+
+        let other_side = self.sides.iter().find(|(name, _)| *name != primary);
+        other_side.is_some_and(|(name, side)| {
+            side.acked_only == self.stranded && self.held.keys().all(|holder| holder == name)
+        })
     }
 
     /// What each node has and lacks of the acknowledged writes.
@@ -224,14 +250,17 @@ impl Verification {
             })
     }
 
-    /// All parts, joined by semicolons; once a part has full stops, as sentences.
+    /// All of [`Self::loss_phrases`], joined by semicolons. After a phrase that contains a full stop, they are
+    /// sentences.
     pub fn describe_losses(&self) -> String {
         let mut all = String::new();
         for (_, text) in self.loss_phrases() {
-            match all.contains(". ") {
-                _ if all.is_empty() => all.push_str(&text),
-                true => all.push_str(&format!(". {}", capitalize(&text))),
-                false => all.push_str(&format!("; {text}")),
+            if all.is_empty() {
+                all.push_str(&text);
+            } else if all.contains(". ") {
+                all.push_str(&format!(". {}", capitalize(&text)));
+            } else {
+                all.push_str(&format!("; {text}"));
             }
         }
         all

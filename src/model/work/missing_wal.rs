@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::format_bytes;
-use crate::model::{Group, NodeName};
+use crate::basics::text::format_bytes;
+use crate::{Group, NodeName};
 
 /// WAL that the primary lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,21 +33,26 @@ impl MissingWal {
 impl Group {
     /// What the primary lacks of the WAL of the one before it; None if nothing is missing, or nothing is known.
     pub fn missing_wal(&self) -> Option<MissingWal> {
-        let line = self.history_of(self.primary_node()?);
-        let [.., before, now] = &line[..] else { return None };
-        let (by, fork, since) = (&before.by, now.fork?, self.timelines.get(now.index)?.at);
+        let history = self.history_of(self.primary_node()?);
+        let [.., previous, current] = &history[..] else {
+            return None;
+        };
+        let by = &previous.by;
+        let fork = current.fork?;
+        let since = self.timelines.get(current.index)?.at;
+
         let (end, is_exact) = match self.rejoins.iter().find(|(at, node, _)| node == by && *at > since) {
             Some((_, _, how)) => (how.end?, true),
             None => {
                 let node = self.node(by)?;
                 // Its position says how much it wrote only while it is on its own history.
-                let is_still_there = self
-                    .history_of(node)
-                    .last()
-                    .is_some_and(|era| era.index == before.index);
-                (node.sample.as_ref().filter(|_| is_still_there)?.wal, false)
+                if self.history_of(node).last()?.index != previous.index {
+                    return None;
+                }
+                (node.sample.as_ref()?.wal, false)
             }
         };
+
         (end > fork).then(|| MissingWal {
             by: by.clone(),
             bytes: end.bytes_ahead_of(fork),

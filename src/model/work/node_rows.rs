@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeName;
-use crate::model::primaries::row_changes::WriterChanges;
-use crate::model::work::ledger::WriteIds;
+use crate::NodeName;
+use crate::primaries::row_changes::WriterChanges;
+use crate::work::ledger::WriteIds;
 
 /// The lab's writes on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,13 +45,15 @@ pub struct ClusterReading {
 }
 
 impl ClusterReading {
-    /// Removes the rows of clients outside `own`, which came from other groups, and returns those that `node` had.
+    /// Removes the rows of clients outside `own_clients`, which came from other groups, and returns those that `node`
+    /// had.
     pub fn take_other_groups_rows(&mut self, own_clients: &RangeInclusive<u32>, node: Option<&NodeName>) -> WriteIds {
         let mut foreign = WriteIds::new();
         for (name, reading) in &mut self.nodes {
             let NodeReading::Rows { present, .. } = reading else {
                 continue;
             };
+
             let (ours, theirs) = std::mem::take(present)
                 .into_iter()
                 .partition(|(client, _)| own_clients.contains(client));

@@ -7,12 +7,13 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::quote_input;
-use crate::model::nodes::topology::RegionName;
-use crate::model::{NodeName, Stamp};
+use crate::basics::text::quote_input;
+use crate::nodes::topology::RegionName;
+use crate::{NodeName, Stamp};
 
-/// Upper bounds, in microseconds, of the intervals in which stale reads are counted, by the age of the oldest write that they lack.
-const AFTER_US: [u64; 12] = [
+/// Upper bounds, in microseconds, of the intervals in which stale reads are counted, by the age of the oldest write
+/// that they lack.
+const AGE_BOUNDS_US: [u64; 12] = [
     1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000,
 ];
 /// Fewer reads say nothing about percentages.
@@ -53,10 +54,12 @@ const ROUTES: [(ReadRoute, &str); 6] = [
 
 impl fmt::Display for ReadRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self, ROUTES.iter().find(|(route, _)| route == self)) {
-            (Self::Node(name), _) => name.fmt(f),
-            (_, word) => f.write_str(word.map_or("", |(_, word)| word)),
+        if let Self::Node(name) = self {
+            return name.fmt(f);
         }
+
+        let found = ROUTES.iter().find(|(route, _)| route == self);
+        f.write_str(found.map_or("", |(_, word)| word))
     }
 }
 
@@ -107,7 +110,10 @@ impl fmt::Display for ReaderPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = self.per_second.map_or("max".to_owned(), |n| format!("{n}/s"));
         write!(f, "{} at {rate} from {}", self.clients, self.route)?;
-        self.region.as_ref().map_or(Ok(()), |region| write!(f, " in {region}"))
+        if let Some(region) = &self.region {
+            write!(f, " in {region}")?;
+        }
+        Ok(())
     }
 }
 
@@ -131,16 +137,13 @@ impl FromStr for ReaderPlan {
             route: ReadRoute::Standbys,
             region: None,
         };
+
         for pair in rest.chunks(2) {
             match pair {
                 ["at", "max"] => plan.per_second = None,
                 ["at", rate] => {
-                    let number = rate
-                        .strip_suffix("/s")
-                        .unwrap_or(rate)
-                        .parse()
-                        .ok()
-                        .filter(|n| (1..=1_000_000).contains(n));
+                    let digits = rate.strip_suffix("/s").unwrap_or(rate);
+                    let number = digits.parse().ok().filter(|n| (1..=1_000_000).contains(n));
                     let not_a_rate = || format!("{} is not a rate from 1/s to 1000000/s, or max", quote_input(rate));
                     plan.per_second = Some(number.ok_or_else(not_a_rate)?);
                 }
@@ -161,7 +164,7 @@ pub struct ReadTargets {
     #[serde(rename = "asked")]
     pub generation: u64,
     pub clients: u32,
-    /// See [`ReaderPlan`].
+    /// Reads a second of all clients together; None: as fast as they are answered.
     pub per_second: Option<u32>,
     /// The servers to read from, in turn; empty while there is none.
     pub nodes: Vec<NodeName>,
@@ -183,38 +186,44 @@ pub struct ReadStats {
     /// Reads that lacked an acknowledged write that the primary has.
     pub stale: u64,
     /// Stale reads that lacked a write of the reading client itself.
-    pub own: u64,
+    #[serde(rename = "own")]
+    pub missing_own_write: u64,
     /// Reads that showed less than the same client had seen before.
-    pub back: u64,
+    #[serde(rename = "back")]
+    pub went_back_in_time: u64,
     /// The most writes that one read lacked.
-    pub most: u64,
+    #[serde(rename = "most")]
+    pub max_missing_writes: u64,
     /// The longest time since a missing write was acknowledged, in microseconds.
     pub oldest_us: u64,
     /// Reads that could be evaluated: those that lacked nothing, then by the age of
-    /// the oldest missing write, below each bound of `AFTER_US` or above all.
+    /// the oldest missing write, below each bound of `AGE_BOUNDS_US` or above all.
     pub by_age: Vec<u64>,
 }
 
 impl ReadStats {
     /// A read that lacked so many writes, the oldest of them acknowledged so long before.
     pub fn from_single_read(missing_writes: u64, oldest_missing_age_us: u64) -> Self {
-        let mut by_age = vec![0; AFTER_US.len() + 2];
-        by_age[if missing_writes == 0 {
+        let interval = if missing_writes == 0 {
             0
         } else {
-            1 + AFTER_US.partition_point(|bound| *bound <= oldest_missing_age_us)
-        }] = 1;
+            1 + AGE_BOUNDS_US.partition_point(|bound| *bound <= oldest_missing_age_us)
+        };
+        let mut by_age = vec![0; AGE_BOUNDS_US.len() + 2];
+        by_age[interval] = 1;
+
         Self {
             reads: 1,
             stale: u64::from(missing_writes > 0),
-            most: missing_writes,
+            max_missing_writes: missing_writes,
             oldest_us: oldest_missing_age_us,
             by_age,
             ..Self::default()
         }
     }
 
-    /// A read that lacked a write which the primary may lack, too: the write's client has not reconnected to a primary yet.
+    /// A read that lacked a write which the primary may lack, too: the write's client has not reconnected to a primary
+    /// yet.
     pub fn from_unevaluated_read() -> Self {
         Self {
             reads: 1,
@@ -231,28 +240,32 @@ impl ReadStats {
     pub fn add(&mut self, later: &Self) {
         self.reads += later.reads;
         self.stale += later.stale;
-        self.own += later.own;
-        self.back += later.back;
-        self.most = self.most.max(later.most);
+        self.missing_own_write += later.missing_own_write;
+        self.went_back_in_time += later.went_back_in_time;
+        self.max_missing_writes = self.max_missing_writes.max(later.max_missing_writes);
         self.oldest_us = self.oldest_us.max(later.oldest_us);
         self.by_age.resize(self.by_age.len().max(later.by_age.len()), 0);
-        self.by_age
-            .iter_mut()
-            .zip(&later.by_age)
-            .for_each(|(sum, one)| *sum += one);
+        for (sum, reads) in self.by_age.iter_mut().zip(&later.by_age) {
+            *sum += reads;
+        }
     }
 
     /// After how many microseconds this percentage of reads showed every acknowledged write, 0 for at
     /// once. None if there were too few reads, or writes were missing for longer than the last bound.
     pub fn visibility_delay_us(&self, percent: u64) -> Option<u64> {
-        let (mut shown, evaluated) = (0, self.evaluated_read_count());
-        let wanted = self.by_age.iter().position(|reads| {
-            shown += reads;
-            shown * 100 >= evaluated * percent
-        });
-        match wanted.filter(|_| evaluated >= MIN_READS)? {
+        let evaluated = self.evaluated_read_count();
+        if evaluated < MIN_READS {
+            return None;
+        }
+
+        let mut reads_so_far = 0;
+        let interval = self.by_age.iter().position(|reads| {
+            reads_so_far += reads;
+            reads_so_far * 100 >= evaluated * percent
+        })?;
+        match interval {
             0 => Some(0),
-            n => AFTER_US.get(n - 1).copied(),
+            n => AGE_BOUNDS_US.get(n - 1).copied(),
         }
     }
 
@@ -266,7 +279,7 @@ impl ReadStats {
 /// What the readers measured since their last report (about every 250 ms).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadPulse {
-    /// See [`ReadTargets`].
+    /// The number of the plan that these reads followed.
     #[serde(rename = "asked")]
     pub generation: u64,
     /// Length of the interval in microseconds.
@@ -275,7 +288,7 @@ pub struct ReadPulse {
     pub nodes: Vec<(NodeName, ReadStats)>,
     /// Median latency of the reads in microseconds; None if none was answered.
     pub p50_us: Option<u64>,
-    /// See `p50_us`: the 99th percentile.
+    /// The 99th percentile of that latency.
     pub p99_us: Option<u64>,
     /// The last reason why a client couldn't read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -317,15 +330,18 @@ impl Readers {
         if self.plan.is_none() || pulse.generation != self.generation {
             return;
         }
+
         if pulse.nodes.is_empty() {
-            // No client could read since the last report, for the same reason.
+            // No client could read since the last report, so the last error still applies.
             pulse.last_error = pulse.last_error.or(self.pulse.last_error.take());
         }
+
         let mut all = ReadStats::default();
         for (node, tally) in &pulse.nodes {
             self.nodes.entry(node.clone()).or_default().add(tally);
             all.add(tally);
         }
+
         self.recent.push_back((now, all.evaluated_read_count(), all.stale));
         while self
             .recent
@@ -334,20 +350,24 @@ impl Readers {
         {
             self.recent.pop_front();
         }
+
         self.pulse = pulse;
     }
 
     /// Percentage of stale reads by the latest metrics; None while there are no readers.
     pub fn current_stale_percent(&self) -> Option<f64> {
-        let (_, reads, stale) = self.recent.back().filter(|_| self.plan.is_some())?;
+        self.plan.as_ref()?;
+        let (_, reads, stale) = self.recent.back()?;
         (*reads > 0).then(|| *stale as f64 * 100.0 / *reads as f64)
     }
 
     /// The sum of all servers.
     pub fn total_stats(&self) -> ReadStats {
-        let mut all = ReadStats::default();
-        self.nodes.values().for_each(|tally| all.add(tally));
-        all
+        let mut total = ReadStats::default();
+        for stats in self.nodes.values() {
+            total.add(stats);
+        }
+        total
     }
 
     /// Reads a second, by the latest metrics.
@@ -375,6 +395,7 @@ mod tests {
         ] {
             assert_eq!(text.parse::<ReaderPlan>().unwrap().to_string(), text);
         }
+
         assert_eq!(
             "4".parse::<ReaderPlan>().unwrap().to_string(),
             "4 at 100/s from standbys"
@@ -388,7 +409,9 @@ mod tests {
     fn visibility_delay_percentiles() {
         let mut tally = ReadStats::default();
         let mut read = |times: u64, lacks, oldest_us| {
-            (0..times).for_each(|_| tally.add(&ReadStats::from_single_read(lacks, oldest_us)));
+            for _ in 0..times {
+                tally.add(&ReadStats::from_single_read(lacks, oldest_us));
+            }
             [50, 99].map(|percent| tally.visibility_delay_us(percent))
         };
         assert_eq!(read(19, 0, 0), [None; 2], "too few");
@@ -396,7 +419,7 @@ mod tests {
         assert_eq!(read(40, 2, 7_000), [Some(0), Some(10_000)]);
         assert_eq!(read(100, 3, 9_000_000), [Some(10_000), None], "for half of them");
         assert_eq!(
-            (tally.reads, tally.stale, tally.most, tally.oldest_us),
+            (tally.reads, tally.stale, tally.max_missing_writes, tally.oldest_us),
             (200, 140, 3, 9_000_000)
         );
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::escape_control_chars;
+use crate::escape_control_chars;
 
 /// The shop's orders and errors so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,13 +21,15 @@ impl ShopActivity {
     /// Counts a line of psql's output. Returns whether it confirms an order.
     pub fn count_line(&mut self, line: &str) -> bool {
         let is_order = line.starts_with("INSERT ");
-        self.orders += u64::from(is_order);
-        // The cause comes last: psql: error: connection to server at ... failed: FATAL:  the database system is starting up
-        if ["ERROR:", "FATAL:", "psql: error:", "connection to server was lost"]
-            .iter()
-            .any(|start| line.starts_with(start))
-        {
+        if is_order {
+            self.orders += 1;
+        }
+
+        let error_starts = ["ERROR:", "FATAL:", "psql: error:", "connection to server was lost"];
+        if error_starts.iter().any(|start| line.starts_with(start)) {
             self.errors += 1;
+            // The cause comes after the last colon, as in "psql: error: connection to server at ... failed: FATAL: the
+            // database system is starting up".
             self.last_error = escape_control_chars(line.rsplit(": ").next().unwrap_or(line).trim());
         }
         is_order

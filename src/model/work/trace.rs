@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::terms::{CommitLevel, SyncState};
-use crate::model::network::links::LinkEnd;
-use crate::model::nodes::topology::RegionName;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lsn, NodeName, OpId, Stamp};
+use crate::basics::terms::{CommitLevel, SyncState};
+use crate::network::links::LinkEnd;
+use crate::nodes::topology::RegionName;
+use crate::replication::sync_rule::SyncRule;
+use crate::{Lsn, NodeName, OpId, Stamp};
 
 mod report;
 mod words;
@@ -47,9 +47,9 @@ pub enum TraceMessage {
     Wal,
     /// The first status update whose write position covers the commit record, but not its flush position.
     Written,
-    /// Likewise for the flush position.
+    /// The first status update whose flush position covers the commit record, but not its replay position.
     Flushed,
-    /// Likewise for the replay position.
+    /// The first status update whose replay position covers the commit record.
     Replayed,
     /// The primary's answer to `COMMIT`.
     Answer,
@@ -127,11 +127,12 @@ pub struct SyncSnapshot {
 }
 
 impl SyncSnapshot {
+    /// Whether this standby's replies can release a commit.
     fn counts(&self, standby: &NodeName) -> bool {
         matches!(self.states.get(standby), Some(SyncState::Sync | SyncState::Quorum))
     }
 
-    /// A rule that the lab can't parse requires one reply at least.
+    /// How many standbys must reply. A rule that the lab can't parse is taken to require one.
     fn required_replies(&self) -> usize {
         SyncRule::from_setting(&self.rule).map_or(1, |rule| rule.required_confirmations() as usize)
     }
@@ -224,8 +225,11 @@ impl CommitTrace {
 
     /// The stage that the synchronous standbys must report; None if the commit waits for no standby.
     pub fn required_stage(&self) -> Option<TraceMessage> {
+        if self.at_commit.required_replies() == 0 {
+            return None;
+        }
+
         match self.plan.level {
-            _ if self.at_commit.required_replies() == 0 => None,
             CommitLevel::Off | CommitLevel::Local => None,
             CommitLevel::RemoteWrite => Some(TraceMessage::Written),
             CommitLevel::On => Some(TraceMessage::Flushed),
@@ -252,20 +256,24 @@ impl CommitTrace {
 
     /// Why the commit was acknowledged; None if it wasn't, or only with a warning.
     pub fn release(&self) -> Option<Release<'_>> {
-        let answer = self.answer().filter(|_| self.outcome == TraceOutcome::Acknowledged)?;
+        if self.outcome != TraceOutcome::Acknowledged {
+            return None;
+        }
+
+        let answer = self.answer()?;
         if self.required_stage().is_none() {
             return Some(Release::NoReplyRequired);
         }
+
         let last_required = |rule: &SyncSnapshot| {
-            let reply = self
-                .confirmations(rule)
-                .get(rule.required_replies().checked_sub(1)?)
-                .copied();
-            reply.filter(|reply| reply.arrived_us <= answer.sent_us)
+            let index = rule.required_replies().checked_sub(1)?;
+            let reply = *self.confirmations(rule).get(index)?;
+            (reply.arrived_us <= answer.sent_us).then_some(reply)
         };
         let was_potential = |reply: &&TraceEvent| {
             reply.standby().and_then(|node| self.at_commit.states.get(node)) == Some(&SyncState::Potential)
         };
+
         Some(if let Some(reply) = last_required(&self.at_commit) {
             Release::Reply(reply)
         } else if self.at_answer.rule != self.at_commit.rule {
@@ -286,27 +294,39 @@ impl CommitTrace {
         }
     }
 
-    /// How many more replies a waiting commit needs, and the standbys that could send them. None if that can't be observed.
+    /// How many more replies a waiting commit needs, and the standbys that could send them. None if that can't be
+    /// observed.
     pub fn missing_replies(&self) -> Option<(usize, Vec<&NodeName>)> {
         let is_observable = self.clock != TraceClock::ClientRelay && self.answer().is_none();
-        let stage = self
-            .required_stage()
-            .filter(|_| is_observable && self.outcome == TraceOutcome::Waiting)?;
-        let (now, rule) = (&self.at_answer, SyncRule::from_setting(&self.at_answer.rule)?);
-        let count = now.required_replies().saturating_sub(self.confirmations(now).len());
+        if !is_observable || self.outcome != TraceOutcome::Waiting {
+            return None;
+        }
+
+        let stage = self.required_stage()?;
+        let latest = &self.at_answer;
+        let rule = SyncRule::from_setting(&latest.rule)?;
+        let count = latest
+            .required_replies()
+            .saturating_sub(self.confirmations(latest).len());
+        if count == 0 {
+            return None;
+        }
+
         // Under FIRST no other standby counts while enough synchronous ones are connected.
-        let is_full = now.states.values().filter(|state| **state == SyncState::Sync).count() >= now.required_replies();
+        let synchronous = latest
+            .states
+            .values()
+            .filter(|state| **state == SyncState::Sync)
+            .count();
+        let has_enough_standbys = synchronous >= latest.required_replies();
         let could_reply = |standby: &&TracedStandby| {
             standby.upstream == self.plan.primary
                 && rule.matches_standby(&standby.application_name)
-                && (now.counts(&standby.node) || !is_full)
+                && (latest.counts(&standby.node) || !has_enough_standbys)
                 && self.first_reply(&standby.node, stage).is_none()
         };
-        (count > 0).then(|| {
-            (
-                count,
-                self.plan.standbys.iter().filter(could_reply).map(|s| &s.node).collect(),
-            )
-        })
+
+        let candidates = self.plan.standbys.iter().filter(could_reply);
+        Some((count, candidates.map(|standby| &standby.node).collect()))
     }
 }

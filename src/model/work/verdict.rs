@@ -1,18 +1,19 @@
 //! The verdict: what the rows on the nodes say about the durability guarantees.
 //!
-//! `Broken` means that a guaranteed write was lost, that a failed write is present, or that the ledger is inconsistent. A loss
-//! that the rule allowed, or of writes whose guarantee an unsafe election voided, is reported, and the verdict stays `Sound`.
+//! `Broken` means that a guaranteed write was lost, that a failed write is present, or that the ledger is inconsistent.
+//! A loss that the rule allowed, or of writes whose guarantee an unsafe election voided, is reported, and the verdict
+//! stays `Sound`.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{count_with_noun, pluralize, singular_or_plural};
-use crate::model::primaries::row_changes::WriterChanges;
-use crate::model::work::ledger::{Ledger, WriteIds, count, ids_difference, ids_intersection, ids_union};
-use crate::model::work::missing_wal::MissingWal;
-use crate::model::work::node_rows::{ClusterReading, NodeReading};
-use crate::model::{NodeName, Stamp};
+use crate::basics::text::{count_with_noun, pluralize, singular_or_plural};
+use crate::primaries::row_changes::WriterChanges;
+use crate::work::ledger::{Ledger, WriteIds, count, ids_difference, ids_intersection, ids_union};
+use crate::work::missing_wal::MissingWal;
+use crate::work::node_rows::{ClusterReading, NodeReading};
+use crate::{NodeName, Stamp};
 
 /// The verdict on the durability guarantees.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,8 +137,9 @@ pub struct VerificationInput<'a> {
     pub at: Stamp,
     /// The ledger before the first row was read.
     pub ledger: &'a Ledger,
-    /// The ledger after the last row was read: rows may be read before it has them as tried, and an election may void guarantees meanwhile.
-    pub now: &'a Ledger,
+    /// The ledger after the last row was read: rows may be read before it has them as tried, and an election may void
+    /// guarantees meanwhile.
+    pub ledger_after: &'a Ledger,
     /// What was read.
     pub reading: &'a ClusterReading,
     /// The current primary, whose rows count.
@@ -152,10 +154,8 @@ pub struct VerificationInput<'a> {
 
 /// Evaluates a reading of the nodes.
 pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
-    let (acked, nodes) = (
-        ids_union(&input.ledger.acked, &input.ledger.warned),
-        &input.reading.nodes,
-    );
+    let acked = ids_union(&input.ledger.acked, &input.ledger.warned);
+    let nodes = &input.reading.nodes;
     let tally = |reading: &NodeReading| match reading {
         NodeReading::Rows { present, .. } => {
             let missing = count(&ids_difference(&acked, present));
@@ -171,14 +171,18 @@ pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
             ..NodeTally::default()
         },
     };
+
     let mut result = Verification {
         at: input.at,
         primary: input.primary.cloned(),
         acked_count: count(&acked),
-        nodes: nodes.iter().map(|(name, r)| (name.clone(), tally(r))).collect(),
+        nodes: nodes
+            .iter()
+            .map(|(name, reading)| (name.clone(), tally(reading)))
+            .collect(),
         unread: nodes
             .iter()
-            .filter(|(_, r)| r.rows().is_none())
+            .filter(|(_, reading)| reading.rows().is_none())
             .map(|(name, _)| name.clone())
             .collect(),
         pending: input.ledger.counts().pending,
@@ -186,6 +190,7 @@ pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
         written: input.primary.and_then(|name| input.reading.written.get(name)).cloned(),
         ..Verification::default()
     };
+
     match primary_rows(input) {
         Err(why) => result.verdict = Verdict::Unknown(why),
         Ok(present) => count_losses(input, present, &acked, &mut result),
@@ -198,21 +203,22 @@ fn split_brain_sides(input: &VerificationInput<'_>, acked: &WriteIds) -> BTreeMa
     if input.rivals.is_empty() {
         return BTreeMap::new();
     }
+
     let names: Vec<&NodeName> = input.primary.into_iter().chain(input.rivals).collect();
     let rows = |name: &NodeName| input.reading.nodes.get(name)?.rows();
-    let side = |name: &&NodeName| {
-        let own = rows(name)?;
-        let others = names.iter().filter(|n| n != &name).filter_map(|n| rows(n));
-        let only = others.fold(own.clone(), |left, other| ids_difference(&left, other));
-        Some((
-            (*name).clone(),
-            SplitBrainSide {
-                acked_only: count(&ids_intersection(&only, acked)),
-                only,
-            },
-        ))
-    };
-    names.iter().filter_map(side).collect()
+
+    let mut sides = BTreeMap::new();
+    for &name in &names {
+        let Some(present) = rows(name) else { continue };
+        let others = names
+            .iter()
+            .filter(|other| **other != name)
+            .filter_map(|other| rows(other));
+        let only = others.fold(present.clone(), |left, other| ids_difference(&left, other));
+        let acked_only = count(&ids_intersection(&only, acked));
+        sides.insert(name.clone(), SplitBrainSide { only, acked_only });
+    }
+    sides
 }
 
 fn primary_rows<'a>(input: &VerificationInput<'a>) -> Result<&'a WriteIds, String> {
@@ -231,7 +237,7 @@ fn rows_if_from_this_lab<'a>(input: &VerificationInput<'_>, reading: &'a NodeRea
         NodeReading::Unreadable(why) => Err(format!("could not be read: {why}")),
         NodeReading::Rows {
             system_identifier: id, ..
-        } if input.system_identifier.is_some_and(|own| own != *id) => {
+        } if input.system_identifier.is_some_and(|expected| expected != *id) => {
             Err("has another system identifier: it is not this lab's database any more".to_owned())
         }
         NodeReading::Rows { present, marker, .. } if marker.as_deref() == Some(input.marker) => Ok(present),
@@ -239,50 +245,56 @@ fn rows_if_from_this_lab<'a>(input: &VerificationInput<'_>, reading: &'a NodeRea
     }
 }
 
+/// Completes `result` by comparing the primary's rows, `present`, with the acknowledged writes.
 fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &WriteIds, result: &mut Verification) {
     let lost = ids_difference(acked, present);
     result.lost = count(&lost);
     result.lost_warned = count(&ids_intersection(&lost, &input.ledger.warned));
     result.unknown_present = count(&ids_intersection(&input.ledger.unknown, present));
     result.unknown_absent = count(&input.ledger.unknown) - result.unknown_present;
-    result.strays = count(&ids_difference(
-        present,
-        &ids_union(&input.ledger.tried, &input.now.tried),
-    ));
+    let tried = ids_union(&input.ledger.tried, &input.ledger_after.tried);
+    result.strays = count(&ids_difference(present, &tried));
+
     for (name, reading) in &input.reading.nodes {
-        if let (Some(own), Some(tally)) = (reading.rows(), result.nodes.get_mut(name)) {
-            tally.differing = count(&ids_difference(own, present)) + count(&ids_difference(present, own));
+        if let Some(rows) = reading.rows()
+            && let Some(tally) = result.nodes.get_mut(name)
+        {
+            tally.differing = count(&ids_difference(rows, present)) + count(&ids_difference(present, rows));
         }
+
         let held = rows_if_from_this_lab(input, reading)
-            .map(|own| ids_intersection(&lost, own))
+            .map(|rows| ids_intersection(&lost, rows))
             .unwrap_or_default();
         if !held.is_empty() {
             result.held.insert(name.clone(), held);
         }
     }
+
     result.recount_stranded_writes();
     result.evaluated = true;
-    let ended = input
-        .now
+
+    let voided_and_lost = input
+        .ledger_after
         .voided
         .iter()
         .filter(|(_, ids)| count(&ids_intersection(&lost, ids)) > 0);
-    result.uncovered = ended.map(|(why, _)| why.clone()).collect();
-    result.lost_guaranteed = count(&ids_intersection(&lost, &input.now.guaranteed));
-    result.asynchronous = !input.now.had_sync_rule;
+    result.uncovered = voided_and_lost.map(|(why, _)| why.clone()).collect();
+    result.lost_guaranteed = count(&ids_intersection(&lost, &input.ledger_after.guaranteed));
+    result.asynchronous = !input.ledger_after.had_sync_rule;
     result.verdict = decide_verdict(input, present, &lost);
     result.lost_ids = lost;
 }
 
 impl Verification {
-    /// What still holds once this node is gone or a copy of the present primary:
-    /// writes that only it had are nowhere. None if that takes a new reading.
+    /// What still holds once `node` is gone, or has become a copy of the present `primary`: the writes that only it had
+    /// are then on no node. None if only a new reading can show what holds.
     pub fn without_node(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
-        let concerned = self.held.contains_key(node) || self.sides.contains_key(node) || self.unread.contains(node);
-        // It was evaluated against a primary that isn't there any more.
-        if self.primary.as_ref() == Some(node) || (concerned && self.primary.as_ref() != primary) {
+        let is_involved = self.held.contains_key(node) || self.sides.contains_key(node) || self.unread.contains(node);
+        // The verification was evaluated against a primary that isn't the primary any more.
+        if self.primary.as_ref() == Some(node) || (is_involved && self.primary.as_ref() != primary) {
             return None;
         }
+
         self.nodes.remove(node);
         self.held.remove(node);
         self.sides.remove(node);
@@ -290,6 +302,7 @@ impl Verification {
         if self.sides.len() < 2 {
             self.sides.clear();
         }
+
         self.recount_stranded_writes();
         Some(self)
     }
@@ -304,27 +317,33 @@ impl Verification {
 }
 
 fn decide_verdict(input: &VerificationInput<'_>, present: &WriteIds, lost: &WriteIds) -> Verdict {
-    let broken = count(&ids_intersection(lost, &input.now.guaranteed));
-    let undecided = count(&ids_intersection(lost, &input.now.ids_with_unknown_guarantee()));
+    let broken = count(&ids_intersection(lost, &input.ledger_after.guaranteed));
+    let undecided = count(&ids_intersection(
+        lost,
+        &input.ledger_after.ids_with_unknown_guarantee(),
+    ));
     let failed_but_present = count(&ids_intersection(&input.ledger.failed, present));
+
     let mut findings = Vec::new();
     if broken > 0 {
-        let (writes, were) = (pluralize(broken, "write"), singular_or_plural(broken, "was", "were"));
+        let writes = pluralize(broken, "write");
+        let were = singular_or_plural(broken, "was", "were");
         findings.push(format!(
             "{broken} lost {writes} {were} guaranteed by the synchronous rule"
         ));
     }
+
     if failed_but_present > 0 {
-        let (writes, are) = (
-            count_with_noun(failed_but_present, "write"),
-            singular_or_plural(failed_but_present, "is", "are"),
-        );
+        let writes = count_with_noun(failed_but_present, "write");
+        let are = singular_or_plural(failed_but_present, "is", "are");
         findings.push(format!("{writes} that failed {are} present anyway"));
     }
+
     if !input.ledger.is_consistent() {
         findings
             .push("the ledger is inconsistent: tried is not acked + warned + failed + unknown + pending".to_owned());
     }
+
     if !findings.is_empty() {
         Verdict::Broken(findings)
     } else if undecided > 0 {
@@ -338,8 +357,8 @@ fn decide_verdict(input: &VerificationInput<'_>, present: &WriteIds, lost: &Writ
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::work::ledger::{Ack, IdRange};
-    use crate::model::work::loss::LossSeverity;
+    use crate::work::ledger::{Ack, IdRange};
+    use crate::work::loss::LossSeverity;
 
     fn ledger_of(acked: (u64, u64), guaranteed: bool) -> Ledger {
         let mut ledger = Ledger::default();
@@ -367,8 +386,8 @@ mod tests {
         read_while(ledger, ledger, nodes)
     }
 
-    /// `ledger` is the state when the reading began, `now` when it ended.
-    fn read_while(ledger: &Ledger, now: &Ledger, nodes: &[(&str, NodeReading)]) -> Verification {
+    /// `ledger` is the state when the reading began, `ledger_after` when it ended.
+    fn read_while(ledger: &Ledger, ledger_after: &Ledger, nodes: &[(&str, NodeReading)]) -> Verification {
         let reading = ClusterReading {
             nodes: nodes.iter().map(|(n, r)| (n.parse().unwrap(), r.clone())).collect(),
             ..ClusterReading::default()
@@ -377,7 +396,7 @@ mod tests {
         evaluate(&VerificationInput {
             at: Stamp(0),
             ledger,
-            now,
+            ledger_after,
             reading: &reading,
             primary: Some(&primary),
             system_identifier: Some(7),
@@ -464,6 +483,7 @@ mod tests {
             first: 7,
             last: 10,
         };
+
         ledger.record_attempts(&[
             range,
             IdRange {
@@ -491,9 +511,11 @@ mod tests {
             v.findings(),
             ["the rule didn't guarantee the missing writes, because s2 was ahead"]
         );
+
         // Where nothing is lost there is nothing to explain.
         let v = verdict_of(&ended, &[("s1", rows(1, 10))]);
         assert_eq!((v.findings(), v.why_not_guaranteed()), (vec![], None));
+
         // Each write is evaluated by its own guarantee: a later one still counts.
         let range = IdRange {
             client: 2,
@@ -507,13 +529,15 @@ mod tests {
         assert_eq!(v.findings(), ["1 lost write was guaranteed by the synchronous rule"]);
     }
 
-    /// The rows are read for a while; an election meanwhile voids guarantees that the ledger had when the reading began.
+    /// The rows are read for a while; an election meanwhile voids guarantees that the ledger had when the reading
+    /// began.
     #[test]
     fn guarantee_voided_during_the_reading_does_not_count() {
-        let (before, mut now) = (ledger_of((1, 10), true), ledger_of((1, 10), true));
-        now.void_guarantees("p was fenced, and s1 kept");
-        let evaluated = |now: &Ledger| read_while(&before, now, &[("s1", rows(1, 7))]).verdict.word();
-        assert_eq!((evaluated(&before), evaluated(&now)), ("broken", "sound"));
+        let before = ledger_of((1, 10), true);
+        let mut ledger_after = ledger_of((1, 10), true);
+        ledger_after.void_guarantees("p was fenced, and s1 kept");
+        let evaluated = |ledger_after: &Ledger| read_while(&before, ledger_after, &[("s1", rows(1, 7))]).verdict.word();
+        assert_eq!((evaluated(&before), evaluated(&ledger_after)), ("broken", "sound"));
     }
 
     #[test]
@@ -526,9 +550,10 @@ mod tests {
 
     #[test]
     fn row_read_before_it_is_recorded_is_not_a_stray() {
-        let (before, now) = (ledger_of((1, 10), false), ledger_of((1, 12), false));
-        let strays = |now: &Ledger| read_while(&before, now, &[("s1", rows(1, 12))]).strays;
-        assert_eq!((strays(&before), strays(&now)), (2, 0));
+        let before = ledger_of((1, 10), false);
+        let ledger_after = ledger_of((1, 12), false);
+        let strays = |ledger_after: &Ledger| read_while(&before, ledger_after, &[("s1", rows(1, 12))]).strays;
+        assert_eq!((strays(&before), strays(&ledger_after)), (2, 0));
     }
 
     #[test]

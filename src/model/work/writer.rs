@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::Rate;
-use crate::model::lab::messages::{WriterPlan, WriterPulse};
-use crate::model::nodes::topology::GroupName;
-use crate::model::work::client_log::ClientLog;
-use crate::model::{NodeName, Stamp};
+use crate::commands::Rate;
+use crate::lab::messages::{WriterPlan, WriterPulse};
+use crate::nodes::topology::GroupName;
+use crate::work::client_log::ClientLog;
+use crate::{NodeName, Stamp};
 
 /// A pulse that arrives this long after a moment covers all writes tried before it: pulses come every 250 ms.
 const RECORDED_MS: u64 = 300;
@@ -35,7 +35,8 @@ pub struct Writer {
     /// How many of the clients exceed the server's connection limit.
     #[serde(rename = "without_room")]
     pub over_limit: u32,
-    /// The node whose first acknowledgement arrived last. All answers from the target before it are in the ledger by then.
+    /// The node that the clients have moved to: the last one whose first acknowledgement has arrived. The ledger has
+    /// all answers of the previous target by then.
     pub arrived: Option<NodeName>,
     /// The latest metrics.
     pub pulse: WriterPulse,
@@ -51,7 +52,7 @@ impl Writer {
         self.away.is_none() && self.plan.target.as_ref() == Some(node)
     }
 
-    /// Whether the ledger has all writes that were tried until then.
+    /// Whether the ledger has all writes that were tried before `until`.
     pub fn has_recorded_writes_until(&self, until: Stamp) -> bool {
         self.pulse_at.ms_since(until) >= RECORDED_MS
     }

@@ -1,19 +1,19 @@
 //! Samples a server's archiver, and lists the store through a server.
 
+use replab_model::archive::ArchiveMode;
+use replab_model::archive::archiver::ArchiverSample;
+use replab_model::archive::listing::{StoreListing, StoredBackup};
+use replab_model::archive::segment::{SEGMENT_BYTES, Segment};
+use replab_model::escape_control_chars;
 use tokio_postgres::Row;
 
-use crate::model::archive::ArchiveMode;
-use crate::model::archive::archiver::ArchiverSample;
-use crate::model::archive::listing::{StoreListing, StoredBackup};
-use crate::model::archive::segment::{SEGMENT_BYTES, Segment};
-use crate::model::escape_control_chars;
-use crate::pg::archive::command_kind;
-use crate::pg::control::sample::column_value;
-use crate::pg::control::session::ControlSession;
-use crate::pg::control::setup::parse_history_line;
-use crate::pg::control::{Control, ControlError};
-use crate::pg::sql::archive;
-use crate::runtime::{ARCHIVE_DIR, BACKUPS_DIR};
+use crate::archive::command_kind;
+use crate::control::sample::column_value;
+use crate::control::session::ControlSession;
+use crate::control::setup::parse_history_line;
+use crate::control::{Control, ControlError};
+use crate::files::{ARCHIVE_DIR, BACKUPS_DIR};
+use crate::sql::archive;
 
 /// With `archive_mode = off` the server isn't asked.
 pub(super) async fn sample_archiver(
@@ -23,9 +23,10 @@ pub(super) async fn sample_archiver(
     if mode.is_off() {
         return Ok(None);
     }
+
     let row = session
         .client
-        .query_one(session.archiver_statement().await?, &[])
+        .query_one(&session.statement(archive::ARCHIVER).await?, &[])
         .await?;
     let count = |column| column_value::<i64>(&row, column).map(i64::cast_unsigned);
     Ok(Some(ArchiverSample {
@@ -41,9 +42,11 @@ pub(super) async fn sample_archiver(
 }
 
 impl Control {
-    /// The archive in the store at this path, without backups; and the names of the backups, which aren't safe for a terminal.
+    /// The archive in the store at this path, without backups; and the names of the backups, which aren't safe for a
+    /// terminal.
     pub async fn list_store(&self, store: &str) -> Result<(StoreListing, Vec<String>), ControlError> {
-        let (mut listing, mut backups) = (StoreListing::default(), Vec::new());
+        let mut listing = StoreListing::default();
+        let mut backups = Vec::new();
         for row in self.query_rows(&archive::list_store(store)).await? {
             let name: &str = column_value(&row, 1)?;
             match column_value::<&str>(&row, 0)? {
@@ -52,6 +55,7 @@ impl Control {
                 _ => listing.lost.extend(name.parse::<Segment>()),
             }
         }
+
         listing.lost.sort_unstable();
         Ok((listing, backups))
     }
@@ -62,6 +66,7 @@ impl Control {
         let Some(row) = rows.first() else {
             return Ok(StoredBackup::default());
         };
+
         let label = String::from_utf8_lossy(column_value::<Option<&[u8]>>(row, 1)?.unwrap_or_default());
         // START WAL LOCATION: 0/200028 (file 000000010000000000000002)
         let start = label
@@ -79,15 +84,19 @@ impl Control {
     }
 }
 
-/// Files whose names begin with a dot are being written, and aren't counted. A segment of another size can't be restored, so it isn't listed.
+/// Files whose names begin with a dot are being written, and aren't counted. A segment of another size can't be
+/// restored, so it isn't listed.
 fn add_archived_file(listing: &mut StoreListing, name: &str, row: &Row) -> Result<(), ControlError> {
     let bytes = column_value::<Option<i64>>(row, 2)?.unwrap_or(0).cast_unsigned();
-    if let Some(segment) = name.parse::<Segment>().ok().filter(|_| bytes == SEGMENT_BYTES) {
+    if bytes == SEGMENT_BYTES
+        && let Ok(segment) = name.parse::<Segment>()
+    {
         listing.add_segment(segment);
     }
     if !name.starts_with('.') {
         listing.wal_bytes += bytes;
     }
+
     let timeline = name
         .strip_suffix(".history")
         .and_then(|digits| u32::from_str_radix(digits, 16).ok());

@@ -3,18 +3,19 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::model::nodes::standby_settings::AT_LEAST;
-use crate::model::work::ledger::WriteIds;
-use crate::model::work::node_rows::NodeReading;
-use crate::model::{Lsn, escape_control_chars};
-use crate::pg::conf::Setting;
-use crate::pg::control::sample::query_server_identity;
-use crate::pg::control::session::{ControlSession, ServerIdentity};
-use crate::pg::control::setup::parse_history_line;
-use crate::pg::control::{Control, ControlError, with_timeout};
-use crate::pg::quote::is_setting_name;
-use crate::pg::secret::Passwords;
-use crate::pg::sql;
+use replab_model::nodes::standby_settings::AT_LEAST;
+use replab_model::work::ledger::WriteIds;
+use replab_model::work::node_rows::NodeReading;
+use replab_model::{Lsn, escape_control_chars};
+
+use crate::conf::Setting;
+use crate::control::sample::query_server_identity;
+use crate::control::session::{ControlSession, ServerIdentity};
+use crate::control::setup::parse_history_line;
+use crate::control::{Control, ControlError, with_timeout};
+use crate::quote::is_setting_name;
+use crate::secret::Passwords;
+use crate::sql;
 
 /// How long a checkpoint or a full read may take.
 const SLOW_OPERATION_TIMEOUT: Duration = Duration::from_mins(1);
@@ -37,11 +38,8 @@ impl Control {
 
     /// The only value of a query.
     pub async fn query_value<T: FromStr>(&self, query: &str) -> Result<T, ControlError> {
-        let value = self
-            .query_column(query)
-            .await?
-            .first()
-            .and_then(|text| text.parse().ok());
+        let column = self.query_column(query).await?;
+        let value = column.first().and_then(|text| text.parse().ok());
         value.ok_or_else(|| ControlError::Malformed(format!("no such value: {query}")))
     }
 
@@ -50,8 +48,9 @@ impl Control {
         Ok(!self.query_column(query).await?.is_empty())
     }
 
-    /// Sets up a new cluster in one round trip, on the connection that logged in with the template's key: the roles' passwords (`statements`, from
-    /// [`Passwords::set_passwords_sql`]), the marker row with the lab's name, and `slots`.
+    /// Sets up a new cluster in one round trip, on the connection that logged in with the template's key: the roles'
+    /// passwords (`statements`, from [`Passwords::set_passwords_sql`]), the marker row with the lab's name, and
+    /// `slots`.
     pub async fn initialize_cluster(
         &self,
         statements: &str,
@@ -70,22 +69,19 @@ impl Control {
     }
 
     /// Writes one heartbeat of a group. Fails with 25006 on a standby.
-    pub async fn write_heartbeat(&self, group: usize, write_heartbeat: i64) -> Result<(), ControlError> {
+    pub async fn write_heartbeat(&self, group: usize, beat: i64) -> Result<(), ControlError> {
         let id = i32::try_from(group).unwrap_or(0) + 1;
         self.with_shared_session(async |session| {
             let tables = session.prepared_statements().await?.tables.as_ref();
             let tables = tables.ok_or_else(|| ControlError::Malformed("this server has no lab tables".to_owned()))?;
-            Ok(session
-                .client
-                .execute(&tables.beat, &[&write_heartbeat, &id])
-                .await
-                .map(drop)?)
+            session.client.execute(&tables.beat, &[&beat, &id]).await?;
+            Ok(())
         })
         .await
     }
 
-    /// ALTER SYSTEM SET, or RESET (None), and a reload, in one round trip. ALTER SYSTEM can't run in a transaction block, and several statements in
-    /// one message are one, so each is a message of its own.
+    /// ALTER SYSTEM SET, or RESET (None), and a reload, in one round trip. ALTER SYSTEM can't run in a transaction
+    /// block, and several statements in one message are one, so each is a message of its own.
     pub async fn alter_system(&self, name: &str, value: Option<&str>) -> Result<(), ControlError> {
         if !is_setting_name(name) {
             return Err(ControlError::Malformed(format!(
@@ -93,6 +89,7 @@ impl Control {
                 escape_control_chars(name)
             )));
         }
+
         let alter = sql::alter_system(name, value);
         self.with_shared_session(async |session| {
             let (altered, reloaded) = tokio::join!(session.execute_batch(&alter), session.execute_batch(sql::RELOAD));
@@ -104,16 +101,13 @@ impl Control {
 
     /// What ALTER SYSTEM has changed here among the settings that a standby may not have lower than its primary.
     pub async fn altered_limit_settings(&self) -> Result<Vec<Setting>, ControlError> {
-        Ok(self
-            .query_column(&sql::select_altered_settings(&AT_LEAST))
-            .await?
-            .iter()
-            .filter_map(|text| text.parse().ok())
-            .collect())
+        let settings = self.query_column(&sql::select_altered_settings(&AT_LEAST)).await?;
+        Ok(settings.iter().filter_map(|text| text.parse().ok()).collect())
     }
 
-    /// Sets `synchronous_standby_names`, reloads, and nudges. Commits that wait under the old rule are released only by a standby's next reply: up
-    /// to 9.8 s later on an idle primary, 5 ms after a nudge (facts "Lag and detection").
+    /// Sets `synchronous_standby_names`, reloads, and nudges. Commits that wait under the old rule are released only by
+    /// a standby's next reply: up to 9.8 s later on an idle primary, 5 ms after a nudge (docs/facts.md, "Lag and
+    /// detection").
     pub async fn set_sync_standby_names(&self, names: &str) -> Result<(), ControlError> {
         self.alter_system("synchronous_standby_names", Some(names)).await?;
         self.execute(sql::NUDGE).await
@@ -126,11 +120,8 @@ impl Control {
 
     /// How far a standby has received WAL; None: it doesn't stream.
     pub async fn streamed_lsn(&self) -> Result<Option<Lsn>, ControlError> {
-        Ok(self
-            .query_column(sql::STREAM)
-            .await?
-            .first()
-            .map(|at| at.parse().unwrap_or_default()))
+        let column = self.query_column(sql::STREAM).await?;
+        Ok(column.first().map(|lsn| lsn.parse().unwrap_or_default()))
     }
 
     /// Whether WAL senders of all these names stream.
@@ -144,7 +135,7 @@ impl Control {
         Ok(self.ancestor_fork_points(timeline).await?.pop().map(|(_, at)| at))
     }
 
-    /// Where the history of `timeline` left each of its ancestors, the oldest first: (ancestor, where).
+    /// The ancestors of `timeline`, the oldest first, each with the LSN at which the history left it.
     pub async fn ancestor_fork_points(&self, timeline: u32) -> Result<Vec<(u32, Lsn)>, ControlError> {
         let lines = self.query_column(&sql::read_timeline_history(timeline)).await?;
         Ok(lines.iter().filter_map(|line| parse_history_line(line)).collect())
@@ -155,13 +146,15 @@ impl Control {
         self.has_row(sql::IN_RECOVERY).await
     }
 
-    /// The unlogged tables of all databases; those of another database than the lab's with its name: "cart (database shop)".
+    /// The unlogged tables of all databases. Outside the lab's database a table is named with its database: "cart
+    /// (database shop)".
     pub async fn unlogged_tables(&self) -> Result<Vec<String>, ControlError> {
         let mut tables = self.query_column(sql::UNLOGGED_TABLES).await?;
         // The password that has just worked comes first.
         let Some(password) = self.passwords().into_iter().next() else {
             return Ok(tables);
         };
+
         for database in self.query_column(sql::OTHER_DATABASES).await? {
             let read = async {
                 let session = ControlSession::log_in(self.address(), &password, &database).await?;
@@ -181,7 +174,8 @@ impl Control {
         .await
     }
 
-    /// All writes that are visible here, and whose server this is. Both are read on one connection, so they come from the same server.
+    /// All writes that are visible here, and whose server this is. Both are read on one connection, so they come from
+    /// the same server.
     pub async fn read_visible_writes(&self) -> Result<NodeReading, ControlError> {
         self.with_dedicated_session(SLOW_OPERATION_TIMEOUT, async |session| {
             let ServerIdentity {
@@ -190,13 +184,17 @@ impl Control {
                 ..
             } = query_server_identity(session).await?;
             let mut present = WriteIds::new();
+
             for row in session.client.query(sql::LEDGER, &[]).await? {
-                let (client, first, last): (i32, i64, i64) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+                let client: i32 = row.try_get(0)?;
+                let first: i64 = row.try_get(1)?;
+                let last: i64 = row.try_get(2)?;
                 present
                     .entry(client.cast_unsigned())
                     .or_default()
                     .insert(first.cast_unsigned(), last.cast_unsigned());
             }
+
             Ok(NodeReading::Rows {
                 present,
                 system_identifier,

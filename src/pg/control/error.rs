@@ -1,11 +1,13 @@
-//! Control connection errors, with messages that are safe for a terminal. The client library's own text is just "db error".
+//! Control connection errors, with messages that are safe for a terminal. The client library's own text is just "db
+//! error".
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::model::escape_control_chars;
-use crate::pg::connect::ConnectError;
+use replab_model::escape_control_chars;
+
+use crate::connect::ConnectError;
 
 /// An error or notice of the server (manual, "Error and Notice Message Fields"), safe for a terminal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,13 +64,14 @@ impl From<tokio_postgres::Error> for ControlError {
                 routine: db.routine().map(escape_control_chars).unwrap_or_default(),
             }));
         }
+
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
         Self::Lost(escape_control_chars(&cause))
     }
 }
 
 impl ControlError {
-    pub(in crate::pg) fn from_connect_error(address: SocketAddr, why: ConnectError) -> Self {
+    pub(crate) fn from_connect_error(address: SocketAddr, why: ConnectError) -> Self {
         match why {
             ConnectError::Unreachable(error) => Self::Connect(address, escape_control_chars(&error.to_string())),
             ConnectError::Refused(error) => Self::from(error).while_connecting(address),
@@ -76,7 +79,7 @@ impl ControlError {
     }
 
     /// Reclassifies a lost connection as a connect error, for failures during login.
-    pub(in crate::pg) fn while_connecting(self, address: SocketAddr) -> Self {
+    pub(crate) fn while_connecting(self, address: SocketAddr) -> Self {
         if let Self::Lost(why) = self {
             Self::Connect(address, why)
         } else {
@@ -105,7 +108,8 @@ impl ControlError {
     /// Whether retrying is pointless: the server responds and refuses.
     pub fn is_permanent(&self) -> bool {
         match self {
-            // 57P03: starting up or shutting down; 53300: no slot free.
+            // 57P03: starting up or shutting down; 53300: no slot free; 57P01 and 57P02: ended by a shutdown or a
+            // crash.
             Self::Server(error) => !matches!(error.code.as_str(), "57P03" | "53300" | "57P01" | "57P02"),
             Self::Malformed(_) => true,
             _ => false,

@@ -1,9 +1,11 @@
-//! Reads a row that PostgreSQL wrote as text, `(s1,t,,"a ""b""")` (manual, "Composite Types"): the cheapest way to get several rows of several columns in one.
+//! Reads a row that PostgreSQL wrote as text, `(s1,t,,"a ""b""")` (manual, "Composite Types"): the cheapest way to get
+//! several rows of several columns in one.
 
 use std::str::FromStr;
 
+use replab_model::escape_control_chars;
+
 use super::ControlError;
-use crate::model::escape_control_chars;
 
 #[derive(Debug)]
 pub(super) struct RecordFields {
@@ -12,11 +14,10 @@ pub(super) struct RecordFields {
 
 impl RecordFields {
     pub(super) fn parse(text: &str) -> Result<Self, ControlError> {
-        split_record_fields(text)
-            .map(|fields| Self {
-                fields: fields.into_iter(),
-            })
-            .ok_or_else(|| malformed_row_error(text))
+        let fields = split_record_fields(text).ok_or_else(|| malformed_row_error(text))?;
+        Ok(Self {
+            fields: fields.into_iter(),
+        })
     }
 
     /// The next field as text; None is NULL.
@@ -58,11 +59,16 @@ fn malformed_row_error(text: &str) -> ControlError {
 /// In a quoted field quotes and backslashes are doubled. An empty field without quotes is NULL.
 fn split_record_fields(text: &str) -> Option<Vec<Option<String>>> {
     let inside = text.strip_prefix('(')?.strip_suffix(')')?;
-    let (mut fields, mut field, mut quoted) = (Vec::new(), None::<String>, false);
+    let mut fields = Vec::new();
+    let mut field = None::<String>;
+    let mut quoted = false;
     let mut chars = inside.chars().peekable();
     while let Some(ch) = chars.next() {
         match ch {
-            '"' if quoted && chars.peek() == Some(&'"') => field.get_or_insert_default().extend(chars.next()),
+            '"' if quoted && chars.peek() == Some(&'"') => {
+                chars.next();
+                field.get_or_insert_default().push('"');
+            }
             '\\' if quoted => field.get_or_insert_default().push(chars.next()?),
             '"' => {
                 quoted = !quoted;
@@ -72,14 +78,16 @@ fn split_record_fields(text: &str) -> Option<Vec<Option<String>>> {
             other => field.get_or_insert_default().push(other),
         }
     }
+
     fields.push(field);
     (!quoted).then_some(fields)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     /// As `record_out` does it.
     fn written(fields: &[Option<String>]) -> String {
@@ -91,6 +99,7 @@ mod tests {
                 format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\""))
             }
         };
+
         let fields: Vec<String> = fields
             .iter()
             .map(|f| f.as_ref().map_or_else(String::new, quote))

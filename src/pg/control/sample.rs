@@ -1,35 +1,58 @@
-//! Samples a server: one round trip, one row, turned into the model's [`Sample`].
+//! Samples a server: usually one round trip and one row, turned into the model's [`Sample`].
 
 use std::cmp::Reverse;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use replab_model::basics::units::{self, Units};
+use replab_model::nodes::sample::{
+    LockWait, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
+};
+use replab_model::nodes::setup::{SampledSubscription, Setup};
+use replab_model::nodes::standby_settings::AT_LEAST;
+use replab_model::{Lsn, escape_control_chars};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, PgLsn};
 
-use crate::model::basics::units::{self, Units};
-use crate::model::nodes::sample::{
-    LockWait, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
-};
-use crate::model::nodes::setup::Setup;
-use crate::model::nodes::standby_settings::AT_LEAST;
-use crate::model::{Lsn, escape_control_chars};
-use crate::pg::control::record::RecordFields;
-use crate::pg::control::session::{ControlSession, LoadedSettings, SenderNames, ServerIdentity};
-use crate::pg::control::{Control, ControlError, archive, setup};
-use crate::pg::sql;
+use crate::control::record::RecordFields;
+use crate::control::session::{ControlSession, LoadedSettings, SenderNames, ServerIdentity};
+use crate::control::{Control, ControlError, archive, setup};
+use crate::sql;
 
 /// Where only the [`ServerIdentity`] has the timeline, it is read again at this interval, in samples.
 const IDENTITY_REFRESH_SAMPLES: u32 = 10;
+/// How long the sampler assumes that a server still has no subscriptions.
+const NO_SUBSCRIPTIONS_MAX_AGE: Duration = Duration::from_secs(1);
 
 impl Control {
-    /// One sample, in one round trip. A promotion in the middle can make the statement fail with 55000 (recovery is over): then it is sent again.
+    /// Reads the server's state.
     pub async fn sample(&self) -> Result<Sample, ControlError> {
+        self.sample_with_max_age(Duration::ZERO).await
+    }
+
+    /// A cheaper [`Self::sample`] for regular use: it may miss a server's first subscription for a second.
+    pub async fn sample_routinely(&self) -> Result<Sample, ControlError> {
+        self.sample_with_max_age(NO_SUBSCRIPTIONS_MAX_AGE).await
+    }
+
+    /// `max_age` is that of [`read_subscriptions`].
+    async fn sample_with_max_age(&self, max_age: Duration) -> Result<Sample, ControlError> {
         let started = Instant::now();
-        let attempt = async |session: &ControlSession| match take_sample(session).await {
-            Err(error) if error.sqlstate() == Some("55000") => take_sample(session).await,
-            done => done,
+        let attempt = async |session: &ControlSession| {
+            let mut sample = match take_sample(session).await {
+                // A promotion in the middle of the statement: recovery is over.
+                Err(error) if error.sqlstate() == Some("55000") => take_sample(session).await?,
+                done => done?,
+            };
+            if sample.role == Role::Primary
+                && let Some(setup) = &mut sample.setup
+            {
+                setup.subscriptions = read_subscriptions(session, max_age).await?;
+            }
+            Ok(sample)
         };
-        // On the heap, because nearly every action awaits samples: in a debug build their futures would overflow the stack.
+
+        // On the heap, because nearly every action awaits samples: in a debug build their futures would overflow the
+        // stack.
         let mut sample = Box::pin(self.with_shared_session(attempt)).await?;
         sample.took_us = started.elapsed().as_micros() as u64;
         Ok(sample)
@@ -37,11 +60,31 @@ impl Control {
 
     /// Sessions that have waited for a lock for two seconds, if any. None on a standby.
     pub async fn long_lock_wait(&self) -> Result<Option<LockWait>, ControlError> {
-        let rows = self
-            .with_shared_session(async |session| session.query_mapped_rows(sql::LOCKED, parse_lock_wait).await)
-            .await?;
+        let query = async |session: &ControlSession| {
+            let statement = session.statement(sql::LOCKED).await?;
+            session.query_mapped_rows(&statement, parse_lock_wait).await
+        };
+        let rows = self.with_shared_session(query).await?;
         Ok(rows.into_iter().next())
     }
+}
+
+/// A primary's subscriptions. It isn't asked if it had none less than `max_age` ago.
+async fn read_subscriptions(
+    session: &ControlSession,
+    max_age: Duration,
+) -> Result<Vec<SampledSubscription>, ControlError> {
+    let none_at = session.cache().no_subscriptions_at;
+    if none_at.is_some_and(|at| at.elapsed() < max_age) {
+        return Ok(Vec::new());
+    }
+
+    let asked_at = Instant::now();
+    let statement = session.statement(sql::ALL_SUBSCRIPTIONS).await?;
+    let row = session.client.query_one(&statement, &[]).await?;
+    let subscriptions = parse_array_column(&row, 0, setup::parse_subscription)?;
+    session.cache().no_subscriptions_at = subscriptions.is_empty().then_some(asked_at);
+    Ok(subscriptions)
 }
 
 fn parse_lock_wait(row: &Row) -> Result<LockWait, tokio_postgres::Error> {
@@ -56,7 +99,8 @@ fn parse_lock_wait(row: &Row) -> Result<LockWait, tokio_postgres::Error> {
     })
 }
 
-/// The archiver is read first, so that role and position are as fresh as without one. Its mode is known from a session's first sample on.
+/// The archiver is read first, so that role and position are as fresh as without one. Its mode is known from a
+/// session's first sample on.
 async fn take_sample(session: &ControlSession) -> Result<Sample, ControlError> {
     let known_mode = || {
         session
@@ -76,25 +120,27 @@ async fn take_sample(session: &ControlSession) -> Result<Sample, ControlError> {
 }
 
 async fn sample_without_archiver(session: &ControlSession) -> Result<Sample, ControlError> {
-    let (identity, guessed, turn) = {
-        let mut known = session.cache();
-        let turn = known.samples;
-        known.samples = turn.wrapping_add(1);
-        (known.identity.clone(), known.timeline_is_inferred, turn)
+    let identity = {
+        let mut cache = session.cache();
+        let is_refresh_due = cache.timeline_is_inferred && cache.samples.is_multiple_of(IDENTITY_REFRESH_SAMPLES);
+        cache.samples = cache.samples.wrapping_add(1);
+        if is_refresh_due { None } else { cache.identity.clone() }
     };
     let row = session
         .client
         .query_one(&session.prepared_statements().await?.sample, &[]);
-    let Some(identity) = identity.filter(|_| !guessed || !turn.is_multiple_of(IDENTITY_REFRESH_SAMPLES)) else {
+    let Some(identity) = identity else {
         let (row, identity) = tokio::join!(row, refresh_identity(session));
         return complete_sample(session, &row?, &identity?).await;
     };
+
     let row = row.await?;
-    let guessed = session.cache().timeline_is_inferred;
+    let was_inferred = session.cache().timeline_is_inferred;
     let sample = complete_sample(session, &row, &identity).await?;
-    if guessed || !session.cache().timeline_is_inferred {
+    if was_inferred || !session.cache().timeline_is_inferred {
         return Ok(sample);
     }
+
     // Its stream has just ended: the timeline that was read at connect may be outdated.
     complete_sample(session, &row, &refresh_identity(session).await?).await
 }
@@ -111,10 +157,10 @@ async fn complete_sample(
     row: &Row,
     identity: &ServerIdentity,
 ) -> Result<Sample, ControlError> {
-    let loaded: i64 = column_value(row, 15)?;
+    let loaded_at: i64 = column_value(row, 15)?;
     let known = session.cache().loaded.clone();
     let settings = match known {
-        Some((when, settings)) if when == loaded => settings,
+        Some((when, settings)) if when == loaded_at => settings,
         _ => {
             let found = session
                 .client
@@ -128,13 +174,13 @@ async fn complete_sample(
                 archive_mode: column_value::<&str>(&found, 6)?.parse().unwrap_or_default(),
                 has_restore_command: column_value(&found, 7)?,
             };
-            session.cache().loaded = Some((loaded, settings.clone()));
+            session.cache().loaded = Some((loaded_at, settings.clone()));
             settings
         }
     };
     let names = wal_sender_names(session, row).await?;
-    let (mut sample, guessed) = read_sample(row, identity, settings.level, &names)?;
-    session.cache().timeline_is_inferred = guessed;
+    let (mut sample, is_inferred) = read_sample(row, identity, settings.level, &names)?;
+    session.cache().timeline_is_inferred = is_inferred;
     let is_primary = sample.role == Role::Primary;
     sample.setup = Some(Setup {
         source: (!is_primary).then_some(settings.source),
@@ -144,7 +190,7 @@ async fn complete_sample(
             None
         },
         copy: identity.copy.clone(),
-        subscriptions: parse_array_column(row, 17, setup::parse_subscription)?,
+        subscriptions: Vec::new(),
         apply_delay_ms: settings.apply_delay_ms,
         recovery_target: settings.recovery_target,
         has_restore_command: settings.has_restore_command,
@@ -155,8 +201,8 @@ async fn complete_sample(
     Ok(sample)
 }
 
-/// The names of the WAL senders in a row. A name never changes, and finding it among all backends costs more than the senders themselves: so names
-/// are read only when a new sender appears. One that is gone by then has no name.
+/// The names of the WAL senders in a row. A name never changes, and finding it among all backends costs more than the
+/// senders themselves: so names are read only when a new sender appears. One that is gone by then has no name.
 async fn wal_sender_names(session: &ControlSession, row: &Row) -> Result<SenderNames, ControlError> {
     let pids = parse_array_column(row, 7, |text| RecordFields::parse(text)?.parse_next_non_null::<i32>())?;
     let mut names = session.cache().names.clone();
@@ -171,6 +217,7 @@ async fn wal_sender_names(session: &ControlSession, row: &Row) -> Result<SenderN
         // Another sender may just be starting: it has no name yet, and must not be remembered without one.
         names.retain(|pid, _| pids.contains(pid));
     }
+
     session.cache().names.clone_from(&names);
     Ok(names)
 }
@@ -188,7 +235,8 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
     let received = column_value::<Option<String>>(&row, 3)?
         .and_then(|file| timeline_of(&file))
         .unwrap_or(0);
-    let (label, restores) = (column_value::<Option<&str>>(&row, 5)?, column_value::<bool>(&row, 6)?);
+    let label = column_value::<Option<&str>>(&row, 5)?;
+    let restores = column_value::<bool>(&row, 6)?;
     Ok(ServerIdentity {
         system_identifier: column_value::<i64>(&row, 0)?.cast_unsigned(),
         start_epoch_us: column_value(&row, 1)?,
@@ -201,7 +249,11 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
             .map(|limits: [i64; 5]| limits.map(i64::cast_unsigned)),
         marker: marker.map(|row| sanitized_column(&row, 0)).transpose()?,
         copy: label.map(setup::parse_backup_label),
-        restored_timeline: label.filter(|_| restores).and_then(setup::parse_backup_timeline),
+        restored_timeline: if restores {
+            label.and_then(setup::parse_backup_timeline)
+        } else {
+            None
+        },
     })
 }
 
@@ -253,19 +305,17 @@ fn read_sample(
         .into_iter()
         .flatten()
         .collect();
-    let (mut slots, mut waiting) = (
-        parse_array_column(row, 9, parse_slot_row)?,
-        parse_array_column(row, 10, parse_waiting_commit)?,
-    );
+    let mut slots = parse_array_column(row, 9, parse_slot_row)?;
+    let mut waiting = parse_array_column(row, 10, parse_waiting_commit)?;
     senders.sort_by_key(|s| s.pid);
     slots.sort_by(|a, b| a.name.cmp(&b.name));
     waiting.sort_by_key(|w| Reverse(w.age_us));
     let written = column_value::<Option<String>>(row, 6)?.and_then(|file| timeline_of(&file));
     let streamed = receiver.as_ref().and_then(|r| r.received_tli).map(i32::cast_unsigned);
-    let sure = written.or(streamed);
+    let certain_timeline = written.or(streamed);
     let sample = Sample {
         role,
-        timeline: sure.unwrap_or(identity.timeline),
+        timeline: certain_timeline.unwrap_or(identity.timeline),
         system_identifier: identity.system_identifier,
         lab_marker: identity.marker.clone(),
         wal: lsn_column(row, 1)?.unwrap_or_default(),
@@ -291,7 +341,7 @@ fn read_sample(
         archiver: None,
         took_us: 0,
     };
-    Ok((sample, sure.is_none()))
+    Ok((sample, certain_timeline.is_none()))
 }
 
 /// The timeline in a WAL file's name: its first eight hexadecimal digits (manual, "WAL Internals").
@@ -351,11 +401,9 @@ fn parse_sender_row(text: &str, names: &SenderNames) -> Result<Option<SenderRow>
 
 fn parse_receiver_row(text: &str) -> Result<ReceiverRow, ControlError> {
     let mut row = RecordFields::parse(text)?;
-    let (status, host, port) = (
-        row.next_keyword()?,
-        row.next_sanitized_text()?,
-        row.parse_next::<i32>()?,
-    );
+    let status = row.next_keyword()?;
+    let host = row.next_sanitized_text()?;
+    let port = row.parse_next::<i32>()?;
     Ok(ReceiverRow {
         status,
         sender: port.map_or_else(|| host.clone(), |port| format!("{host}:{port}")),

@@ -1,31 +1,29 @@
-//! One session of the control role, and its prepared statements. They are prepared when first needed, because a server that has just started has
-//! much to read for them.
+//! One session of the control role, and its prepared statements. They are prepared when first needed, because a server
+//! that has just started has much to read for them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use replab_model::archive::ArchiveMode;
+use replab_model::nodes::recovery::RecoveryTarget;
+use replab_model::nodes::setup::{DataCopy, Source};
+use replab_model::{Lsn, escape_control_chars, lock_ignoring_poison};
 use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 
 use super::ControlError;
-use crate::model::archive::ArchiveMode;
-use crate::model::nodes::recovery::RecoveryTarget;
-use crate::model::nodes::setup::{DataCopy, Source};
-use crate::model::{Lsn, escape_control_chars, lock_ignoring_poison};
-use crate::pg::connect::PgConnection;
-use crate::pg::secret::Secret;
-use crate::pg::sql;
+use crate::connect::PgConnection;
+use crate::secret::Secret;
+use crate::sql;
 
 #[derive(Debug)]
 pub(super) struct ControlSession {
     pub(super) client: PgConnection,
     prepared: OnceCell<PreparedStatements>,
-    /// For subscriptions and heartbeats: only where groups subscribe to each other.
-    subscribed: OnceCell<(Statement, Statement)>,
-    /// Only where `archive_mode` isn't off.
-    archiver: OnceCell<Statement>,
+    /// Statements that only some servers need, by their text.
+    on_demand: Mutex<BTreeMap<&'static str, Statement>>,
     cache: Mutex<SampleCache>,
 }
 
@@ -41,6 +39,8 @@ pub(super) struct SampleCache {
     /// Whether the last sample's timeline was only that of the [`ServerIdentity`].
     pub(super) timeline_is_inferred: bool,
     pub(super) samples: u32,
+    /// When the server was last seen without subscriptions. None if it has some, or wasn't asked.
+    pub(super) no_subscriptions_at: Option<Instant>,
 }
 
 /// Settings that are read once after each reload.
@@ -91,8 +91,7 @@ impl ControlSession {
         Ok(Self {
             client,
             prepared: OnceCell::new(),
-            subscribed: OnceCell::new(),
-            archiver: OnceCell::new(),
+            on_demand: Mutex::default(),
             cache: Mutex::default(),
         })
     }
@@ -116,13 +115,8 @@ impl ControlSession {
         query: &(impl ToStatement + ?Sized),
         read: fn(&Row) -> Result<T, Error>,
     ) -> Result<Vec<T>, ControlError> {
-        Ok(self
-            .client
-            .query(query, &[])
-            .await?
-            .iter()
-            .map(read)
-            .collect::<Result<_, _>>()?)
+        let rows = self.client.query(query, &[]).await?;
+        Ok(rows.iter().map(read).collect::<Result<_, _>>()?)
     }
 
     pub(super) fn cache(&self) -> MutexGuard<'_, SampleCache> {
@@ -136,17 +130,15 @@ impl ControlSession {
             .await?)
     }
 
-    pub(super) async fn subscription_statements(&self) -> Result<&(Statement, Statement), ControlError> {
-        let prepare =
-            async || tokio::try_join!(self.client.prepare(sql::SUBSCRIPTIONS), self.client.prepare(sql::BEATS));
-        Ok(self.subscribed.get_or_try_init(prepare).await?)
-    }
+    /// This statement, prepared at its first use.
+    pub(super) async fn statement(&self, text: &'static str) -> Result<Statement, ControlError> {
+        if let Some(known) = lock_ignoring_poison(&self.on_demand).get(text) {
+            return Ok(known.clone());
+        }
 
-    pub(super) async fn archiver_statement(&self) -> Result<&Statement, ControlError> {
-        Ok(self
-            .archiver
-            .get_or_try_init(|| self.client.prepare(sql::archive::ARCHIVER))
-            .await?)
+        let prepared = self.client.prepare(text).await?;
+        lock_ignoring_poison(&self.on_demand).insert(text, prepared.clone());
+        Ok(prepared)
     }
 
     pub(super) fn is_alive(&self) -> bool {
@@ -160,7 +152,10 @@ impl ControlSession {
     /// Makes the next sample read everything again: something was changed.
     pub(super) fn invalidate_cache(&self) {
         let cache = &mut *self.cache();
-        (cache.identity, cache.names, cache.samples) = (None, SenderNames::new(), 0);
+        cache.identity = None;
+        cache.names.clear();
+        cache.samples = 0;
+        cache.no_subscriptions_at = None;
     }
 }
 
@@ -183,12 +178,14 @@ impl PreparedStatements {
             client.prepare(sql::DEFAULT_SYNCHRONOUS_COMMIT),
             client.prepare(sql::SENDER_NAMES),
         )?;
+
         let tables = if has_tables.try_get(0)? {
             let (marker, beat) = tokio::try_join!(client.prepare(sql::MARKER), client.prepare(sql::BEAT))?;
             Some(TableStatements { marker, beat })
         } else {
             None
         };
+
         Ok(Self {
             sample,
             identity,
@@ -199,12 +196,14 @@ impl PreparedStatements {
     }
 }
 
-/// What can't change while a server runs, except a standby's timeline without a stream. Read once: the control file's functions read a file.
+/// What can't change while a server runs, except a standby's timeline without a stream. Read once: the control file's
+/// functions read a file.
 #[derive(Clone, Debug)]
 pub(super) struct ServerIdentity {
     pub(super) system_identifier: u64,
     pub(super) start_epoch_us: i64,
-    /// The timeline by its files: of the last checkpoint, the one that recovery must at least reach, or that of the received WAL.
+    /// The timeline by its files: of the last checkpoint, the one that recovery must at least reach, or that of the
+    /// received WAL.
     pub(super) timeline: u32,
     pub(super) limits: Option<[u64; 5]>,
     pub(super) marker: Option<String>,

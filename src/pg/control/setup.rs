@@ -1,21 +1,22 @@
 //! Reads the parts of a sample that say how a server is set up.
 
+use replab_model::nodes::recovery::RecoveryTarget;
+use replab_model::nodes::setup::{DataCopy, SampledSubscription, Source};
+use replab_model::{Lsn, escape_control_chars};
 use tokio_postgres::Row;
 
-use crate::model::nodes::recovery::RecoveryTarget;
-use crate::model::nodes::setup::{DataCopy, SampledSubscription, Source};
-use crate::model::{Lsn, escape_control_chars};
-use crate::pg::conninfo::Conninfo;
-use crate::pg::control::ControlError;
-use crate::pg::control::record::RecordFields;
-use crate::pg::control::sample::{column_value, sanitized_column};
-use crate::pg::control::session::ControlSession;
-use crate::pg::sql;
+use crate::conninfo::Conninfo;
+use crate::control::ControlError;
+use crate::control::record::RecordFields;
+use crate::control::sample::{column_value, sanitized_column};
+use crate::control::session::ControlSession;
+use crate::sql;
 
-/// The `application_name` of a standby that sets none, and has no `cluster_name` (manual, "Replication", `synchronous_standby_names`).
+/// The `application_name` of a standby that sets none, and has no `cluster_name` (manual, "Replication",
+/// `synchronous_standby_names`).
 const DEFAULT_NAME: &str = "walreceiver";
 
-/// From the row of [`sql::DEFAULT_SYNCHRONOUS_COMMIT`].
+/// Reads where a standby streams from, in the row of [`sql::DEFAULT_SYNCHRONOUS_COMMIT`].
 pub(super) fn read_source(row: &Row) -> Result<Source, ControlError> {
     let setting = |column| sanitized_column(row, column).map(|text| Some(text).filter(|text| !text.is_empty()));
     let Conninfo { peer, application_name } = Conninfo::parse(column_value(row, 1)?);
@@ -29,19 +30,32 @@ pub(super) fn read_source(row: &Row) -> Result<Source, ControlError> {
     })
 }
 
-/// From the same row.
+/// Reads the recovery target in the row of [`sql::DEFAULT_SYNCHRONOUS_COMMIT`].
 pub(super) fn read_recovery_target(row: &Row) -> Result<Option<RecoveryTarget>, ControlError> {
-    let parts = column_value::<Option<Vec<&str>>>(row, 5)?.and_then(|parts| <[&str; 3]>::try_from(parts).ok());
-    let parts = parts.map(|parts| parts.map(escape_control_chars));
-    Ok(parts.map(|[setting, value, action]| RecoveryTarget { setting, value, action }))
+    let parts = column_value::<Option<Vec<&str>>>(row, 5)?;
+    let Some([setting, value, action]) = parts.as_deref() else {
+        return Ok(None);
+    };
+
+    Ok(Some(RecoveryTarget {
+        setting: escape_control_chars(setting),
+        value: escape_control_chars(value),
+        action: escape_control_chars(action),
+    }))
 }
 
 /// Where a primary's timeline forked off. Its history file is read once.
 pub(super) async fn fork_point(session: &ControlSession, timeline: u32) -> Result<Option<Lsn>, ControlError> {
-    let known = session.cache().fork.filter(|(of, _)| *of == timeline);
-    if known.is_some() || timeline == 1 {
-        return Ok(known.and_then(|(_, fork)| fork));
+    let cached = session.cache().fork;
+    if let Some((cached_timeline, fork)) = cached
+        && cached_timeline == timeline
+    {
+        return Ok(fork);
     }
+    if timeline == 1 {
+        return Ok(None);
+    }
+
     let lines = session
         .query_first_column(&sql::read_timeline_history(timeline))
         .await?;
@@ -73,12 +87,8 @@ pub(super) fn parse_backup_label(text: &str) -> DataCopy {
 
 /// The timeline in the label of a base backup; `pg_rewind` writes none.
 pub(super) fn parse_backup_timeline(label: &str) -> Option<u32> {
-    label
-        .lines()
-        .find_map(|line| line.strip_prefix("START TIMELINE:"))?
-        .trim()
-        .parse()
-        .ok()
+    let timeline = label.lines().find_map(|line| line.strip_prefix("START TIMELINE:"))?;
+    timeline.trim().parse().ok()
 }
 
 pub(super) fn parse_subscription(text: &str) -> Result<SampledSubscription, ControlError> {

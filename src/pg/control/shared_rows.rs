@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
+use replab_model::primaries::row_changes::WriterChanges;
+use replab_model::{NodeName, escape_control_chars};
 use tokio::time::{Instant, sleep};
 use tokio_postgres::{Error, Row};
 
-use crate::model::primaries::row_changes::WriterChanges;
-use crate::model::{NodeName, escape_control_chars};
-use crate::pg::control::{Control, ControlError};
-use crate::pg::sql::shared_rows;
+use crate::control::{Control, ControlError};
+use crate::sql::shared_rows;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause between two changes of one client.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Control {
-    /// Changes these rows in turn for `length`, on a connection of its own. Returns how many changes were made and how many were refused.
+    /// Changes these rows in turn for `length`, on a connection of its own. Returns how many changes were made and how
+    /// many were refused.
     pub async fn update_rows_for_duration(
         &self,
         ids: &[i32],
@@ -23,14 +24,22 @@ impl Control {
         length: Duration,
     ) -> Result<(u64, u64), ControlError> {
         self.with_dedicated_session(length + QUERY_TIMEOUT, async |session| {
-            let (end, mut applied, mut refused) = (Instant::now() + length, 0, 0);
-            for id in ids.iter().cycle().take_while(|_| Instant::now() < end) {
+            let end = Instant::now() + length;
+            let mut applied = 0;
+            let mut refused = 0;
+            for id in ids.iter().cycle() {
+                if Instant::now() >= end {
+                    break;
+                }
+
                 match session.execute_batch(&shared_rows::update(*id, writer)).await {
+                    Ok(()) => applied += 1,
                     Err(error) if error.sqlstate() == Some(shared_rows::REFUSED) => refused += 1,
-                    changed => changed.map(|()| applied += 1)?,
+                    Err(error) => return Err(error),
                 }
                 sleep(UPDATE_INTERVAL).await;
             }
+
             Ok((applied, refused))
         })
         .await

@@ -2,28 +2,33 @@
 
 use std::collections::BTreeMap;
 
+use replab_model::escape_control_chars;
+use replab_model::nodes::sample::{SubscriberSample, SubscriptionRow};
 use tokio_postgres::{Error, Row};
 
-use crate::model::escape_control_chars;
-use crate::model::nodes::sample::{SubscriberSample, SubscriptionRow};
-use crate::pg::control::{Control, ControlError};
+use crate::control::{Control, ControlError};
+use crate::sql;
 
 impl Control {
     /// What the server receives from others, by two queries at once.
     pub async fn sample_subscriptions(&self) -> Result<SubscriberSample, ControlError> {
         self.with_shared_session(async |session| {
-            let (subscriptions, beats) = session.subscription_statements().await?;
+            let (subscriptions, beats) =
+                tokio::try_join!(session.statement(sql::SUBSCRIPTIONS), session.statement(sql::BEATS))?;
             let (rows, beats) = tokio::try_join!(
-                session.client.query(subscriptions, &[]),
-                session.client.query(beats, &[])
+                session.client.query(&subscriptions, &[]),
+                session.client.query(&beats, &[])
             )?;
+
             let beat = |row: &Row| {
-                let (id, age) = (row.try_get::<_, i32>(0)?, row.try_get::<_, i64>(1)?);
+                let id = row.try_get::<_, i32>(0)?;
+                let age = row.try_get::<_, i64>(1)?;
                 Ok((usize::try_from(id - 1).unwrap_or(0), age.cast_unsigned()))
             };
-            let counts = |row: &Row| row.try_get::<_, &str>(3).is_ok_and(|text| text.contains("\"confl_"));
+            let has_conflict_counters =
+                |row: &Row| row.try_get::<_, &str>(3).is_ok_and(|text| text.contains("\"confl_"));
             Ok(SubscriberSample {
-                counts_conflicts: rows.iter().any(counts),
+                counts_conflicts: rows.iter().any(has_conflict_counters),
                 rows: rows.iter().map(parse_subscription_row).collect::<Result<_, Error>>()?,
                 beats_us: beats.iter().map(beat).collect::<Result<_, Error>>()?,
             })
@@ -42,6 +47,7 @@ fn parse_subscription_row(row: &Row) -> Result<SubscriptionRow, Error> {
         let number = value.as_u64().filter(|number| *number > 0)?;
         Some((name.strip_prefix("confl_")?.to_owned(), number))
     });
+
     Ok(SubscriptionRow {
         name: escape_control_chars(row.try_get(0)?),
         enabled: row.try_get(1)?,

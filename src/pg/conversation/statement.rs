@@ -1,22 +1,23 @@
-//! What only the text of a statement shows. No trigger fires for a query or a `LISTEN`, and no view lists another session's channels.
+//! What only the text of a statement shows. No trigger fires for a query or a `LISTEN`, and no view lists another
+//! session's channels.
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
-use crate::exam::{WireEvent, hash};
-use crate::model::basics::text::{clip_chars, joined};
-use crate::model::escape_control_chars;
+use replab_exam::{WireEvent, hash};
+use replab_model::basics::text::{clip_chars, joined};
+use replab_model::escape_control_chars;
 
 /// How many characters of a statement a report shows.
 const SHOWN_CHARS: usize = 90;
-/// They are taken from so many of its first bytes.
+/// Those characters are taken from this many bytes at the start of the statement.
 const EXAMINED_BYTES: usize = 4_000;
 const WRITE_COMMANDS: [&str; 4] = ["insert", "update", "delete", "merge"];
 
 /// A client's statement, or several in one query.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Statement {
-    /// Gets its text, its parameters and the data of a `COPY`.
+    /// A hash of its text, its parameters and the data of a `COPY`.
     pub content: DefaultHasher,
     /// A hash of its words without their values.
     pub shape: u64,
@@ -39,6 +40,7 @@ impl Statement {
         let words: Vec<&str> = words
             .filter(|word| word.starts_with(|c: char| !c.is_numeric()))
             .collect();
+
         let mut content = DefaultHasher::new();
         content.write(text);
         let first = words.first().copied().unwrap_or_default();
@@ -132,6 +134,7 @@ fn strip_comments_and_strings(mut text: &str) -> String {
             Some(_) => ' ',
             None => first.to_ascii_lowercase(),
         });
+
         text = match left_out {
             Some((open, close)) => text[open.len()..].split_once(close).map_or("", |(_, rest)| rest),
             None => &text[first.len_utf8()..],

@@ -1,17 +1,19 @@
 //! SQL that prepares a cluster for the user's own application: the test database, and what surrounds a `--schema` file.
 
 use super::MAINTENANCE_DATABASE;
-use crate::pg::quote::{ident, literal};
+use crate::quote::{ident, literal};
 
 /// initdb's superuser. It owns the test database and what `--schema` creates.
 pub const SUPERUSER: &str = "postgres";
-/// The empty database of `replab testdb`. It isn't `postgres`, because test suites connect there to drop and create their database.
+/// The empty database of `replab testdb`. It isn't `postgres`, because test suites connect there to drop and create
+/// their database.
 pub const TEST_DATABASE: &str = "test";
 
-/// For psql, at the end of a template's script: creates [`TEST_DATABASE`], and gives its locale to every database that a test suite may copy.
+/// For psql, at the end of a template's script: creates [`TEST_DATABASE`], and gives its locale to every database that
+/// a test suite may copy.
 ///
-/// Only the server knows which locales it has. The choice is libc's `en_US.UTF-8`, as in the official image; else ICU's `en-US`, which sorts
-/// similarly; else `C.UTF-8`. `file_copy` writes little WAL, which each node would have to copy.
+/// Only the server knows which locales it has. The choice is libc's `en_US.UTF-8`, as in the official image; else ICU's
+/// `en-US`, which sorts similarly; else `C.UTF-8`. `file_copy` writes little WAL, which each node would have to copy.
 pub fn test_database_script() -> String {
     let mut script = format!(
         "\
@@ -21,6 +23,7 @@ FROM (SELECT coalesce(max(collctype) FILTER (WHERE collprovider = 'c' AND collct
 CREATE DATABASE {TEST_DATABASE} TEMPLATE template0 STRATEGY file_copy :locale;
 "
     );
+
     for (name, options) in [
         ("template0", "IS_TEMPLATE true ALLOW_CONNECTIONS false"),
         ("template1", "IS_TEMPLATE true"),
@@ -46,7 +49,8 @@ pub fn has_replayed(lsn: &str) -> String {
     format!("SELECT 1 WHERE pg_last_wal_replay_lsn() >= {}", literal(lsn))
 }
 
-/// The `PGOPTIONS` of the psql that loads a schema: it acts as [`SUPERUSER`] would on a plain server, and waits for no standby.
+/// The `PGOPTIONS` of the psql that loads a schema: it acts as [`SUPERUSER`] would on a plain server, and waits for no
+/// standby.
 pub const LOAD_OPTIONS: &str =
     "-c role=postgres -c search_path=\"$user\",public -c synchronous_commit=local -c client_min_messages=warning";
 

@@ -1,11 +1,13 @@
-//! SQL about the WAL archive. The store is read through a server, which works wherever the nodes run. `store` is its path there.
+//! SQL about the WAL archive. The store is read through a server, which works wherever the nodes run. `store` is its
+//! path there.
 
-use crate::model::archive::segment::Segment;
-use crate::pg::archive::LOST_DIR;
-use crate::pg::quote::literal;
-use crate::runtime::{ARCHIVE_DIR, BACKUPS_DIR};
+use replab_model::archive::segment::Segment;
 
-/// One row for an [`ArchiverSample`](crate::model::archive::archiver::ArchiverSample).
+use crate::archive::LOST_DIR;
+use crate::files::{ARCHIVE_DIR, BACKUPS_DIR};
+use crate::quote::literal;
+
+/// One row for an [`ArchiverSample`](replab_model::archive::archiver::ArchiverSample).
 pub const ARCHIVER: &str = "\
 SELECT current_setting('archive_command'), current_setting('archive_timeout') <> '0', a.archived_count, a.failed_count,
     CASE WHEN a.last_failed_time > coalesce(a.last_archived_time, '-infinity') THEN a.last_failed_wal END,
@@ -35,23 +37,26 @@ pub fn list_store(store: &str) -> String {
     )
 }
 
-/// The size of a base backup, and its `backup_label` if it is complete: `pg_basebackup` copies `pg_control` last. The depth is limited,
-/// because links are followed.
+/// The size of a base backup, and its `backup_label` if it is complete. The depth is limited, because links are
+/// followed.
+///
+/// `pg_basebackup` copies `pg_control` as the last file of the server, then writes `backup_manifest.tmp`, and renames
+/// that when it has the WAL too. A backup without a manifest is complete once its `pg_control` is a second old. File
+/// times are rounded down to seconds.
 pub fn measure_backup(store: &str, name: &str) -> String {
     let path = literal(&format!("{store}/{BACKUPS_DIR}/{name}"));
     format!(
         "WITH RECURSIVE tree AS (\
-             SELECT {path}::text AS path, size, isdir, 0 AS depth FROM pg_stat_file({path}, true) \
-             UNION ALL SELECT t.path || '/' || name, s.size, s.isdir, t.depth + 1 \
+             SELECT {path}::text AS path, size, isdir, change, 0 AS depth FROM pg_stat_file({path}, true) \
+             UNION ALL SELECT t.path || '/' || name, s.size, s.isdir, s.change, t.depth + 1 \
              FROM tree t, pg_ls_dir(CASE WHEN t.isdir AND t.depth < 4 THEN t.path END, true, false) name, \
                  pg_stat_file(t.path || '/' || name, true) s) \
          SELECT coalesce(sum(size), 0)::bigint, \
-             CASE WHEN bool_or(path = {path} || '/global/pg_control') THEN pg_read_binary_file({path} || '/backup_label', 0, 4096, true) END \
+             CASE WHEN bool_or(path = {path} || '/global/pg_control') \
+                 AND NOT bool_or(path = {path} || '/backup_manifest.tmp') \
+                 AND bool_or(path = {path} || '/backup_manifest' \
+                     OR path = {path} || '/global/pg_control' AND change <= now() - interval '2 s') \
+             THEN pg_read_binary_file({path} || '/backup_label', 0, 4096, true) END \
          FROM tree"
     )
-}
-
-/// Runs a line of `sh` as the server's user, also on a standby (manual, COPY). It fails unless the exit code is 0.
-pub fn run_program(script: &str) -> String {
-    format!("COPY (SELECT WHERE false) TO PROGRAM {}", literal(script))
 }

@@ -1,15 +1,18 @@
-//! The triggers with which an exam records an application's row changes (manual, "Trigger Functions" and "Event Triggers").
+//! The triggers with which an exam records an application's row changes (manual, "Trigger Functions" and "Event
+//! Triggers").
 //!
-//! The audit table is written in the application's own transaction, so it has exactly what was committed, also on a promoted standby. Each trigger
-//! sends a notice too, which tells the tap that the current statement writes. No function uses a sequence, which would change the application's
-//! `lastval()`. Only the one that creates triggers is SECURITY DEFINER: it runs no code of the application.
+//! The audit table is written in the application's own transaction, so it has exactly what was committed, also on a
+//! promoted standby. Each trigger sends a notice too, which shows [`conversation`](crate::conversation) that the
+//! current statement writes. No function uses a sequence, which would change the application's `lastval()`. Only the
+//! one that creates triggers is SECURITY DEFINER: it runs no code of the application.
 
-use crate::exam::changes::MAX_RECORDED_ROWS;
+use replab_exam::changes::MAX_RECORDED_ROWS;
 
 /// The SQLSTATE of the notice that a statement has written. Its message is the statement's ID, the rank of its
-/// [`WriteEffect`](crate::exam::WriteEffect), the table's `relpersistence` and its name; its detail is the database.
+/// [`WriteEffect`](replab_exam::WriteEffect), the table's `relpersistence` and its name; its detail is the database.
 pub const WROTE: &str = "RL001";
-/// The SQLSTATE of the notice that a transaction which has written is about to commit, or has run `SET CONSTRAINTS ALL IMMEDIATE`.
+/// The SQLSTATE of the notice that a transaction which has written is about to commit, or has run
+/// `SET CONSTRAINTS ALL IMMEDIATE`.
 pub const COMMITS: &str = "RL002";
 /// The SQLSTATE of the notice that a permanent object was created or altered.
 pub const ALTERED: &str = "RL003";
@@ -30,7 +33,7 @@ const OBJECTS: [&str; 9] = [
 ];
 
 /// A row if this database has the audit table.
-pub(in crate::pg) const IS_INSTALLED: &str = "SELECT FROM pg_namespace WHERE nspname = 'replab_exam'";
+pub(crate) const IS_INSTALLED: &str = "SELECT FROM pg_namespace WHERE nspname = 'replab_exam'";
 
 fn alter_extension(action: &str) -> String {
     OBJECTS
@@ -39,7 +42,7 @@ fn alter_extension(action: &str) -> String {
 }
 
 /// Removes the audit table and all triggers.
-pub(in crate::pg) fn remove() -> String {
+pub(crate) fn remove() -> String {
     let release = alter_extension("DROP");
     format!(
         "DO $$ BEGIN IF EXISTS ({IS_INSTALLED}) THEN {release} END IF; END $$;
@@ -48,14 +51,15 @@ DROP EVENT TRIGGER IF EXISTS replab_exam; DROP SCHEMA IF EXISTS replab_exam CASC
 }
 
 /// Creates the audit table, and the triggers of all present and future tables but the lab's own.
-pub(in crate::pg) fn install() -> String {
+pub(crate) fn install() -> String {
     let hide_from_dumps = alter_extension("ADD");
     [remove(), create_audit_table(), create_triggers(), hide_from_dumps].join(";\n")
 }
 
 /// Creates the audit table and the function that fills it.
 ///
-/// Changes of unlogged tables go to an unlogged partition, so that a crash loses both. INFO reaches a client whatever its `client_min_messages`.
+/// Changes of unlogged tables go to an unlogged partition, so that a crash loses both. INFO reaches a client whatever
+/// its `client_min_messages`.
 fn create_audit_table() -> String {
     let limit = MAX_RECORDED_ROWS + 1;
     format!(
@@ -116,8 +120,9 @@ END $$"
 
 /// Creates the triggers of the present tables, and the event trigger that does so for future ones.
 ///
-/// A trigger's name has its table's OID, so that a restored dump can create the triggers of another table; they are dropped at once.
-/// A table with a foreign partition or child gets none, because PostgreSQL can't collect the rows of those.
+/// A trigger's name has its table's OID, so that a restored dump can create the triggers of another table; they are
+/// dropped at once. A table with a foreign partition or child gets none, because PostgreSQL can't collect the rows of
+/// those.
 fn create_triggers() -> String {
     format!(
         r"CREATE FUNCTION replab_exam.update_triggers() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -174,9 +179,9 @@ CREATE EVENT TRIGGER replab_exam ON ddl_command_end EXECUTE FUNCTION replab_exam
     )
 }
 
-/// The changes of the statements `$1` in order. The arrays at the end have an element for each column of the table: whether the server
-/// computes its default, and its name.
-pub(in crate::pg) const CHANGES: &str = r"
+/// The changes of the statements `$1` in order. The arrays at the end have an element for each column of the table:
+/// whether the server computes its default, and its name.
+pub(crate) const CHANGES: &str = r"
 SELECT statement, name, operation, old_rows, new_rows, extract(epoch FROM at)::bigint,
        ARRAY(SELECT attidentity <> '' OR coalesce(pg_get_expr(adbin, adrelid) ~ '\w\(', false)
              FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
@@ -185,13 +190,13 @@ SELECT statement, name, operation, old_rows, new_rows, extract(epoch FROM at)::b
 FROM replab_exam.changes WHERE statement = ANY ($1) ORDER BY at";
 
 /// Each column of the tables that have the exam's triggers, after its table's name as the audit table has it.
-pub(in crate::pg) const COLUMNS: &str = r"
+pub(crate) const COLUMNS: &str = r"
 SELECT concat_ws('.', nullif(nspname, 'public'), relname), attname::text
 FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
 WHERE attnum > 0 AND NOT attisdropped AND c.oid IN (SELECT tgrelid FROM pg_trigger WHERE tgname LIKE 'replab\_exam\_%')";
 
 /// Waits until all subscribers have applied what the server has written so far, or for 10 s.
-pub(in crate::pg) const WAIT_FOR_SUBSCRIBERS: &str = "
+pub(crate) const WAIT_FOR_SUBSCRIBERS: &str = "
 DO $$
 DECLARE
     written pg_lsn := pg_current_wal_lsn();

@@ -1,6 +1,6 @@
 //! SQL of `compare`: its table, and the methods to write and read it.
 
-use crate::pg::quote::literal;
+use crate::quote::literal;
 
 /// Rows that each method writes or reads.
 pub const ROWS: i32 = 100;
@@ -18,9 +18,9 @@ pub const LOCAL: &str = "SET synchronous_commit = local";
 pub const INSERT: &str = "INSERT INTO public.compared (client, seq) VALUES ($1, $2)";
 /// Rows as text from the client.
 pub const COPY: &str = "COPY public.compared (client, seq) FROM STDIN";
-/// The rows. [`select_child_row`] reads what belongs to each.
+/// The ids of 100 rows. [`select_child_row`] reads what belongs to each.
 pub const PARENTS: &str = "SELECT id FROM public.compared ORDER BY id LIMIT 100";
-/// The same in one statement.
+/// Reads [`PARENTS`] and what belongs to each in one statement.
 pub const JOIN: &str =
     "SELECT a.id, b.seq FROM public.compared a JOIN public.compared b ON b.id = a.id + 1 ORDER BY a.id LIMIT 100";
 
@@ -69,7 +69,8 @@ pub const UNSHARE: &str = "ALTER PUBLICATION replab DROP TABLE public.compared";
 /// Publishes the table's changes for [`count_decoded_bytes`].
 pub const PUBLISH: &str = "CREATE PUBLICATION compared FOR TABLE public.compared";
 
-/// A slot for that, which ends with the session. The transaction must not have written anything.
+/// Creates a slot for [`count_decoded_bytes`], which ends with the session. The transaction must not have written
+/// anything.
 pub fn create_temp_logical_slot(name: &str) -> String {
     format!(
         "SELECT pg_create_logical_replication_slot({}, 'pgoutput', true)",

@@ -1,10 +1,10 @@
-//! Checks the constraints that PostgreSQL enforces by triggers, and so skips under `session_replication_role = replica`: foreign keys, and
-//! deferrable primary keys and unique constraints.
+//! Checks the constraints that PostgreSQL enforces by triggers, and so skips under
+//! `session_replication_role = replica`: foreign keys, and deferrable primary keys and unique constraints.
 
-use crate::pg::quote::literal;
+use crate::quote::literal;
 
-/// Each such constraint that involves one of these tables: its name with its table, the table, the table that it references (else the same), and a
-/// query for the keys that violate it.
+/// Each such constraint that involves one of these tables: its name with its table, the table, the table that it
+/// references (else the same), and a query for the keys that violate it.
 pub fn unenforced_on(tables: &[&str]) -> String {
     let names: Vec<String> = tables.iter().map(|name| literal(name)).collect();
     format!(

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::pg::quote::{ident, literal};
-use crate::pg::sql::fingerprints::SESSION;
-use crate::pg::sql::rows::TextRows;
-use crate::pg::sql::tables::Table;
-use crate::pg::sql::waits::SHORT_LOCK_TIMEOUT;
+use crate::quote::{ident, literal};
+use crate::sql::fingerprints::SESSION;
+use crate::sql::rows::TextRows;
+use crate::sql::tables::Table;
+use crate::sql::waits::SHORT_LOCK_TIMEOUT;
 
-/// Opens a transaction and runs a text in it, with the session's default settings. Returns the oids of the relations that the text has locked,
-/// each with whether it wrote rows there. Within DO the text can't end the transaction: that fails with [`FEATURE_NOT_SUPPORTED`].
+/// Opens a transaction and runs a text in it, with the session's default settings. Returns the oids of the relations
+/// that the text has locked, each with whether it wrote rows there. Within DO the text can't end the transaction: that
+/// fails with [`FEATURE_NOT_SUPPORTED`].
 pub fn begin_and_run(text: &str) -> String {
     let block = literal(&format!("BEGIN EXECUTE {}; END", literal(text)));
     format!(
@@ -43,8 +44,9 @@ pub fn refresh_publication(subscription: &str) -> String {
     )
 }
 
-/// Fails if PostgreSQL couldn't replicate an update or delete in this published table. Planning a DELETE checks the replica identity against the
-/// publications' filters and column lists. A subscriber that matches whole rows needs an equality operator for each column, as DISTINCT does.
+/// Fails if PostgreSQL couldn't replicate an update or delete in this published table. Planning a DELETE checks the
+/// replica identity against the publications' filters and column lists. A subscriber that matches whole rows needs an
+/// equality operator for each column, as DISTINCT does.
 pub fn check_replica_identity(table: &Table) -> String {
     let name = &table.name;
     let delete = format!("EXPLAIN DELETE FROM ONLY {name} WHERE false");
@@ -72,15 +74,12 @@ pub type Definitions = BTreeMap<String, Definition>;
 pub fn parse_definitions(rows: TextRows) -> Definitions {
     let parse = |row: Vec<Option<String>>| {
         let [id, name, table, text] = row.try_into().ok()?;
-        let table = table.and_then(|oid| oid.parse().ok());
-        Some((
-            id?,
-            Definition {
-                name: name?,
-                table,
-                text: text.unwrap_or_default(),
-            },
-        ))
+        let definition = Definition {
+            name: name?,
+            table: table.and_then(|oid| oid.parse().ok()),
+            text: text.unwrap_or_default(),
+        };
+        Some((id?, definition))
     };
     rows.into_iter().filter_map(parse).collect()
 }
@@ -126,9 +125,9 @@ SELECT concat_ws(' ', catalog, id, part), o.type || ' ' || o.identity, of_table,
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checksums {
     pub rows: u64,
-    /// Of whole rows.
+    /// The sum of the hashes of whole rows.
     pub sum: Option<String>,
-    /// By the columns' numbers.
+    /// The checksum of each column, by its number.
     pub columns: BTreeMap<i16, ColumnChecksum>,
 }
 
@@ -142,14 +141,17 @@ pub struct ColumnChecksum {
 
 /// Reads a table once, for [`parse_checksums`].
 pub fn checksums(table: &Table) -> String {
-    let (mut sums, mut hashes) = (String::new(), String::new());
+    let mut sums = String::new();
+    let mut hashes = String::new();
     for (n, column) in table.columns.iter().enumerate() {
         sums.push_str(&format!(
             ", concat_ws(' ', sum(c{n}), CASE WHEN min(c{n}) = max(c{n}) THEN min(c{n}) END)"
         ));
         hashes.push_str(&format!(", hashtextextended(ROW({})::text, 0) AS c{n}", column.name));
     }
-    let (row, name) = (table.column_names().join(", "), &table.name);
+
+    let row = table.column_names().join(", ");
+    let name = &table.name;
     format!(
         "SELECT count(*), sum(whole){sums} FROM (SELECT hashtextextended(ROW({row})::text, 0) AS whole{hashes} FROM ONLY {name} OFFSET 0) hashes"
     )
@@ -160,19 +162,22 @@ pub fn parse_checksums(table: &Table, rows: &TextRows) -> Option<Checksums> {
     let [count, sum, columns @ ..] = rows.first()?.as_slice() else {
         return None;
     };
-    let column = |text: &Option<String>| {
-        let mut words = text.iter().flat_map(|text| text.split(' ')).map(str::to_owned);
+
+    let parse_column = |text: &Option<String>| {
+        let mut words = text.as_deref().unwrap_or_default().split(' ').map(str::to_owned);
         ColumnChecksum {
             sum: words.next().unwrap_or_default(),
             only_value: words.next(),
         }
     };
+
     let columns = table
         .columns
         .iter()
         .map(|column| column.number)
-        .zip(columns.iter().map(column))
+        .zip(columns.iter().map(parse_column))
         .collect();
+
     Some(Checksums {
         rows: count.as_ref()?.parse().ok()?,
         sum: sum.clone(),

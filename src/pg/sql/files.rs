@@ -1,9 +1,10 @@
-//! What a server's files set, apart from PostgreSQL's defaults (manual: `pg_file_settings`, `pg_settings`, `pg_hba_file_rules`).
+//! What a server's files set, apart from PostgreSQL's defaults (manual: `pg_file_settings`, `pg_settings`,
+//! `pg_hba_file_rules`).
 //!
 //! A superuser runs these queries, so they must not find a function that a lesson has created in `public`.
 
-/// The lines that are in force or pending; the file that wins comes first. Columns: file, line, text, PostgreSQL's explanation, the manual's section
-/// by title (numbers change between versions), and the problem, if any.
+/// The lines that are in force or pending; the file that wins comes first. Columns: file, line, text, PostgreSQL's
+/// explanation, the manual's section by title (numbers change between versions), and the problem, if any.
 pub const FILES: &str = "\
 SET search_path = pg_catalog, pg_temp;
 SELECT file, line, says, means, subject, amiss FROM (

@@ -1,10 +1,11 @@
-//! SQL that compares a table with its copy on another server without sending all rows. Rows are equal when their text is: so -0 isn't 0, 1.0 isn't
-//! 1.00, and an empty text isn't NULL. With [`SESSION`] both servers write the same text for the same value, whatever their databases are set to.
+//! SQL that compares a table with its copy on another server without sending all rows. Rows are equal when their text
+//! is: so -0 isn't 0, 1.0 isn't 1.00, and an empty text isn't NULL. With [`SESSION`] both servers write the same text
+//! for the same value, whatever their databases are set to.
 
 use std::ops::Range;
 
 use super::tables::Table;
-use crate::pg::quote::literal;
+use crate::quote::literal;
 
 /// Makes a session output values in a fixed format, and fail where row security would hide rows.
 pub const SESSION: &str = "SET datestyle = 'ISO, YMD'; SET intervalstyle = 'iso_8601'; SET extra_float_digits = 1; SET bytea_output = 'hex'; \
@@ -52,17 +53,20 @@ impl Fingerprint {
             .find(|column| Some(&column.name) == first)
             .and_then(|key| key.builtin_type.clone());
         let has_key = kind.is_some();
+
         // The sessions find only PostgreSQL's own operators, so any other type is sorted by its text.
         let (by, kind) = match (first, kind) {
             (Some(column), Some(kind)) => (column.clone(), kind),
             (Some(column), None) => (format!("({column}::text COLLATE \"C\")"), "text".to_owned()),
             (None, _) => (format!("hashtextextended({row}, 0)"), "bigint".to_owned()),
         };
+
         let name = if first.is_some() {
             format!("ROW({})::text", table.key.join(", "))
         } else {
             row.clone()
         };
+
         Self {
             table: format!("ONLY {}", table.name),
             row,
@@ -77,29 +81,30 @@ impl Fingerprint {
     /// Where each part but the first begins, for [`decode_selected_rows`](super::rows::decode_selected_rows).
     pub fn part_bounds_query(&self) -> String {
         let Self { table, by, pages, .. } = self;
-        let sample = if *pages > FEW_PAGES {
-            " TABLESAMPLE SYSTEM (10)"
+        // Each sampled key stands for a hundred.
+        let (sample, min_keys) = if *pages > FEW_PAGES {
+            (" TABLESAMPLE BERNOULLI (1)", 1)
         } else {
-            ""
+            ("", MIN_KEYS_PER_PART)
         };
+
         format!(
             "SELECT {} FROM (SELECT k, row_number() OVER (ORDER BY k) AS n, count(*) OVER () AS all_of_them \
              FROM (SELECT DISTINCT {by} AS k FROM {table}{sample}) keys) numbered \
-             WHERE n % greatest(all_of_them / {PARTS} + 1, {MIN_KEYS_PER_PART}) = 0 ORDER BY n",
+             WHERE n % greatest(all_of_them / {PARTS} + 1, {min_keys}) = 0 ORDER BY n",
             super::rows::encoded("k")
         )
     }
 
     /// The parts in batches of this size; a single batch if each batch would read the whole table.
     pub fn part_batches(&self, bounds: &[String], parts_per_batch: usize) -> Vec<Range<usize>> {
-        let (all, each) = (
-            bounds.len() + 1,
-            if self.has_key {
-                parts_per_batch.max(1)
-            } else {
-                usize::MAX
-            },
-        );
+        let all = bounds.len() + 1;
+        let each = if self.has_key {
+            parts_per_batch.max(1)
+        } else {
+            usize::MAX
+        };
+
         (0..all)
             .step_by(each)
             .map(|first| first..all.min(first.saturating_add(each)))
@@ -131,6 +136,7 @@ impl Fingerprint {
                 slice.count, slice.number
             ));
         }
+
         format!(
             "SELECT hashtextextended({name}, 0), hashtextextended({row}, 0), count(*) FROM {table} WHERE {within} GROUP BY 1, 2"
         )
@@ -161,20 +167,18 @@ impl Fingerprint {
 
     fn part_range_condition(&self, bounds: &[String], parts: &Range<usize>) -> String {
         let Self { by, kind, .. } = self;
-        let bound = |part: usize, operator| {
-            Some(format!(
-                "{by} {operator} {}::{kind}",
-                literal(bounds.get(part.checked_sub(1)?)?)
-            ))
+        // Part n begins at `bounds[n - 1]`. The first part has no lower bound, and the last one no upper bound.
+        let compare_with_start_of = |part: usize, operator: &str| {
+            let bound = bounds.get(part.checked_sub(1)?)?;
+            Some(format!("{by} {operator} {}::{kind}", literal(bound)))
         };
-        let both: Vec<String> = bound(parts.start, ">=")
-            .into_iter()
-            .chain(bound(parts.end, "<"))
-            .collect();
-        if both.is_empty() {
-            "true".to_owned()
-        } else {
-            both.join(" AND ")
+
+        let lower = compare_with_start_of(parts.start, ">=");
+        let upper = compare_with_start_of(parts.end, "<");
+        match (lower, upper) {
+            (Some(lower), Some(upper)) => format!("{lower} AND {upper}"),
+            (Some(condition), None) | (None, Some(condition)) => condition,
+            (None, None) => "true".to_owned(),
         }
     }
 }

@@ -1,17 +1,17 @@
 //! SQL that keeps clients from writing to tables while apply workers continue, which no table lock can do.
 //!
-//! A trigger takes a shared advisory lock for each writing transaction, and fails if it can't. The lab's session takes that lock exclusively. So
-//! the hold ends with that session, and a trigger that is left behind stops nobody.
+//! A trigger takes a shared advisory lock for each writing transaction, and fails if it can't. The lab's session takes
+//! that lock exclusively. So the hold ends with that session, and a trigger that is left behind stops nobody.
 
-use crate::pg::quote::literal;
+use crate::quote::literal;
 
 /// The key of the advisory lock: "replab" in ASCII.
 const LOCK: i64 = 0x7265_706C_6162;
 
 /// Creates the trigger function, and two functions for what a lesson's role may not do itself.
 ///
-/// `hold_origin` gives the session a replication origin, so that subscriptions with `origin = none` don't get its changes. The session that had the
-/// origin before may still be ending.
+/// `hold_origin` gives the session a replication origin, so that subscriptions with `origin = none` don't get its
+/// changes. The session that had the origin before may still be ending.
 pub fn create_functions() -> String {
     let options = "LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp";
     let [create_origin, use_origin, _] = super::shared_rows::SET_UP_ORIGIN;
@@ -49,7 +49,8 @@ END $$",
     )
 }
 
-/// Keeps the session's changes from being replicated. `as_replica`: ordinary triggers don't fire, and foreign keys are neither checked nor cascaded.
+/// Keeps the session's changes from being replicated. `as_replica`: ordinary triggers don't fire, and foreign keys are
+/// neither checked nor cascaded.
 pub fn stop_replicating(as_replica: bool) -> String {
     format!("SELECT replab.hold_origin({as_replica})")
 }
@@ -69,8 +70,9 @@ pub fn tables_without_triggers(tables: &[&str]) -> String {
     )
 }
 
-/// Waits for the transactions that have written to the table. The triggers are ordinary ones, so they don't fire in apply workers (manual, ALTER
-/// TABLE, ENABLE REPLICA TRIGGER). A row trigger also sees what is written through a parent table.
+/// Waits for the transactions that have written to the table. The triggers are ordinary ones, so they don't fire in
+/// apply workers (manual, ALTER TABLE, ENABLE REPLICA TRIGGER). A row trigger also sees what is written through a
+/// parent table.
 pub fn create_triggers(table: &str) -> String {
     format!(
         "CREATE OR REPLACE TRIGGER replab_hold BEFORE INSERT OR UPDATE OR DELETE ON {table} FOR EACH ROW EXECUTE FUNCTION replab.hold(); \
@@ -85,7 +87,8 @@ pub fn stop_writers() -> String {
 
 pub const RESUME_WRITERS: &str = "SELECT pg_advisory_unlock_all()";
 
-/// Drops the functions for lessons, and lists the statements that drop the triggers: one for each table, so that no two tables are locked together.
+/// Drops the functions for lessons, and lists the statements that drop the triggers: one for each table, so that no two
+/// tables are locked together.
 pub const BEGIN_REMOVAL: &str = "\
 DROP FUNCTION IF EXISTS replab.hold_origin, replab.hold_publish; \
 SELECT string_agg(format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass), '; ') FROM pg_trigger WHERE tgfoid = to_regproc('replab.hold') GROUP BY tgrelid";

@@ -1,14 +1,16 @@
 //! What the learner's SQL may do in an untrusted lesson: the administration that can't run a program or reach a file.
 //!
-//! The learner can't be a superuser there, because the lesson may have left a function or a trigger that the learner would call. The attribute
-//! `REPLICATION` is too much as well: with it, the name of an output plugin loads any library.
+//! The learner can't be a superuser there, because the lesson may have left a function or a trigger that the learner
+//! would call. The attribute `REPLICATION` is too much as well: with it, the name of an output plugin loads any
+//! library.
 
-use crate::scenario::is_setting_allowed;
+use replab_scenario::is_setting_allowed;
 
 /// The schema `replab` comes before `pg_catalog`, so that a name finds the function of [`FUNCTIONS`].
-pub(in crate::pg) const SEARCH_PATH: &str = "public, replab, pg_catalog";
+pub(crate) const SEARCH_PATH: &str = "public, replab, pg_catalog";
 
-/// For each listed function that this server has, one of the same name in the schema `replab`, which calls it as a superuser.
+/// For each listed function that this server has, one of the same name in the schema `replab`, which calls it as a
+/// superuser.
 pub(super) const FUNCTIONS: &str = r"
 CREATE FUNCTION replab.known_plugin(plugin name) RETURNS name LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -51,7 +53,8 @@ END $$;
 /// The only words after the name in a `CREATE ROLE`, besides a password.
 const ROLE_OPTIONS: [&str; 5] = ["with", "login", "nologin", "replication", "password"];
 
-/// Whether a text is one statement that needs a superuser, but evaluates no expression, and so can't call a function of the lesson.
+/// Whether a text is one statement that needs a superuser, but evaluates no expression, and so can't call a function of
+/// the lesson.
 ///
 /// It errs on the safe side: the lesson's role gets everything else, and PostgreSQL decides.
 pub fn is_safe_for_superuser(text: &str) -> bool {

@@ -1,10 +1,10 @@
-//! Whole rows of any table, taken from one server and put on another. Values are text, as PostgreSQL writes and reads it. They travel in base64,
-//! because console sessions replace control characters.
+//! Whole rows of any table, taken from one server and put on another. Values are text, as PostgreSQL writes and reads
+//! it. They travel in base64, because console sessions replace control characters.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::pg::quote::literal;
+use crate::quote::literal;
 
 /// Rows, each value as text or NULL.
 pub type TextRows = Vec<Vec<Option<String>>>;
@@ -41,6 +41,7 @@ impl RowSelection {
         if rows.is_empty() {
             return String::new();
         }
+
         let Self { table, columns, .. } = self;
         let value = |value: &Option<String>| value.as_deref().map_or("NULL".to_owned(), literal);
         let row = |row: &Vec<Option<String>>| format!("({})", row.iter().map(value).collect::<Vec<_>>().join(", "));

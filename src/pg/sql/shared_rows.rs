@@ -1,16 +1,19 @@
-//! SQL on the rows that all groups share. Each version of a row has a name, and the name of the version that it was derived from.
+//! SQL on the rows that all groups share. Each version of a row has a name, and the name of the version that it was
+//! derived from.
 
-use crate::model::NodeName;
-use crate::model::lab::groups::CLIENTS_PER_GROUP;
-use crate::model::primaries::row_changes::WriteMix;
-use crate::model::primaries::shared_rows::{ConflictPolicy, SharedRow};
-use crate::pg::quote::literal;
+use replab_model::NodeName;
+use replab_model::lab::groups::CLIENTS_PER_GROUP;
+use replab_model::primaries::row_changes::WriteMix;
+use replab_model::primaries::shared_rows::{ConflictPolicy, SharedRow};
 
-/// The shared rows, the journal of all their changes, and markers, which show whether a group's last write has arrived elsewhere. All are published.
+use crate::quote::literal;
+
+/// The shared rows, the journal of all their changes, and markers, which show whether a group's last write has arrived
+/// elsewhere. All are published.
 ///
-/// A trigger names each new version and writes the journal, whoever changes a row. It is an ordinary trigger, so it doesn't fire for changes from
-/// another server (manual, ALTER TABLE, ENABLE REPLICA TRIGGER): these bring version and journal along. The names are random, because a sequence or
-/// a transaction number may repeat after a failover.
+/// A trigger names each new version and writes the journal, whoever changes a row. It is an ordinary trigger, so it
+/// doesn't fire for changes from another server (manual, ALTER TABLE, ENABLE REPLICA TRIGGER): these bring version and
+/// journal along. The names are random, because a sequence or a transaction number may repeat after a failover.
 pub(super) const TABLES: &str = "\
 CREATE TABLE replab.items (
     id int PRIMARY KEY,
@@ -69,38 +72,47 @@ GRANT SELECT ON replab.changes, replab.lost TO replab_lesson;
 const MAX_CONFLICT_KEY: i32 = 1_000;
 /// The maximum number of groups: each has its own keys.
 const MAX_GROUPS: i32 = 26;
+
 /// The next key for a conflict. A key that was used before would mix up what became of two rows.
 pub fn next_conflict_key() -> String {
     format!("SELECT coalesce(max(item), 0) + 1 FROM replab.changes WHERE item <= {MAX_CONFLICT_KEY}")
 }
-/// How many changes of each server have arrived here, and from how many of them no row here descends. No rows on a standby, which is never queried.
-pub(in crate::pg) const WRITTEN: &str = "\
+
+/// How many changes of each server have arrived here, and from how many of them no row here descends. No rows on a
+/// standby, which is never queried.
+pub(crate) const WRITTEN: &str = "\
 SELECT c.writer, count(*), count(l.version) FROM replab.changes c LEFT JOIN replab.lost l USING (version)
 WHERE current_setting('in_hot_standby') = 'off' GROUP BY 1 ORDER BY 1";
-/// How often these rows were changed, by their own counters and by the journal. A change that overwrites another takes that one's count with it; the
-/// journal's row for each change can't be lost.
-pub(in crate::pg) fn counted(ids: &[i32]) -> String {
+
+/// How often these rows were changed, by their own counters and by the journal. A change that overwrites another takes
+/// that one's count with it; the journal's row for each change can't be lost.
+pub(crate) fn counted(ids: &[i32]) -> String {
     let ids = id_array_literal(ids);
     format!(
         "SELECT (SELECT sum(changed) FROM replab.items WHERE id = ANY ({ids})) || ' ' || \
          (SELECT count(*) FROM replab.changes WHERE item = ANY ({ids}) AND made_from IS NOT NULL)"
     )
 }
-pub(in crate::pg) fn lost(ids: &[i32]) -> String {
+
+/// The names of those versions of these rows from which no row here descends.
+pub(crate) fn lost(ids: &[i32]) -> String {
     format!(
         "SELECT version FROM replab.lost WHERE item = ANY ({})",
         id_array_literal(ids)
     )
 }
+
 /// Makes a new primary skip keys that the old one may have issued and that other servers already have.
 pub const SKIP_ISSUED_KEYS: &str = "SELECT setval('replab.keys', nextval('replab.keys') + 1000)";
 
-/// The writers' statement: always a new row in `replab.writes`, and in the same transaction the changes that `mix` wants. A changed row's value
-/// names the write. A client's number shows its group (`CLIENTS_PER_GROUP`), and each group has its own keys.
+/// The writers' statement: always a new row in `replab.writes`, and in the same transaction the changes that `mix`
+/// wants. A changed row's value names the write. A client's number shows its group (`CLIENTS_PER_GROUP`), and each
+/// group has its own keys.
 pub fn writer_statement(mix: Option<WriteMix>) -> String {
     let Some(WriteMix { updates, deletes, rows }) = mix else {
         return super::INSERT.to_owned();
     };
+
     let changes = updates + deletes;
     format!(
         "\
@@ -121,6 +133,7 @@ WITH dice AS MATERIALIZED (
         super::INSERT
     )
 }
+
 /// All rows. The lab created ten columns. Later ones come as JSON, the names in order.
 pub const ALL: &str = "\
 WITH later AS MATERIALIZED (
@@ -162,13 +175,14 @@ pub fn parse_shared_row(row: Vec<Option<String>>) -> Option<SharedRow> {
 }
 
 /// Writes a new marker and returns it. Always a new row: a server that subscribed later has no old one to update.
-pub(in crate::pg) fn write_marker(sender: &str) -> String {
+pub(crate) fn write_marker(sender: &str) -> String {
     format!(
         "INSERT INTO replab.passed (sender, mark) VALUES ({}, clock_timestamp()::text) RETURNING mark",
         literal(sender)
     )
 }
-pub(in crate::pg) fn has_marker(sender: &str, mark: &str) -> String {
+
+pub(crate) fn has_marker(sender: &str, mark: &str) -> String {
     format!(
         "SELECT 1 FROM replab.passed WHERE sender = {} AND mark = {}",
         literal(sender),
@@ -180,27 +194,32 @@ pub fn insert(id: i32, writer: &NodeName, code: Option<&str>) -> String {
     let code = code.map_or("NULL".to_owned(), literal);
     format!("INSERT INTO replab.items (id, code, value) VALUES ({id}, {code}, 'made by {writer}')")
 }
+
 pub fn update(id: i32, writer: &NodeName) -> String {
     format!("UPDATE replab.items SET value = 'changed by {writer}' WHERE id = {id}")
 }
+
 pub fn delete(id: i32) -> String {
     format!("DELETE FROM replab.items WHERE id = {id}")
 }
+
 fn id_array_literal(ids: &[i32]) -> String {
     let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
     format!("'{{{}}}'", ids.join(","))
 }
+
 /// The condition for rows with these keys.
 pub fn ids_condition(ids: &[i32]) -> String {
     format!("id = ANY ({})", id_array_literal(ids))
 }
 
-/// Installs a conflict policy. One trigger fires only for changes from other servers (manual, ALTER TABLE, ENABLE REPLICA TRIGGER).
-/// Another turns a deleted row into a tombstone, because a change of a missing row would fire nothing. Applying a change reads no clock: both
-/// rows have their own time, and the writer's name decides where that is the same.
+/// Installs a conflict policy. One trigger fires only for changes from other servers (manual, ALTER TABLE, ENABLE
+/// REPLICA TRIGGER). Another turns a deleted row into a tombstone, because a change of a missing row would fire
+/// nothing. Applying a change reads no clock: both rows have their own time, and the writer's name decides where that
+/// is the same.
 ///
-/// PostgreSQL doesn't send a large (TOAST) value that an update left alone, so the winning row would keep the loser's value. A third trigger makes
-/// each update write all values: putting the row into an array copies them.
+/// PostgreSQL doesn't send a large (TOAST) value that an update left alone, so the winning row would keep the loser's
+/// value. A third trigger makes each update write all values: putting the row into an array copies them.
 pub fn set_conflict_policy(policy: ConflictPolicy) -> String {
     let wins = match policy {
         ConflictPolicy::Off => return DROP_CONFLICT_POLICY.to_owned(),
@@ -233,9 +252,11 @@ CREATE FUNCTION replab.detoast() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETU
 CREATE TRIGGER whole_row BEFORE UPDATE ON replab.items FOR EACH ROW EXECUTE FUNCTION replab.detoast()"
     )
 }
+
 const DROP_CONFLICT_POLICY: &str =
     "DROP FUNCTION IF EXISTS replab.settle, replab.bury, replab.detoast, replab.guard CASCADE";
-/// Rows are changed only where they were created. An ordinary trigger lets changes from other servers in; a CHECK would stop their apply worker.
+/// Rows are changed only where they were created. An ordinary trigger lets changes from other servers in; a CHECK would
+/// stop their apply worker.
 const GUARD: &str = "\
 CREATE FUNCTION replab.guard() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -245,17 +266,20 @@ BEGIN
     RETURN CASE WHEN tg_op = 'DELETE' THEN old ELSE new END;
 END $$; \
 CREATE TRIGGER guard BEFORE UPDATE OR DELETE ON replab.items FOR EACH ROW EXECUTE FUNCTION replab.guard()";
+
 /// The SQLSTATE of a change that the guard refuses (manual, "PostgreSQL Error Codes": raise_exception).
 pub const REFUSED: &str = "P0001";
 
-/// Gives the session an origin (manual, "Replication Progress Tracking"), so that its changes aren't replicated: subscriptions with `origin = none` get only changes without
-/// one. In the replica role ordinary triggers don't fire, so a deletion stays one and no version gets a new name.
+/// Gives the session an origin (manual, "Replication Progress Tracking"), so that its changes aren't replicated:
+/// subscriptions with `origin = none` get only changes without one. In the replica role ordinary triggers don't fire,
+/// so a deletion stays one and no version gets a new name.
 pub const SET_UP_ORIGIN: [&str; 3] = [
     "SELECT pg_replication_origin_create('replab_mend') \
      WHERE NOT EXISTS (SELECT FROM pg_replication_origin WHERE roname = 'replab_mend')",
     "SELECT pg_replication_origin_session_setup('replab_mend')",
     "SET session_replication_role = replica",
 ];
+
 /// A text after [`SET_UP_ORIGIN`], as the user would type it.
 pub fn without_replication(text: &str) -> String {
     format!("{}; {text}", SET_UP_ORIGIN.join("; "))

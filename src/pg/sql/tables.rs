@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use replab_model::escape_control_chars;
 use serde::Deserialize;
 
-use crate::model::escape_control_chars;
-use crate::pg::sql::rows::TextRows;
+use crate::sql::rows::TextRows;
 
 /// A server's tables by their full names, which are quoted where necessary.
 pub type Tables = BTreeMap<String, Table>;
@@ -26,13 +26,15 @@ pub struct Table {
     pub filters: BTreeSet<u32>,
     /// The subscriptions of this server that apply changes to it.
     pub subscriptions: Vec<String>,
-    /// Whether row security applies to its owner. Apply workers run as the owner, and refuse such a table (manual, "Logical Replication", "Security").
+    /// Whether row security applies to its owner. Apply workers run as the owner, and refuse such a table (manual,
+    /// "Logical Replication", "Security").
     pub restricts_owner: bool,
     /// Whether a lesson owns it: reading it may run the lesson's functions.
     pub is_lesson_owned: bool,
     /// The columns of its replica identity index, or else of its primary key.
     pub key: Vec<String>,
-    /// Whether a subscriber finds its rows by all their columns: REPLICA IDENTITY FULL, without a primary key that it could use.
+    /// Whether a subscriber finds its rows by all their columns: REPLICA IDENTITY FULL, without a primary key that it
+    /// could use.
     pub matches_whole_rows: bool,
     /// The tables that it inherits from, or is a partition of.
     pub parents: Vec<u32>,
@@ -84,15 +86,15 @@ pub fn parse_tables(rows: &TextRows) -> Result<Tables, serde_json::Error> {
 /// The names of the tables that hold the rows of `table`: itself, its partitions and its inheritance children.
 pub fn tables_holding_rows_of<'a>(all: &'a Tables, table: &'a Table) -> BTreeSet<&'a str> {
     let children = all.values().filter(|child| child.parents.contains(&table.oid));
-    let own = table.holds_rows.then_some(table.name.as_str());
-    children
-        .flat_map(|child| tables_holding_rows_of(all, child))
-        .chain(own)
-        .collect()
+    let mut names: BTreeSet<&str> = children.flat_map(|child| tables_holding_rows_of(all, child)).collect();
+    if table.holds_rows {
+        names.insert(&table.name);
+    }
+    names
 }
 
-/// Each [`Table`] of this database as JSON, except the heartbeat and the markers, which the lab itself writes all the time. It reads only catalogs
-/// and locks no table, unlike the view `pg_publication_tables`.
+/// Each [`Table`] of this database as JSON, except the heartbeat and the markers, which the lab itself writes all the
+/// time. It reads only catalogs and locks no table, unlike the view `pg_publication_tables`.
 pub const ALL: &str = "\
 SELECT jsonb_build_object('name', format('%I.%I', n.nspname, c.relname), 'oid', c.oid::bigint, 'pages', c.relpages,
     'holds_rows', c.relkind = 'r', 'is_logged', c.relpersistence = 'p',

@@ -1,6 +1,7 @@
 //! SQL for sessions whose statements may wait, and for finding out what they wait for.
 
-/// Starts such a session, and returns its process id. The server notices within a second that the lab has closed it, even during a statement.
+/// Starts such a session, and returns its process id. The server notices within a second that the lab has closed it,
+/// even during a statement.
 pub const START: &str = "\
 SET search_path = pg_catalog, pg_temp; SET synchronous_commit = local; SET jit = off; SET lock_timeout = '20s'; \
 SET client_connection_check_interval = '1s'; SELECT pg_backend_pid()";
@@ -8,7 +9,8 @@ SET client_connection_check_interval = '1s'; SELECT pg_backend_pid()";
 /// For statements that clients queue up behind while they wait for a lock.
 pub const SHORT_LOCK_TIMEOUT: &str = "SET lock_timeout = '1s'";
 
-/// The SQLSTATEs of statements that didn't get a lock: lock_not_available and deadlock_detected (manual, "PostgreSQL Error Codes").
+/// The SQLSTATEs of statements that didn't get a lock: lock_not_available and deadlock_detected (manual, "PostgreSQL
+/// Error Codes").
 pub const LOCK_ERRORS: [&str; 2] = ["55P03", "40P01"];
 
 /// What a server process waits for, in words. NULL if it doesn't wait for another session or server.

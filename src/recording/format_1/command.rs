@@ -2,13 +2,12 @@
 
 use std::fmt;
 
+use replab_model::NodeName;
+use replab_model::commands::{Rate, RejoinMethod};
+use replab_model::failover::detector::AutoFailover;
+use replab_model::network::links::{LinkFaultKind, LinkSelector};
+use replab_model::replication::sync_rule::SyncRule;
 use serde::Deserialize;
-
-use crate::model::NodeName;
-use crate::model::commands::{Rate, RejoinMethod};
-use crate::model::failover::detector::AutoFailover;
-use crate::model::network::links::{LinkFaultKind, LinkSelector};
-use crate::model::replication::sync_rule::SyncRule;
 
 #[derive(Deserialize)]
 pub(super) enum Command {

@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
-use crate::relay::{RelayFaults, RelayStats, RelayTrace, TraceRequest};
+use crate::{RelayFaults, RelayStats, RelayTrace, TraceRequest};
 
 /// The first byte of the control connection. Other connections start with the length of an address.
 pub(super) const CONTROL_STREAM: u8 = 0;
 
-/// To the helper.
+/// A message from the lab to the helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HelperRequest {
     /// The state of the relay at this port; None: it ends.
@@ -25,8 +25,12 @@ pub(super) struct DesiredRelayState {
     pub(super) faults: RelayFaults,
     /// None until it is known.
     pub(super) upstream: Option<RelayUpstream>,
-    pub(super) answers: u64,
-    pub(super) hung_up: u64,
+    /// How often `Relay::notify_upstream_ready` was called.
+    #[serde(rename = "answers")]
+    pub(super) ready_signals: u64,
+    /// How often `Relay::close_all_connections` was called.
+    #[serde(rename = "hung_up")]
+    pub(super) close_requests: u64,
     pub(super) trace: TraceRequest,
 }
 
@@ -37,7 +41,7 @@ pub(super) enum RelayUpstream {
     Down,
 }
 
-/// From the helper.
+/// A message from the helper to the lab.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HelperReport {
     /// The counts of the relay at this port.
@@ -53,10 +57,11 @@ pub(super) async fn send_json_lines<T: Serialize>(
     messages: &[T],
 ) -> io::Result<()> {
     let mut lines = Vec::new();
-    for one in messages {
-        serde_json::to_writer(&mut lines, one)?;
+    for message in messages {
+        serde_json::to_writer(&mut lines, message)?;
         lines.push(b'\n');
     }
+
     to.write_all(&lines).await?;
     to.flush().await
 }

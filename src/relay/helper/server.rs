@@ -1,4 +1,5 @@
-//! The helper process: runs relays and opens connections on request. It is controlled only through stdin and stdout, and exits when they close.
+//! The helper process: runs relays and opens connections on request. It is controlled only through stdin and stdout,
+//! and exits when they close.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -16,12 +17,12 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use yamux::Mode;
 
-use crate::relay::dial::{DIAL_TIMEOUT, DialTarget, connect_tcp};
-use crate::relay::helper::messages::{
+use crate::dial::{DIAL_TIMEOUT, DialTarget, connect_tcp};
+use crate::helper::messages::{
     CONTROL_STREAM, DesiredRelayState, HelperReport, HelperRequest, RelayUpstream, send_json_lines,
 };
-use crate::relay::streams::{Tunnel, multiplex};
-use crate::relay::{ListenAddress, Relay, RelayStats, RelayTrace, relay_runtime};
+use crate::streams::{Tunnel, multiplex};
+use crate::{ListenAddress, Relay, RelayStats, RelayTrace, relay_runtime};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -31,28 +32,29 @@ pub fn main() -> io::Result<()> {
     relays.block_on(async { relays.spawn(async { serve(stdio()?).await }).await })?
 }
 
-/// Standard input and output are pipes: engines give them to a container that is attached.
+/// Standard input and output as one stream. They must be pipes, which engines give to an attached container.
 fn stdio() -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
     let input = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
-    Ok(join(
-        input,
-        pipe::Sender::from_owned_fd(io::stdout().as_fd().try_clone_to_owned()?)?,
-    ))
+    let output = pipe::Sender::from_owned_fd(io::stdout().as_fd().try_clone_to_owned()?)?;
+    Ok(join(input, output))
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-    let (_opener, mut incoming, shared) = multiplex(stream, Mode::Server);
+    let (_opener, mut incoming, multiplexer) = multiplex(stream, Mode::Server);
     let work = async {
         let mut tunnels = JoinSet::new();
         loop {
             tokio::select! {
-                Some(tunnel) = incoming.recv() => drop(tunnels.spawn(serve_tunnel(tunnel))),
+                Some(tunnel) = incoming.recv() => {
+                    tunnels.spawn(serve_tunnel(tunnel));
+                }
                 Some(Ok(Some(done))) = tunnels.join_next() => return done,
             }
         }
     };
+
     tokio::select! {
-        done = shared => done,
+        done = multiplexer => done,
         done = work => done,
     }
 }
@@ -60,11 +62,13 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
 /// Dispatches one connection by its first byte. Returns Some with the result if it was the control connection.
 async fn serve_tunnel(mut tunnel: Tunnel) -> Option<io::Result<()>> {
     match tunnel.read_u8().await.ok()? {
-        CONTROL_STREAM => return Some(serve_control(tunnel).await),
-        // A connection that fails or breaks off ends alone.
-        length => drop(tunnel_to_address(tunnel, length).await),
+        CONTROL_STREAM => Some(serve_control(tunnel).await),
+        address_len => {
+            // The failure of one connection doesn't end the helper.
+            let _ = tunnel_to_address(tunnel, address_len).await;
+            None
+        }
     }
-    None
 }
 
 /// A relay with its last applied state and last reported counters.
@@ -80,13 +84,12 @@ impl HostedRelay {
     fn open(port: u16) -> io::Result<Self> {
         let (dial, upstream) = watch::channel(None);
         let relay = Relay::listen_at(ListenAddress::of_container(port), upstream)?;
-        let (applied, reported, reported_trace) = Default::default();
         Ok(Self {
             relay,
             dial,
-            applied,
-            reported,
-            reported_trace,
+            applied: DesiredRelayState::default(),
+            reported: RelayStats::default(),
+            reported_trace: RelayTrace::default(),
         })
     }
 
@@ -94,38 +97,44 @@ impl HostedRelay {
         self.relay.set_faults(desired.faults);
         self.relay.set_trace(desired.trace);
         if desired.upstream != self.applied.upstream {
-            self.dial
-                .send_replace(desired.upstream.as_ref().map(|upstream| match upstream {
-                    RelayUpstream::At(address) => DialTarget::Tcp(*address),
-                    RelayUpstream::Down => DialTarget::Down,
-                }));
+            let target = desired.upstream.as_ref().map(|upstream| match upstream {
+                RelayUpstream::At(address) => DialTarget::Tcp(*address),
+                RelayUpstream::Down => DialTarget::Down,
+            });
+            self.dial.send_replace(target);
         }
-        if desired.hung_up > self.applied.hung_up {
+
+        if desired.close_requests > self.applied.close_requests {
             self.relay.close_all_connections();
         }
-        if desired.answers > self.applied.answers {
+        if desired.ready_signals > self.applied.ready_signals {
             self.relay.notify_upstream_ready();
         }
+
         self.applied = desired;
     }
 }
 
 async fn serve_control(control_tunnel: Tunnel) -> io::Result<()> {
     let (read, mut write) = split(control_tunnel);
-    let mut orders = BufReader::new(read).lines();
+    let mut requests = BufReader::new(read).lines();
     let mut relays: BTreeMap<u16, HostedRelay> = BTreeMap::new();
     let mut clock = interval(REPORT_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
-        let order = tokio::select! {
-            line = orders.next_line() => {
+        let request = tokio::select! {
+            line = requests.next_line() => {
                 let Some(line) = line? else { return Ok(()) };
                 Some(serde_json::from_str(&line)?)
             }
             _ = clock.tick() => None,
         };
-        match order {
-            Some(HelperRequest::Relay(port, None)) => drop(relays.remove(&port)),
+
+        match request {
+            Some(HelperRequest::Relay(port, None)) => {
+                relays.remove(&port);
+            }
             Some(HelperRequest::Relay(port, Some(desired))) => match relays.entry(port) {
                 Entry::Occupied(known) => known.into_mut().apply(desired),
                 Entry::Vacant(slot) => slot.insert(HostedRelay::open(port)?).apply(desired),
@@ -144,17 +153,23 @@ async fn send_changed_counters(
 ) -> io::Result<()> {
     let mut reports = Vec::new();
     for (port, hosted) in relays {
-        let now = hosted.relay.stats();
-        if std::mem::replace(&mut hosted.reported, now) != now {
-            reports.push(HelperReport::Passed(*port, now));
+        let stats = hosted.relay.stats();
+        if hosted.reported != stats {
+            hosted.reported = stats;
+            reports.push(HelperReport::Passed(*port, stats));
         }
+
         let seen = hosted.relay.trace();
         if hosted.reported_trace != seen {
             hosted.reported_trace.clone_from(&seen);
             reports.push(HelperReport::Traced(*port, seen));
         }
     }
-    reports.extend(sync_number.map(HelperReport::Counted));
+
+    if let Some(number) = sync_number {
+        reports.push(HelperReport::Counted(number));
+    }
+
     if reports.is_empty() {
         Ok(())
     } else {
@@ -162,12 +177,15 @@ async fn send_changed_counters(
     }
 }
 
-/// Connects to the address that comes first, confirms that by one byte, and then copies both ways.
-async fn tunnel_to_address(mut near: Tunnel, address_len: u8) -> io::Result<()> {
-    let mut to = vec![0; address_len.into()];
-    near.read_exact(&mut to).await?;
-    let to = String::from_utf8_lossy(&to).parse().map_err(io::Error::other)?;
-    let mut far = timeout(DIAL_TIMEOUT, connect_tcp(to)).await??;
-    near.write_u8(1).await?;
-    copy_bidirectional(&mut near, &mut far).await.map(drop)
+/// Reads an address from the tunnel, connects to it, confirms that with one byte, and then copies in both directions.
+async fn tunnel_to_address(mut tunnel: Tunnel, address_len: u8) -> io::Result<()> {
+    let mut address = vec![0; address_len.into()];
+    tunnel.read_exact(&mut address).await?;
+    let address = String::from_utf8_lossy(&address).parse().map_err(io::Error::other)?;
+
+    let mut upstream = timeout(DIAL_TIMEOUT, connect_tcp(address)).await??;
+    tunnel.write_u8(1).await?;
+
+    copy_bidirectional(&mut tunnel, &mut upstream).await?;
+    Ok(())
 }

@@ -10,21 +10,18 @@ use futures_util::TryStreamExt;
 
 use super::container::Container;
 use super::failure::{ErrorContext as _, none_if_not_found, runtime_error};
-use super::text::shell_quote;
-use crate::runtime::{NodeFile, NodePath, Result};
+use crate::{NodeFile, NodePath, Result, job};
 
 /// The first process of a node's container.
 pub(super) const ENTRYPOINT: [&str; 2] = ["/bin/sh", "/replab/node.sh"];
 pub(super) const DATA: &str = "/replab/data";
-/// A new data directory, until it replaces the node's.
-pub(super) const NEW_DATA: &str = "/replab/data.new";
 pub(super) const PRIVATE: &str = "/replab/private";
 /// Where the lab's store is mounted.
 pub(super) const STORE: &str = "/replab/store";
 /// Exists once a node's first files are written: see `node.sh`.
 const FILES_WRITTEN_MARK: &str = "/replab/laid";
-/// Not empty if the container is to be kept when it starts: see `node.sh`.
-const KEPT_MARK: &str = "/replab/held";
+/// Not empty if the container is to start without its server: see `node.sh`.
+const IDLE_MARK: &str = "/replab/held";
 const MAX_READ_BYTES: usize = 16 * 1024 * 1024;
 /// How often a file is requested if the answer makes no sense, and the pause between.
 const READ_TRIES: usize = 5;
@@ -44,33 +41,23 @@ pub(super) fn path_in_container(node_path: &NodePath) -> String {
     }
 }
 
-/// The path in the container. Fails if the name escapes its directory.
-fn checked_path(node_path: &NodePath) -> Result<String> {
-    if !node_path.stays_inside_its_dir() || node_path.name().contains('\0') {
-        return Err(runtime_error(
-            "write a file",
-            format!("`{}` leaves the node's directory", node_path.name()),
-        ));
-    }
-    Ok(path_in_container(node_path))
-}
-
 /// An archive under construction; one account owns all its entries.
 pub(super) struct TarArchive {
     tar: tar::Builder<Vec<u8>>,
     account: Account,
-    now: u64,
+    /// The modification time of every entry, in seconds since 1970.
+    modified_secs: u64,
 }
 
 impl TarArchive {
     pub(super) fn new(account: Account) -> Self {
-        let now = SystemTime::now()
+        let modified_secs = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since| since.as_secs());
         Self {
             tar: tar::Builder::new(Vec::new()),
             account,
-            now,
+            modified_secs,
         }
     }
 
@@ -84,16 +71,21 @@ impl TarArchive {
 
     pub(super) fn add_node_files(mut self, files: &[NodeFile]) -> Result<Self> {
         for NodeFile { path: node_path, text } in files {
-            let path = checked_path(node_path)?;
-            let base = path.len() - node_path.name().len();
-            for (at, _) in node_path.name().match_indices('/') {
-                self = self.add_dir(&path[..base + at])?;
+            let name = job::checked_name(node_path)?;
+            let path = path_in_container(node_path);
+
+            // Each directory in the name needs an entry of its own.
+            let name_start = path.len() - name.len();
+            for (slash, _) in name.match_indices('/') {
+                self = self.add_dir(&path[..name_start + slash])?;
             }
+
             self = self.add_file(&path, text)?;
         }
         Ok(self)
     }
 
+    /// Adds a node's first files, and then the mark that they are complete.
     pub(super) fn add_initial_files(self, files: &[NodeFile]) -> Result<Self> {
         self.add_node_files(files)?.add_file(FILES_WRITTEN_MARK, "")
     }
@@ -113,13 +105,9 @@ impl TarArchive {
         )
     }
 
-    pub(super) fn add_keep_container_flag(self, kept: bool) -> Result<Self> {
-        self.add_file(KEPT_MARK, if kept { "held" } else { "" })
-    }
-
-    /// Marks the container to start without its server, for a shell. Clearing the flag above clears this too.
-    pub(super) fn add_no_server_flag(self) -> Result<Self> {
-        self.add_file(KEPT_MARK, "idle")
+    /// Sets or clears the mark that makes the container's next start one without its server.
+    pub(super) fn add_idle_mark(self, is_idle: bool) -> Result<Self> {
+        self.add_file(IDLE_MARK, if is_idle { "idle" } else { "" })
     }
 
     fn add_entry(mut self, path: &str, mode: u32, kind: tar::EntryType, text: &str) -> Result<Self> {
@@ -128,7 +116,7 @@ impl TarArchive {
         header.set_mode(mode);
         header.set_uid(self.account.uid.into());
         header.set_gid(self.account.gid.into());
-        header.set_mtime(self.now);
+        header.set_mtime(self.modified_secs);
         header.set_size(text.len() as u64);
         self.tar
             .append_data(&mut header, path.trim_start_matches('/'), text.as_bytes())
@@ -137,6 +125,8 @@ impl TarArchive {
     }
 
     pub(super) async fn upload(self, container: &Container) -> Result<()> {
+        container.wait_for_cleanup_if_exited().await?;
+
         let Container { docker, id, what } = container;
         let bytes = Bytes::from(self.tar.into_inner().failed(what)?);
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
@@ -148,40 +138,33 @@ impl TarArchive {
 }
 
 /// A shell script that writes a node's first files, run by the server's own user.
-pub(super) fn file_writing_script(files: &[NodeFile]) -> Result<String> {
-    let mut script = String::new();
-    for NodeFile { path: node_path, text } in files {
-        let path = checked_path(node_path)?;
-        if text.contains('\0') {
-            return Err(runtime_error("write a file", "its text has a zero byte"));
-        }
-        if let Some((dir, _)) = path.rsplit_once('/').filter(|_| node_path.name().contains('/')) {
-            script += &format!("mkdir -p {} || exit 125\n", shell_quote(dir));
-        }
-        script += &format!("printf %s {} >{} || exit 125\n", shell_quote(text), shell_quote(&path));
-    }
+pub(super) fn first_files_script(files: &[NodeFile]) -> Result<String> {
+    let script = job::file_writing_script(files, DATA, PRIVATE)?;
     Ok(format!("{script}: >{FILES_WRITTEN_MARK}\n"))
 }
 
 /// The text of one file of a container. None only if the engine answers "not found". An answer without
 /// a complete file is requested again, and in the end it is an error.
 pub(super) async fn read_container_file(container: &Container, path: &str) -> Result<Option<String>> {
-    let (what, mut left) = (&container.what, READ_TRIES);
+    let what = &container.what;
+    let mut tries_left = READ_TRIES;
     loop {
-        left -= 1;
+        tries_left -= 1;
         let Some(packed) = none_if_not_found(download_tar(container, path).await, what)? else {
             // The container itself may be the missing thing.
             return container.inspect().await.map(|_| None);
         };
+
         if packed.len() > MAX_READ_BYTES {
             return Err(runtime_error(
                 what,
                 format!("{path} has more than {MAX_READ_BYTES} bytes"),
             ));
         }
+
         match unpack_single_file(&packed) {
             Ok(text) => return Ok(Some(text)),
-            Err(why) if left == 0 => {
+            Err(why) if tries_left == 0 => {
                 return Err(runtime_error(
                     what,
                     format!("the engine's answer can't be understood: {why}"),
@@ -189,11 +172,12 @@ pub(super) async fn read_container_file(container: &Container, path: &str) -> Re
             }
             Err(why) => tracing::debug!(what, path, %why, "the engine's answer can't be understood"),
         }
+
         tokio::time::sleep(READ_RETRY_DELAY).await;
     }
 }
 
-/// The engine's answer, cut soon after the size that may be read.
+/// Downloads a path as a tar archive, and stops as soon as that is larger than `MAX_READ_BYTES`.
 async fn download_tar(container: &Container, path: &str) -> std::result::Result<Vec<u8>, Error> {
     let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
     let mut parts = Box::pin(container.docker.download_from_container(&container.id, Some(options)));
@@ -220,6 +204,7 @@ fn unpack_single_file(tar_bytes: &[u8]) -> std::io::Result<String> {
             return Ok(String::from_utf8_lossy(&bytes).into_owned());
         }
     }
+
     Err(std::io::Error::other("there is no file in it"))
 }
 
@@ -267,17 +252,11 @@ mod tests {
 
     #[test]
     fn script_writes_marker_last() {
-        let text = "it's $HOME\nand `more`\n".to_owned();
-        let file = NodeFile {
-            path: NodePath::Data("conf.d/a.conf".into()),
-            text,
-        };
-        let generated = file_writing_script(&[file]).expect("a script");
-        assert!(
-            generated
-                .starts_with("mkdir -p '/replab/data/conf.d' || exit 125\nprintf %s 'it'\\''s $HOME\nand `more`\n' >")
+        let script = first_files_script(&[file(NodePath::Data("a.conf".into()))]).expect("a script");
+        assert_eq!(
+            script,
+            "printf %s 'x' >/replab/data/'a.conf' || exit 125\n: >/replab/laid\n"
         );
-        assert!(generated.ends_with("\n: >/replab/laid\n"));
     }
 
     fn packed(text: &str) -> Vec<u8> {
@@ -306,6 +285,7 @@ mod tests {
         assert_eq!(read_of(vec![missing()], 200).await.unwrap(), None);
         assert!(read_of(vec![missing()], 404).await.is_err(), "the container is missing");
         assert!(read_of(vec![(500, b"{}".to_vec())], 200).await.is_err());
+
         // Nothing at all, no file, half a file: the first may succeed on retry, otherwise it is an error.
         let empty = (200, Vec::new());
         assert_eq!(
@@ -319,12 +299,5 @@ mod tests {
         assert!(why.why.contains("there is no file in it"), "{why}");
         let short = packed(&"x".repeat(2000))[..1024].to_vec();
         assert!(read_of(vec![(200, short)], 200).await.is_err());
-    }
-
-    #[test]
-    fn path_traversal_is_rejected() {
-        for name in ["", "../x", "/etc/passwd", "a/../../b", "a//b", "."] {
-            assert!(checked_path(&NodePath::Data(name.into())).is_err(), "{name}");
-        }
     }
 }

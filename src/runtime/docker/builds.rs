@@ -1,5 +1,5 @@
-//! Finds and removes the working directories that killed image builds left, up to 1 GB each.
-//! The recipe and all its child processes hold a lock for each image, so a directory whose lock is free belongs to no running build.
+//! Finds and removes the working directories that killed image builds left, up to 1 GB each. The recipe and all its
+//! child processes hold a lock for each image, so a directory whose lock is free belongs to no running build.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::failure::{ErrorContext as _, runtime_error};
-use crate::runtime::{Leftover, Result, dir_entry_paths, is_own_dir};
+use crate::{Leftover, Result, dir_entry_paths, is_own_dir};
 
 /// The kind of these leftovers.
 pub const BUILD: &str = "image build";
-/// Prefix of the directories' names. The image's name follows as the recipe writes it, a dot, and `mktemp`'s random characters.
+/// Prefix of the directories' names. The image's name follows as the recipe writes it, a dot, and `mktemp`'s random
+/// characters.
 const PREFIX: &str = "replab-image.";
 const SUFFIX_LEN: usize = 8;
 const LOCKS: &str = "/run/replab-image";
@@ -21,17 +22,19 @@ const DEFAULT_TMPDIR: &str = "/var/tmp";
 /// The directories of this user's builds that no longer run.
 pub fn abandoned_builds() -> Vec<Leftover> {
     let mut named = vec![PathBuf::from(DEFAULT_TMPDIR)];
-    named.extend(
-        std::env::var_os("TMPDIR")
-            .map(PathBuf::from)
-            .filter(|parent| parent.is_absolute()),
-    );
+    if let Some(tmpdir) = std::env::var_os("TMPDIR").map(PathBuf::from)
+        && tmpdir.is_absolute()
+    {
+        named.push(tmpdir);
+    }
+
     let mut parents: Vec<PathBuf> = named
         .iter()
         .filter_map(|parent| fs::canonicalize(parent).ok())
         .collect();
     parents.sort();
     parents.dedup();
+
     let dirs = parents
         .iter()
         .flat_map(|parent| dir_entry_paths(parent))
@@ -40,21 +43,26 @@ pub fn abandoned_builds() -> Vec<Leftover> {
     finished.map(|dir| Leftover::abandoned_dir(BUILD, &dir)).collect()
 }
 
-/// Removes one after checking it again, while no build of that image can start.
+/// Removes a directory that [`abandoned_builds`] listed. Checks it again first, and holds the lock meanwhile, so that
+/// no build of that image can start.
 pub fn remove_build(leftover: &Leftover) -> Result<()> {
-    let (dir, what) = (Path::new(&leftover.id), format!("remove {}", leftover.name));
+    let dir = Path::new(&leftover.id);
+    let what = format!("remove {}", leftover.name);
     if fs::symlink_metadata(dir).is_err_and(|e| e.kind() == ErrorKind::NotFound) {
         return Ok(());
     }
+
     if !is_own_build_dir(dir) {
         return Err(runtime_error(
             what,
             "it isn't an image build's directory, or not this user's",
         ));
     }
+
     let BuildLock::Free(lock) = try_lock_build(Path::new(LOCKS), dir).failed(&what)? else {
         return Err(runtime_error(what, "a build of this image is in progress"));
     };
+
     unmount_below(dir).failed(&what)?;
     fs::remove_dir_all(dir).failed(&what)?;
     drop(lock);
@@ -67,8 +75,10 @@ fn is_own_build_dir(dir: &Path) -> bool {
 
 fn image_name_of_build_dir(dir: &Path) -> Option<&str> {
     let (image, random) = dir.file_name()?.to_str()?.strip_prefix(PREFIX)?.rsplit_once('.')?;
-    let plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-    (!image.is_empty() && plain(image) && random.len() == SUFFIX_LEN && plain(random)).then_some(image)
+    let is_plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    let is_image_name = !image.is_empty() && is_plain(image);
+    let is_random_suffix = random.len() == SUFFIX_LEN && is_plain(random);
+    (is_image_name && is_random_suffix).then_some(image)
 }
 
 enum BuildLock {
@@ -77,11 +87,14 @@ enum BuildLock {
     Held,
 }
 
+/// Tries to take the lock of the image that is built in `dir`.
 fn try_lock_build(locks_dir: &Path, dir: &Path) -> io::Result<BuildLock> {
-    let file = match File::open(locks_dir.join(format!("{}.lock", image_name_of_build_dir(dir).unwrap_or_default()))) {
+    let image = image_name_of_build_dir(dir).unwrap_or_default();
+    let file = match File::open(locks_dir.join(format!("{image}.lock"))) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(BuildLock::Free(None)),
         file => file?,
     };
+
     match file.try_lock() {
         Ok(()) => Ok(BuildLock::Free(Some(file))),
         Err(TryLockError::WouldBlock) => Ok(BuildLock::Held),
@@ -94,6 +107,7 @@ fn unmount_below(dir: &Path) -> io::Result<()> {
     for mounted in mount_points_under(dir) {
         Command::new("umount").arg("-l").arg(mounted).status()?;
     }
+
     let left = mount_points_under(dir);
     if left.is_empty() {
         Ok(())

@@ -9,7 +9,7 @@ use bollard::models::{
 };
 
 use super::labels;
-use crate::runtime::Owner;
+use crate::Owner;
 
 pub(super) const USER: &str = "postgres";
 /// The server's port in its container.
@@ -93,7 +93,8 @@ pub(super) fn offline_container_body(
     }
 }
 
-/// A container in a lab's network. `host_port` publishes the server's port at 127.0.0.1; if it is empty, the engine chooses one.
+/// A container in a lab's network. `host_port` publishes the server's port at 127.0.0.1; if it is empty, the engine
+/// chooses one.
 pub(super) fn networked_container_body(
     image: &str,
     volumes: &[String],
@@ -111,6 +112,7 @@ pub(super) fn networked_container_body(
         port_bindings,
         ..restricted_host_config(SERVER_LIMITS)
     };
+
     ContainerCreateBody {
         exposed_ports: Some(vec![TCP_PORT.to_owned()]),
         healthcheck: Some(HealthConfig {

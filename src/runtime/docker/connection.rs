@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::models::{SystemInfo, SystemInfoCgroupDriverEnum, SystemInfoCgroupVersionEnum};
+use bollard::models::SystemInfo;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 
 use super::failure::{Cause as _, ErrorContext as _, RESTART_HINT, error_with_hint};
 use super::host::{self, DEFAULT_SOCKET, EngineHost};
 use super::network;
 use super::ssh::SshForward;
-use crate::runtime::{Result, RuntimeError};
+use crate::{Result, RuntimeError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the answer to an ordinary request; streams may take longer.
@@ -30,7 +30,8 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Connects to the engine that `docker` itself would use: `DOCKER_HOST`, else the current context, else the usual socket.
+    /// Connects to the engine that `docker` itself would use: `DOCKER_HOST`, else the current context, else the usual
+    /// socket.
     pub async fn connect() -> Result<Self> {
         Self::connect_to_host(host::configured_engine_host()?).await
     }
@@ -64,15 +65,17 @@ impl Engine {
             }
             EngineHost::Tcp(..) => (PathBuf::new(), None),
         };
+
         let docker = build_client(&host, &socket, API_DEFAULT_VERSION)?;
         let negotiated = tokio::time::timeout(CONNECT_TIMEOUT, docker.negotiate_version()).await;
-        let restart = match host {
+        let restart_hint = match host {
             EngineHost::Socket(_) => RESTART_HINT,
             EngineHost::Ssh(_) | EngineHost::Tcp(..) => "check that an engine listens there",
         };
         let docker = negotiated
-            .map_err(|_| error_with_hint(OPERATION, format!("{host} doesn't answer"), restart))?
+            .map_err(|_| error_with_hint(OPERATION, format!("{host} doesn't answer"), restart_hint))?
             .map_err(|err| connect_error(&host, &err))?;
+
         let api = docker.client_version();
         if (api.major_version, api.minor_version) < MIN_API_VERSION {
             let why = format!(
@@ -81,6 +84,7 @@ impl Engine {
             );
             return Err(error_with_hint(OPERATION, why, "install Docker 20.10 or newer"));
         }
+
         Ok(Self {
             docker,
             host,
@@ -116,7 +120,8 @@ impl Engine {
         !matches!(self.host, EngineHost::Socket(_))
     }
 
-    /// Whether it listens at the usual socket and its networks are on this host: then the ports of its containers are too.
+    /// Whether it listens at the usual socket and its networks are on this host: then the ports of its containers are
+    /// too.
     pub(super) async fn is_local(&self) -> bool {
         let usual = [DEFAULT_SOCKET, "/run/docker.sock"]
             .iter()
@@ -133,13 +138,6 @@ impl Engine {
         image_storage_dir(&info).filter(|path| path.exists())
     }
 
-    /// Whether the engine may be unable to freeze containers (rootless, or without cgroups). A lab tries
-    /// that on every engine, but only for a new template.
-    pub async fn may_be_unable_to_pause(&self) -> bool {
-        let info = self.docker.info().await.unwrap_or_default();
-        is_rootless(&info) || info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE)
-    }
-
     /// Why containers can't be limited to a share of the processors, and what helps, if that is known beforehand.
     pub async fn cpu_limit_problem_and_hint(&self) -> Option<(&'static str, &'static str)> {
         let podman = podman_version(&self.docker).await;
@@ -151,7 +149,7 @@ impl Engine {
     }
 }
 
-/// Over the network with TLS if there are certificates, else unencrypted, as docker does it.
+/// Creates a client for this engine. As with `docker`, a TCP connection uses TLS only if there are certificates.
 fn build_client(host: &EngineHost, socket: &Path, version: &ClientVersion) -> Result<Docker> {
     let limit = REQUEST_TIMEOUT.as_secs();
     match host {
@@ -165,12 +163,16 @@ fn build_client(host: &EngineHost, socket: &Path, version: &ClientVersion) -> Re
 
 #[cfg(feature = "tls")]
 fn with_certificates(address: &str, dir: &Path, limit: u64, version: &ClientVersion) -> Result<Docker> {
-    let [key, certificate, authority] = ["key.pem", "cert.pem", "ca.pem"].map(|name| dir.join(name));
+    let key = dir.join("key.pem");
+    let certificate = dir.join("cert.pem");
+    let authority = dir.join("ca.pem");
+
     // An engine may not ask for a client certificate: then there is neither a key nor a certificate.
-    let has_own = key.exists() || certificate.exists();
-    let needed = [&authority, &key, &certificate]
-        .into_iter()
-        .take(if has_own { 3 } else { 1 });
+    let mut needed = vec![&authority];
+    if key.exists() || certificate.exists() {
+        needed.extend([&key, &certificate]);
+    }
+
     if let Some(missing) = needed.into_iter().find(|file| !file.exists()) {
         let hint =
             "set DOCKER_CERT_PATH=DIR to the directory with ca.pem, and cert.pem and key.pem if the engine needs them";
@@ -180,6 +182,7 @@ fn with_certificates(address: &str, dir: &Path, limit: u64, version: &ClientVers
             hint,
         ));
     }
+
     Docker::connect_with_ssl(address, &key, &certificate, &authority, limit, version).failed(OPERATION)
 }
 
@@ -218,18 +221,21 @@ fn connect_error(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeErro
     }
 }
 
-/// Docker's data directory, or containerd's, which holds the images since Docker 29. If Docker started containerd, that one is inside Docker's.
+/// Where the images are: in Docker's data directory or, since Docker 29, in containerd's. If Docker started containerd,
+/// containerd's directory is inside Docker's.
 fn image_storage_dir(info: &SystemInfo) -> Option<PathBuf> {
     let root = PathBuf::from(info.docker_root_dir.as_ref()?);
     let mut driver = info.driver_status.iter().flatten().flatten();
     if !driver.any(|word| word.starts_with("io.containerd.snapshotter")) {
         return Some(root);
     }
+
     let socket = info
         .containerd
         .as_ref()
         .and_then(|containerd| containerd.address.as_deref())
         .unwrap_or_default();
+
     Some(if socket.contains("/docker/") {
         root.join("containerd/daemon")
     } else {
@@ -242,7 +248,8 @@ fn cpu_limit_problem_and_hint(info: &SystemInfo, podman: Option<&str>) -> Option
         .unwrap_or_default()
         .split('.')
         .map_while(|part| part.parse::<u32>().ok());
-    if let (Some(major), Some(minor)) = (numbers.next(), numbers.next())
+    if let Some(major) = numbers.next()
+        && let Some(minor) = numbers.next()
         && (major, minor) < (5, 1)
     {
         return Some((
@@ -250,6 +257,7 @@ fn cpu_limit_problem_and_hint(info: &SystemInfo, podman: Option<&str>) -> Option
             "use Podman 5.1 or newer, or Docker",
         ));
     }
+
     let hint = "an engine without root needs the cpu controller: see \"Limiting resources\" in Docker's manual of the rootless mode";
     (info.cpu_cfs_quota == Some(false)).then_some(("it has no cpu controller", hint))
 }
@@ -261,20 +269,6 @@ pub(super) async fn podman_version(docker: &Docker) -> Option<String> {
         .into_iter()
         .find(|part| part.name.contains("Podman"))
         .map(|part| part.version)
-}
-
-fn is_rootless(info: &SystemInfo) -> bool {
-    info.security_options
-        .iter()
-        .flatten()
-        .any(|option| option.contains("rootless"))
-}
-
-/// Whether a refusal to freeze is final: for a rootless engine with cgroup v1, and for one without cgroups.
-pub(super) async fn can_never_pause_containers(docker: &Docker) -> bool {
-    let Ok(info) = docker.info().await else { return false };
-    let cgroup_v1 = info.cgroup_version == Some(SystemInfoCgroupVersionEnum::_1);
-    (is_rootless(&info) && cgroup_v1) || info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE)
 }
 
 #[cfg(test)]

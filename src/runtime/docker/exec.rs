@@ -10,9 +10,10 @@ use tokio::io::AsyncWrite;
 
 use super::container::Container;
 use super::failure::{ErrorContext as _, runtime_error};
-use crate::runtime::Result;
+use crate::Result;
 
-/// The engine holds back the first of the keys that detach from a terminal. By default that is Ctrl-P, which shells use.
+/// The engine holds back the first of the keys that detach from a terminal. By default that is Ctrl-P, which shells
+/// use.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-],ctrl-^,ctrl-]";
 
 pub(super) struct Exec {
@@ -41,7 +42,9 @@ impl Exec {
             ..CreateExecOptions::default()
         };
         let id = docker.create_exec(id, options).await.failed(what)?.id;
-        // Without `tty` here Docker frames a terminal's output too. Unframed output may look like a frame's header to bollard.
+
+        // Without `tty` here Docker frames a terminal's output too. Unframed output may look like a frame's header to
+        // bollard.
         match docker.start_exec(&id, None::<StartExecOptions>).await.failed(what)? {
             StartExecResults::Attached { input, output } => Ok(Self { id, input, output }),
             StartExecResults::Detached => Err(runtime_error(what, "the engine gave no streams")),

@@ -10,7 +10,7 @@ use tokio::sync::oneshot::error::RecvError;
 use tokio::task::JoinError;
 
 use super::text::escape_control_chars;
-use crate::runtime::{RuntimeError, install};
+use crate::{RuntimeError, install};
 
 pub(super) const START_HINT: &str = if cfg!(target_os = "macos") {
     "start your Docker application"
@@ -105,12 +105,14 @@ fn connection_error(err: &Error) -> String {
     format!("the connection to the engine failed: {innermost}")
 }
 
-/// Known error texts and their next steps. Only hints may depend on texts: each engine has its own.
+/// The next step for the user, if the error's text is a known one. Only hints may depend on such texts, because each
+/// engine has its own.
 fn hint_for_error(error_text: &str) -> Option<String> {
     if error_text.contains("no socket") {
         let install = install::docker_install_command().map(|command| format!("install it: {command}"));
         return install.or_else(|| Some(START_HINT.to_owned()));
     }
+
     let table = [
         (
             "Permission denied",
@@ -129,6 +131,7 @@ fn hint_for_error(error_text: &str) -> Option<String> {
         ),
         ("has active endpoints", ENDPOINTS_HINT),
     ];
+
     table
         .into_iter()
         .find(|(pattern, _)| error_text.contains(pattern))
@@ -171,6 +174,7 @@ mod tests {
             message,
         }
         .to_runtime_error("start p");
+
         assert_eq!(
             err.why,
             "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use"

@@ -17,10 +17,12 @@ pub(super) async fn query_free_bytes(docker: &Docker, container_id: &str) -> Opt
     let StartExecResults::Attached { mut output, .. } = started else {
         return None;
     };
+
     let mut text = String::new();
     while let Some(Ok(part)) = output.next().await {
         text.push_str(&part.to_string());
     }
+
     parse_df_available(&text)
 }
 

@@ -8,8 +8,8 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::failure::error_with_hint;
-use crate::runtime::hash::hex;
-use crate::runtime::{Result, dir_entry_paths};
+use crate::hash::hex;
+use crate::{Result, dir_entry_paths};
 
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 const OPERATION: &str = "find the Docker engine";
@@ -34,9 +34,12 @@ pub(super) struct SshLogin {
 }
 
 impl SshLogin {
+    /// The arguments of ssh that name this login; the last one is the destination.
     pub(super) fn ssh_args(&self) -> Vec<String> {
-        let port = self.port.map(|port| ["-p".to_owned(), port.to_string()]);
-        port.into_iter().flatten().chain([self.to.clone()]).collect()
+        match self.port {
+            Some(port) => vec!["-p".to_owned(), port.to_string(), self.to.clone()],
+            None => vec![self.to.clone()],
+        }
     }
 }
 
@@ -46,7 +49,10 @@ impl fmt::Display for EngineHost {
             Self::Socket(path) => write!(f, "{}", path.display()),
             Self::Ssh(SshLogin { to, port, .. }) => {
                 write!(f, "ssh://{to}")?;
-                port.map_or(Ok(()), |port| write!(f, ":{port}"))
+                if let Some(port) = port {
+                    write!(f, ":{port}")?;
+                }
+                Ok(())
             }
             Self::Tcp(address, _) => write!(f, "tcp://{address}"),
         }
@@ -67,13 +73,19 @@ fn resolve_engine_host(
     docker_config_dir: Option<&Path>,
 ) -> Result<EngineHost> {
     if let Some(host) = env_var("DOCKER_HOST") {
-        let named = env_var("DOCKER_CERT_PATH")
-            .map(PathBuf::from)
-            .or_else(|| docker_config_dir.map(Path::to_owned));
-        let certificates = named.filter(|_| env_var("DOCKER_TLS_VERIFY").is_some());
-        let is_unchecked = certificates.is_none() && env_var("DOCKER_TLS").is_some();
-        return reject_unverified_tls(parse(&host, "DOCKER_HOST", certificates)?, is_unchecked, "DOCKER_TLS");
+        let certificates = if env_var("DOCKER_TLS_VERIFY").is_some() {
+            env_var("DOCKER_CERT_PATH")
+                .map(PathBuf::from)
+                .or_else(|| docker_config_dir.map(Path::to_owned))
+        } else {
+            None
+        };
+        let skips_tls_verify = certificates.is_none() && env_var("DOCKER_TLS").is_some();
+
+        let host = parse(&host, "DOCKER_HOST", certificates)?;
+        return reject_unverified_tls(host, skips_tls_verify, "DOCKER_TLS");
     }
+
     let context = env_var("DOCKER_CONTEXT").or_else(|| current_context(docker_config_dir?));
     match (context, docker_config_dir) {
         (Some(name), Some(dir)) if name != "default" => host_of_docker_context(dir, &name),
@@ -91,18 +103,16 @@ fn reject_unverified_tls(host: EngineHost, skips_tls_verify: bool, setting_name:
     Ok(host)
 }
 
+/// Parses an engine's address as `docker` does. `setting_name` says in an error where the address came from.
 fn parse(host: &str, setting_name: &str, certificates: Option<PathBuf>) -> Result<EngineHost> {
     let text = host.trim();
     let is_path = ["/", "./", "../"].iter().any(|prefix| text.starts_with(prefix));
-    let (kind, rest) = text
-        .split_once("://")
-        .unwrap_or((if is_path { "unix" } else { "tcp" }, text));
-    let found = match kind {
-        "unix" => Some(EngineHost::Socket(PathBuf::from(if rest.is_empty() {
-            DEFAULT_SOCKET
-        } else {
-            rest
-        }))),
+    let default_scheme = if is_path { "unix" } else { "tcp" };
+    let (scheme, rest) = text.split_once("://").unwrap_or((default_scheme, text));
+
+    let found = match scheme {
+        "unix" if rest.is_empty() => Some(EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET))),
+        "unix" => Some(EngineHost::Socket(PathBuf::from(rest))),
         "ssh" => parse_ssh_login(rest).map(EngineHost::Ssh),
         "tcp" => parse_tcp_address(rest).map(|address| EngineHost::Tcp(address, certificates)),
         "http" | "https" if !rest.is_empty() => {
@@ -110,6 +120,7 @@ fn parse(host: &str, setting_name: &str, certificates: Option<PathBuf>) -> Resul
         }
         _ => None,
     };
+
     found.ok_or_else(|| {
         error_with_hint(
             OPERATION,
@@ -122,12 +133,15 @@ fn parse(host: &str, setting_name: &str, certificates: Option<PathBuf>) -> Resul
 /// Parses `[HOST][:PORT][/PATH]`, with docker's defaults for missing parts.
 fn parse_tcp_address(text: &str) -> Option<String> {
     let (host, port, path) = split_host_port_path(text);
-    let (host, port) = (
-        if host.is_empty() { "localhost" } else { host },
-        port.filter(|port| !port.is_empty()).unwrap_or("2375"),
-    );
-    let is_name = !host.contains(char::is_whitespace) && (host.starts_with('[') || !host.contains(':'));
-    (is_name && port.parse::<u16>().is_ok()).then(|| format!("{host}:{port}{}", path.trim_end_matches('/')))
+    let host = if host.is_empty() { "localhost" } else { host };
+    let port = port.filter(|port| !port.is_empty()).unwrap_or("2375");
+
+    let is_valid_host = !host.contains(char::is_whitespace) && (host.starts_with('[') || !host.contains(':'));
+    if !is_valid_host || port.parse::<u16>().is_err() {
+        return None;
+    }
+
+    Some(format!("{host}:{port}{}", path.trim_end_matches('/')))
 }
 
 /// Parses `[USER@]HOST[:PORT][/PATH]`.
@@ -135,10 +149,14 @@ fn parse_ssh_login(text: &str) -> Option<SshLogin> {
     let (to, port, path) = split_host_port_path(text);
     let port = port.map(str::parse).transpose().ok()?;
     let to = to.replace(['[', ']'], "");
+
     // ssh would take a name that starts with `-` for an option.
-    let named = !to.is_empty() && !to.starts_with('-') && !to.ends_with('@') && !to.contains(char::is_whitespace);
+    if to.is_empty() || to.starts_with('-') || to.ends_with('@') || to.contains(char::is_whitespace) {
+        return None;
+    }
+
     let socket = if path.len() > 1 { path } else { DEFAULT_SOCKET };
-    named.then(|| SshLogin {
+    Some(SshLogin {
         to,
         port,
         socket: PathBuf::from(socket),
@@ -167,15 +185,18 @@ fn current_context(dir: &Path) -> Option<String> {
         .map(str::to_owned)
 }
 
-/// The engine of a context. The contexts' directories have hashes as names; each `meta.json` has the name of its context.
+/// The engine of a context. The contexts' directories have hashes as names; each `meta.json` has the name of its
+/// context.
 fn host_of_docker_context(dir: &Path, name: &str) -> Result<EngineHost> {
     let mut contexts = dir_entry_paths(&dir.join("contexts/meta")).filter_map(|one| read_json(&one.join("meta.json")));
     let context = contexts.find(|context| context["Name"] == name).unwrap_or_default();
-    let (endpoint, source) = (&context["Endpoints"]["docker"], format!("the Docker context {name}"));
+    let endpoint = &context["Endpoints"]["docker"];
+    let source = format!("the Docker context {name}");
     let Some(host) = endpoint["Host"].as_str().filter(|host| !host.is_empty()) else {
         let why = format!("{source} isn't known, or names no engine");
         return Err(error_with_hint(OPERATION, why, "docker context ls shows the contexts"));
     };
+
     let certificates = dir.join("contexts/tls").join(hex(&Sha256::digest(name))).join("docker");
     let host = parse(host, &source, certificates.exists().then_some(certificates))?;
     reject_unverified_tls(host, endpoint["SkipTLSVerify"] == true, &source)
@@ -311,6 +332,7 @@ mod tests {
         .expect("a file");
         let there = |keys| EngineHost::Tcp("there:2376".to_owned(), keys);
         assert_eq!(chosen(&[], Some(dir.path())).expect("a host"), there(None));
+
         // Docker names the directory after the SHA-256 of the context's name.
         let keys = "contexts/tls/3fd30542fe3f61b14bd4a4b2dc0b6fb30fa6f63ebce52dd1778aaa8c4dc02cff/docker";
         std::fs::create_dir_all(dir.path().join(keys)).expect("directories");

@@ -6,13 +6,14 @@ use bollard::Docker;
 use bollard::models::{ContainerCreateBody, ImageInspect};
 use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::StreamExt;
+use replab_model::POSTGRES;
+use replab_pg::versions;
 
 use super::confine;
 use super::connection::Engine;
 use super::container::Container;
 use super::failure::{error_with_hint, none_if_not_found, runtime_error};
-use crate::model::POSTGRES;
-use crate::runtime::{Result, owner, versions};
+use crate::{Result, owner};
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -35,8 +36,11 @@ impl Default for ImageChoice {
 
 impl ImageChoice {
     fn candidate_image_names(&self) -> Vec<String> {
-        let built = self.explicit.is_none().then(|| self.locally_built_image_name());
-        [self.registry_image_name()].into_iter().chain(built).collect()
+        let mut names = vec![self.registry_image_name()];
+        if self.explicit.is_none() {
+            names.push(self.locally_built_image_name());
+        }
+        names
     }
 
     pub(super) fn registry_image_name(&self) -> String {
@@ -92,12 +96,14 @@ async fn validate_postgres_image(docker: &Docker, name: String, found: ImageInsp
         .iter()
         .flatten()
         .find_map(|pair| pair.strip_prefix("PG_MAJOR="));
+
     let major = match declared.and_then(|major| major.parse().ok()) {
         Some(major) => major,
         None => query_postgres_major(docker, &id, &volumes, &what).await?,
     };
     let warning = versions::check_major_with_warning(major)
         .map_err(|why| error_with_hint(&what, why, "choose another version: --postgres 18"))?;
+
     Ok(Image {
         name,
         id,
@@ -107,7 +113,8 @@ async fn validate_postgres_image(docker: &Docker, name: String, found: ImageInsp
     })
 }
 
-/// Runs `postgres --version` in a container of that image. There is no lab yet, so this process alone is the container's owner.
+/// Runs `postgres --version` in a container of that image. There is no lab yet, so this process alone is the
+/// container's owner.
 async fn query_postgres_major(docker: &Docker, image: &str, volumes: &[String], operation: &str) -> Result<u32> {
     let body = confine::offline_container_body(
         image,
@@ -115,14 +122,17 @@ async fn query_postgres_major(docker: &Docker, image: &str, volumes: &[String], 
         &["postgres"],
         &owner::this_process_as_owner(owner::new_lab_id()),
     );
+
     let body = ContainerCreateBody {
         cmd: Some(vec!["--version".to_owned()]),
         ..body
     };
+
     let container = Container::create(docker, body, operation).await?;
     let output = run_and_capture_output(&container).await;
     container.remove().await?;
     let output = output?;
+
     let major = versions::parse_version(&output).map(|(_, major)| major);
     major.ok_or_else(|| runtime_error(operation, format!("`postgres --version` says: {output}")))
 }
@@ -131,17 +141,14 @@ async fn query_postgres_major(docker: &Docker, image: &str, volumes: &[String], 
 async fn run_and_capture_output(container: &Container) -> Result<String> {
     container.start().await?;
     container.wait_for_exit_code_within(VERSION_TIMEOUT).await?;
+
     let options = LogsOptionsBuilder::new().stdout(true).stderr(true).build();
     let parts = container
         .docker
         .logs(&container.id, Some(options))
         .filter_map(async |part| part.ok());
-    Ok(parts
-        .map(|part| part.to_string())
-        .collect::<String>()
-        .await
-        .trim()
-        .to_owned())
+    let output: String = parts.map(|part| part.to_string()).collect().await;
+    Ok(output.trim().to_owned())
 }
 
 #[cfg(test)]

@@ -2,14 +2,16 @@
 
 use std::collections::HashMap;
 
-use crate::model::NodeName;
-pub(super) use crate::runtime::owner::label::LAB;
-use crate::runtime::{Owner, owner};
+use replab_model::NodeName;
+
+pub(super) use crate::owner::label::LAB;
+use crate::{Owner, owner};
 
 pub(super) const NODE: &str = "replab.node";
 /// The hash of a template image, or the tag of a relay image.
 pub(super) const TEMPLATE: &str = "replab.template";
-/// The owner, as JSON, of a container that builds a template. Blank in the resulting image, because containers inherit their image's labels.
+/// The owner, as JSON, of a container that builds a template. Blank in the resulting image, because containers inherit
+/// their image's labels.
 pub(super) const MAKER: &str = "replab.maker";
 
 pub(super) type Labels = HashMap<String, String>;
@@ -53,7 +55,7 @@ pub(super) fn label_filter(label: &str) -> HashMap<String, Vec<String>> {
     HashMap::from([("label".to_owned(), vec![label.to_owned()])])
 }
 
-/// The label and value of a lab, for `filter`.
+/// The label and value of a lab, for [`label_filter`].
 pub(super) fn lab_label_selector(lab_id: &str) -> String {
     format!("{LAB}={lab_id}")
 }
@@ -63,7 +65,9 @@ mod tests {
     use super::*;
 
     fn sample_owner() -> Owner {
-        let (lab, boot_id, pid_ns) = ("0011aabb".into(), "boot".into(), "pid:[1]".into());
+        let lab = "0011aabb".into();
+        let boot_id = "boot".into();
+        let pid_ns = "pid:[1]".into();
         Owner {
             lab,
             pid: 7,

@@ -10,14 +10,15 @@ use super::container::Container;
 use super::failure::{ErrorContext as _, none_if_not_found, runtime_error};
 use super::labels::{self, Labels};
 use super::{listing, network, store};
-use crate::runtime::{Leftover, Owner, Result};
+use crate::{Leftover, Owner, Result};
 
 const CONTAINER: &str = "container";
 const NETWORK: &str = "network";
 const VOLUME: &str = "volume";
 const TEMPLATE_IMAGE: &str = "template image";
 
-/// The containers, networks and volumes of all labs, containers first, because what they use can't be removed. `alive` reports whether an owner still runs.
+/// The containers, networks and volumes of all labs. Containers come first, because what they use can't be removed
+/// before them.
 pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> bool) -> Result<Vec<Leftover>> {
     let docker = &engine.docker;
     let (nodes, makers, networks, volumes) = tokio::try_join!(
@@ -26,12 +27,14 @@ pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> 
         list_labelled_networks(docker, labels::LAB),
         store::list(docker, labels::LAB)
     )?;
+
     let volumes = volumes.into_iter().map(|volume| DockerResource {
         kind: VOLUME,
         id: volume.name.clone(),
         name: volume.name,
         labels: volume.labels,
     });
+
     // Nodes have a blank `MAKER` label and are in the first list already.
     let makers = makers
         .into_iter()
@@ -42,6 +45,7 @@ pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> 
         .chain(networks)
         .chain(volumes)
         .filter(|found| labels::has_replab_label(&found.labels));
+
     let leftover = |DockerResource { kind, id, name, labels }| {
         let owner = labels::owner_of(&labels);
         Leftover {
@@ -98,22 +102,25 @@ pub async fn remove(engine: &Engine, leftover: &Leftover) -> Result<()> {
     }
 }
 
+/// Removes all containers, networks and volumes of one lab.
 pub(super) async fn remove_lab(docker: &Docker, lab_id: &str) -> Result<()> {
-    let ours = |labels: &Labels| labels::non_empty_value(labels, labels::LAB) == Some(lab_id);
+    let is_of_lab = |labels: &Labels| labels::non_empty_value(labels, labels::LAB) == Some(lab_id);
     let label = labels::lab_label_selector(lab_id);
-    let found = list_labelled_containers(docker, &label).await?;
-    let removed = join_all(
-        found
-            .iter()
-            .map(|container| remove_container(docker, &container.id, ours)),
-    )
-    .await;
+
+    let containers = list_labelled_containers(docker, &label).await?;
+    let removals = containers
+        .iter()
+        .map(|container| remove_container(docker, &container.id, is_of_lab));
+    let removed = join_all(removals).await;
+
     for found in list_labelled_networks(docker, &label).await? {
-        network::remove(docker, &found.id, ours).await?;
+        network::remove(docker, &found.id, is_of_lab).await?;
     }
+
     removed.into_iter().collect::<Result<()>>()?;
+
     for found in store::list(docker, &label).await? {
-        store::remove(docker, &found.name, ours).await?;
+        store::remove(docker, &found.name, is_of_lab).await?;
     }
     Ok(())
 }
@@ -137,10 +144,8 @@ async fn list_labelled_containers(docker: &Docker, label: &str) -> Result<Vec<Do
             .into_iter()
             .next()
             .unwrap_or_default();
-        let (name, labels) = (
-            name.trim_start_matches('/').to_owned(),
-            container.labels.unwrap_or_default(),
-        );
+        let name = name.trim_start_matches('/').to_owned();
+        let labels = container.labels.unwrap_or_default();
         Some(DockerResource {
             kind: CONTAINER,
             id: container.id?,
@@ -153,7 +158,8 @@ async fn list_labelled_containers(docker: &Docker, label: &str) -> Result<Vec<Do
 
 async fn list_labelled_networks(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
     let found = network::list(docker, label).await?.into_iter().filter_map(|network| {
-        let (name, labels) = (network.name.unwrap_or_default(), network.labels.unwrap_or_default());
+        let name = network.name.unwrap_or_default();
+        let labels = network.labels.unwrap_or_default();
         Some(DockerResource {
             kind: NETWORK,
             id: network.id?,
@@ -175,6 +181,7 @@ async fn remove_container(docker: &Docker, id: &str, labels_match: impl Fn(&Labe
     if !labels_match(&labels) {
         return Err(runtime_error(container.what, "it doesn't carry replab's label"));
     }
+
     container.remove().await
 }
 
@@ -183,10 +190,12 @@ async fn remove_template(docker: &Docker, id: &str) -> Result<()> {
     let Some(found) = none_if_not_found(docker.inspect_image(id).await, &what)? else {
         return Ok(());
     };
+
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
     if found.id.as_deref() != Some(id) || labels::non_empty_value(&labels, labels::TEMPLATE).is_none() {
         return Err(runtime_error(what, "it doesn't carry replab's label"));
     }
+
     let options = RemoveImageOptionsBuilder::new().force(false).build();
     none_if_not_found(docker.remove_image(id, Some(options), None).await, &what).map(drop)
 }

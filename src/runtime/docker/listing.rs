@@ -28,21 +28,25 @@ pub(super) async fn list_containers(docker: &Docker, label: &str) -> Result<Vec<
     }
 }
 
-/// Podman's `stopped` means ended and not cleaned up yet: such a container never restarts automatically. Any other unknown state becomes none.
 fn parse_container_list(contents: &str) -> Option<Vec<ContainerSummary>> {
-    let all: Vec<Value> = serde_json::from_str(contents).ok()?;
-    let one = |mut container: Value| {
-        serde_json::from_value(container.clone()).ok().or_else(|| {
-            let state = container.get_mut("State")?;
-            *state = if *state == "stopped" {
-                "exited".into()
-            } else {
-                Value::Null
-            };
-            serde_json::from_value(container).ok()
-        })
+    let containers: Vec<Value> = serde_json::from_str(contents).ok()?;
+    containers.into_iter().map(parse_container).collect()
+}
+
+/// Parses one container, whatever its state is. Podman's `stopped` means ended and not cleaned up yet, so it counts as
+/// `exited`. Any other unknown state becomes None.
+fn parse_container(mut container: Value) -> Option<ContainerSummary> {
+    if let Ok(summary) = serde_json::from_value(container.clone()) {
+        return Some(summary);
+    }
+
+    let state = container.get_mut("State")?;
+    *state = if *state == "stopped" {
+        "exited".into()
+    } else {
+        Value::Null
     };
-    all.into_iter().map(one).collect()
+    serde_json::from_value(container).ok()
 }
 
 #[cfg(test)]

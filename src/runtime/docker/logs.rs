@@ -1,21 +1,24 @@
-//! Follows the server logs of containers and reports them in batches, thinned if there are too many lines.
+//! Follows the output of containers. The server's log is reported in batches, thinned if there are too many lines. The
+//! lines of `node.sh` go to the node's supervisor.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::StreamExt;
 use jiff::Timestamp;
+use replab_model::NodeName;
+use replab_model::nodes::sample::LogLine;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::container::Container;
-use crate::model::NodeName;
-use crate::model::nodes::sample::LogLine;
-use crate::runtime::events::EventSender;
-use crate::runtime::{RuntimeEvent, log_line};
+use super::supervisor::Supervisor;
+use crate::events::EventSender;
+use crate::{RuntimeEvent, log_line};
 
 /// Lines within this time after the first are one batch.
 const BATCH_TIME: Duration = Duration::from_millis(100);
@@ -30,24 +33,25 @@ pub(super) struct LogFollower {
 }
 
 impl LogFollower {
-    pub(super) fn new(container: Container, node: NodeName, events: EventSender) -> Self {
+    pub(super) fn new(container: Container, node: NodeName, supervisor: Arc<Supervisor>, events: EventSender) -> Self {
         let started = Arc::new(Notify::new());
         let starts = Arc::clone(&started);
         let task = tokio::spawn(async move {
-            let mut cursor = LogCursor::default();
+            let mut cursors = Cursors::default();
             // The stream of lines ends when the container stops, and a new one opens at each start.
             loop {
                 starts.notified().await;
-                forward_container_log(&container, &node, &events, &mut cursor).await;
+                forward_container_log(&container, &node, &supervisor, &events, &mut cursors).await;
             }
         });
+
         Self {
             started,
             _task: AbortOnDropHandle::new(task),
         }
     }
 
-    /// The container was started: resumes where the last log ended.
+    /// The container runs: if its stream has ended, a new one resumes where that ended.
     pub(super) fn resume(&self) {
         self.started.notify_one();
     }
@@ -65,6 +69,15 @@ struct LogCursor {
 }
 
 impl LogCursor {
+    /// The text after the engine's timestamp; None if the line was read before. A line without a timestamp is new.
+    fn unseen_text<'a>(&mut self, timestamped_line: &'a str) -> Option<&'a str> {
+        let (stamp, text) = timestamped_line
+            .split_once(' ')
+            .unwrap_or((timestamped_line.trim_end(), ""));
+        let is_seen = stamp.parse().is_ok_and(|stamp| !self.advance_if_unseen(stamp));
+        (!is_seen).then_some(text)
+    }
+
     /// Records a line's timestamp; false if the line was read before.
     fn advance_if_unseen(&mut self, stamp: Timestamp) -> bool {
         match stamp.cmp(&self.stamp) {
@@ -79,31 +92,55 @@ impl LogCursor {
                 self.lines = 0;
             }
         }
+
         self.lines += 1;
         self.repeated = self.lines;
         true
     }
 }
 
-/// Reports the lines of the container's log until it stops.
-async fn forward_container_log(container: &Container, node: &NodeName, events: &EventSender, cursor: &mut LogCursor) {
-    cursor.repeated = 0;
+/// The engine stamps the two streams separately, so the timestamps of one may be older than those of the other.
+#[derive(Debug, Default)]
+struct Cursors {
+    stdout: LogCursor,
+    stderr: LogCursor,
+}
+
+/// Passes on the container's output until it stops.
+async fn forward_container_log(
+    container: &Container,
+    node: &NodeName,
+    supervisor: &Supervisor,
+    events: &EventSender,
+    cursors: &mut Cursors,
+) {
+    cursors.stdout.repeated = 0;
+    cursors.stderr.repeated = 0;
+    let since = cursors.stdout.stamp.max(cursors.stderr.stamp).as_second() - 1;
     let options = LogsOptionsBuilder::new()
         .follow(true)
-        // Servers log to standard error; standard output has the reports to `kept_container`.
+        .stdout(true)
         .stderr(true)
         .timestamps(true)
-        .since(i32::try_from(cursor.stamp.as_second()).unwrap_or(0))
+        .since(i32::try_from(since.max(0)).unwrap_or(0))
         .build();
     let mut parts = Box::pin(container.docker.logs(&container.id, Some(options)));
     let mut batch = LogBatch::default();
+
     loop {
         let part = match batch.due {
             Some(due) => timeout_at(due, parts.next()).await,
             None => Ok(parts.next().await),
         };
         match part {
-            Ok(Some(Ok(part))) => batch.add_if_unseen(cursor, &String::from_utf8_lossy(part.as_ref())),
+            Ok(Some(Ok(LogOutput::StdOut { message }))) => {
+                if let Some(line) = cursors.stdout.unseen_text(&String::from_utf8_lossy(&message)) {
+                    // A server's last lines say why it has ended.
+                    batch.flush_as_event(node, events).await;
+                    supervisor.on_line(line).await;
+                }
+            }
+            Ok(Some(Ok(part))) => batch.add_if_unseen(&mut cursors.stderr, &String::from_utf8_lossy(part.as_ref())),
             Ok(_) => return batch.flush_as_event(node, events).await,
             Err(_due) => batch.flush_as_event(node, events).await,
         }
@@ -127,13 +164,10 @@ impl LogBatch {
 
     /// Adds a line, which starts with the engine's timestamp, unless it was read before.
     fn add_if_unseen(&mut self, cursor: &mut LogCursor, timestamped_line: &str) {
-        let (stamp, line) = timestamped_line
-            .split_once(' ')
-            .unwrap_or((timestamped_line.trim_end(), ""));
-        // A line without a timestamp counts as new.
-        if stamp.parse().is_ok_and(|stamp| !cursor.advance_if_unseen(stamp)) {
+        let Some(line) = cursor.unseen_text(timestamped_line) else {
             return;
-        }
+        };
+
         self.due.get_or_insert_with(|| Instant::now() + BATCH_TIME);
         if self.lines.len() < BATCH_LINES {
             self.lines.push(log_line::parse_log_line(line));
@@ -162,7 +196,8 @@ mod tests {
 
     #[test]
     fn lines_are_deduplicated_and_floods_are_counted() {
-        let (mut batch, mut cursor) = (LogBatch::default(), LogCursor::default());
+        let mut batch = LogBatch::default();
+        let mut cursor = LogCursor::default();
         batch.add_if_unseen(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
         batch.take_lines();
         cursor.repeated = 0;
@@ -171,6 +206,7 @@ mod tests {
         for n in 0..(BATCH_LINES + 3) {
             batch.add_if_unseen(&mut cursor, &format!("2026-11-23T14:00:01.{n:09}Z x [1] LOG:  {n}\n"));
         }
+
         let lines = batch.take_lines();
         assert_eq!((lines[0].severity.as_str(), lines[0].text.as_str()), ("LOG", "0"));
         assert_eq!(lines.len(), BATCH_LINES + 1);
@@ -180,7 +216,8 @@ mod tests {
 
     #[test]
     fn lines_with_the_same_stamp_all_count() {
-        let (mut batch, mut cursor) = (LogBatch::default(), LogCursor::default());
+        let mut batch = LogBatch::default();
+        let mut cursor = LogCursor::default();
         let texts = |batch: &mut LogBatch| batch.take_lines().into_iter().map(|line| line.text).collect::<Vec<_>>();
         let add = |batch: &mut LogBatch, cursor: &mut LogCursor, second: u32, text: &str| {
             batch.add_if_unseen(cursor, &format!("2026-11-23T14:00:0{second}Z LOG:  {text}\n"));
@@ -188,12 +225,14 @@ mod tests {
         for text in ["a", "b", "b"] {
             add(&mut batch, &mut cursor, 1, text);
         }
+
         assert_eq!(texts(&mut batch), ["a", "b", "b"]);
         // The stream restarts: earlier lines are repeated, followed by a new one with the same timestamp.
         cursor.repeated = 0;
         for (second, text) in [(0, "old"), (1, "a"), (1, "b"), (1, "b"), (1, "c"), (2, "d"), (2, "d")] {
             add(&mut batch, &mut cursor, second, text);
         }
+
         assert_eq!(texts(&mut batch), ["c", "d", "d"]);
     }
 }

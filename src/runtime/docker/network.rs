@@ -11,12 +11,12 @@ use bollard::models::{
 use bollard::query_parameters::{EventsOptionsBuilder, ListNetworksOptionsBuilder};
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt as _, StreamExt as _};
+use replab_relay::{ListenAddress, Subnet};
 use tokio_util::task::TaskTracker;
 
 use super::failure::{Cause as _, ErrorContext as _, error_with_hint, is_refusal, none_if_not_found, runtime_error};
 use super::labels;
-use crate::relay::{ListenAddress, Subnet};
-use crate::runtime::{Owner, Result};
+use crate::{Owner, Result};
 
 /// How many subnets are tried if the engine has none left of its own.
 const SUBNET_TRIES: usize = 16;
@@ -41,7 +41,8 @@ impl LabNetwork {
     }
 }
 
-/// The network while it is being created. That takes an engine an eighth of a second, and only the start of a container has to wait for it.
+/// The network while it is being created. That takes an engine an eighth of a second, and only the start of a container
+/// has to wait for it.
 pub(super) type PendingNetwork = Shared<BoxFuture<'static, Result<LabNetwork>>>;
 
 pub(super) fn lab_network_name(owner: &Owner) -> String {
@@ -69,14 +70,12 @@ pub(super) fn spawn_find_or_create(docker: &Docker, owner: &Owner, tasks: &TaskT
 
 async fn find_or_create_network(docker: Docker, owner: Owner) -> Result<LabNetwork> {
     let what = format!("create network {}", lab_network_name(&owner));
-    let id = match list(&docker, &labels::lab_label_selector(&owner.lab))
-        .await?
-        .into_iter()
-        .find_map(|network| network.id)
-    {
+    let existing = list(&docker, &labels::lab_label_selector(&owner.lab)).await?;
+    let id = match existing.into_iter().find_map(|network| network.id) {
         Some(id) => id,
         None => create_lab_network(&docker, &owner, &what).await?,
     };
+
     let found = docker.inspect_network(&id, None).await.failed(&what)?;
     Ok(LabNetwork {
         id,
@@ -93,25 +92,25 @@ pub(super) async fn is_default_network_local(docker: &Docker) -> bool {
         .is_ok_and(|found| is_on_this_host(&found))
 }
 
-/// Whether a network's bridge and gateway address are on this host. The address alone proves nothing: two engines may use the same.
+/// Whether a network's bridge and gateway address are on this host. The address alone proves nothing: two engines may
+/// use the same.
 fn is_on_this_host(found: &NetworkInspect) -> bool {
-    let named = found
-        .options
-        .as_ref()
-        .and_then(|options| options.get("com.docker.network.bridge.name"))
-        .cloned();
-    let default_name = || {
-        found
-            .id
-            .as_ref()
-            .and_then(|id| id.get(..12))
-            .map(|id| format!("br-{id}"))
-    };
     let interfaces = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap_or_default();
-    named
-        .or_else(default_name)
-        .is_some_and(|bridge| has_interface(&interfaces, &bridge))
-        && gateway_and_subnet(found).is_some_and(|(gateway, _)| is_own_address(gateway))
+    let has_bridge = bridge_name(found).is_some_and(|bridge| has_interface(&interfaces, &bridge));
+
+    has_bridge && gateway_and_subnet(found).is_some_and(|(gateway, _)| is_own_address(gateway))
+}
+
+/// The name of a network's bridge interface: the configured one, else the one that Docker derives from the id.
+fn bridge_name(network: &NetworkInspect) -> Option<String> {
+    if let Some(options) = &network.options
+        && let Some(name) = options.get("com.docker.network.bridge.name")
+    {
+        return Some(name.clone());
+    }
+
+    let short_id = network.id.as_ref()?.get(..12)?;
+    Some(format!("br-{short_id}"))
 }
 
 /// Parses /proc/net/dev: after two header lines, each line starts with a name and a colon.
@@ -141,7 +140,9 @@ async fn create_lab_network(docker: &Docker, owner: &Owner, operation: &str) -> 
         Err(err) if is_refusal(&err) => err.to_runtime_error(operation),
         created => return Ok(created.failed(operation)?.id),
     };
-    // Most likely the engine has no subnet left, or its subnet overlaps with another. Each engine words that differently, so try other subnets.
+
+    // Most likely the engine has no subnet left, or its subnet overlaps with another. Each engine words that
+    // differently, so try other subnets.
     for _ in 0..SUBNET_TRIES {
         let subnet = format!("10.{}.{}.0/24", fastrand::u8(100..=250), fastrand::u8(..));
         match docker.create_network(network_create_request(owner, Some(subnet))).await {
@@ -149,15 +150,13 @@ async fn create_lab_network(docker: &Docker, owner: &Owner, operation: &str) -> 
             created => return Ok(created.failed(operation)?.id),
         }
     }
+
     let why = format!("{}; nor does it take any of {SUBNET_TRIES} other subnets", refused.why);
-    Err(error_with_hint(
-        operation,
-        why,
-        refused
-            .hint
-            .as_deref()
-            .unwrap_or("remove networks that nothing uses: docker network prune"),
-    ))
+    let hint = refused
+        .hint
+        .as_deref()
+        .unwrap_or("remove networks that nothing uses: docker network prune");
+    Err(error_with_hint(operation, why, hint))
 }
 
 fn network_create_request(owner: &Owner, subnet: Option<String>) -> NetworkCreateRequest {
@@ -195,6 +194,7 @@ pub(super) async fn wait_until_container_joins(docker: &Docker, network: &str, c
         ("network", vec![network]),
     ]);
     let mut events = pin!(docker.events(Some(EventsOptionsBuilder::new().filters(&filters).build())));
+
     while let Some(Ok(event)) = events.next().await {
         let attributes = event.actor.and_then(|actor| actor.attributes).unwrap_or_default();
         if attributes.get("container").is_some_and(|id| id == container) {
@@ -218,7 +218,7 @@ pub(super) async fn remove(docker: &Docker, id: &str, labels_match: impl Fn(&lab
 mod tests {
     use super::super::scripted::ScriptedEngine;
     use super::*;
-    use crate::runtime::owner;
+    use crate::owner;
 
     #[tokio::test]
     async fn retries_with_explicit_subnet_when_pool_is_exhausted() {
@@ -231,6 +231,7 @@ mod tests {
             )
         };
         let owner = owner::this_process_as_owner("0011aabb".to_owned());
+
         for status in [400, 403, 409, 500] {
             let created = ("POST", "/networks/create", 201, br#"{"Id":"n1","Warning":""}"#.to_vec());
             let engine = ScriptedEngine::new(vec![refusal(status), created]);
@@ -245,6 +246,7 @@ mod tests {
                 .collect();
             assert_eq!(subnets, [false, true], "{status}");
         }
+
         let why = create_lab_network(&ScriptedEngine::new(vec![refusal(500)]).docker, &owner, "make n")
             .await
             .unwrap_err();
@@ -261,12 +263,14 @@ mod tests {
     /// The gateway address exists on this host but belongs to another engine: two engines may use the same subnet.
     #[test]
     fn gateway_address_alone_does_not_imply_local_network() {
-        let [gateway_text, subnet] = ["127.0.0.1", "127.0.0.0/8"].map(|text| Some(text.to_owned()));
+        let gateway_text = Some("127.0.0.1".to_owned());
+        let subnet = Some("127.0.0.0/8".to_owned());
         let config = IpamConfig {
             gateway: gateway_text,
             subnet,
             ..IpamConfig::default()
         };
+
         let ipam = Some(Ipam {
             config: Some(vec![config]),
             ..Ipam::default()

@@ -8,18 +8,19 @@ use bollard::container::AttachContainerResults;
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::StreamExt as _;
+use replab_model::NodeName;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 use super::archive::{self, DATA, ENTRYPOINT};
 use super::container::{Container, spawn_create_container};
 use super::failure::{self, ErrorContext as _};
+use super::supervisor::Supervisor;
 use super::table::ContainerNode;
 use super::tunnel::TunnelListener;
 use super::{DockerRuntime, Prepared, confine, labels, network, store};
-use crate::model::NodeName;
-use crate::runtime::ports::is_free;
-use crate::runtime::{DataOrigin, NodeFile, Result};
+use crate::ports::is_free;
+use crate::{DataOrigin, NodeFile, Result};
 
 /// Another program may take a node's port before the node starts. Then another port is tried, this often.
 const PORT_TRIES: usize = 5;
@@ -35,28 +36,35 @@ impl DockerRuntime {
         origin: DataOrigin,
         operation: &str,
     ) -> Result<ContainerNode> {
-        let tunnel = self
-            .sidecar_for_all_connections()
-            .map(|helper| TunnelListener::new(helper).map(Arc::new))
-            .transpose()
-            .failed(operation)?;
-        let port = tunnel
-            .as_ref()
-            .map_or_else(|| self.nodes.claim_port(), |tunnel| Ok(tunnel.port()))?;
+        let tunnel = match self.sidecar_for_all_connections() {
+            Some(helper) => Some(Arc::new(TunnelListener::new(helper).failed(operation)?)),
+            None => None,
+        };
+        let port = match &tunnel {
+            Some(tunnel) => tunnel.port(),
+            None => self.nodes.claim_port()?,
+        };
+
         let image = match origin {
             DataOrigin::Template(number) => prepared.images.get(number).unwrap_or(&prepared.template.id),
             DataOrigin::Empty => &self.image.id,
         };
         let body = self.node_container_body(name, image, tunnel.is_none().then_some(port));
-        let created = self.create_container(prepared, name, body, operation).await;
-        created
-            .map(|id| ContainerNode {
+
+        match self.create_container(prepared, name, body, operation).await {
+            Ok(id) => Ok(ContainerNode {
                 id,
                 port,
                 tunnel,
                 origin,
-            })
-            .inspect_err(|_| self.nodes.release_port(port))
+                supervisor: Supervisor::new(name, &self.events),
+                starting: Arc::default(),
+            }),
+            Err(err) => {
+                self.nodes.release_port(port);
+                Err(err)
+            }
+        }
     }
 
     /// Returns the container's id. Replaces a container of that name that a cancelled attempt of this lab left.
@@ -67,13 +75,15 @@ impl DockerRuntime {
         body: ContainerCreateBody,
         operation: &str,
     ) -> Result<String> {
-        let (docker, name) = (&self.engine.docker, format!("replab-{}-{node}", self.owner.lab));
+        let docker = &self.engine.docker;
+        let name = format!("replab-{}-{node}", self.owner.lab);
         let request = || spawn_create_container(docker, &self.tasks, &name, body.clone());
         let is_own = |labels: &labels::Labels| {
             labels::non_empty_value(labels, labels::LAB) == Some(self.owner.lab.as_str())
                 && labels::non_empty_value(labels, labels::NODE) == Some(node.as_str())
         };
-        let early = prepared.network.peek().is_none();
+        let is_network_pending = prepared.network.peek().is_none();
+
         match request().await.failed(operation)? {
             Err(err)
                 if failure::http_status(&err) == Some(409)
@@ -81,9 +91,12 @@ impl DockerRuntime {
                         .remove_if_labels_match(is_own)
                         .await? => {}
             // Some engines look for the network already when a container is created.
-            Err(err) if early && failure::is_refusal(&err) => drop(prepared.network.clone().await?),
+            Err(err) if is_network_pending && failure::is_refusal(&err) => {
+                prepared.network.clone().await?;
+            }
             created => return created.failed(operation),
         }
+
         request().await.failed(operation)?.failed(operation)
     }
 
@@ -120,19 +133,24 @@ impl DockerRuntime {
     ) -> Result<()> {
         let prepared = self.require_prepared(operation)?;
         let network = prepared.network.clone().await?.id;
-        let script = archive::file_writing_script(files)?;
-        let mut left = PORT_TRIES;
+        let script = archive::first_files_script(files)?;
+
+        let mut tries_left = PORT_TRIES;
         loop {
             let (node, container) = self.node_and_container(name, operation)?;
+            node.supervisor.expect_start(true).await;
             let Err(refused) = self.start_with_script(&container, &script, &network).await else {
                 return Ok(());
             };
-            left -= 1;
-            // Engines word this differently, so try whether the port is free. If the container runs, the port is in use by the container itself.
-            let down = matches!(container.is_running().await, Ok(false));
-            if left == 0 || !down || node.published_host_port().is_none_or(is_free) {
+
+            tries_left -= 1;
+            // Engines word this differently, so try whether the port is free. If the container runs, the port is in use
+            // by the container itself.
+            let is_down = matches!(container.is_running().await, Ok(false));
+            if tries_left == 0 || !is_down || node.published_host_port().is_none_or(is_free) {
                 return Err(refused);
             }
+
             // The node stays in the table meanwhile, because other tasks look it up.
             container.remove().await?;
             let other = self.create_node(&prepared, name, node.origin, operation).await?;
@@ -156,14 +174,17 @@ impl DockerRuntime {
         let mut any_started = self.any_started.lock().await;
         let AttachContainerResults { mut input, output } =
             docker.attach_container(id, Some(options)).await.failed(operation)?;
-        let first = !std::mem::replace(&mut *any_started, true);
-        let ahead = async move {
-            if first {
+
+        let is_first = !*any_started;
+        *any_started = true;
+        let head_start = async move {
+            if is_first {
                 // If the event comes late, the others just wait a moment longer.
-                drop(timeout(HEAD_START, network::wait_until_container_joins(docker, network, id)).await);
+                let _ = timeout(HEAD_START, network::wait_until_container_joins(docker, network, id)).await;
             }
             drop(any_started);
         };
+
         let (started, script_sent) = {
             let send = async {
                 input.write_all(script.as_bytes()).await?;
@@ -171,16 +192,19 @@ impl DockerRuntime {
             };
             let mut start = pin!(async { tokio::join!(container.start(), send) });
             tokio::select! {
-                // Subscribe to the engine's events before the container can join the network.
-                biased;
-                () = ahead => start.await,
-                ended = &mut start => ended,
-            }
+                            // Subscribe to the engine's events before the container can join the network.
+                            biased;
+            () = head_start => start.await,
+                            ended = &mut start => ended,
+                        }
         };
-        // The container's output is read from its log. But an engine that sees the connection close may discard data that it has not
-        // passed on yet, so the connection stays open until the engine closes it, at the latest when the container ends.
+
+        // The container's output is read from its log. But an engine that sees the connection close may discard data
+        // that it has not passed on yet, so the connection stays open until the engine closes it, at the latest when
+        // the container ends.
         tokio::spawn(async move {
-            let (_open, mut output) = (input, output);
+            let _open = input;
+            let mut output = output;
             while output.next().await.is_some() {}
         });
         started.and(script_sent.map_err(bollard::errors::Error::from).failed(operation))

@@ -1,110 +1,141 @@
-# The first process of a replab node. If a job file exists, the job runs once instead of the server. Nothing else runs in a
-# container that has just started, so the lock files left by a kill are stale; another process may have their id by now,
-# and would be taken for a running server.
+# The first process of a replab node. It starts the server, and supervises it whoever started it. supervisor.rs is the other end.
+#
+# Requests arrive as signals. Answers and changes of the server's state go to standard output, and the server's log goes to
+# standard error. The container ends with its server, unless replab holds it: for a shell, or between the steps of a rejoin.
+
 # These settings avoid opening locale and time zone files: on a layered file system each lookup can read a whole
 # directory. Messages are in English regardless (the template's lc_messages).
 export LC_ALL=C TZ=UTC0 PGPASSFILE=/replab/private/.pgpass
-# In the official image /usr/bin has Perl scripts under these names, which look for the right version first.
+# In the official image /usr/bin has Perl scripts under the names of PostgreSQL's programs.
 export PATH="/usr/lib/postgresql/${PG_MAJOR-}/bin:$PATH"
-set -- -D /replab/data -c listen_addresses='*' -c port=5432 -c unix_socket_directories=/replab/private
-# Sets `code` when the server has ended. A signal interrupts the wait while the server is still running.
-wait_for_server() {
-  while :; do
-    wait "$server"
-    code=$?
-    kill -0 "$server" || break
-  done
-  # It may have ended right after such a signal.
-  wait "$server"
-  case $? in 127) ;; *) code=$? ;; esac
-} 2>/dev/null
-# Sets `pid` to the process that a file names, if that has this name.
-find_process() {
-  read -r pid <"$1" && read -r name <"/proc/$pid/comm" && [ "$name" = "$2" ]
-} 2>/dev/null
-signal_server() {
-  [ "$1" = HUP ] || ending=1
-  pid=$server
-  if [ -n "$pid" ] || find_process /replab/data/postmaster.pid postgres; then kill -s "$1" "$pid"; fi
-} 2>/dev/null
-forward_signals() {
-  server= ending=
-  for signal in HUP INT QUIT TERM; do trap "signal_server $signal" "$signal"; done
-}
-is_attended() {
-  [ -z "$ending" ] && find_process /dev/shm/replab.attendant sh
-}
-# The container ends with its server, unless it has had a shell: then it stays while attendant.sh or a server that was started
-# later runs, and passes on that server's log.
-end_node() {
-  is_attended || exit "$code"
-  # Without inotify tail polls, by default once a second. Not every tail takes a fraction.
-  { tail -s 0.1 -n +1 -f /replab/private/server.log 2>/dev/null || tail -n +1 -f /replab/private/server.log; } >&2 &
-  while is_attended || find_process /replab/data/postmaster.pid postgres; do
-    sleep 1 &
-    wait $!
-  done
-  exit "$code"
-}
-run_node() {
-  [ -d /replab/store/backups ] || mkdir -p /replab/store/wal /replab/store/backups
-  forward_signals
-  postgres "$@" </dev/null &
-  server=$!
-  echo "$server" >/dev/shm/replab.server
-  wait_for_server
-  echo "$server $code" 1<>/dev/shm/replab.server
-  server=
-  end_node
-}
-# Held mode: the server will soon be stopped, modified and restarted, and starting a container costs more than all of that. Commands
-# arrive on standard input. If that closes, no server is started: the work may be only half done.
-serve() {
-  trap '[ -z "$server" ] || kill -INT "$server"' INT
-  postgres "$@" </dev/null &
-  server=$!
-  wait_for_server
-  server=
-  # A late signal would interrupt the reading of commands.
-  trap '' INT
-  echo "ended $code"
-}
-for lock in /replab/data/postmaster.pid /replab/private/.s.PGSQL.5432.lock; do
-  [ ! -e "$lock" ] || rm -f "$lock" || exit 126
-done
-if [ -s /replab/held ]; then
-  read -r mark </replab/held
-  rm -f /replab/held || exit 126
-  # Started for a shell, without a server.
-  if [ "$mark" = idle ]; then
-    forward_signals
-    code=0 tries=300
-    until is_attended || [ $((tries -= 1)) = 0 ]; do sleep 0.1; done
-    end_node
-  fi
-  umask 077
-  server=
-  serve "$@"
-  while :; do
-    script=
-    while :; do
-      IFS= read -r line || exit 125
-      [ "$line" != '# replab: that is all' ] || break
-      script="$script$line
-"
-    done
-    eval "$script"
-  done
-fi
+
+# The container that builds a template only runs its script.
 if [ -s /replab/job ]; then
   mv /replab/job /replab/job.taken || exit 126
   exec /bin/sh /replab/job.taken >/replab/job.out 2>&1 </dev/null
 fi
+
+umask 077
+# The log of servers that were started in a shell.
+log=/replab/private/server.log
+# The container's exit code if that of its server is unknown: only a process's parent gets it.
+unknown_code=250
+
+# The postmaster's process id, and whether this script is its parent.
+server= is_child=
+# `up`, `frozen`, or `down` with the exit code; and the state that replab knows.
+state=down reported=
+code= request= is_held= is_ending= is_following_log=
+
+start_server() {
+  [ -d /replab/store/backups ] || mkdir -p /replab/store/wal /replab/store/backups
+  postgres -D /replab/data -c port=5432 -c listen_addresses='*' -c unix_socket_directories=/replab/private </dev/null >/dev/null &
+  server=$! is_child=1 state=up
+}
+
+# Notices the end of the server, and a server that was started in a shell.
+update_state() {
+  if [ -n "$server" ] && ! kill -0 "$server"; then
+    code=
+    if [ -n "$is_child" ]; then
+      wait "$server"
+      code=$?
+      # The main loop has waited for it already.
+      [ "$code" != 127 ] || code=$wait_status
+    fi
+    server= is_child= state="down $code"
+  fi
+  if [ -z "$server" ] && read -r pid </replab/data/postmaster.pid && read -r name <"/proc/$pid/comm" && [ "$name" = postgres ]; then
+    report_state
+    server=$pid state=up
+  fi
+} 2>/dev/null
+
+report_state() {
+  [ "$state" = "$reported" ] || echo "$state"
+  reported=$state
+}
+
+signal_postmaster() {
+  [ -z "$server" ] || kill -s "$1" "$server"
+} 2>/dev/null
+
+# Signals the postmaster, then each of PostgreSQL's programs that works on the data directory, with its children. Fails if there is none.
+signal_all() {
+  signal_postmaster "$1"
+  found=
+  for process in /proc/[0-9]*; do
+    read -r name <"$process/comm" || continue
+    case $name in
+      postgres) ;;
+      initdb | pg_*) [ "$process/cwd" -ef /replab/data ] || continue ;;
+      *) continue ;;
+    esac
+    kill -s "$1" -- "-${process#/proc/}" || kill -s "$1" "${process#/proc/}"
+    found=1
+  done
+  [ -n "$found" ]
+} 2>/dev/null
+
+handle_request() {
+  case $1 in
+    start)
+      report_state
+      [ -n "$server$is_ending" ] || start_server
+      ;;
+    stop) signal_postmaster INT ;;
+    kill)
+      # All are stopped first, so that none acts on the end of another.
+      signal_all STOP
+      while signal_all KILL; do sleep 0.01; done
+      update_state
+      ;;
+    freeze)
+      [ -n "$server" ] || return
+      # The postmaster may have forked once more before it stopped.
+      signal_all STOP
+      signal_all STOP
+      state=frozen
+      ;;
+    thaw)
+      signal_all CONT
+      [ -z "$server" ] || state=up
+      ;;
+    hold) is_held=1 ;;
+    release) is_held= ;;
+  esac
+}
+
+# Returns after a signal, or when the server may have started or ended. A server that is no child can only be polled.
+wait_for_change() {
+  if [ -n "$is_child" ]; then
+    wait "$server" 2>/dev/null
+    wait_status=$?
+    return
+  fi
+  if [ -z "$is_following_log" ]; then
+    is_following_log=1
+    : >>"$log"
+    # Without inotify tail polls, by default once a second. Not every tail takes a fraction.
+    from=+$((old_log_bytes + 1))
+    { tail -s 0.1 -c "$from" -f "$log" 2>/dev/null || tail -c "$from" -f "$log"; } >&2 &
+  fi
+  sleep 0.1 &
+  wait $!
+}
+
+# Nothing else runs in a container that has just started, so these files are from an earlier run. Another process may have
+# the id in a lock file by now, and would be taken for a running server.
+for stale in /replab/data/postmaster.pid /replab/private/.s.PGSQL.5432.lock; do
+  [ ! -e "$stale" ] || rm -f "$stale" || exit 126
+done
+old_log_bytes=0
+[ ! -s "$log" ] || old_log_bytes=$(wc -c <"$log")
+
 # A copy of the template first receives its own files through standard input: the engine takes an eighth of a second to
 # upload files into a container, and each program run in a fresh one costs another hundredth. Without the last file, a standby
 # would start as a primary.
 if [ ! -e /replab/laid ]; then
-  umask 077
   script=
   while IFS= read -r line; do
     script="$script$line
@@ -113,4 +144,41 @@ if [ ! -e /replab/laid ]; then
   eval "$script"
   [ -e /replab/laid ] || exit 125
 fi
-run_node "$@"
+
+# A trap only notes the request, so that the loop below handles one thing at a time. replab repeats a request that gets no answer.
+trap request=start USR1
+trap request=stop USR2
+trap request=kill ABRT
+trap request=freeze TSTP
+trap request=thaw CONT
+trap request=hold ALRM
+trap request=release VTALRM
+# `docker stop` and `docker kill --signal` reach the server.
+trap 'signal_postmaster HUP' HUP
+for signal in INT QUIT TERM; do
+  trap "is_ending=1; signal_postmaster $signal" "$signal"
+done
+
+if [ -s /replab/held ]; then
+  rm -f /replab/held || exit 126
+  is_held=1
+else
+  start_server
+fi
+
+while :; do
+  current=$request request=
+  update_state
+  handle_request "$current"
+  if [ -z "$server" ] && { [ -z "$is_held" ] || [ -n "$is_ending" ]; }; then
+    # The last lines of a server from a shell say why it has ended, and tail must get to them.
+    [ -n "$code" ] || sleep 0.1
+    exit "${code:-$unknown_code}"
+  fi
+
+  # An answer always comes with the state, in case replab has missed it.
+  [ -z "$current" ] || reported=
+  report_state
+  [ -z "$current" ] || echo "done $current"
+  [ -n "$request" ] || wait_for_change
+done

@@ -2,15 +2,15 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use replab_model::NodeName;
+use replab_relay::{DialTarget, RelaySite};
 use tokio::sync::mpsc;
 
 use super::confine::PORT;
 use super::failure::runtime_error;
 use super::relay_container::{self, SidecarScope};
 use super::{DockerRuntime, archive, reachability};
-use crate::model::NodeName;
-use crate::relay::{DialTarget, RelaySite};
-use crate::runtime::{self, NodePath, Nodes, Result, RuntimeEvent, lock_ignoring_poison};
+use crate::{NodePath, Nodes, Result, RuntimeEvent, lock_ignoring_poison};
 
 impl Nodes for DockerRuntime {
     fn postgres_version(&self) -> String {
@@ -23,13 +23,8 @@ impl Nodes for DockerRuntime {
     }
 
     async fn is_up(&self, node: &NodeName) -> Result<bool> {
-        let container = self.container(node, &format!("inspect {node}"))?;
-        let has_no_server = self.nodes.idle_kept_container(node).is_some()
-            || self
-                .nodes
-                .attendant(node)
-                .is_some_and(|attendant| !attendant.is_server_up());
-        Ok(!has_no_server && container.is_running().await?)
+        let (found, container) = self.node_and_container(node, &format!("inspect {node}"))?;
+        Ok(container.is_running().await? && found.supervisor.has_server())
     }
 
     async fn control_address(&self, node: &NodeName) -> Result<SocketAddr> {
@@ -43,7 +38,9 @@ impl Nodes for DockerRuntime {
     }
 
     fn psql_command(&self, node: &NodeName) -> Option<String> {
+        // Only a tunnel ends with this program; a published port stays valid.
         self.nodes.get(node)?.tunnel?;
+
         let (program, names) = self.engine_cli_and_name_prefix()?;
         Some(format!(
             "{program} exec -it {names}{node} psql -h {} -U postgres",
@@ -53,29 +50,26 @@ impl Nodes for DockerRuntime {
 
     async fn relay_dial_target(&self, node: &NodeName) -> Result<DialTarget> {
         let what = format!("find {node}'s address");
-        let (network, (found, container)) = (
-            self.require_prepared(&what)?.network.await?,
-            self.node_and_container(node, &what)?,
-        );
-        if self.nodes.is_running_job(&found.id) {
-            return Err(runtime_error(what, "a program runs in its place"));
-        }
-        if self
-            .nodes
-            .attendant(node)
-            .is_some_and(|attendant| !attendant.is_server_up())
-        {
+        let network = self.require_prepared(&what)?.network.await?;
+        let (found, container) = self.node_and_container(node, &what)?;
+        if !found.supervisor.has_server() {
             return Err(runtime_error(what, "it is down"));
         }
+
         // If this host reaches the nodes itself, clients needn't go through the relay container.
-        let helper = self
-            .sidecar_for_all_connections()
-            .or_else(|| self.sidecar_for_links().filter(|_| !network.shared));
+        let mut helper = self.sidecar_for_all_connections();
+        if helper.is_none() && !network.shared {
+            helper = self.sidecar_for_links();
+        }
         if helper.is_none() && !network.shared {
             return Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, found.port)).into());
         }
+
         let address = SocketAddr::new(container.address(Some(&network.id)).await?, PORT);
-        Ok(helper.map_or(DialTarget::Tcp(address), |helper| helper.dial_target(address)))
+        Ok(match helper {
+            Some(helper) => helper.dial_target(address),
+            None => DialTarget::Tcp(address),
+        })
     }
 
     async fn direct_address(&self, node: &NodeName) -> Result<(String, u16)> {
@@ -90,19 +84,23 @@ impl Nodes for DockerRuntime {
         if let Some(helper) = self.sidecar_for_links() {
             return Ok((RelaySite::Sidecar(helper), relay_container::HOST.to_owned()));
         }
+
         let network = self.require_prepared("find the relays' address")?.network.await?;
-        let (listen_address, host) = match network.gateway_listen_address().filter(|_| network.shared) {
-            Some(listen_address) => listen_address,
-            None => self.probe_reachability(&network).await?.listen_address?,
+        let (listen_address, host) = match network.gateway_listen_address() {
+            Some(listen_address) if network.shared => listen_address,
+            _ => self.probe_reachability(&network).await?.listen_address?,
         };
         Ok((listen_address.into(), host))
     }
 
     async fn move_relays_to_sidecar(&self, why: &str) -> Result<()> {
         self.use_relay_container(SidecarScope::Links, why).await?;
-        self.wait_for_relay_container()
-            .await
-            .inspect_err(|_| *lock_ignoring_poison(&self.relay_container) = None)
+
+        let started = self.wait_for_relay_container().await;
+        if started.is_err() {
+            *lock_ignoring_poison(&self.relay_container) = None;
+        }
+        started
     }
 
     fn sidecar_reason(&self) -> Option<String> {
@@ -115,6 +113,7 @@ impl Nodes for DockerRuntime {
         if self.sidecar_for_links().is_some() {
             return None;
         }
+
         // Before the network exists, no firewall can have blocked it.
         let network = lock_ignoring_poison(&self.prepared)
             .as_ref()
@@ -134,7 +133,7 @@ impl Nodes for DockerRuntime {
 
     async fn free_bytes(&self) -> Option<u64> {
         match self.root.get_or_init(|| self.engine.local_storage_dir()).await {
-            Some(dir) => runtime::free_bytes(dir).ok(),
+            Some(dir) => crate::free_bytes(dir).ok(),
             None => self.free_bytes_in_containers().await,
         }
     }

@@ -1,14 +1,25 @@
-//! Starts and stops nodes: their containers.
+//! Starts, stops, kills and freezes the servers in containers.
+//!
+//! A kill hits the whole container, unless it is held: then it spares the shells in it. A freeze only stops the
+//! server's processes. That needs no cgroup freezer, and a shell can still be opened.
 
 use std::time::Duration;
 
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeState;
+use tokio::time::{Instant, sleep_until};
+
 use super::DockerRuntime;
 use super::container::Container;
-use super::failure::{PORT_HINT, error_with_hint};
-use super::freezer::{Freezer, cannot_freeze_message};
-use crate::model::NodeName;
-use crate::runtime::ports::is_free;
-use crate::runtime::{Power, Result, lock_ignoring_poison};
+use super::failure::{PORT_HINT, error_with_hint, runtime_error, timeout_error};
+use super::supervisor::{CountedHold, Reply, Request};
+use crate::ports::is_free;
+use crate::{Power, Result, RuntimeError};
+
+/// A server that hasn't set its signal handlers yet misses the request to stop, so it is repeated after this time.
+const STOP_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// A container may end just as the lab asks to hold it. Then it is started again, this often.
+const HOLD_TRIES: usize = 3;
 
 impl Power for DockerRuntime {
     async fn start(&self, node: &NodeName) -> Result<()> {
@@ -18,6 +29,7 @@ impl Power for DockerRuntime {
         let Ok(container) = self.container(node, &why.what) else {
             return Err(why);
         };
+
         // As after `docker container prune`.
         if matches!(container.inspect_id_and_labels().await, Ok(None)) {
             let hint = format!("`remove {node}`, then `add {node}`; promote a standby first if it is the primary");
@@ -30,130 +42,174 @@ impl Power for DockerRuntime {
         Err(why)
     }
 
-    async fn stop(&self, node: &NodeName, limit: Duration) -> Result<()> {
-        let container = self.container(node, &format!("stop {node}"))?;
-        if let Some(attendant) = self.nodes.attendant(node) {
-            return attendant.stop_server(limit, &container.what).await;
-        }
-        match self.nodes.kept_container(node) {
-            Some(kept) => kept.stop_server(&container, limit).await,
-            None => container.stop(limit).await,
-        }
-    }
-
-    async fn kill(&self, node: &NodeName) -> Result<()> {
-        let container = self.container(node, &format!("kill {node}"))?;
-        // The shells stay, unless only the engine can end the server.
-        if let Some(attendant) = self.nodes.attendant(node)
-            && container.state().await?.paused != Some(true)
-            && attendant.kill_server(&container.what).await.is_ok()
-        {
+    async fn stop(&self, name: &NodeName, limit: Duration) -> Result<()> {
+        let (node, container) = self.node_and_container(name, &format!("stop {name}"))?;
+        let supervisor = &node.supervisor;
+        let state = container.state().await?;
+        if state.running != Some(true) && state.paused != Some(true) {
             return Ok(());
         }
-        self.nodes
-            .with_entry(node, |entry| (entry.kept, entry.attendant) = (None, None));
+        if state.paused == Some(true) || supervisor.server_state().await == NodeState::Frozen {
+            return Err(error_with_hint(
+                &container.what,
+                "it is frozen",
+                "thaw it first, or kill it",
+            ));
+        }
+
+        let deadline = Instant::now() + limit;
+        while supervisor.request(&container, Request::Stop).await? == Reply::Done {
+            tokio::select! {
+                biased;
+                () = supervisor.wait_until_server_is_down() => return supervisor.release_unless_held(&container).await,
+                exited = container.wait_for_exit_code() => return exited.map(drop),
+                () = sleep_until(deadline.min(Instant::now() + STOP_RETRY_INTERVAL)) => {}
+            }
+            if Instant::now() >= deadline {
+                return Err(timeout_error(&container.what, limit));
+            }
+        }
+        Ok(())
+    }
+
+    async fn kill(&self, name: &NodeName) -> Result<()> {
+        let (node, container) = self.node_and_container(name, &format!("kill {name}"))?;
+        let spares_shells = node.supervisor.is_held() && !container.is_frozen().await?;
+        if spares_shells && node.supervisor.request(&container, Request::Kill).await.is_ok() {
+            return Ok(());
+        }
         container.kill().await
     }
 
-    async fn freeze(&self, node: &NodeName) -> Result<()> {
-        let container = self.container(node, &format!("freeze {node}"))?;
-        match self.nodes.attendant(node) {
-            Some(attendant) => attendant.set_frozen(true, &container.what).await,
-            None => container.set_frozen(true).await,
+    async fn freeze(&self, name: &NodeName) -> Result<()> {
+        let (node, container) = self.node_and_container(name, &format!("freeze {name}"))?;
+        if container.is_frozen().await? {
+            return Ok(());
         }
+
+        let reply = node.supervisor.request(&container, Request::Freeze).await?;
+        refuse_without_server(name, &container, reply, node.supervisor.has_server())
     }
 
-    async fn thaw(&self, node: &NodeName) -> Result<()> {
-        let container = self.container(node, &format!("thaw {node}"))?;
-        container.set_frozen(false).await?;
-        match self.nodes.attendant(node) {
-            Some(attendant) => attendant.set_frozen(false, &container.what).await,
-            None => Ok(()),
+    async fn thaw(&self, name: &NodeName) -> Result<()> {
+        let (node, container) = self.node_and_container(name, &format!("thaw {name}"))?;
+        // The user may have paused it.
+        if container.is_frozen().await? {
+            container.unpause().await?;
         }
+
+        let reply = node.supervisor.request(&container, Request::Thaw).await?;
+        refuse_without_server(name, &container, reply, node.supervisor.has_server())
     }
 
-    fn freeze_unsupported_reason(&self) -> Option<String> {
-        match &lock_ignoring_poison(&self.prepared).as_ref()?.template.freezer {
-            Freezer::Refuses(why) => Some(cannot_freeze_message(why)),
-            Freezer::Works | Freezer::Unknown => None,
-        }
-    }
-
-    async fn try_limit_cpu(&self, node: &NodeName, thousandths: Option<u32>) -> Result<bool> {
-        self.container(node, &format!("set {node}'s CPU limit"))?
-            .try_limit_cpu(thousandths)
-            .await
+    async fn try_limit_cpu(&self, node: &NodeName, millicores: Option<u32>) -> Result<bool> {
+        let container = self.container(node, &format!("set {node}'s CPU limit"))?;
+        container.try_limit_cpu(millicores).await
     }
 }
 
+fn refuse_without_server(name: &NodeName, container: &Container, reply: Reply, has_server: bool) -> Result<()> {
+    if reply == Reply::ContainerDown || !has_server {
+        return Err(error_with_hint(
+            &container.what,
+            "it isn't running",
+            format!("start {name}"),
+        ));
+    }
+    Ok(())
+}
+
 impl DockerRuntime {
-    /// Releases a kept container, or starts a stopped one, the first time with its first files.
+    /// Starts the server in the running container, or else the container with its server.
     async fn start_server(&self, name: &NodeName) -> Result<()> {
         let what = format!("start {name}");
         let (node, container) = self.node_and_container(name, &what)?;
-        if let Some(attendant) = self.nodes.attendant(name) {
-            return attendant.start_server(&what).await;
+        let _starting = node.starting.lock().await;
+
+        if let Some(files) = self.nodes.take_initial_files(name) {
+            self.wait_for_probe_removal().await;
+            if let Err(error) = self.start_for_first_time(name, &files, &what).await {
+                self.nodes.set_initial_files(name, files);
+                return Err(self.explain_failed_start(name, error).await);
+            }
+            return self.connect_tunnel(name, &what).await;
         }
-        if let Some(kept) = self.nodes.idle_kept_container(name) {
-            let released = kept.release_with_server(&what).await;
-            self.nodes.with_entry(name, |entry| {
-                entry.kept = None;
-                entry.is_marked = false;
-            });
-            released?;
-            kept.report_running().await;
+
+        let state = container.state().await?;
+        if state.paused == Some(true)
+            || node.supervisor.server_state().await == NodeState::Frozen && state.running == Some(true)
+        {
+            return Err(error_with_hint(what, "it is frozen", format!("thaw {name}")));
+        }
+        if state.running == Some(true) && node.supervisor.request(&container, Request::Start).await? == Reply::Done {
             return Ok(());
         }
-        self.clear_keep_container_flag(name, &container).await?;
-        self.wait_for_probe_removal().await;
-        let started = match self.nodes.take_initial_files(name) {
-            Some(files) => self
-                .start_for_first_time(name, &files, &what)
-                .await
-                .inspect_err(|_| self.nodes.set_initial_files(name, files)),
-            None => {
-                node.wait_until_port_is_free().await;
-                container.start().await
-            }
-        };
-        let Err(err) = started else {
-            return self.connect_tunnel(name, &what).await;
-        };
-        // Engines word errors differently, but the container's state can be checked if the engine answers.
-        let Ok(state) = container.state().await else {
-            return Err(err);
-        };
-        if state.paused == Some(true) {
-            Err(error_with_hint(what, "it is frozen", format!("thaw {name}")))
-        } else if err.hint.is_none() && state.running != Some(true) && !node.published_host_port().is_none_or(is_free) {
-            Err(error_with_hint(what, err.why, PORT_HINT))
-        } else {
-            Err(err)
-        }
+        self.start_container(name, &what, true).await
     }
 
-    /// Removes the mark that keeps the container at its next start. The mark may still be there if the first process was killed before it read it.
-    pub(super) async fn clear_keep_container_flag(&self, node: &NodeName, container: &Container) -> Result<()> {
-        if self
-            .nodes
-            .with_entry(node, |entry| std::mem::take(&mut entry.is_marked))
-            != Some(true)
-        {
-            return Ok(());
+    /// Keeps the node's container up until the returned value is dropped. A stopped one is started without its server.
+    pub(super) async fn hold_container(&self, name: &NodeName, operation: &str) -> Result<CountedHold> {
+        let (node, container) = self.node_and_container(name, operation)?;
+        let _starting = node.starting.lock().await;
+        self.ensure_initial_files_written(name, operation).await?;
+        if container.is_frozen().await? {
+            return Err(error_with_hint(
+                operation,
+                "its container is frozen",
+                format!("thaw {name}"),
+            ));
         }
-        let removed = self
-            .new_server_owned_archive(&container.what)?
-            .add_keep_container_flag(false)?
-            .upload(container)
-            .await;
-        if removed.is_err() {
-            self.nodes.with_entry(node, |entry| entry.is_marked = true);
+
+        let hold = node.supervisor.count_hold(&container);
+        for _ in 0..HOLD_TRIES {
+            if node.supervisor.request(&container, Request::Hold).await? == Reply::Done {
+                self.nodes.with_entry(name, |entry| entry.has_idle_mark = false);
+                return Ok(hold);
+            }
+            self.start_container(name, operation, false).await?;
         }
-        removed
+        Err(runtime_error(operation, "its container doesn't stay up"))
+    }
+
+    /// Starts a stopped container that has its first files.
+    async fn start_container(&self, name: &NodeName, operation: &str, with_server: bool) -> Result<()> {
+        let (node, container) = self.node_and_container(name, operation)?;
+
+        // An earlier mark is still there if the container was killed before it read it.
+        let may_have_mark = self.nodes.with_entry(name, |entry| entry.has_idle_mark) == Some(true);
+        if may_have_mark || !with_server {
+            self.nodes.with_entry(name, |entry| entry.has_idle_mark = true);
+            let mark = self.new_server_owned_archive(operation)?.add_idle_mark(!with_server)?;
+            mark.upload(&container).await?;
+            self.nodes.with_entry(name, |entry| entry.has_idle_mark = !with_server);
+        }
+
+        self.wait_for_probe_removal().await;
+        node.wait_until_port_is_free().await;
+        node.supervisor.expect_start(with_server).await;
+        if let Err(error) = container.start().await {
+            return Err(self.explain_failed_start(name, error).await);
+        }
+        self.connect_tunnel(name, operation).await
+    }
+
+    /// Adds a hint if another program has the node's port. Engines word that error differently, so the port is tried.
+    async fn explain_failed_start(&self, name: &NodeName, error: RuntimeError) -> RuntimeError {
+        let Ok((node, container)) = self.node_and_container(name, &error.what) else {
+            return error;
+        };
+
+        let is_down = matches!(container.is_running().await, Ok(false));
+        let is_port_taken = is_down && node.published_host_port().is_some_and(|port| !is_free(port));
+        if is_port_taken && error.hint.is_none() {
+            error.with_hint(PORT_HINT)
+        } else {
+            error
+        }
     }
 
     /// Directs the tunnel of a node without a port on this host to its newly started container.
-    pub(super) async fn connect_tunnel(&self, name: &NodeName, operation: &str) -> Result<()> {
+    async fn connect_tunnel(&self, name: &NodeName, operation: &str) -> Result<()> {
         let (node, container) = self.node_and_container(name, operation)?;
         let Some(tunnel) = node.tunnel else { return Ok(()) };
         self.wait_for_relay_container().await?;

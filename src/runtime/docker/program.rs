@@ -1,4 +1,5 @@
-//! Packs this program into an image for the relay container: on Linux with the loader and the libraries that it has mapped, else alone.
+//! Packs this program into an image for the relay container: on Linux with the loader and the libraries that it has
+//! mapped, else alone.
 
 use std::env;
 use std::fs;
@@ -15,8 +16,8 @@ use sha2::{Digest as _, Sha256};
 use super::connection::Engine;
 use super::failure::{ErrorContext as _, error_with_hint, none_if_not_found, runtime_error};
 use super::{labels, leftovers};
-use crate::runtime::hash::hex;
-use crate::runtime::{Result, RuntimeError, owner};
+use crate::hash::hex;
+use crate::{Result, RuntimeError, owner};
 
 const REPOSITORY: &str = "replab/relay";
 const OPERATION: &str = "build the relay image";
@@ -39,11 +40,12 @@ pub(super) struct RelayProgram {
 }
 
 struct ImageContents {
+    /// The path of each file in the image, and its source on this machine.
     files: Vec<(String, PathBuf)>,
     entrypoint: Vec<String>,
 }
 
-/// Finds or builds the image of this program, or of the `named` one, and removes older ones.
+/// Finds or builds the image of this program, or of `program_override`, and removes older images.
 pub(super) async fn find_or_build_relay_image(
     engine: &Engine,
     program_override: Option<&Path>,
@@ -56,20 +58,24 @@ pub(super) async fn find_or_build_relay_image(
         .arch
         .unwrap_or_default();
     let parts = relay_image_contents(&arch, program_override)?;
-    let (machine, entrypoint) = (owner::hashed_machine_id(), parts.entrypoint.clone());
+    let machine = owner::hashed_machine_id();
+    let entrypoint = parts.entrypoint.clone();
     let name = format!("{machine}-{}", hash_file_metadata(&parts).failed(OPERATION)?);
     let tagged = format!("{REPOSITORY}:{name}");
+
     let id_of = |found: ImageInspect| {
         found
             .id
             .ok_or_else(|| runtime_error(OPERATION, "the engine returned no id"))
     };
+
     if let Some(found) = none_if_not_found(engine.docker.inspect_image(&tagged).await, OPERATION)? {
         return Ok(RelayProgram {
             image: id_of(found)?,
             entrypoint,
         });
     }
+
     let packed = tokio::task::spawn_blocking(move || pack_as_tar(&parts))
         .await
         .failed(OPERATION)?
@@ -84,6 +90,7 @@ pub(super) async fn find_or_build_relay_image(
     let imported = docker.create_image(Some(options), Some(bollard::body_full(Bytes::from(packed))), None);
     imported.try_collect::<Vec<_>>().await.failed(OPERATION)?;
     let image = id_of(engine.docker.inspect_image(&tagged).await.failed(OPERATION)?)?;
+
     // Images of other machines that share the engine must stay.
     remove_older_images(engine, &format!("{REPOSITORY}:{machine}-"), &image).await;
     Ok(RelayProgram { image, entrypoint })
@@ -103,35 +110,45 @@ async fn remove_older_images(engine: &Engine, name_prefix: &str, current_image_i
     }
 }
 
-/// The program that the variable names, else this one if it fits the engine's machine, else one next to it.
-fn relay_image_contents(arch: &str, program_override: Option<&Path>) -> Result<ImageContents> {
+/// Chooses the program for the relay image: the one that `REPLAB_RELAY` names, else this one (or `program_override`) if
+/// it fits the engine's machine, else one next to it.
+fn relay_image_contents(engine_arch: &str, program_override: Option<&Path>) -> Result<ImageContents> {
     let arch = ARCHITECTURES
         .iter()
-        .find(|(theirs, _)| *theirs == arch)
-        .map_or(arch, |(_, ours)| ours);
+        .find(|(engine_name, _)| *engine_name == engine_arch)
+        .map_or(engine_arch, |(_, rust_name)| rust_name);
+
     // Other programs are next to the file itself, not next to a link to it.
-    let own = env::current_exe().and_then(fs::canonicalize).failed(OPERATION)?;
-    let alone = |file: PathBuf| ImageContents {
-        files: vec![("replab".to_owned(), file)],
-        entrypoint: vec!["/replab".to_owned()],
-    };
-    // Release archives have them in the directory `relays`.
-    let name = format!("replab-linux-{arch}");
-    let candidates = [own.with_file_name(&name), own.with_file_name("relays").join(&name)];
-    match env::var_os(RELAY_VAR)
-        .filter(|file| !file.is_empty())
-        .map(PathBuf::from)
+    let this_program = env::current_exe().and_then(fs::canonicalize).failed(OPERATION)?;
+
+    if let Some(file) = env::var_os(RELAY_VAR)
+        && !file.is_empty()
     {
-        Some(named) => Ok(alone(named)),
-        None if cfg!(target_os = "linux") && arch == env::consts::ARCH => {
-            running_program_contents(program_override.unwrap_or(Path::new("/proc/self/exe")))
-                .map_err(|err| runtime_error(OPERATION, format!("this program can't be read: {err}")))
-        }
-        None => candidates
-            .into_iter()
-            .find(|file| file.exists())
-            .map(alone)
-            .ok_or_else(|| no_matching_binary_error(arch)),
+        return Ok(static_program_contents(file.into()));
+    }
+
+    if cfg!(target_os = "linux") && arch == env::consts::ARCH {
+        return running_program_contents(program_override.unwrap_or(Path::new("/proc/self/exe")))
+            .map_err(|err| runtime_error(OPERATION, format!("this program can't be read: {err}")));
+    }
+
+    // Release archives have the programs for other machines in the directory `relays`.
+    let name = format!("replab-linux-{arch}");
+    let candidates = [
+        this_program.with_file_name(&name),
+        this_program.with_file_name("relays").join(&name),
+    ];
+    match candidates.into_iter().find(|file| file.exists()) {
+        Some(file) => Ok(static_program_contents(file)),
+        None => Err(no_matching_binary_error(arch)),
+    }
+}
+
+/// The contents of an image whose program needs no libraries.
+fn static_program_contents(program: PathBuf) -> ImageContents {
+    ImageContents {
+        files: vec![("replab".to_owned(), program)],
+        entrypoint: vec!["/replab".to_owned()],
     }
 }
 
@@ -144,16 +161,18 @@ fn no_matching_binary_error(arch: &str) -> RuntimeError {
     error_with_hint(OPERATION, why, hint)
 }
 
-/// The `named` program, which is built like this one, and the libraries that this one has mapped. The entrypoint calls
-/// the loader itself, so that the program finds its libraries wherever they were on this machine.
+/// The program at `program_path`, which is built like this one, and the libraries that this one has mapped. The
+/// entrypoint calls the loader itself, so that the program finds its libraries wherever they were on this machine.
 fn running_program_contents(program_path: &Path) -> std::io::Result<ImageContents> {
     let maps = fs::read_to_string("/proc/self/maps")?;
     let program = fs::read_link("/proc/self/exe")?;
     let mut mapped: Vec<&str> = maps.lines().filter_map(executable_path_in_maps_line).collect();
     mapped.sort_unstable();
     mapped.dedup();
+
     let mut files = vec![("replab".to_owned(), program_path.to_owned())];
     let mut entrypoint = vec!["/replab".to_owned()];
+
     for library in mapped.into_iter().map(Path::new).filter(|path| *path != program) {
         for name in library_file_and_link_names(library)? {
             if name.starts_with("ld-") || name.starts_with("ld64") || name.starts_with("ld.") {
@@ -164,17 +183,17 @@ fn running_program_contents(program_path: &Path) -> std::io::Result<ImageContent
             files.push((format!("lib/{name}"), library.to_owned()));
         }
     }
+
     Ok(ImageContents { files, entrypoint })
 }
 
 /// The file from which a line of /proc/self/maps has mapped code (proc(5)).
 fn executable_path_in_maps_line(line: &str) -> Option<&str> {
     let mut words = line.splitn(6, ' ');
-    let code = words.nth(1)?.contains('x');
-    words
-        .nth(3)
-        .map(str::trim)
-        .filter(|path| code && path.starts_with('/') && !path.ends_with(" (deleted)"))
+    let is_executable = words.nth(1)?.contains('x');
+    let path = words.nth(3)?.trim();
+    let is_existing_file = path.starts_with('/') && !path.ends_with(" (deleted)");
+    (is_executable && is_existing_file).then_some(path)
 }
 
 /// The library's own name and those of links next to it: a program may load it by any of them.
@@ -182,15 +201,17 @@ fn library_file_and_link_names(library: &Path) -> std::io::Result<Vec<String>> {
     let Some(dir) = library.parent() else {
         return Ok(Vec::new());
     };
-    let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
-    let links = fs::read_dir(dir)?
-        .flatten()
-        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()));
-    let same = links.filter(|entry| fs::canonicalize(entry.path()).is_ok_and(|path| path == library));
-    Ok(name(library)
-        .into_iter()
-        .chain(same.filter_map(|entry| name(&entry.path())))
-        .collect())
+
+    let mut paths = vec![library.to_owned()];
+    for entry in fs::read_dir(dir)?.flatten() {
+        let is_link = entry.file_type().is_ok_and(|kind| kind.is_symlink());
+        if is_link && fs::canonicalize(entry.path()).is_ok_and(|target| target == library) {
+            paths.push(entry.path());
+        }
+    }
+
+    let names = paths.iter().filter_map(|path| path.file_name());
+    Ok(names.map(|name| name.to_string_lossy().into_owned()).collect())
 }
 
 /// A hash of the files' paths, inodes, sizes and times.
@@ -206,6 +227,7 @@ fn hash_file_metadata(parts: &ImageContents) -> std::io::Result<String> {
             meta.mtime_nsec()
         ));
     }
+
     Ok(hex(&sum.finalize()[..12]))
 }
 
@@ -222,6 +244,7 @@ fn pack_as_tar(parts: &ImageContents) -> std::io::Result<Vec<u8>> {
         header.set_size(bytes.len() as u64);
         tar.append_data(&mut header, path, bytes.as_slice())?;
     }
+
     tar.into_inner()
 }
 

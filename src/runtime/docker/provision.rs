@@ -1,20 +1,19 @@
-//! Creates and removes nodes: their containers, first files and programs.
+//! Creates and removes nodes: their containers and their files.
 
-use std::sync::Arc;
 use std::time::Duration;
+
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeState;
 
 use super::archive::{self, TarArchive};
 use super::container::Container;
 use super::failure::runtime_error;
-use super::kept_container::KeptContainer;
 use super::table::ContainerNode;
-use super::{DockerRuntime, Prepared, leftovers, template};
-use crate::model::NodeName;
-use crate::model::nodes::sample::NodeState;
-use crate::runtime::provision::is_server_error_exit_code;
-use crate::runtime::{
-    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, ProgressSender, Provision, Result, Shell, ShellSpec,
-    TemplateSpec, lock_ignoring_poison,
+use super::{DockerRuntime, Prepared, leftovers, shell, template};
+use crate::provision::is_server_error_exit_code;
+use crate::{
+    DataOrigin, Hold, NodeFile, NodePath, ProgressSender, Provision, Result, Shell, ShellSpec, TemplateSpec,
+    lock_ignoring_poison,
 };
 
 /// Time for the engine to answer the requests that are still in progress.
@@ -24,26 +23,29 @@ impl Provision for DockerRuntime {
     async fn prepare_templates(&self, templates: &[TemplateSpec], progress: &ProgressSender) -> Result<()> {
         let network = self.network();
         self.create_store().await?;
+
         let mut all = Vec::new();
         for template in templates {
             all.push(Box::pin(template::ensure_template_image(self, template, progress)).await?);
         }
+
         let images = all.iter().map(|template| template.id.clone()).collect();
         let template = all
             .into_iter()
             .next()
             .ok_or_else(|| runtime_error("prepare the lab", "no template was asked for"))?;
         *self.any_started.lock().await = false;
-        if lock_ignoring_poison(&self.prepared)
-            .replace(Prepared {
-                template,
-                images,
-                network: network.clone(),
-            })
-            .is_some()
-        {
+
+        let prepared = Prepared {
+            template,
+            images,
+            network: network.clone(),
+        };
+        let was_prepared_before = lock_ignoring_poison(&self.prepared).replace(prepared).is_some();
+        if was_prepared_before {
             *self.reachability.lock().await = None;
-            // Do this now and not when a standby needs it: the probe container must not come and go while a primary starts.
+            // Do this now and not when a standby needs it: the probe container must not come and go while a primary
+            // starts.
             let network = network.await?;
             if !network.shared && self.sidecar_for_links().is_none() {
                 self.probe_reachability(&network).await?;
@@ -58,12 +60,15 @@ impl Provision for DockerRuntime {
         if self.nodes.get(node).is_some() {
             return Err(runtime_error(what, "it already exists"));
         }
+
+        let files = &[files, &shell::shell_files(node)].concat();
         let created = self.create_node(&prepared, node, origin, &what).await?;
         if origin != DataOrigin::Empty {
             // The files are written at the first start, which is faster.
-            self.nodes.insert(node, created, Some(files.to_vec()));
+            self.nodes.insert(node, created, Some(files.clone()));
             return Ok(());
         }
+
         let container = Container::new(&self.engine.docker, &created.id, &what);
         let fill = async {
             TarArchive::new(prepared.template.account)
@@ -72,11 +77,13 @@ impl Provision for DockerRuntime {
                 .upload(&container)
                 .await
         };
+
         if let Err(err) = fill.await {
             self.nodes.release_port(created.port);
             container.remove().await?;
             return Err(err);
         }
+
         self.nodes.insert(node, created, None);
         Ok(())
     }
@@ -85,6 +92,7 @@ impl Provision for DockerRuntime {
         if self.nodes.try_add_initial_files(node, files) {
             return Ok(());
         }
+
         let (_, container) = self
             .ensure_initial_files_written(node, &format!("put files into {node}"))
             .await?;
@@ -102,39 +110,17 @@ impl Provision for DockerRuntime {
         archive::read_container_file(&container, &path).await
     }
 
-    async fn run(&self, node: &NodeName, job: &NodeJob) -> Result<JobOutput> {
-        let (_, container) = self
-            .ensure_initial_files_written(node, &format!("run {} on {node}", job.program))
-            .await?;
-        self.run_job(node, &container, job).await
+    async fn hold(&self, node: &NodeName) -> Result<Hold> {
+        let hold = self.hold_container(node, &format!("start {node}")).await?;
+        Ok(Hold {
+            _guard: Some(Box::new(hold)),
+        })
     }
 
-    async fn start_temporarily(&self, name: &NodeName, files: &[NodeFile]) -> Result<()> {
-        let what = format!("start {name}");
-        let (node, container) = self.ensure_initial_files_written(name, &what).await?;
-        let pack = self.new_server_owned_archive(&what)?.add_node_files(files)?;
-        if let Some(attendant) = self.nodes.attendant(name) {
-            pack.upload(&container).await?;
-            return attendant.start_server(&what).await;
-        }
-        if let Some(kept) = self.nodes.idle_kept_container(name) {
-            pack.upload(&container).await?;
-            return kept.restart_server(&what).await;
-        }
-        self.nodes.with_entry(name, |entry| entry.is_marked = true);
-        pack.add_keep_container_flag(true)?.upload(&container).await?;
-        node.wait_until_port_is_free().await;
-        let kept = KeptContainer::start(&container, name, &self.events).await?;
-        self.nodes.with_entry(name, |entry| entry.kept = Some(Arc::new(kept)));
-        self.connect_tunnel(name, &what).await
-    }
-
-    async fn has_server_exited_with_error(&self, node: &NodeName) -> Result<bool> {
-        let code = match self.nodes.attendant(node).and_then(|attendant| attendant.state()) {
-            Some(NodeState::Exited(code)) => code,
-            _ => self.nodes.kept_container(node).and_then(|kept| kept.exit_code()),
-        };
-        Ok(code.is_some_and(is_server_error_exit_code))
+    async fn has_server_exited_with_error(&self, name: &NodeName) -> Result<bool> {
+        let (node, _) = self.node_and_container(name, &format!("inspect {name}"))?;
+        let state = node.supervisor.server_state().await;
+        Ok(matches!(state, NodeState::Exited(Some(code)) if is_server_error_exit_code(code)))
     }
 
     async fn open_shell(&self, node: &NodeName, spec: &ShellSpec) -> Result<Shell> {
@@ -146,10 +132,12 @@ impl Provision for DockerRuntime {
             return Ok(());
         };
         let container = Container::new(&self.engine.docker, &node.id, &format!("destroy {name}"));
-        container
-            .remove()
-            .await
-            .inspect_err(|_| self.nodes.insert(name, node, None))
+
+        let removed = container.remove().await;
+        if removed.is_err() {
+            self.nodes.insert(name, node, None);
+        }
+        removed
     }
 
     async fn empty_store(&self) -> Result<()> {
@@ -159,11 +147,13 @@ impl Provision for DockerRuntime {
     async fn destroy_all(&self) -> Result<()> {
         // From now on no new relay container is created.
         *lock_ignoring_poison(&self.relay_container) = None;
+
         // The engine may still be creating something for a cancelled call: it must exist before it can be removed.
         self.tasks.close();
         if tokio::time::timeout(TASKS_TIMEOUT, self.tasks.wait()).await.is_err() {
             tracing::warn!("the engine is still creating a resource; replab clean removes it");
         }
+
         self.tasks.reopen();
         self.nodes.clear();
         *lock_ignoring_poison(&self.early_network) = None;
@@ -174,20 +164,24 @@ impl Provision for DockerRuntime {
 }
 
 impl DockerRuntime {
-    /// The node and its container. If it was never started, its first files are written, so that its files can be read and jobs can run.
+    /// The node and its container. If it was never started, its first files are written, so that its files can be read
+    /// and jobs can run.
     pub(super) async fn ensure_initial_files_written(
         &self,
         name: &NodeName,
         operation: &str,
     ) -> Result<(ContainerNode, Container)> {
-        let (pack, (node, container)) = (
-            self.new_server_owned_archive(operation)?,
-            self.node_and_container(name, operation)?,
-        );
+        let pack = self.new_server_owned_archive(operation)?;
+        let (node, container) = self.node_and_container(name, operation)?;
+
         if let Some(files) = self.nodes.take_initial_files(name) {
             let written = async { pack.add_initial_files(&files)?.upload(&container).await }.await;
-            written.inspect_err(|_| self.nodes.set_initial_files(name, files))?;
+            if let Err(err) = written {
+                self.nodes.set_initial_files(name, files);
+                return Err(err);
+            }
         }
+
         Ok((node, container))
     }
 }

@@ -13,9 +13,10 @@ use super::connection::Engine;
 use super::failure::{self, error_with_hint};
 use super::image::{Image, ImageChoice, find_image};
 use super::text::escape_control_chars;
-use crate::runtime::{ProgressSender, Result};
+use crate::{ProgressSender, Result};
 
-/// How long the engine may be silent. Before its first line it gets a token, the tag and the manifest; after a broken layer it waits for up to 20 s.
+/// How long the engine may be silent. Before its first line it gets a token, the tag and the manifest; after a broken
+/// layer it waits for up to 20 s.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The same once every layer is downloaded: some engines are silent while they unpack.
 const UNPACK_TIMEOUT: Duration = Duration::from_mins(5);
@@ -26,21 +27,22 @@ pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &ProgressSend
     let (repo, tag) = split_repository_and_tag(&name);
     let options = CreateImageOptionsBuilder::new().from_image(repo).tag(tag).build();
     let messages = engine.docker.create_image(Some(options), None, None);
-    // The pull continues even if the progress receiver is gone.
-    let ended = forward_pull_progress(messages, |line| drop(progress.send(format!("pulling {name}: {line}")))).await;
-    match (find_image(engine, choice).await?, ended) {
-        (Some(image), _) => Ok(image),
-        (None, Err(why)) => Err(error_with_hint(
-            format!("pull {name}"),
-            &why,
-            pull_failure_hint(&name, &why),
-        )),
-        (None, Ok(())) => Err(error_with_hint(
-            format!("pull {name}"),
-            "it was pulled, but isn't here",
-            pull_failure_hint(&name, ""),
-        )),
+
+    let report = |line: &str| {
+        // The pull continues even if the progress receiver is gone.
+        let _ = progress.send(format!("pulling {name}: {line}"));
+    };
+    let pulled = forward_pull_progress(messages, report).await;
+
+    if let Some(image) = find_image(engine, choice).await? {
+        return Ok(image);
     }
+
+    let what = format!("pull {name}");
+    Err(match pulled {
+        Err(why) => error_with_hint(what, &why, pull_failure_hint(&name, &why)),
+        Ok(()) => error_with_hint(what, "it was pulled, but isn't here", pull_failure_hint(&name, "")),
+    })
 }
 
 /// Reads the engine's messages to the end and forwards progress lines. An error is the reason for a failed pull.
@@ -60,7 +62,11 @@ async fn forward_pull_progress(
             Err(_) => return Err(format!("the engine sent no progress for {} s", idle_timeout.as_secs())),
             Ok(None) => return Ok(()),
             Ok(Some(Err(err))) => return Err(failure::engine_error_message(&err)),
-            Ok(Some(Ok(info))) => layers.update_progress_line(info).iter().for_each(|line| report(line)),
+            Ok(Some(Ok(info))) => {
+                if let Some(line) = layers.update_progress_line(info) {
+                    report(&line);
+                }
+            }
         }
     }
 }
@@ -109,28 +115,32 @@ struct Layers(HashMap<String, Layer>);
 impl Layers {
     /// Records the message, and returns a progress line if it is new.
     fn update_progress_line(&mut self, info: CreateImageInfo) -> Option<String> {
-        let (id, status) = (info.id.unwrap_or_default(), info.status?);
-        let (current, total) = info
-            .progress_detail
-            .map_or((0, 0), |d| (d.current.unwrap_or(0), d.total.unwrap_or(0)));
+        let id = info.id.unwrap_or_default();
+        let status = info.status?;
+        let detail = info.progress_detail.unwrap_or_default();
         let layer = Layer {
             status: status.clone(),
-            current,
-            total,
+            current: detail.current.unwrap_or(0),
+            total: detail.total.unwrap_or(0),
         };
-        if self.0.insert(id, layer.clone()) == Some(layer) || status == "Waiting" {
+
+        let previous = self.0.insert(id, layer.clone());
+        if previous == Some(layer) || status == "Waiting" {
             return None;
         }
-        let loading = || self.0.values().filter(|layer| layer.status == "Downloading");
-        let all: i64 = loading().map(|layer| layer.total).sum();
-        Some(match all {
-            0 => escape_control_chars(&status),
-            _ => format!(
-                "{} of {} MB",
-                loading().map(|layer| layer.current).sum::<i64>() / 1_000_000,
-                all / 1_000_000
-            ),
-        })
+
+        let downloading = || self.0.values().filter(|layer| layer.status == "Downloading");
+        let total_bytes: i64 = downloading().map(|layer| layer.total).sum();
+        if total_bytes == 0 {
+            return Some(escape_control_chars(&status));
+        }
+
+        let current_bytes: i64 = downloading().map(|layer| layer.current).sum();
+        Some(format!(
+            "{} of {} MB",
+            current_bytes / 1_000_000,
+            total_bytes / 1_000_000
+        ))
     }
 
     /// Whether all layers are downloaded, and only have to be unpacked.
@@ -138,6 +148,7 @@ impl Layers {
         let is_loaded = |layer: &Layer| {
             ["Download complete", "Extracting", "Pull complete", "Already exists"].contains(&layer.status.as_str())
         };
+
         // The first message has the repository and the last ones the digest; they are not layers.
         let mut layers = self
             .0
@@ -150,9 +161,10 @@ impl Layers {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use bollard::models::ProgressDetail;
     use futures_util::stream;
+
+    use super::*;
 
     fn info(id: &str, status: &str, current: i64) -> CreateImageInfo {
         CreateImageInfo {
@@ -238,6 +250,7 @@ mod tests {
                 .as_deref(),
             Some("2 of 9 MB")
         );
+
         assert_eq!(
             layers
                 .update_progress_line(info("b", "Downloading", 2_000_000))

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bollard::models::ContainerCreateBody;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, select_ok};
+use replab_relay::ListenAddress;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -17,8 +18,7 @@ use super::container::Container;
 use super::failure::{ErrorContext as _, error_with_hint};
 use super::network::{self, LabNetwork, is_own_address};
 use super::{DockerRuntime, labels};
-use crate::relay::ListenAddress;
-use crate::runtime::{Result, RuntimeError};
+use crate::{Result, RuntimeError};
 
 const OPERATION: &str = "test connectivity between containers and this host";
 /// The name that engines on another host give to this one.
@@ -29,16 +29,18 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 const GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// Once the container has reached this host, it knows within this time whether a connection reached it.
 const PORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause between tries. One isn't enough: a port is published before its container runs, and some engines forward it with a proxy process.
+/// Pause between tries. One isn't enough: a port is published before its container runs, and some engines forward it
+/// with a proxy process.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A connection to a port of this host succeeds or fails long before this.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How the container connects to this host: with a program that every image has.
 const CONNECT_COMMAND: &str = "pg_isready -q -t 1";
-/// Detects in the container whether a connection reached it. No server listens there, so its kernel answers each connection with a reset and
-/// counts that: `OutRsts`, the 14th number of `Tcp:` in /proc/net/snmp (proc_net(5)). The container's own tries cause no resets. They come
-/// first: meanwhile this host learns which port to connect to. Whether a connection succeeds on this host would prove less: some engines
-/// forward ports with a program, others with the firewall, and another program may have the port.
+/// Detects in the container whether a connection reached it. No server listens there, so its kernel answers each
+/// connection with a reset and counts that: `OutRsts`, the 14th number of `Tcp:` in /proc/net/snmp (proc_net(5)). The
+/// container's own tries cause no resets. They come first: meanwhile this host learns which port to connect to. Whether
+/// a connection succeeds on this host would prove less: some engines forward ports with a program, others with the
+/// firewall, and another program may have the port.
 const WATCH: &str = include_str!("watch_resets.sh");
 /// Exit codes of `WATCH`: a connection came, or none did. Any other code: unknown.
 const EXIT_REACHED: i64 = 10;
@@ -56,14 +58,17 @@ pub(super) struct Reachability {
 type ProbeListener = (TcpListener, ListenAddress, String);
 
 impl DockerRuntime {
-    /// Tests whether containers and this host reach each other; the result is kept until `prepare` runs again.
+    /// Tests whether containers and this host reach each other; the result is kept until `prepare_templates` runs
+    /// again.
     pub(super) async fn probe_reachability(&self, network: &LabNetwork) -> Result<Reachability> {
         let mut known = self.reachability.lock().await;
         if let Some(known) = &*known {
             return Ok(known.clone());
         }
+
         let (probe, listeners) = self.create_probe(network).await?;
         let found = run_probe(&probe, network, listeners).await;
+
         // Remove it while nodes are being created.
         let removal = self.tasks.spawn(async move {
             if let Err(error) = probe.remove().await {
@@ -80,16 +85,18 @@ impl DockerRuntime {
         let mut removal = self.probe_removal.lock().await;
         if let Some(task) = &mut *removal {
             // If the removal failed, `replab clean` finds the container.
-            drop(task.await);
+            let _ = task.await;
             *removal = None;
         }
     }
 
     /// Opens the listeners and creates a container that connects to each of them.
     async fn create_probe(&self, network: &LabNetwork) -> Result<(Container, Vec<ProbeListener>)> {
-        let (mut listeners, mut script) = (Vec::new(), String::new());
+        let mut listeners = Vec::new();
+        let mut script = String::new();
         for (listen_address, name) in network.candidate_routes_to_host() {
-            // The bridge may appear only with the network's first container, which is this one. If it appears on another host, no connection comes.
+            // The bridge may appear only with the network's first container, which is this one. If it appears on
+            // another host, no connection comes.
             if let Ok(listener) = listen_address.bound_socket().and_then(|socket| socket.listen(16)) {
                 script += &format!(
                     "{CONNECT_COMMAND} -h {name} -p {} &\n",
@@ -98,16 +105,20 @@ impl DockerRuntime {
                 listeners.push((listener, listen_address, name));
             }
         }
+
         script += if network.shared { "wait" } else { WATCH };
+
         // If the network is on this host, so are its ports, and none must be published. No server listens at that port.
         let any_port = (!network.shared).then(String::new);
-        let (image, name) = (&self.image, network::lab_network_name(&self.owner));
+        let image = &self.image;
+        let name = network::lab_network_name(&self.owner);
         let body = confine::networked_container_body(&image.id, &image.volumes, &["/bin/sh", "-c"], name, any_port);
         let body = ContainerCreateBody {
             cmd: Some(vec![script]),
             labels: Some(labels::lab_labels(&self.owner)),
             ..body
         };
+
         Ok((
             Container::create(&self.engine.docker, body, OPERATION).await?,
             listeners,
@@ -122,49 +133,57 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
     let mut names: Vec<String> = listeners.iter().map(|(_, _, name)| name.clone()).collect();
     names.dedup();
     let mut incoming = accept_first_connection(listeners);
-    let elsewhere = network
+
+    // Some engines give this host the gateway's address only when the network's first container starts.
+    let missing_gateway = network
         .gateway
         .map(|(gateway, _)| gateway)
         .filter(|gateway| !is_own_address(*gateway));
     probe.start().await?;
-    let mut end = Instant::now() + PROBE_TIMEOUT;
-    let here = shared || elsewhere.is_some_and(is_own_address);
+    let mut deadline = Instant::now() + PROBE_TIMEOUT;
+    let network_may_be_local = shared || missing_gateway.is_some_and(is_own_address);
+
     let port = if shared { None } else { published_port(probe).await? };
-    let (attempted, answered) = (AtomicBool::new(false), AtomicBool::new(false));
+    let attempted = AtomicBool::new(false);
+    let answered = AtomicBool::new(false);
     let mut stopped = pin!(probe.wait_for_exit_code());
     let mut attempts = pin!(connect_repeatedly(port, &attempted, &answered));
+
     let mut route = None;
     let code = loop {
         tokio::select! {
-            biased;
-            came = &mut incoming, if route.is_none() => {
-                route = Some(came);
-                if shared {
-                    break None;
+                    biased;
+        accepted = &mut incoming, if route.is_none() => {
+        route = Some(accepted);
+                        if shared {
+                            break None;
+                        }
+        deadline = deadline.min(Instant::now() + PORT_TIMEOUT);
+                    }
+        code = timeout_at(deadline, stopped.as_mut()) => break code.ok().and_then(Result::ok),
+                    never = &mut attempts => match never {},
                 }
-                end = end.min(Instant::now() + PORT_TIMEOUT);
-            }
-            code = timeout_at(end, stopped.as_mut()) => break code.ok().and_then(Result::ok),
-            never = &mut attempts => match never {},
-        }
     };
     if route.is_none() {
         route = timeout(GRACE_PERIOD, incoming).await.ok();
     }
+
     let route = route.and_then(std::io::Result::ok);
     // A container that came through its network's own gateway shares that with this host, so ports are here too.
-    let gateway = route.as_ref().is_some_and(|(listen_address, _)| {
+    let came_through_gateway = route.as_ref().is_some_and(|(listen_address, _)| {
         !listen_address.is_local_only() && !listen_address.address().ip().is_unspecified()
     });
     let ports = match code {
         Some(EXIT_REACHED) => true,
-        // If this host never tried to connect, nothing is known: a container that has ended by then has no port any more.
+        // If this host never tried to connect, nothing is known: a container that has ended by then has no port any
+        // more.
         Some(EXIT_NOT_REACHED) => !attempted.load(Ordering::Relaxed),
         _ => answered.load(Ordering::Relaxed),
     };
-    let listen_address = route.ok_or_else(|| host_unreachable_error(here, shared, &names.join(", ")));
+
+    let listen_address = route.ok_or_else(|| host_unreachable_error(network_may_be_local, shared, &names.join(", ")));
     Ok(Reachability {
-        ports: ports || shared || gateway,
+        ports: ports || shared || came_through_gateway,
         listen_address,
     })
 }
@@ -180,7 +199,7 @@ async fn published_port(probe: &Container) -> Result<Option<u16>> {
     Ok(bindings.into_iter().find_map(|binding| binding.host_port?.parse().ok()))
 }
 
-/// Waits for the first container to connect to any of these listeners, and returns its address.
+/// Waits until a container connects to any of these listeners. Returns that listener's listen address and host name.
 fn accept_first_connection(
     listeners: Vec<ProbeListener>,
 ) -> BoxFuture<'static, std::io::Result<(ListenAddress, String)>> {
@@ -199,8 +218,9 @@ fn accept_first_connection(
     if listeners.is_empty() {
         return std::future::pending().boxed();
     }
+
     select_ok(listeners.into_iter().map(accept))
-        .map(|came| came.map(|(route, _)| route))
+        .map(|accepted| accepted.map(|(route, _)| route))
         .boxed()
 }
 
@@ -210,30 +230,35 @@ async fn connect_repeatedly(port: Option<u16>, attempted: &AtomicBool, answered:
         return std::future::pending().await;
     };
     loop {
-        let came = timeout(CONNECT_TIMEOUT, TcpStream::connect((Ipv4Addr::LOCALHOST, port))).await;
+        let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect((Ipv4Addr::LOCALHOST, port))).await;
         attempted.store(true, Ordering::Relaxed);
-        answered.fetch_or(came.is_ok_and(|came| came.is_ok()), Ordering::Relaxed);
+        if connected.is_ok_and(|stream| stream.is_ok()) {
+            answered.store(true, Ordering::Relaxed);
+        }
         sleep(RETRY_DELAY).await;
     }
 }
 
 impl LabNetwork {
-    /// Where containers may reach this host: at the network's gateway, if that is an address of this host, and by the name
-    /// that rootless engines and engines on another host give to it. That name leads to this host's loopback or to another
-    /// address of it, and such connections come from this host itself: others are refused.
+    /// Where containers may reach this host: at the network's gateway, if that is an address of this host, and by the
+    /// name that rootless engines and engines on another host give to it. That name leads to this host's loopback or to
+    /// another address of it, and such connections come from this host itself: others are refused.
     fn candidate_routes_to_host(&self) -> Vec<(ListenAddress, String)> {
+        let mut routes = Vec::new();
+        if let Some(gateway_route) = self.gateway_listen_address() {
+            routes.push(gateway_route);
+        }
+        if self.shared {
+            return routes;
+        }
+
         let anywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+        routes.push((ListenAddress::on_loopback(anywhere), HOST.to_owned()));
         // On other systems than Linux, a firewall may ask the user about a program that listens at all addresses.
-        let listeners = [
-            Some(ListenAddress::on_loopback(anywhere)),
-            cfg!(target_os = "linux").then(|| ListenAddress::local_only(anywhere)),
-        ];
-        let far = listeners
-            .into_iter()
-            .flatten()
-            .filter(|_| !self.shared)
-            .map(|listen_address| (listen_address, HOST.to_owned()));
-        self.gateway_listen_address().into_iter().chain(far).collect()
+        if cfg!(target_os = "linux") {
+            routes.push((ListenAddress::local_only(anywhere), HOST.to_owned()));
+        }
+        routes
     }
 }
 
@@ -249,12 +274,10 @@ pub(super) fn ports_unreachable_error(engine_address: &str) -> RuntimeError {
     )
 }
 
-/// `here`: the network may be on this host.
+/// The error for containers that don't reach this host. If their network may be on this host, it suspects a firewall.
 fn host_unreachable_error(network_may_be_local: bool, bridge_is_on_host: bool, tried_addresses: &str) -> RuntimeError {
-    let (what, why) = (
-        "link nodes through this host",
-        "no connection of a container reaches this host",
-    );
+    let what = "link nodes through this host";
+    let why = "no connection of a container reaches this host";
     if network_may_be_local {
         let hint = format!(
             "allow it: {}; or omit --relays host, or --runtime process",
@@ -266,6 +289,7 @@ fn host_unreachable_error(network_may_be_local: bool, bridge_is_on_host: bool, t
             hint,
         );
     }
+
     error_with_hint(
         what,
         format!("{why} (tried: {tried_addresses})"),
@@ -287,8 +311,9 @@ pub(super) fn firewall_allow_command(bridge_is_on_host: bool) -> &'static str {
 mod tests {
     use std::net::IpAddr;
 
+    use replab_relay::Subnet;
+
     use super::*;
-    use crate::relay::Subnet;
 
     /// Connections are accepted only at the network's gateway, or from this host itself.
     #[test]
@@ -300,6 +325,7 @@ mod tests {
                 gateway,
                 shared,
             };
+
             for (listen_address, _) in network.candidate_routes_to_host() {
                 let ip = listen_address.address().ip();
                 let far = !shared && ip.is_unspecified();
@@ -311,6 +337,7 @@ mod tests {
                     "{listen_address:?}"
                 );
             }
+
             assert_eq!(
                 network.candidate_routes_to_host().iter().any(|(_, name)| name == HOST),
                 !shared,

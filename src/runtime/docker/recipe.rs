@@ -12,13 +12,13 @@ use super::connection::Engine;
 use super::failure::{ErrorContext as _, error_with_hint, runtime_error};
 use super::image::{Image, ImageChoice, find_image};
 use super::text::escape_control_chars;
-use crate::runtime::{ProgressSender, Result};
+use crate::{ProgressSender, Result};
 
 const SCRIPTS: [(&str, &str); 2] = [
-    ("build.sh", include_str!("../../../assets/image/build.sh")),
+    ("build.sh", include_str!("../assets/image/build.sh")),
     (
         "docker-entrypoint.sh",
-        include_str!("../../../assets/image/docker-entrypoint.sh"),
+        include_str!("../assets/image/docker-entrypoint.sh"),
     ),
 ];
 const LINE_PREFIX: &str = "replab-image: ";
@@ -55,8 +55,8 @@ fn image_build_command_line(choice: &ImageChoice) -> String {
 
 /// The command that builds the image, if this machine can.
 pub fn build_command_if_possible(choice: &ImageChoice) -> Option<String> {
-    let can = choice.explicit.is_none() && Path::new("/etc/debian_version").exists();
-    can.then(|| build_command_with_sudo(choice))
+    let is_possible = choice.explicit.is_none() && Path::new("/etc/debian_version").exists();
+    is_possible.then(|| build_command_with_sudo(choice))
 }
 
 /// Builds the image. This takes a minute and needs a Debian mirror.
@@ -66,28 +66,29 @@ pub async fn build(engine: &Engine, choice: &ImageChoice, progress: &ProgressSen
     if let Some(why) = why_image_cannot_be_built(choice) {
         return Err(runtime_error(what, why));
     }
+
     let dir = tempfile::tempdir().failed(&what)?;
     let mut recipe = write_build_scripts(dir.path(), choice, &engine.docker_host_url()).failed(&what)?;
     let child = recipe
         .spawn()
         .map_err(|err| runtime_error(&what, format!("bash can't be run: {err}")))?;
     forward_build_progress(RunningBuild(child), &what, &name, progress).await?;
-    let found = find_image(
-        engine,
-        &ImageChoice {
-            explicit: Some(name),
-            ..choice.clone()
-        },
-    )
-    .await?;
+
+    let built = ImageChoice {
+        explicit: Some(name),
+        ..choice.clone()
+    };
+    let found = find_image(engine, &built).await?;
     found.ok_or_else(|| runtime_error(what, "the recipe succeeded, but the image isn't here"))
 }
 
-/// Writes the recipe into this directory, which is gone when the user reads the recipe's messages: so they name replab's own command for another try.
+/// Writes the recipe into `dir`, and returns the command that runs it. The directory is gone when the user reads the
+/// recipe's messages, so those suggest replab's own command for a retry.
 fn write_build_scripts(dir: &Path, choice: &ImageChoice, docker_host: &str) -> io::Result<Command> {
     for (file, text) in SCRIPTS {
         std::fs::write(dir.join(file), text)?;
     }
+
     let mut command = Command::new("bash");
     command
         .arg(dir.join("build.sh"))
@@ -112,13 +113,14 @@ impl Drop for RunningBuild {
     }
 }
 
+/// Reports the build's phases until it ends. If it fails, its last message is the error.
 async fn forward_build_progress(
     mut building: RunningBuild,
     operation: &str,
     image_name: &str,
     progress: &ProgressSender,
 ) -> Result<()> {
-    let mut last = String::new();
+    let mut last_message = String::new();
     if let Some(stderr) = building.0.stderr.take() {
         let mut lines = BufReader::new(stderr).lines();
         while let Ok(Some(line)) = lines.next_line().await {
@@ -126,25 +128,31 @@ async fn forward_build_progress(
                 continue;
             };
             match message.strip_prefix("phase ") {
-                // The build continues even if the progress receiver is gone.
-                Some(phase) => drop(progress.send(format!("building {image_name}: {}", escape_control_chars(phase)))),
-                None => message.clone_into(&mut last),
+                Some(phase) => {
+                    // The build continues even if the progress receiver is gone.
+                    let _ = progress.send(format!("building {image_name}: {}", escape_control_chars(phase)));
+                }
+                None => message.clone_into(&mut last_message),
             }
         }
     }
+
     let status = building.0.wait().await.failed(operation)?;
     if status.success() {
         return Ok(());
     }
-    let why = last.strip_prefix("error: ").unwrap_or(&last);
-    match why
-        .split_once(" Run: ")
-        .filter(|_| status.code() == Some(EXIT_NEEDS_USER_ACTION))
+
+    let why = last_message.strip_prefix("error: ").unwrap_or(&last_message);
+    if status.code() == Some(EXIT_NEEDS_USER_ACTION)
+        && let Some((why, command)) = why.split_once(" Run: ")
     {
-        Some((why, command)) => Err(error_with_hint(operation, why, escape_control_chars(command))),
-        None if why.is_empty() => Err(runtime_error(operation, format!("the recipe failed: {status}"))),
-        None => Err(runtime_error(operation, why)),
+        return Err(error_with_hint(operation, why, escape_control_chars(command)));
     }
+    if why.is_empty() {
+        return Err(runtime_error(operation, format!("the recipe failed: {status}")));
+    }
+
+    Err(runtime_error(operation, why))
 }
 
 #[cfg(test)]
@@ -196,6 +204,7 @@ mod tests {
             major: 17,
         };
         let mut command = write_build_scripts(dir.path(), &choice, "unix:///nowhere").expect("written");
+
         // Fakes a non-root user: the recipe reports that it needs root before doing anything.
         let child = command
             .env("BASH_FUNC_id%%", "() { echo 1000; }")

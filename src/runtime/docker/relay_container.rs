@@ -1,5 +1,6 @@
-//! Runs the lab's relays in one container on the nodes' network, controlled over the engine's attach stream. So this host only has
-//! to reach the engine, and no port is opened. If the container ends for any reason, a new one replaces it.
+//! Runs the lab's relays in one container on the nodes' network, controlled over the engine's attach stream. So this
+//! host only has to reach the engine, and no port is opened. If the container ends for any reason, a new one replaces
+//! it.
 
 use std::convert::Infallible;
 use std::io;
@@ -10,6 +11,7 @@ use bollard::container::{AttachContainerResults, LogOutput};
 use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::StreamExt as _;
+use replab_relay::helper::RelayHelper;
 use tokio::io::{AsyncRead, AsyncWrite, join};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
@@ -24,9 +26,8 @@ use super::network::{self, PendingNetwork};
 use super::program::{self, RelayProgram};
 use super::text::escape_control_chars;
 use super::{DockerRuntime, labels};
-use crate::relay::helper::RelayHelper;
-use crate::runtime::events::EventSender;
-use crate::runtime::{Owner, Result, RuntimeEvent};
+use crate::events::EventSender;
+use crate::{Owner, Result, RuntimeEvent};
 
 /// The container's host name for nodes. No node can have that name.
 pub(super) const HOST: &str = "replab-relay";
@@ -72,7 +73,8 @@ impl RelayContainer {
         scope: SidecarScope,
         sidecar_reason: &str,
     ) -> Self {
-        let (helper, first_start) = (RelayHelper::default(), watch::Sender::new(None));
+        let helper = RelayHelper::default();
+        let first_start = watch::Sender::new(None);
         let mut supervisor = Supervisor {
             engine: runtime.engine.clone(),
             owner: runtime.owner.clone(),
@@ -85,6 +87,7 @@ impl RelayContainer {
             is_lost: false,
         };
         let first_start = first_start.subscribe();
+
         // Tracked, because the removal of the lab must wait for it: otherwise it could still create a container.
         let task = runtime.tasks.spawn(async move {
             let Err(why) = supervisor.restart_container_forever().await;
@@ -139,7 +142,9 @@ impl Supervisor {
                 Err(why) => why.why,
                 Ok(()) => String::new(),
             };
-            if !std::mem::replace(&mut self.is_lost, true) {
+
+            if !self.is_lost {
+                self.is_lost = true;
                 self.events.send(RuntimeEvent::Relays(Some(why))).await;
             }
             sleep(RESTART_DELAY).await;
@@ -149,11 +154,9 @@ impl Supervisor {
     /// Runs one container, from its creation to its removal.
     async fn run_one_container(&mut self, program: &mut RelayProgram) -> Result<()> {
         self.network.clone().await?;
-        let container = Container::new(
-            &self.engine.docker,
-            &self.create_relay_container(program).await?,
-            OPERATION,
-        );
+        let id = self.create_relay_container(program).await?;
+        let container = Container::new(&self.engine.docker, &id, OPERATION);
+
         let ended = self.start_and_control_relays(&container).await;
         if let Err(error) = container.remove().await {
             tracing::warn!(%error, "the relay container will be removed with the lab");
@@ -164,45 +167,53 @@ impl Supervisor {
     /// Starts the container and controls its relays until it ends.
     async fn start_and_control_relays(&mut self, container: &Container) -> Result<()> {
         let (report, attached) = oneshot::channel();
-        let (engine, id) = (self.engine.clone(), container.id.clone());
+        let engine = self.engine.clone();
+        let id = container.id.clone();
         let stream = async move {
             let stream = attach_to_stdio(&engine, &id).await;
+            let outcome = stream.as_ref().map(drop).map_err(Clone::clone);
             // Fails only if the caller is gone.
-            drop(report.send(stream.as_ref().map(drop).map_err(Clone::clone)));
+            let _ = report.send(outcome);
             stream.map_err(|err| io::Error::other(err.why))
         };
         let mut control_task = self.helper.spawn_control_task(stream).failed(OPERATION)?;
         attached.await.failed(OPERATION)??;
         container.start().await?;
-        let end = Instant::now() + RESPONSE_TIMEOUT;
+
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
         loop {
-            let answers = tokio::select! {
-                ended = &mut control_task => return ended.failed(OPERATION)?.failed(OPERATION),
-                answers = self.helper.wait_until_changes_applied() => answers,
-            };
-            if answers {
+            let has_answered = tokio::select! {
+                            ended = &mut control_task => return ended.failed(OPERATION)?.failed(OPERATION),
+            has_answered = self.helper.wait_until_changes_applied() => has_answered,
+                        };
+            if has_answered {
                 break;
             }
-            if Instant::now() >= end {
+            if Instant::now() >= deadline {
                 return Err(failure::timeout_error(OPERATION, RESPONSE_TIMEOUT));
             }
         }
+
         self.first_start.send_replace(Some(Ok(())));
-        if std::mem::take(&mut self.is_lost) {
+        if self.is_lost {
+            self.is_lost = false;
             self.events.send(RuntimeEvent::Relays(None)).await;
         }
+
         control_task.await.failed(OPERATION)?.failed(OPERATION)
     }
 
     /// Creates the container and returns its id.
     async fn create_relay_container(&self, program: &mut RelayProgram) -> Result<String> {
-        // With a hyphen in the last part, which no node's container has.
-        let (docker, name) = (&self.engine.docker, format!("replab-{}-relay-helper", self.owner.lab));
+        let docker = &self.engine.docker;
+        // The last part of the name has a hyphen, which no node's name has.
+        let name = format!("replab-{}-relay-helper", self.owner.lab);
         let request = |program: &RelayProgram| {
             spawn_create_container(docker, &self.tasks, &name, self.container_create_body(program))
         };
         let is_own =
             |labels: &labels::Labels| labels::non_empty_value(labels, labels::LAB) == Some(self.owner.lab.as_str());
+
         match request(program).await.failed(OPERATION)? {
             // An old container that could not be removed while the engine was unreachable.
             Err(err)
@@ -216,6 +227,7 @@ impl Supervisor {
             }
             created => return created.failed(OPERATION),
         }
+
         request(program).await.failed(OPERATION)?.failed(OPERATION)
     }
 
@@ -248,7 +260,8 @@ impl Supervisor {
     }
 }
 
-/// Attaches to a container's standard input and output. Detaching by keys is off, because some engines look for the keys in any stream.
+/// Attaches to a container's standard input and output. Detaching by keys is off, because some engines look for the
+/// keys in any stream.
 async fn attach_to_stdio(
     engine: &Engine,
     container_id: &str,

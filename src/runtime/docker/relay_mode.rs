@@ -3,12 +3,13 @@
 
 use std::path::PathBuf;
 
+use replab_relay::helper::RelayHelper;
+
 use super::failure::{error_with_hint, runtime_error};
 use super::network::{self, PendingNetwork};
 use super::relay_container::{RelayContainer, SidecarScope};
 use super::{DockerRuntime, program, reachability};
-use crate::relay::helper::RelayHelper;
-use crate::runtime::{Result, lock_ignoring_poison};
+use crate::{Result, lock_ignoring_poison};
 
 /// A reason to use the sidecar, found by the connectivity probe.
 pub const NO_PORTS: &str = "this host does not reach the ports of containers";
@@ -42,29 +43,37 @@ impl DockerRuntime {
         self
     }
 
-    /// Refuses an engine that can't run the lab as requested: one whose containers can't be reached from here or, if
-    /// `links` between nodes need faults, can't reach this host. If relays may run in a container, they do so from
-    /// then on instead. May create the lab's network, which `destroy_all` removes.
+    /// Refuses an engine that can't run the lab as requested: one whose containers can't be reached from here or, with
+    /// `needs_link_faults`, can't reach this host. If relays may run in a container, they do so from then on instead.
+    /// May create the lab's network, which `destroy_all` removes.
     pub async fn check_connectivity(&self, needs_link_faults: bool) -> Result<()> {
         if let Some(why) = self.forced_sidecar_reason() {
             return self.use_relay_container(SidecarScope::All, &why).await;
         }
-        let may_move = self.relays == RelayMode::Auto;
-        // If so, the first standby's own connection proves the rest.
-        let enough = !needs_link_faults || may_move;
-        if enough && self.engine.is_local().await {
+
+        let may_use_sidecar = self.relays == RelayMode::Auto;
+        // A local network needs no probe then: the first standby's own connection shows whether a firewall blocks it.
+        let may_skip_probe = !needs_link_faults || may_use_sidecar;
+        if may_skip_probe && self.engine.is_local().await {
             return Ok(());
         }
+
         let network = self.network().await?;
-        if enough && network.shared {
+        if may_skip_probe && network.shared {
             return Ok(());
         }
+
         let found = self.probe_reachability(&network).await?;
+        if !found.ports {
+            if may_use_sidecar {
+                return self.use_relay_container(SidecarScope::All, NO_PORTS).await;
+            }
+            return Err(reachability::ports_unreachable_error(&self.engine.address()));
+        }
+
         match found.listen_address {
-            _ if !found.ports && may_move => self.use_relay_container(SidecarScope::All, NO_PORTS).await,
-            _ if !found.ports => Err(reachability::ports_unreachable_error(&self.engine.address())),
-            Err(_) if may_move => self.use_relay_container(SidecarScope::All, NO_ROUTE).await,
-            listen_address if needs_link_faults => listen_address.map(drop),
+            Err(_) if may_use_sidecar => self.use_relay_container(SidecarScope::All, NO_ROUTE).await,
+            Err(err) if needs_link_faults => Err(err),
             _ => Ok(()),
         }
     }
@@ -81,13 +90,14 @@ impl DockerRuntime {
         }
     }
 
-    /// Both results of `prove`: whether containers' ports are on this host, and whether containers reach
-    /// it. `destroy_all` removes the network that it creates.
+    /// Tests two things, and returns a result for each: whether containers' ports are on this host, and whether
+    /// containers reach this host. `destroy_all` removes the network that this creates.
     pub async fn probe_ports_and_host_route(&self) -> Result<(Result<()>, Result<()>)> {
         if let Some(why) = self.forced_sidecar_reason() {
             let why = runtime_error("link nodes through this host", why);
             return Ok((Err(why.clone()), Err(why)));
         }
+
         let network = self.network().await?;
         let found = self.probe_reachability(&network).await?;
         let ports = if found.ports {
@@ -104,7 +114,8 @@ impl DockerRuntime {
         self.wait_for_relay_container().await
     }
 
-    /// Makes relays run in a container from now on. Returns once the image exists; the container starts in the background.
+    /// Makes relays run in a container from now on. Returns once the image exists; the container starts in the
+    /// background.
     pub(super) async fn use_relay_container(&self, scope: SidecarScope, why: &str) -> Result<()> {
         if self.relays == RelayMode::Host {
             let hint = "omit --relays, or use --relays sidecar";
@@ -114,12 +125,15 @@ impl DockerRuntime {
                 hint,
             ));
         }
+
         program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await?;
         let network = self.network();
-        lock_ignoring_poison(&self.relay_container).get_or_insert_with(|| {
+
+        let mut relay_container = lock_ignoring_poison(&self.relay_container);
+        if relay_container.is_none() {
             *lock_ignoring_poison(&self.early_network) = Some(network.clone());
-            RelayContainer::start(self, network, scope, why)
-        });
+            *relay_container = Some(RelayContainer::start(self, network, scope, why));
+        }
         Ok(())
     }
 

@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex};
 use bollard::{API_DEFAULT_VERSION, Docker};
 
 use super::container::Container;
-use crate::runtime::lock_ignoring_poison;
+use crate::lock_ignoring_poison;
 
 /// The request's method and the end of its path, then the status and body of the answer.
 pub(super) type ScriptedResponse = (&'static str, &'static str, u16, Vec<u8>);
 
-/// Answers as long as the test lives. Of several answers to the same request, each is given once and the last one repeatedly.
+/// Answers as long as the test lives. Of several answers to the same request, each is given once and the last one
+/// repeatedly.
 pub(super) struct ScriptedEngine {
     _dir: tempfile::TempDir,
     pub(super) docker: Docker,
@@ -33,6 +34,7 @@ impl ScriptedEngine {
                 let _ = serve_scripted_response(&stream, &mut answers, &received);
             }
         });
+
         Self {
             _dir: dir,
             docker,
@@ -56,7 +58,8 @@ fn serve_scripted_response(
     received: &Mutex<Vec<String>>,
 ) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
-    let (mut request_line, mut length) = (String::new(), 0);
+    let mut request_line = String::new();
+    let mut length = 0;
     reader.read_line(&mut request_line)?;
     loop {
         let mut line = String::new();
@@ -68,11 +71,15 @@ fn serve_scripted_response(
             break;
         }
     }
+
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
     lock_ignoring_poison(received).push(String::from_utf8_lossy(&body).into_owned());
+
     let mut words = request_line.split([' ', '?']);
-    let (method, path) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let method = words.next().unwrap_or_default();
+    let path = words.next().unwrap_or_default();
+
     let fits = |answer: &ScriptedResponse| answer.0 == method && path.ends_with(answer.1);
     let at = answers.iter().position(fits);
     let (status, body) = match at {
@@ -80,6 +87,7 @@ fn serve_scripted_response(
         Some(at) => (answers[at].2, answers[at].3.clone()),
         None => (404, br#"{"message":"nothing is here"}"#.to_vec()),
     };
+
     let kind = if body.starts_with(b"{") {
         "application/json"
     } else {

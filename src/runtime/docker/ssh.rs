@@ -1,7 +1,8 @@
 //! Makes the engine of another machine available as a local socket, forwarded by one ssh.
 //!
-//! ssh asks no questions and accepts no unknown host. It runs a remote program that ends when its standard input closes. That input belongs to
-//! this process, so ssh ends with it in any case, and a shell that waits for ssh then removes the directory with the socket.
+//! ssh asks no questions and accepts no unknown host. It runs a remote program that ends when its standard input
+//! closes. That input belongs to this process, so ssh ends with it in any case, and a shell that waits for ssh then
+//! removes the directory with the socket.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -19,7 +20,7 @@ use tokio::time::timeout;
 
 use super::failure::{ErrorContext as _, error_with_hint, runtime_error};
 use super::host::SshLogin;
-use crate::runtime::{Leftover, Result, RuntimeError, dir_entry_paths};
+use crate::{Leftover, Result, RuntimeError, dir_entry_paths};
 
 /// The kind of these leftovers.
 pub const FORWARD: &str = "ssh socket";
@@ -30,8 +31,9 @@ const LOGGED_IN: &str = "logged-in";
 /// The remote side prints this after the log-in, and then only waits.
 const READY_LINE: &str = "replab: there";
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Strict, without questions, with a connection of its own, given up after 15 s without an answer. The user's ssh configuration may forward a
-/// port that another session has, which is no reason to end. ClearAllForwardings would clear the engine's socket too.
+/// ssh checks the host's key, asks no questions, uses a connection of its own, and gives up after 15 s without an
+/// answer. The user's ssh configuration may forward a port that another session has, which is no reason to end.
+/// ClearAllForwardings would clear the engine's socket too.
 const OPTIONS: [&str; 9] = [
     "BatchMode=yes",
     "StrictHostKeyChecking=yes",
@@ -89,14 +91,17 @@ impl SshForward {
         let what = format!("reach the engine at {}", login.to);
         let dir = create_dir().failed(&what)?;
         let mut ssh = ssh_forward_command(login, dir.path()).spawn().failed(&what)?;
+
         // From now on the shell removes it.
         let dir = dir.keep();
         let socket = dir.join(SOCKET);
-        let (input, output, errors) = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take());
-        let (output, mut errors) = output.zip(errors).expect("both are pipes");
-        let mut text = BufReader::new(output).lines();
-        let there = async {
-            while let Ok(Some(line)) = text.next_line().await {
+        let input = ssh.stdin.take();
+        let output = ssh.stdout.take().expect("both are pipes");
+        let mut errors = ssh.stderr.take().expect("both are pipes");
+
+        let mut lines = BufReader::new(output).lines();
+        let ready_line = async {
+            while let Ok(Some(line)) = lines.next_line().await {
                 // The login's greeting may come first.
                 if line == READY_LINE {
                     return true;
@@ -104,19 +109,24 @@ impl SshForward {
             }
             false
         };
-        let logged_in = timeout(LOGIN_TIMEOUT, there).await;
+        let logged_in = timeout(LOGIN_TIMEOUT, ready_line).await;
+
         if logged_in == Ok(true) && socket.exists() {
             fs::write(dir.join(LOGGED_IN), "").failed(&what)?;
             // Later output must be read, so that ssh doesn't block; nothing uses it.
             tokio::spawn(async move {
-                let (mut text, mut here, mut there) = (text.into_inner(), sink(), sink());
-                drop(tokio::join!(copy(&mut text, &mut here), copy(&mut errors, &mut there)));
+                let mut output = lines.into_inner();
+                let mut output_sink = sink();
+                let mut error_sink = sink();
+                let _ = tokio::join!(copy(&mut output, &mut output_sink), copy(&mut errors, &mut error_sink));
             });
             return Ok(Self { socket, _input: input });
         }
+
         let mut why = Vec::new();
-        drop(timeout(Duration::from_secs(1), errors.read_to_end(&mut why)).await);
-        let (to, why) = (login.ssh_args().join(" "), String::from_utf8_lossy(&why));
+        let _ = timeout(Duration::from_secs(1), errors.read_to_end(&mut why)).await;
+        let to = login.ssh_args().join(" ");
+        let why = String::from_utf8_lossy(&why);
         Err(if logged_in.is_err() {
             login_timeout_error(&what, &to, &why)
         } else {
@@ -149,6 +159,7 @@ fn ssh_forward_command(login: &SshLogin, dir: &Path) -> Command {
     ssh.args(port)
         .args(["--", to, &format!("echo '{READY_LINE}'; exec cat")]);
     ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+
     // Ctrl-C must reach only this program, which then ends ssh.
     ssh.process_group(0);
     ssh
@@ -187,28 +198,34 @@ pub fn abandoned_forward_dirs() -> Vec<Leftover> {
     abandoned.map(|dir| Leftover::abandoned_dir(FORWARD, &dir)).collect()
 }
 
+/// Whether this is a private directory of this user for a forwarded socket, and no ssh uses it any more.
 fn is_abandoned(dir: &Path) -> bool {
-    let named = dir
+    let has_prefix = dir
         .file_name()
         .and_then(|name| name.to_str())
         .is_some_and(|name| name.starts_with(PREFIX));
-    let ours = fs::symlink_metadata(dir)
+    let is_private = fs::symlink_metadata(dir)
         .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode().trailing_zeros() >= 6);
-    // There is no socket yet during the log-in, which doesn't take long.
+    if !has_prefix || !is_private {
+        return false;
+    }
+
     let socket = dir.join(SOCKET);
-    let age = || fs::metadata(dir).ok()?.modified().ok()?.elapsed().ok();
-    named
-        && ours
-        && if socket.exists() {
-            UnixStream::connect(socket).is_err()
-        } else {
-            age() > Some(2 * LOGIN_TIMEOUT)
-        }
+    if socket.exists() {
+        return UnixStream::connect(socket).is_err();
+    }
+
+    // There is no socket yet during the log-in, which doesn't take long.
+    let Ok(modified) = fs::metadata(dir).and_then(|meta| meta.modified()) else {
+        return false;
+    };
+    modified.elapsed().is_ok_and(|age| age > 2 * LOGIN_TIMEOUT)
 }
 
-/// Removes one after checking it again.
+/// Removes a directory that [`abandoned_forward_dirs`] listed, after checking it again.
 pub fn remove_forward_dir(leftover: &Leftover) -> Result<()> {
-    let (dir, what) = (Path::new(&leftover.id), format!("remove {}", leftover.name));
+    let dir = Path::new(&leftover.id);
+    let what = format!("remove {}", leftover.name);
     if !is_abandoned(dir) {
         return Err(runtime_error(what, "it isn't an abandoned ssh socket"));
     }
@@ -240,11 +257,13 @@ mod tests {
         assert!(!is_abandoned(dir.path()), "a process is listening");
         drop(listener);
         let left = Leftover::abandoned_dir(FORWARD, dir.path());
+
         // A program that another test starts just now may have it for a moment longer.
         let end = std::time::Instant::now() + Duration::from_secs(10);
         while !is_abandoned(dir.path()) && std::time::Instant::now() < end {
             std::thread::yield_now();
         }
+
         assert!(remove_forward_dir(&left).is_ok() && !dir.path().exists());
         assert!(remove_forward_dir(&left).is_err(), "what isn't there isn't ours");
     }

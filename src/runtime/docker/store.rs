@@ -1,7 +1,7 @@
 //! The store that a lab's containers share: a labelled volume, because the engine may be on another machine.
 //!
-//! A new volume gets its owner from the empty directory that it is mounted on. `node.sh` creates the directories in it: an engine
-//! would copy them from the image, but not safely for containers that are created at the same time.
+//! A new volume gets its owner from the empty directory that it is mounted on. `node.sh` creates the directories in it:
+//! an engine would copy them from the image, but not safely for containers that are created at the same time.
 
 use bollard::Docker;
 use bollard::models::{Mount, MountType, MountVolumeOptions, Volume, VolumeCreateRequest};
@@ -11,7 +11,7 @@ use super::DockerRuntime;
 use super::archive::STORE;
 use super::failure::{ErrorContext as _, none_if_not_found, runtime_error};
 use super::labels::{self, Labels};
-use crate::runtime::{Owner, Result};
+use crate::{Owner, Result};
 
 fn volume_name(owner: &Owner) -> String {
     format!("replab-{}-store", owner.lab)
@@ -35,23 +35,22 @@ pub(super) fn mount(owner: &Owner) -> Mount {
 impl DockerRuntime {
     /// Creates the volume unless it exists. The request is tracked, so that a cleanup waits for it.
     pub(super) async fn create_store(&self) -> Result<()> {
-        let (docker, name) = (self.engine.docker.clone(), volume_name(&self.owner));
-        let (what, labels) = (format!("create volume {name}"), Some(labels::lab_labels(&self.owner)));
+        let docker = self.engine.docker.clone();
+        let name = volume_name(&self.owner);
+        let what = format!("create volume {name}");
+        let labels = Some(labels::lab_labels(&self.owner));
         let request = VolumeCreateRequest {
             name: Some(name),
             labels,
             ..VolumeCreateRequest::default()
         };
+
         let created = self.tasks.spawn(async move {
-            let is_there = docker
-                .inspect_volume(request.name.as_deref().unwrap_or_default())
-                .await
-                .is_ok();
-            if is_there {
-                Ok(())
-            } else {
-                docker.create_volume(request).await.map(drop)
+            let name = request.name.as_deref().unwrap_or_default();
+            if docker.inspect_volume(name).await.is_ok() {
+                return Ok(());
             }
+            docker.create_volume(request).await.map(drop)
         });
         created.await.failed(&what)?.failed(&what)
     }
@@ -68,12 +67,8 @@ pub(super) async fn list(docker: &Docker, label: &str) -> Result<Vec<Volume>> {
     let options = ListVolumesOptionsBuilder::new()
         .filters(&labels::label_filter(label))
         .build();
-    Ok(docker
-        .list_volumes(Some(options))
-        .await
-        .failed("list volumes")?
-        .volumes
-        .unwrap_or_default())
+    let listed = docker.list_volumes(Some(options)).await.failed("list volumes")?;
+    Ok(listed.volumes.unwrap_or_default())
 }
 
 /// Removes a volume that no container uses; succeeds if it is gone.

@@ -1,16 +1,15 @@
-//! The table of this lab's nodes: their containers, ports and running jobs. Shared by the runtime's methods and the watch.
+//! The table of this lab's nodes: their containers, ports and supervisors. Shared by the runtime's methods and the
+//! watch.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::oneshot;
+use replab_model::NodeName;
 
-use super::attendant::Attendant;
-use super::kept_container::KeptContainer;
+use super::supervisor::Supervisor;
 use super::tunnel::TunnelListener;
-use crate::model::NodeName;
-use crate::runtime::ports::{Ports, wait_until_free};
-use crate::runtime::{DataOrigin, NodeFile, Result, lock_ignoring_poison};
+use crate::ports::{Ports, wait_until_free};
+use crate::{DataOrigin, NodeFile, Result, lock_ignoring_poison};
 
 #[derive(Clone, Debug)]
 pub(super) struct ContainerNode {
@@ -21,6 +20,9 @@ pub(super) struct ContainerNode {
     /// Listens on that port if the container's own port isn't on this host.
     pub(super) tunnel: Option<Arc<TunnelListener>>,
     pub(super) origin: DataOrigin,
+    pub(super) supervisor: Arc<Supervisor>,
+    /// Locked while the container or its server is being started.
+    pub(super) starting: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl ContainerNode {
@@ -40,11 +42,8 @@ pub(super) struct NodeEntry {
     node: ContainerNode,
     /// The files of a node that was never started.
     first_files: Option<Vec<NodeFile>>,
-    pub(super) kept: Option<Arc<KeptContainer>>,
-    /// The container is marked to be kept at its start, and may not have read the mark yet.
-    pub(super) is_marked: bool,
-    pub(super) attendant: Option<Arc<Attendant>>,
-    pub(super) has_shell_files: bool,
+    /// The container was marked to start without its server, and may not have read the mark yet.
+    pub(super) has_idle_mark: bool,
 }
 
 #[derive(Debug, Default)]
@@ -52,9 +51,6 @@ struct NodeTableState {
     nodes: HashMap<NodeName, NodeEntry>,
     /// Ports of all nodes, including those that are being created.
     ports: Ports,
-    /// Containers that run a job, with the channel that reports its end. If the caller is cancelled, a job
-    /// stays here until the engine reports its end.
-    jobs: HashMap<String, oneshot::Sender<()>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -78,31 +74,16 @@ impl NodeTable {
         self.with_entry(name, |entry| entry.first_files = Some(files));
     }
 
-    /// Adds to the first files of a node; false if the node was started already.
+    /// Adds to the first files of a node; false if those were written already, or if there is no such node.
     pub(super) fn try_add_initial_files(&self, name: &NodeName, files: &[NodeFile]) -> bool {
-        let add = |entry: &mut NodeEntry| entry.first_files.as_mut().map(|first| first.extend_from_slice(files));
-        self.with_entry(name, add).flatten().is_some()
-    }
-
-    /// The node's kept container, if it is still up.
-    pub(super) fn kept_container(&self, name: &NodeName) -> Option<Arc<KeptContainer>> {
-        self.with_entry(name, |entry| {
-            entry.kept.take_if(|kept| kept.is_gone());
-            entry.kept.clone()
-        })?
-    }
-
-    /// The node's kept container, if nothing runs in it.
-    pub(super) fn idle_kept_container(&self, name: &NodeName) -> Option<Arc<KeptContainer>> {
-        self.kept_container(name).filter(|kept| kept.exit_code().is_some())
-    }
-
-    /// What controls the node's server, if its container has had a shell since its start.
-    pub(super) fn attendant(&self, name: &NodeName) -> Option<Arc<Attendant>> {
-        self.with_entry(name, |entry| {
-            entry.attendant.take_if(|attendant| attendant.is_gone());
-            entry.attendant.clone()
-        })?
+        let added = self.with_entry(name, |entry| {
+            let Some(first_files) = &mut entry.first_files else {
+                return false;
+            };
+            first_files.extend_from_slice(files);
+            true
+        });
+        added.unwrap_or(false)
     }
 
     pub(super) fn insert(&self, name: &NodeName, node: ContainerNode, first_files: Option<Vec<NodeFile>>) {
@@ -111,10 +92,7 @@ impl NodeTable {
         let entry = NodeEntry {
             node,
             first_files,
-            kept: None,
-            is_marked: false,
-            attendant: None,
-            has_shell_files: false,
+            has_idle_mark: false,
         };
         inner.nodes.insert(name.clone(), entry);
     }
@@ -148,81 +126,8 @@ impl NodeTable {
             .collect()
     }
 
-    /// Suppresses this container's events until the engine reports the job's end, which the channel signals.
-    pub(super) fn register_job(&self, container_id: &str) -> oneshot::Receiver<()> {
-        let (end, ended) = oneshot::channel();
-        lock_ignoring_poison(&self.0).jobs.insert(container_id.to_owned(), end);
-        ended
-    }
-
-    /// Whether a job runs in this container instead of a server.
-    pub(super) fn is_running_job(&self, container_id: &str) -> bool {
-        lock_ignoring_poison(&self.0).jobs.contains_key(container_id)
-    }
-
-    pub(super) fn forget_job(&self, container_id: &str) {
-        lock_ignoring_poison(&self.0).jobs.remove(container_id);
-    }
-
-    /// Forgets cancelled jobs after the event stream broke, because their ends may have been missed.
-    pub(super) fn forget_cancelled_jobs(&self) {
-        lock_ignoring_poison(&self.0).jobs.retain(|_, end| !end.is_closed());
-    }
-
-    /// Records an event (`action`) of this container. False if it belongs to a job, or to a container that is no longer a node.
-    pub(super) fn record_and_check_server_event(&self, name: &NodeName, container_id: &str, action: &str) -> bool {
-        let mut inner = lock_ignoring_poison(&self.0);
-        if action == "die"
-            && let Some(end) = inner.jobs.remove(container_id)
-        {
-            // Fails if the job's caller was cancelled.
-            let _ = end.send(());
-            return false;
-        }
-        !inner.jobs.contains_key(container_id)
-            && inner.nodes.get(name).is_some_and(|entry| entry.node.id == container_id)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn table_with_one_node() -> (NodeTable, NodeName) {
-        let (nodes, name) = (NodeTable::default(), "p".parse::<NodeName>().expect("a name"));
-        nodes.insert(
-            &name,
-            ContainerNode {
-                id: "c1".into(),
-                port: 1,
-                tunnel: None,
-                origin: DataOrigin::Empty,
-            },
-            None,
-        );
-        (nodes, name)
-    }
-
-    #[test]
-    fn events_of_replaced_container_are_ignored() {
-        let (nodes, name) = table_with_one_node();
-        assert!(nodes.record_and_check_server_event(&name, "c1", "die"));
-        assert!(!nodes.record_and_check_server_event(&name, "c0", "destroy"));
-        nodes.remove(&name);
-        assert!(!nodes.record_and_check_server_event(&name, "c1", "die"));
-    }
-
-    #[tokio::test]
-    async fn job_events_are_not_server_events() {
-        let (nodes, name) = table_with_one_node();
-        let ended = nodes.register_job("c1");
-        assert!(!nodes.record_and_check_server_event(&name, "c1", "start"));
-        assert!(!nodes.record_and_check_server_event(&name, "c1", "die"));
-        ended.await.expect("its end is reported");
-        assert!(nodes.record_and_check_server_event(&name, "c1", "start"));
-        drop(nodes.register_job("c1"));
-        assert!(!nodes.record_and_check_server_event(&name, "c1", "start"));
-        nodes.forget_cancelled_jobs();
-        assert!(nodes.record_and_check_server_event(&name, "c1", "die"));
+    /// The node, if this is still its container: it may have been removed, or created again.
+    pub(super) fn get_if_in_container(&self, name: &NodeName, container_id: &str) -> Option<ContainerNode> {
+        self.get(name).filter(|node| node.id == container_id)
     }
 }

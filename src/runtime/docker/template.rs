@@ -5,27 +5,29 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::models::ContainerConfig;
 use bollard::query_parameters::{CommitContainerOptionsBuilder, CreateContainerOptionsBuilder};
+use replab_pg::versions::parse_version;
 use tokio_util::sync::CancellationToken;
 
 use super::archive::{self, Account, ENTRYPOINT, TarArchive};
 use super::connection::Engine;
 use super::container::Container;
 use super::failure::{self, ErrorContext as _, none_if_not_found, runtime_error};
-use super::freezer::{self, Freezer};
 use super::image::Image;
 use super::labels::{self, non_empty_value};
 use super::text::{sanitize_multiline, shell_quote};
-use super::{DockerRuntime, confine, job};
-use crate::runtime::hash::{FNV_BASIS, fnv};
-use crate::runtime::versions::parse_version;
-use crate::runtime::{Owner, ProgressSender, Result, TemplateSpec, owner, uid_and_gid_from_passwd};
+use super::{DockerRuntime, confine};
+use crate::hash::{FNV_BASIS, fnv};
+use crate::{Owner, ProgressSender, Result, TemplateSpec, owner, uid_and_gid_from_passwd};
 
 const OPERATION: &str = "build the template";
 const REMOVAL: &str = "remove the template's container";
-/// Bump this when the build changes, so that old ones aren't used any more.
+/// Bump this when the build changes, so that old templates aren't used any more.
 const RECIPE: u32 = 5;
 const BUILD_SCRIPT: &str = include_str!("make.sh");
 const NODE_SCRIPT: &str = include_str!("node.sh");
+/// If this file exists, `node.sh` runs it instead of a server.
+const BUILD_FILE: &str = "/replab/job";
+const BUILD_OUTPUT: &str = "/replab/job.out";
 const BUILD_TIMEOUT: Duration = Duration::from_mins(3);
 const COMMIT_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long to wait for another replab that is building the same template, before treating it as dead.
@@ -34,7 +36,6 @@ const OTHER_BUILD_TIMEOUT: Duration = Duration::from_secs(90);
 const UID: &str = "replab.uid";
 const GID: &str = "replab.gid";
 const VERSION: &str = "replab.version";
-const NO_FREEZER: &str = "replab.no-freezer";
 
 /// A template image on the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,33 +43,10 @@ pub(super) struct TemplateImage {
     pub(super) id: String,
     pub(super) account: Account,
     pub(super) version: String,
-    pub(super) freezer: Freezer,
 }
 
-/// Finds or builds the template. Tests whether containers can be frozen if that is unknown.
+/// Finds or builds the template.
 pub(super) async fn ensure_template_image(
-    runtime: &DockerRuntime,
-    template: &TemplateSpec,
-    progress: &ProgressSender,
-) -> Result<TemplateImage> {
-    let mut found = find_or_build(runtime, template, progress).await?;
-    if found.freezer == Freezer::Unknown {
-        let (engine, base) = (runtime.engine.clone(), runtime.image.clone());
-        let tried = runtime
-            .tasks
-            .spawn(async move { freezer::probe_freeze_refusal(&engine, &base).await });
-        match tried.await.failed("test the engine")? {
-            Ok(refusal) => found.freezer = refusal.map_or(Freezer::Works, Freezer::Refuses),
-            // A lab doesn't fail without an answer: then the first `freeze` shows it.
-            Err(error) => tracing::warn!(%error, "whether containers can be frozen isn't known"),
-        }
-    }
-    Ok(found)
-}
-
-/// The replab that creates the container of that name builds the template; others wait. All of it runs as a
-/// tracked task, so that the container is removed even if the caller is cancelled.
-async fn find_or_build(
     runtime: &DockerRuntime,
     template: &TemplateSpec,
     progress: &ProgressSender,
@@ -83,16 +61,14 @@ async fn find_or_build(
         cancelled: CancellationToken::new(),
     };
     let _cancels = builder.cancelled.clone().drop_guard();
+
     loop {
         if let Some(found) = find_template_image(&builder.engine.docker, &builder.hash).await? {
             return Ok(found);
         }
-        if let Some(built) = runtime
-            .tasks
-            .spawn(builder.clone().build_unless_already_building())
-            .await
-            .failed(OPERATION)??
-        {
+
+        let build = runtime.tasks.spawn(builder.clone().build_unless_already_building());
+        if let Some(built) = build.await.failed(OPERATION)?? {
             return Ok(built);
         }
     }
@@ -113,7 +89,8 @@ struct TemplateBuilder {
 impl TemplateBuilder {
     /// None if another replab was building the template, or if the caller was cancelled.
     async fn build_unless_already_building(self) -> Result<Option<TemplateImage>> {
-        let (docker, name) = (&self.engine.docker, format!("replab-template-{}", self.hash));
+        let docker = &self.engine.docker;
+        let name = format!("replab-template-{}", self.hash);
         let options = CreateContainerOptionsBuilder::new().name(&name).build();
         let body = confine::offline_container_body(&self.base.id, &self.base.volumes, &ENTRYPOINT, &self.owner);
         let id = match docker.create_container(Some(options), body).await {
@@ -122,40 +99,45 @@ impl TemplateBuilder {
             }
             built => built.failed(OPERATION)?.id,
         };
+
         let container = Container::new(docker, &id, OPERATION);
         let built = self
             .cancelled
             .run_until_cancelled(self.build(&container))
             .await
             .transpose();
+
         let removed = Container::new(docker, &id, REMOVAL).remove().await;
         built.and_then(|built| removed.map(|()| built))
     }
 
-    /// Waits until another replab's container of that name is gone. Removes it if that replab is dead, or takes too long.
+    /// Waits until another replab's container of that name is gone. Removes it if that replab is dead, or takes too
+    /// long.
     async fn wait_for_other_builder(&self, container_name: &str) -> Result<()> {
-        let (docker, what) = (&self.engine.docker, format!("remove {container_name}"));
+        let docker = &self.engine.docker;
+        let what = format!("remove {container_name}");
         let theirs = Container::new(docker, container_name, &what);
         if let Ok(Some((Some(id), labels))) = theirs.inspect_id_and_labels().await
             && labels::owner_of(&labels).is_some_and(|builder| !owner::is_alive(&builder))
         {
             return Container::new(docker, &id, REMOVAL).remove().await;
         }
+
         self.report_progress("another replab is building it; waiting");
-        if self
-            .cancelled
-            .run_until_cancelled(theirs.wait_until_removed(OTHER_BUILD_TIMEOUT))
-            .await
-            != Some(false)
-        {
+        let removal = theirs.wait_until_removed(OTHER_BUILD_TIMEOUT);
+        let has_timed_out = self.cancelled.run_until_cancelled(removal).await == Some(false);
+        if !has_timed_out {
             return Ok(());
         }
+
         let Some((id, labels)) = theirs.inspect_id_and_labels().await? else {
             return Ok(());
         };
-        match id.filter(|_| non_empty_value(&labels, labels::MAKER).is_some()) {
-            Some(id) => Container::new(docker, &id, &what).remove().await,
-            None => Err(runtime_error(
+
+        let is_template_build = non_empty_value(&labels, labels::MAKER).is_some();
+        match id {
+            Some(id) if is_template_build => Container::new(docker, &id, &what).remove().await,
+            _ => Err(runtime_error(
                 what,
                 "another container has this name, and it isn't replab's",
             )),
@@ -163,7 +145,7 @@ impl TemplateBuilder {
     }
 
     async fn build(&self, container: &Container) -> Result<TemplateImage> {
-        let Container { docker, id, .. } = container;
+        let id = &container.id;
         let passwd = archive::read_container_file(container, "/etc/passwd")
             .await?
             .unwrap_or_default();
@@ -175,22 +157,25 @@ impl TemplateBuilder {
         };
         let account = postgres_account(&passwd).ok_or_else(no_account)?;
         self.pack_build_files(account)?.upload(container).await?;
+
         self.report_progress("initdb, settings and SQL");
         container.start().await?;
-        let freezer = Freezer::from_probe_result(docker, freezer::freeze_refusal_reason(docker, id).await?).await;
+
         let code = container.wait_for_exit_code_within(BUILD_TIMEOUT).await?;
-        let output = archive::read_container_file(container, job::OUTPUT)
+        let output = archive::read_container_file(container, BUILD_OUTPUT)
             .await?
             .unwrap_or_default();
+
         if code != 0 {
             return Err(runtime_error(
                 OPERATION,
                 format!("exit code {code}: {}", last_lines(&output)),
             ));
         }
+
         let (version, _) = output.lines().rev().find_map(parse_version).unwrap_or_default();
         self.report_progress("saving it as an image");
-        self.commit_container_as_image(id, account, version, &freezer).await
+        self.commit_container_as_image(id, account, version).await
     }
 
     fn pack_build_files(&self, account: Account) -> Result<TarArchive> {
@@ -200,7 +185,7 @@ impl TemplateBuilder {
             .add_file("/replab/make/conf", &format!("\n{}\n", self.template.conf))?
             .add_file("/replab/make/hba", &format!("{}\n", self.template.hba))?
             .add_file("/replab/make/sql", &self.template.sql)?
-            .add_file(job::FILE, &initdb_script(&self.template))
+            .add_file(BUILD_FILE, &initdb_script(&self.template))
     }
 
     async fn commit_container_as_image(
@@ -208,7 +193,6 @@ impl TemplateBuilder {
         container_id: &str,
         account: Account,
         version: &str,
-        freezer: &Freezer,
     ) -> Result<TemplateImage> {
         let saved_labels = [
             (labels::TEMPLATE, self.hash.clone()),
@@ -216,8 +200,8 @@ impl TemplateBuilder {
             (UID, account.uid.to_string()),
             (GID, account.gid.to_string()),
             (VERSION, version.to_owned()),
-            (NO_FREEZER, freezer.to_image_label()),
         ];
+
         let config = ContainerConfig {
             user: Some(confine::USER.to_owned()),
             entrypoint: Some(ENTRYPOINT.map(str::to_owned).to_vec()),
@@ -229,7 +213,9 @@ impl TemplateBuilder {
             ),
             ..ContainerConfig::default()
         };
-        // The labels are given twice, because Podman before version 5 ignores those in the configuration: so also as Dockerfile instructions.
+
+        // The labels are given twice, because Podman before version 5 ignores those in the configuration: so also as
+        // Dockerfile instructions.
         let changes: Vec<String> = saved_labels
             .iter()
             .map(|(key, value)| format!("LABEL {key}=\"{value}\""))
@@ -241,6 +227,7 @@ impl TemplateBuilder {
             .pause(false)
             .changes(&changes.join("\n"))
             .build();
+
         self.engine
             .client_with_timeout(COMMIT_TIMEOUT)
             .commit_container(options, config)
@@ -257,27 +244,33 @@ impl TemplateBuilder {
 }
 
 async fn find_template_image(docker: &Docker, hash: &str) -> Result<Option<TemplateImage>> {
-    let (what, tag) = ("look for the template", format!("replab/template:{hash}"));
+    let what = "look for the template";
+    let tag = format!("replab/template:{hash}");
     let Some(found) = none_if_not_found(docker.inspect_image(&tag).await, what)? else {
         return Ok(None);
     };
+
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
+    let not_ours = || runtime_error(what, format!("image {tag} isn't replab's"));
+    if non_empty_value(&labels, labels::TEMPLATE) != Some(hash) {
+        return Err(not_ours());
+    }
+
     let number = |key| non_empty_value(&labels, key).and_then(|value| value.parse().ok());
-    let known = non_empty_value(&labels, labels::TEMPLATE) == Some(hash);
-    let (Some(id), Some(uid), Some(gid)) = (found.id.filter(|_| known), number(UID), number(GID)) else {
-        return Err(runtime_error(what, format!("image {tag} isn't replab's")));
-    };
+    let id = found.id.ok_or_else(not_ours)?;
+    let uid = number(UID).ok_or_else(not_ours)?;
+    let gid = number(GID).ok_or_else(not_ours)?;
+
     let version = non_empty_value(&labels, VERSION).unwrap_or_default().to_owned();
-    let freezer = Freezer::from_image_label(non_empty_value(&labels, NO_FREEZER));
     Ok(Some(TemplateImage {
         id,
         account: Account { uid, gid },
         version,
-        freezer,
     }))
 }
 
-/// The job that creates the cluster. initdb sets trust, and the template's own `pg_hba.conf` replaces it before any server listens on a network.
+/// The script that creates the cluster. initdb sets trust, and the template's own `pg_hba.conf` replaces it before any
+/// server listens on a network.
 fn initdb_script(template: &TemplateSpec) -> String {
     let call = "initdb -D /replab/data -U postgres -k -E UTF8 --locale=C --no-sync -A trust";
     let args: String = template
@@ -297,8 +290,8 @@ fn postgres_account(passwd: &str) -> Option<Account> {
     uid_and_gid_from_passwd(passwd, "postgres").map(|(uid, gid)| Account { uid, gid })
 }
 
-/// The template's name: it changes with the base image, the settings and the recipe. Each part's length goes before it. A weak hash
-/// is enough: a user who can create images controls the engine anyway.
+/// The template's name: it changes with the base image, the settings and the recipe. Each part's length goes before it.
+/// A weak hash is enough: a user who can create images controls the engine anyway.
 fn template_cache_key(base: &Image, template: &TemplateSpec) -> String {
     let recipe = RECIPE.to_string();
     let mut parts = vec![
@@ -311,6 +304,7 @@ fn template_cache_key(base: &Image, template: &TemplateSpec) -> String {
         &template.sql,
     ];
     parts.extend(template.initdb.iter().map(String::as_str));
+
     let add = |sum: u64, part: &&str| fnv(fnv(sum, &(part.len() as u64).to_le_bytes()), part.as_bytes());
     format!(
         "{:016x}{:016x}",
@@ -352,10 +346,12 @@ mod tests {
             template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "xy", "")),
             template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "", "xy")),
         ];
+
         for (at, one) in all.iter().enumerate() {
             assert_eq!(one.len(), 32);
             assert!(!all[at + 1..].contains(one), "{all:?}");
         }
+
         assert_eq!(
             all[0],
             template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "x", "y"))

@@ -3,11 +3,11 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use replab_relay::helper::RelayHelper;
+use replab_relay::{DialTarget, ListenAddress, Relay};
 use tokio::sync::watch;
 
 use super::confine::PORT;
-use crate::relay::helper::RelayHelper;
-use crate::relay::{DialTarget, ListenAddress, Relay};
 
 /// A port of 127.0.0.1, the same for the node's whole life. It accepts no connection while the node is down.
 #[derive(Debug)]
@@ -33,9 +33,14 @@ impl TunnelListener {
 
     /// Sets the node's address; None if it is down, because another container may get its address.
     pub(super) fn set_target_address(&self, node: Option<IpAddr>) {
-        let at = |ip| self.helper.dial_target(SocketAddr::new(ip, PORT));
-        let to = Some(node.map_or(DialTarget::Down, at));
-        self.target
-            .send_if_modified(|target| std::mem::replace(target, to) != *target);
+        let new_target = match node {
+            Some(ip) => self.helper.dial_target(SocketAddr::new(ip, PORT)),
+            None => DialTarget::Down,
+        };
+
+        self.target.send_if_modified(|target| {
+            let previous = target.replace(new_target);
+            previous != *target
+        });
     }
 }

@@ -8,6 +8,8 @@ use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, EventMessage}
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt;
 use jiff::Timestamp;
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeState;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::confine::SERVER_LIMITS;
@@ -16,19 +18,20 @@ use super::logs::LogFollower;
 use super::table::NodeTable;
 use super::text::escape_control_chars;
 use super::{failure, labels, listing};
-use crate::model::NodeName;
-use crate::model::nodes::sample::NodeState;
-use crate::runtime::RuntimeEvent;
-use crate::runtime::events::EventSender;
+use crate::RuntimeEvent;
+use crate::events::EventSender;
 
 const PING_EVERY: Duration = Duration::from_millis(700);
-/// Time for an answer to a ping. With `PING_EVERY` this means that a hanging engine is reported and shown within two seconds.
+/// Time for an answer to a ping. With `PING_EVERY` this means that a hanging engine is reported and shown within two
+/// seconds.
 const PING_TIMEOUT: Duration = Duration::from_millis(900);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// How often the containers are listed in addition to the events: Podman may report much later that a container has exited on its own.
+/// How often the containers are listed in addition to the events: Podman may report much later that a container has
+/// exited on its own.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Actions requested from the event stream; exec and health checks would flood it. Podman says "remove" for Docker's "destroy".
+/// Actions requested from the event stream; exec and health checks would flood it. Podman says "remove" for Docker's
+/// "destroy".
 const ACTIONS: [&str; 7] = ["start", "die", "oom", "pause", "unpause", "destroy", "remove"];
 
 #[derive(Debug)]
@@ -71,13 +74,15 @@ impl EngineWatch {
         let mut retry = ticker(RETRY_INTERVAL);
         loop {
             let broken = self.handle_events_until_failure(since).await;
-            self.nodes.forget_cancelled_jobs();
-            // An event stream may end although the engine answers, so check that first. After a lost ping there is nothing to check.
+
+            // An event stream may end although the engine answers, so check that first. After a lost ping there is
+            // nothing to check.
             let mut is_reported = broken.is_lost;
             if is_reported {
                 self.report_engine_unreachable(&broken.why, "a ping got no answer")
                     .await;
             }
+
             let states = loop {
                 retry.tick().await;
                 match self.engine_time_and_node_states().await {
@@ -96,7 +101,7 @@ impl EngineWatch {
                 self.events.send(RuntimeEvent::Engine(None)).await;
             }
             for (name, id, state) in states {
-                self.report_state(&name, &id, state).await;
+                self.report_state(&name, &id, state, false).await;
             }
         }
     }
@@ -111,6 +116,7 @@ impl EngineWatch {
         let mut events = Box::pin(docker.events(Some(options)));
         let mut pings = Box::pin(ping_until_lost(docker.clone()));
         let mut counts = ticker(LIST_INTERVAL);
+
         loop {
             tokio::select! {
                 biased;
@@ -125,19 +131,28 @@ impl EngineWatch {
         }
     }
 
-    /// Reports containers that ended without an event. Two lists in a row must show it, because the event may just be late.
+    /// Reports containers that ended without an event. Two lists in a row must show it, because the event may just be
+    /// late.
     async fn report_missed_exits(&mut self) {
         // The ping reports an engine that doesn't answer.
         let Ok(Ok(states)) = timeout(PING_TIMEOUT, self.node_states()).await else {
             return;
         };
+
+        // A supervisor gets its answers through the log, so a stream that broke must be opened again.
+        for (id, follower) in &self.followers {
+            if self.up.contains(id) {
+                follower.resume();
+            }
+        }
+
         let ended = |(_, id, state): &(_, String, _)| matches!(state, NodeState::Exited(_)) && self.up.contains(id);
         let ended: Vec<_> = states.into_iter().filter(ended).collect();
         let before = std::mem::take(&mut self.missed);
         for (name, id, state) in ended {
             if before.contains(&id) {
                 tracing::info!(%name, "container exited without an event");
-                self.report_state(&name, &id, state).await;
+                self.report_state(&name, &id, state, false).await;
             } else {
                 self.missed.insert(id);
             }
@@ -145,35 +160,60 @@ impl EngineWatch {
     }
 
     async fn handle_event(&mut self, event: EventMessage) {
-        let (Some(action), Some(actor)) = (event.action, event.actor) else {
-            return;
-        };
-        let (id, attributes) = (actor.id.unwrap_or_default(), actor.attributes.unwrap_or_default());
+        let Some(action) = event.action else { return };
+        let Some(actor) = event.actor else { return };
+
+        let id = actor.id.unwrap_or_default();
+        let attributes = actor.attributes.unwrap_or_default();
         let Some(name) = attributes.get(labels::NODE).and_then(|name| name.parse().ok()) else {
             return;
         };
+
         if action == "oom" {
             return self
                 .events
                 .send(RuntimeEvent::OutOfMemory(name, SERVER_LIMITS.memory_mb))
                 .await;
         }
+
         let Some(state) = state_after(&action, &attributes) else {
             return;
         };
         if action == "destroy" || action == "remove" {
             self.followers.remove(&id);
         }
-        if self.nodes.record_and_check_server_event(&name, &id, &action) {
-            self.report_state(&name, &id, state).await;
-        }
+        self.report_state(&name, &id, state, action == "start").await;
     }
 
-    async fn report_state(&mut self, name: &NodeName, container_id: &str, state: NodeState) {
-        let container = || Container::new(&self.docker, container_id, "watch a node");
+    /// Passes a container's state on to its node. `is_start`: it comes from the event that the container has started.
+    async fn report_state(&mut self, name: &NodeName, container_id: &str, state: NodeState, is_start: bool) {
+        let Some(node) = self.nodes.get_if_in_container(name, container_id) else {
+            return;
+        };
+        let container = Container::new(&self.docker, container_id, "watch a node");
         self.missed.remove(container_id);
-        if matches!(state, NodeState::Running | NodeState::Frozen) {
-            let follower = || LogFollower::new(container(), name.clone(), self.events.clone());
+
+        // The node's tunnel leads to its container, or nowhere, whichever program started or stopped that.
+        match (&node.tunnel, &state) {
+            // The ping reports an engine that doesn't answer.
+            (Some(tunnel), NodeState::Running) => {
+                if let Ok(Ok(address)) = timeout(PING_TIMEOUT, container.address(None)).await {
+                    tunnel.set_target_address(Some(address));
+                }
+            }
+            (Some(tunnel), NodeState::Exited(_)) => tunnel.set_target_address(None),
+            _ => {}
+        }
+
+        let is_up = matches!(state, NodeState::Running | NodeState::Frozen);
+        if is_start {
+            node.supervisor.on_container_start().await;
+        } else {
+            node.supervisor.on_container_state(state).await;
+        }
+
+        if is_up {
+            let follower = || LogFollower::new(container, name.clone(), node.supervisor, self.events.clone());
             self.followers
                 .entry(container_id.to_owned())
                 .or_insert_with(follower)
@@ -181,22 +221,6 @@ impl EngineWatch {
             self.up.insert(container_id.to_owned());
         } else {
             self.up.remove(container_id);
-        }
-        // The node's tunnel leads to its container, or nowhere, whichever program started or stopped that.
-        match (self.nodes.get(name).and_then(|node| node.tunnel), &state) {
-            // The ping reports an engine that doesn't answer.
-            (Some(tunnel), NodeState::Running) => {
-                if let Ok(Ok(address)) = timeout(PING_TIMEOUT, container().address(None)).await {
-                    tunnel.set_target_address(Some(address));
-                }
-            }
-            (Some(tunnel), NodeState::Exited(_)) => tunnel.set_target_address(None),
-            _ => {}
-        }
-        // A container that has had a shell runs with or without its server.
-        let attendant = self.nodes.attendant(name).filter(|_| state == NodeState::Running);
-        if let Some(state) = attendant.map_or(Some(state), |attendant| attendant.state()) {
-            self.events.send_state(name, state).await;
         }
     }
 
@@ -207,25 +231,14 @@ impl EngineWatch {
         Ok((started, self.node_states().await?))
     }
 
-    /// The current states of all nodes. The ping before notices a lost engine faster than the list, which may take long.
+    /// The current states of all nodes. The ping before notices a lost engine faster than the list, which may take
+    /// long.
     async fn node_states(&self) -> Result<Vec<(NodeName, String, NodeState)>, String> {
         ping(&self.docker).await?;
         let listed = timeout(LIST_TIMEOUT, listing::list_containers(&self.docker, &self.label)).await;
         let listed = listed.map_err(|_| "the engine doesn't list its containers in time".to_owned())?;
         let listed = listed.map_err(|err| failure::engine_error_message(&err))?;
-        // The state of a kept container says nothing about its server.
-        let worked_on = |name: &NodeName| {
-            self.nodes
-                .kept_container(name)
-                .is_some_and(|kept| !kept.is_server_running())
-        };
-        let known = listed
-            .into_iter()
-            .filter_map(node_state_from_summary)
-            .filter(|(name, ..)| !worked_on(name));
-        Ok(known
-            .filter(|(name, id, _)| self.nodes.record_and_check_server_event(name, id, "list"))
-            .collect())
+        Ok(listed.into_iter().filter_map(node_state_from_summary).collect())
     }
 
     async fn report_engine_unreachable(&self, stream_error: &str, why: &str) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::directories::{self, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX};
 use super::{ProcessErrorContext, fetch, runtime_error, template, tree};
-use crate::runtime::{Dirs, Leftover, Result, dir_entry_paths, owner};
+use crate::{Dirs, Leftover, Result, dir_entry_paths, owner};
 
 /// The directory of a lab whose servers still run.
 pub const TREE: &str = "process tree";
@@ -19,12 +19,10 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn list_leftovers(dirs: &Dirs) -> Vec<Leftover> {
     let mut found = Vec::new();
     for dirs in directories::possibly_used_dirs(dirs) {
-        found.extend(
-            sorted_entries(&directories::labs_dir(&dirs))
-                .iter()
-                .filter_map(|dir| leftover_for_lab_dir(dir)),
-        );
+        let labs = sorted_entries(&directories::labs_dir(&dirs));
+        found.extend(labs.iter().filter_map(|dir| leftover_for_lab_dir(dir)));
         found.extend(fetch::list_installations(&dirs));
+
         let templates = sorted_entries(&directories::templates_dir(&dirs));
         let (unfinished, finished): (Vec<_>, Vec<_>) = templates.iter().partition(|dir| is_unfinished_template(dir));
         found.extend(unfinished.into_iter().filter_map(|dir| leftover_for_lab_dir(dir)));
@@ -55,6 +53,7 @@ fn leftover_for_lab_dir(dir: &Path) -> Option<Leftover> {
     } else {
         "lab"
     };
+
     let name = match servers {
         0 => format!("{what} {}", file.owner.lab),
         1 => format!("{what} {} with 1 running server", file.owner.lab),
@@ -83,7 +82,8 @@ fn data_dirs(lab_dir: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Removes a leftover after checking it again: it must still be as listed, with the same owner, and an owner that was gone must not run.
+/// Removes a leftover after checking it again: it must still be as listed, with the same owner, and an owner that was
+/// gone must not run.
 pub fn remove(leftover: &Leftover) -> Result<()> {
     let dir = Path::new(&leftover.id);
     let what = format!("remove {}", leftover.name);
@@ -96,17 +96,19 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
     if leftover.kind == TEMPLATE {
         return remove_template(dir, what);
     }
-    let now = LabFile::read(dir)
+
+    let lab_file = LabFile::read(dir)
         .ok_or_else(|| runtime_error(&what, "it isn't a replab directory, or belongs to another user"))?;
-    if Some(&now.owner) != leftover.owner.as_ref() {
+    if Some(&lab_file.owner) != leftover.owner.as_ref() {
         return Err(runtime_error(what, "it belongs to another lab by now").with_hint("list again"));
     }
-    if owner::is_alive(&now.owner) && !leftover.alive {
+    if owner::is_alive(&lab_file.owner) && !leftover.alive {
         return Err(runtime_error(what, "its owner is still running").with_hint("quit that replab first"));
     }
     if fetch::is_download_in_progress(dir) {
         return Err(runtime_error(what, "a package client still writes there").with_hint("try again when it has ended"));
     }
+
     remove_lab_dir(dir)
 }
 
@@ -129,6 +131,7 @@ pub fn remove_lab_dir(lab: &Path) -> Result<()> {
     if LabFile::read(lab).is_none() {
         return Err(runtime_error(what, "it has no lab.json of ours"));
     }
+
     for data in data_dirs(lab).into_iter().chain(tree::working_dirs_below(lab)) {
         tree::quit_to_release_resources(&data);
         if !tree::try_kill_all(&data, KILL_TIMEOUT) {
@@ -139,5 +142,6 @@ pub fn remove_lab_dir(lab: &Path) -> Result<()> {
         }
         tree::release_shared_memory(&data);
     }
+
     directories::remove_lab_still_in_use(lab).failed(what)
 }

@@ -21,9 +21,9 @@ pub struct DirSize {
 }
 
 impl DirSize {
-    fn add(&mut self, more: Self) {
-        self.files += more.files;
-        self.bytes += more.bytes;
+    fn add(&mut self, other: Self) {
+        self.files += other.files;
+        self.bytes += other.bytes;
     }
 }
 
@@ -35,11 +35,13 @@ pub fn copy_tree(from: &Path, to: &Path, account: &OsUser) -> io::Result<DirSize
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let name = entry.file_name();
-        let (source, target) = (entry.path(), to.join(&name));
+        let source = entry.path();
+        let target = to.join(&name);
         let kind = entry.file_type()?;
         if SKIPPED.iter().any(|skipped| name == *skipped) {
             continue;
         }
+
         if kind.is_dir() {
             size.add(copy_tree(&source, &target, account)?);
         } else if kind.is_file() {
@@ -88,7 +90,8 @@ mod tests {
     #[test]
     fn copy_skips_lock_file() {
         let above = tempfile::tempdir().expect("a directory");
-        let [from, to] = ["from", "to"].map(|name| above.path().join(name));
+        let from = above.path().join("from");
+        let to = above.path().join("to");
         fs::create_dir_all(from.join("base/1")).expect("created");
         fs::write(from.join("base/1/112"), vec![7; 20_000]).expect("written");
         fs::write(from.join("postmaster.pid"), "1").expect("written");
@@ -100,6 +103,7 @@ mod tests {
                 bytes: 20_000
             }
         );
+
         assert_eq!(
             size_of(&to).expect("counted"),
             DirSize {

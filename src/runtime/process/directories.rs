@@ -1,7 +1,8 @@
 //! Chooses, creates and removes lab directories.
 //!
-//! A directory in `/var/tmp` replaces a requested one in two cases. Learners type `rm -r $PGDATA` without quotes, so a shell must
-//! not split or expand the path. And when replab runs as root, servers run as another user, who must be able to reach the data.
+//! A directory in `/var/tmp` replaces a requested one in two cases. Learners type `rm -r $PGDATA` without quotes, so a
+//! shell must not split or expand the path. And when replab runs as root, servers run as another user, who must be able
+//! to reach the data.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, Write};
@@ -9,14 +10,14 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use replab_model::NodeName;
 use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::os_user::OsUser;
 use super::{ProcessErrorContext, runtime_error};
-use crate::model::NodeName;
-use crate::runtime::{ARCHIVE_DIR, BACKUPS_DIR, Dirs, Leftover, NodePath, Owner, Result, is_own_dir, owner};
+use crate::{ARCHIVE_DIR, BACKUPS_DIR, Dirs, Leftover, NodePath, Owner, Result, is_own_dir, owner};
 
 /// The file that marks a directory as replab's. Nothing without it is ever removed.
 pub const LAB_FILE: &str = "lab.json";
@@ -47,7 +48,8 @@ impl LabFile {
         write_atomic(&dir.join(LAB_FILE), text.as_bytes(), 0o600, None).failed("write lab.json")
     }
 
-    /// Reads `lab.json`; None unless it was written for this very directory, which must be a real one that belongs to this user.
+    /// Reads `lab.json`; None unless it was written for this very directory, which must be a real one that belongs to
+    /// this user.
     pub fn read(dir: &Path) -> Option<Self> {
         read_json_in_own_dir(dir, LAB_FILE).filter(|file: &Self| file.dir == dir)
     }
@@ -65,7 +67,8 @@ impl LabFile {
     }
 }
 
-/// Reads the JSON file that marks a directory as replab's; None unless the directory is a real one that belongs to this user.
+/// Reads the JSON file that marks a directory as replab's; None unless the directory is a real one that belongs to this
+/// user.
 pub fn read_json_in_own_dir<T: DeserializeOwned>(dir: &Path, file: &str) -> Option<T> {
     if !is_own_dir(dir) {
         return None;
@@ -75,7 +78,7 @@ pub fn read_json_in_own_dir<T: DeserializeOwned>(dir: &Path, file: &str) -> Opti
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeDirs {
-    /// Contains the others and the server's log.
+    /// Contains `data` and `private`.
     pub root: PathBuf,
     pub data: PathBuf,
     /// The socket, the passfile and the like.
@@ -97,20 +100,13 @@ impl NodeDirs {
     }
 
     /// The real path of a node's file; None if the name would escape the directory.
-    pub fn resolve(&self, resolve: &NodePath) -> Option<PathBuf> {
-        let dir = if matches!(resolve, NodePath::Data(_)) {
+    pub fn resolve(&self, node_path: &NodePath) -> Option<PathBuf> {
+        let dir = if matches!(node_path, NodePath::Data(_)) {
             &self.data
         } else {
             &self.private
         };
-        resolve.stays_inside_its_dir().then(|| dir.join(resolve.name()))
-    }
-
-    /// Replaces `{data}`, `{private}` and `{store}` by the paths.
-    pub fn expand_dir_placeholders(&self, text: &str) -> String {
-        text.replace("{data}", &self.data.to_string_lossy())
-            .replace("{private}", &self.private.to_string_lossy())
-            .replace("{store}", &self.store.to_string_lossy())
+        node_path.stays_inside_its_dir().then(|| dir.join(node_path.name()))
     }
 }
 
@@ -129,8 +125,9 @@ pub fn choose_and_create_dirs(requested: &Dirs, account: &OsUser) -> Result<Dirs
 
 /// Asks ext4 to place each directory in this one in a different part of the disk (`chattr +T`).
 ///
-/// For up to five minutes ext4 avoids the inodes of deleted files, and creating files near them becomes 20 times slower (1.1 s
-/// instead of 0.05 s for a data directory, Linux 6.18). So a new lab doesn't start where the last one was deleted.
+/// For up to five minutes ext4 avoids the inodes of deleted files, and creating files near them becomes 20 times slower
+/// (1.1 s instead of 0.05 s for a data directory, Linux 6.18). So a new lab doesn't start where the last one was
+/// deleted.
 #[cfg(target_os = "linux")]
 fn set_topdir_flag(dir: &Path) {
     use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
@@ -174,11 +171,10 @@ pub fn store_dir(lab: &Path) -> PathBuf {
 pub fn create_empty_store(lab: &Path, account: &OsUser) -> io::Result<()> {
     let store = store_dir(lab);
     remove_tree(&store)?;
-    let inside = [ARCHIVE_DIR, BACKUPS_DIR].map(|name| store.join(name));
-    [store]
-        .iter()
-        .chain(&inside)
-        .try_for_each(|dir| create_private_dir(dir, account))
+
+    create_private_dir(&store, account)?;
+    create_private_dir(&store.join(ARCHIVE_DIR), account)?;
+    create_private_dir(&store.join(BACKUPS_DIR), account)
 }
 
 fn fallback_dir() -> PathBuf {
@@ -196,7 +192,8 @@ fn resolve_symlinks(path: &Path) -> PathBuf {
     }
 }
 
-/// Whether the path means the same without quotes: in a shell, in a connection string, in `PATH` and in `restore_command`.
+/// Whether the path means the same without quotes: in a shell, in a connection string, in `PATH` and in
+/// `restore_command`.
 fn is_safe_unquoted(path: &Path) -> bool {
     let is_safe = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-+".contains(byte);
     path.as_os_str().as_encoded_bytes().iter().all(is_safe)
@@ -209,15 +206,18 @@ fn create_usable_dir(requested: &Path, account: &OsUser, fallback_subdir: &str) 
         create_dirs(&requested, account.parent_dir_mode()).failed(format!("create {}", requested.display()))?;
         return Ok(resolve_symlinks(&requested));
     }
-    let own = fallback_dir();
-    create_dirs(&own, 0o711).failed(format!("create {}", own.display()))?;
-    if !is_own_dir(&own) {
+
+    let fallback = fallback_dir();
+    create_dirs(&fallback, 0o711).failed(format!("create {}", fallback.display()))?;
+    if !is_own_dir(&fallback) {
         let why = "it is a link, or belongs to or can be written by another user";
         let hint = "inspect it, and remove it if it isn't needed";
-        return Err(runtime_error(format!("use {}", own.display()), why).with_hint(hint));
+        return Err(runtime_error(format!("use {}", fallback.display()), why).with_hint(hint));
     }
-    create_dirs(&own.join(fallback_subdir), 0o711).failed(format!("create {}", own.display()))?;
-    Ok(own.join(fallback_subdir))
+
+    let dir = fallback.join(fallback_subdir);
+    create_dirs(&dir, 0o711).failed(format!("create {}", fallback.display()))?;
+    Ok(dir)
 }
 
 /// Whether the account may enter every existing directory of the path; missing ones will be made open to it.
@@ -239,6 +239,7 @@ pub fn create_dirs(path: &Path, mode: u32) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         create_dirs(parent, mode)?;
     }
+
     match create_dir(path, mode) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
         other => other,
@@ -266,13 +267,19 @@ pub fn write_atomic(path: &Path, text: &[u8], mode: u32, account: Option<&OsUser
         .create_new(true)
         .mode(mode)
         .open(&temporary)?;
-    let written = file
-        .set_permissions(Permissions::from_mode(mode))
-        .and_then(|()| account.map_or(Ok(()), |account| account.chown(&file)))
-        .and_then(|()| file.write_all(text))
-        .and_then(|()| fs::rename(&temporary, path));
+
+    let mut fill_and_rename = || {
+        file.set_permissions(Permissions::from_mode(mode))?;
+        if let Some(account) = account {
+            account.chown(&file)?;
+        }
+        file.write_all(text)?;
+        fs::rename(&temporary, path)
+    };
+
+    let written = fill_and_rename();
     if written.is_err() {
-        drop(fs::remove_file(&temporary));
+        let _ = fs::remove_file(&temporary);
     }
     written
 }
@@ -285,16 +292,18 @@ pub fn remove_lab(dir: &Path) -> io::Result<()> {
             continue;
         }
         if entry.file_type()?.is_dir() {
-            remove_tree(&entry.path())?
+            remove_tree(&entry.path())?;
         } else {
-            fs::remove_file(entry.path())?
+            fs::remove_file(entry.path())?;
         }
     }
+
     fs::remove_file(dir.join(LAB_FILE))?;
     fs::remove_dir(dir)
 }
 
-/// Removes a lab's directory while other threads still use it: one may empty the trash, and an abandoned copy continues until its target is gone.
+/// Removes a lab's directory while other threads still use it: one may empty the trash, and an abandoned copy continues
+/// until its target is gone.
 pub fn remove_lab_still_in_use(lab: &Path) -> io::Result<()> {
     let end = Instant::now() + BUSY_TIMEOUT;
     loop {
@@ -324,32 +333,9 @@ pub fn ignore_not_found(removal: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Replaces a path with `new`, moving its previous contents to `old`. On failure nothing changes.
-pub fn replace_dir(new: &Path, target: &Path, move_old_to: &Path) -> io::Result<()> {
-    fs::rename(target, move_old_to)?;
-    fs::rename(new, target).inspect_err(|_| {
-        if let Err(error) = fs::rename(move_old_to, target) {
-            tracing::warn!(%error, old = %move_old_to.display(), "the previous directory can't be restored");
-        }
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn failed_replacement_is_rolled_back() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let [new, target, old] = ["new", "target", "old"].map(|name| dir.path().join(name));
-        fs::create_dir(&target).expect("created");
-        fs::write(target.join("a"), "1").expect("written");
-        assert!(replace_dir(&new, &target, &old).is_err() && !old.exists());
-        assert_eq!(fs::read_to_string(target.join("a")).expect("it is there"), "1");
-        fs::create_dir(&new).expect("created");
-        replace_dir(&new, &target, &old).expect("it is there now");
-        assert!(old.join("a").exists() && target.exists() && !target.join("a").exists() && !new.exists());
-    }
 
     #[test]
     fn node_path_cannot_escape_its_directory() {
@@ -362,16 +348,17 @@ mod tests {
         for name in ["", "/etc/passwd", "../private/passfile", "a//b", "."] {
             assert_eq!(data(name), None, "{name}");
         }
-        assert_eq!(node.expand_dir_placeholders("-D{data}"), "-D/lab/nodes/s1/data");
     }
 
     #[test]
     fn lab_file_is_valid_only_in_its_own_directory() {
         let parent = tempfile::tempdir().expect("a directory");
-        let [here, copy] = ["here", "copy"].map(|name| parent.path().join(name));
+        let here = parent.path().join("here");
+        let copy = parent.path().join("copy");
         for dir in [&here, &copy] {
             create_dir(dir, 0o700).expect("created");
         }
+
         LabFile::write(&owner::this_process_as_owner("00000000"), &here).expect("written");
         fs::copy(here.join(LAB_FILE), copy.join(LAB_FILE)).expect("copied");
         assert!(LabFile::read(&here).is_some());
@@ -420,7 +407,8 @@ mod tests {
     #[test]
     fn symlink_is_replaced_not_followed() {
         let dir = tempfile::tempdir().expect("a directory");
-        let [target, link] = ["target", "link"].map(|name| dir.path().join(name));
+        let target = dir.path().join("target");
+        let link = dir.path().join("link");
         fs::write(&target, "precious").expect("written");
         std::os::unix::fs::symlink(&target, &link).expect("linked");
         write_atomic(&link, b"new", 0o600, None).expect("written");

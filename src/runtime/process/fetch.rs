@@ -1,5 +1,6 @@
-//! Fetches PostgreSQL for a machine that has none, with the machine's own package client and into the cache: without root, and without a change to
-//! the system (only Homebrew installs it for the whole machine). Clients know their mirrors, proxies and certificates, so no address is needed here.
+//! Fetches PostgreSQL for a machine that has none, with the machine's own package client and into the cache: without
+//! root, and without a change to the system (only Homebrew installs it for the whole machine). Clients know their
+//! mirrors, proxies and certificates, so no address is needed here.
 //!
 //! Each installation is a directory of its own. While unfinished it has a `lab.json`, by which `clean` finds what a
 //! killed replab left. When complete it has a `programs.json` instead, and only then it is used.
@@ -13,14 +14,14 @@ use std::pin::pin;
 use std::process::Command;
 use std::time::Duration;
 
+use replab_pg::versions::VersionRequirement;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::directories::{self, LAB_FILE, LabFile};
 use super::os_user::OsUser;
 use super::{ProcessErrorContext, Programs, runtime_error};
-use crate::runtime::versions::VersionRequirement;
-use crate::runtime::{Dirs, Leftover, Owner, ProgressSender, Result, dir_entry_paths, free_bytes};
+use crate::{Dirs, Leftover, Owner, ProgressSender, Result, dir_entry_paths, free_bytes};
 
 mod apt;
 mod clients;
@@ -47,11 +48,13 @@ struct ProgramsFile {
 
 /// The newest programs with an accepted version that were fetched earlier.
 pub fn find_downloaded_postgres(dirs: &Dirs, wanted: VersionRequirement) -> Option<Programs> {
-    let directories = directories::possibly_used_dirs(dirs)
+    let installations = directories::possibly_used_dirs(dirs)
         .into_iter()
         .flat_map(|dirs| subdirs(&installations_dir(&dirs)));
-    let found =
-        directories.filter_map(|dir| Programs::find(Some(&dir.join(read_programs_file(&dir)?.dir)), wanted).ok());
+    let found = installations.filter_map(|installation| {
+        let bin_dir = installation.join(read_programs_file(&installation)?.dir);
+        Programs::find(Some(&bin_dir), wanted).ok()
+    });
     found.max_by_key(Programs::major)
 }
 
@@ -64,20 +67,21 @@ pub async fn download_postgres(
     progress: &ProgressSender,
 ) -> Result<Programs> {
     if client.installs_system_wide() {
-        drop(progress.send(format!("{} installs PostgreSQL", client.name)));
+        let _ = progress.send(format!("{} installs PostgreSQL", client.name));
         return client.install_with_homebrew(wanted).await;
     }
+
     let account = OsUser::current_or_unprivileged()?;
-    let (parent, mode) = (
-        installations_dir(&directories::choose_and_create_dirs(dirs, &account)?),
-        account.parent_dir_mode(),
-    );
+    let parent = installations_dir(&directories::choose_and_create_dirs(dirs, &account)?);
+    let mode = account.parent_dir_mode();
     directories::create_dirs(&parent, mode).failed(format!("create {}", parent.display()))?;
+
     let held_lock = wait_for_lock(&parent, progress).await?;
     remove_unfinished_downloads(&parent)?;
     if let Some(found) = find_downloaded_postgres(dirs, wanted) {
         return Ok(found);
     }
+
     if free_bytes(&parent).is_ok_and(|free| free < REQUIRED_BYTES) {
         let why = format!(
             "less than {} MB are free at {}",
@@ -87,7 +91,9 @@ pub async fn download_postgres(
         return Err(runtime_error(OPERATION, why)
             .with_hint("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR"));
     }
+
     refuse_noexec_filesystem(&parent)?;
+
     let dir = parent.join(format!("{}-{:08x}", client.name, fastrand::u32(..)));
     directories::create_dir(&dir, mode).failed(OPERATION)?;
     let mut pending = PendingInstallation {
@@ -95,24 +101,23 @@ pub async fn download_postgres(
         is_complete: false,
     };
     LabFile::write(owner, &pending.dir)?;
-    let bin = await_reporting_dir_size(
-        &pending.dir,
-        progress,
-        client.download_postgres(&held_lock, &pending.dir, wanted),
-    )
-    .await?;
+
+    let download = client.download_postgres(&held_lock, &pending.dir, wanted);
+    let bin = await_reporting_dir_size(&pending.dir, progress, download).await?;
     let programs = pending.verify_and_register(client, &bin, wanted)?;
-    drop(progress.send(format!(
+
+    let _ = progress.send(format!(
         "fetched PostgreSQL {}: it takes {} MB",
         programs.version(),
         size_mb(&pending.dir)
-    )));
+    ));
     Ok(programs)
 }
 
 /// Waits for the client, and reports meanwhile how the directory grows.
 async fn await_reporting_dir_size<T>(dir: &Path, progress: &ProgressSender, work: impl Future<Output = T>) -> T {
-    let (mut work, mut reported) = (pin!(work), 0);
+    let mut work = pin!(work);
+    let mut reported = 0;
     loop {
         if let Ok(done) = timeout(REPORT_INTERVAL, &mut work).await {
             return done;
@@ -120,14 +125,16 @@ async fn await_reporting_dir_size<T>(dir: &Path, progress: &ProgressSender, work
         let size = size_mb(dir);
         if size > reported {
             reported = size;
-            drop(progress.send(format!("fetching PostgreSQL: {size} MB so far, with temporary files")));
+            let _ = progress.send(format!("fetching PostgreSQL: {size} MB so far, with temporary files"));
         }
     }
 }
 
 /// Megabytes in the files below a directory. Clients link files from their cache, so hard links count once.
 fn size_mb(dir: &Path) -> u64 {
-    let (mut paths, mut inodes, mut bytes) = (vec![dir.to_owned()], HashSet::new(), 0);
+    let mut paths = vec![dir.to_owned()];
+    let mut inodes = HashSet::new();
+    let mut bytes = 0;
     while let Some(path) = paths.pop() {
         match fs::symlink_metadata(&path) {
             Ok(meta) if meta.is_dir() => paths.extend(dir_entry_paths(&path)),
@@ -136,6 +143,7 @@ fn size_mb(dir: &Path) -> u64 {
             _ => {}
         }
     }
+
     bytes / 1_000_000
 }
 
@@ -159,6 +167,7 @@ impl PendingInstallation {
                 format!("{} fetched an unusable installation: {}", client.name, why.why),
             )
         })?;
+
         for program in ["initdb", "psql"] {
             let tried = Command::new(programs.path(program))
                 .arg("--version")
@@ -173,6 +182,7 @@ impl PendingInstallation {
                 return Err(runtime_error(OPERATION, why));
             }
         }
+
         let name = format!("PostgreSQL {}, by {}", programs.version(), client.name);
         let text = serde_json::to_string(&ProgramsFile {
             dir: bin_subdir.to_owned(),
@@ -220,14 +230,16 @@ async fn wait_for_lock(parent: &Path, progress: &ProgressSender) -> Result<File>
         .open(lock)
         .failed(OPERATION)?;
     let mut is_reported = false;
+
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => {}
             Err(TryLockError::Error(why)) => return Err(runtime_error(OPERATION, why)),
         }
-        if !std::mem::replace(&mut is_reported, true) {
-            drop(progress.send("another replab is fetching PostgreSQL: waiting for it".to_owned()));
+        if !is_reported {
+            is_reported = true;
+            let _ = progress.send("another replab is fetching PostgreSQL: waiting for it".to_owned());
         }
         sleep(LOCK_POLL_INTERVAL).await;
     }
@@ -253,20 +265,24 @@ fn refuse_noexec_filesystem(parent: &Path) -> Result<()> {
 
 /// Whether a client still works in an unfinished installation: its replab may have been killed.
 pub(super) fn is_download_in_progress(dir: &Path) -> bool {
-    let lock = dir
-        .parent()
-        .filter(|parent| parent.ends_with("programs"))
-        .map(|parent| File::open(parent.join("lock")));
-    matches!(lock, Some(Ok(lock)) if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
+    let Some(parent) = dir.parent() else {
+        return false;
+    };
+    if !parent.ends_with("programs") {
+        return false;
+    }
+
+    File::open(parent.join("lock")).is_ok_and(|lock| matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
 /// Removes what killed replabs left. No process works there, because this replab has the lock.
 fn remove_unfinished_downloads(parent: &Path) -> Result<()> {
-    let mut unfinished =
-        subdirs(parent).filter(|dir| LabFile::read(dir).is_some() && read_programs_file(dir).is_none());
-    unfinished
-        .try_for_each(|dir| directories::remove_lab_still_in_use(&dir))
-        .failed("remove an unfinished installation")
+    for dir in subdirs(parent) {
+        if LabFile::read(&dir).is_some() && read_programs_file(&dir).is_none() {
+            directories::remove_lab_still_in_use(&dir).failed("remove an unfinished installation")?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn list_installations(dirs: &Dirs) -> Vec<Leftover> {

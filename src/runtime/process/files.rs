@@ -11,7 +11,7 @@ use rustix::fs::OFlags;
 use super::directories::write_atomic;
 use super::node::ProcessNode;
 use super::{ProcessErrorContext, run_blocking, runtime_error};
-use crate::runtime::{NodeFile, NodePath, Result};
+use crate::{NodeFile, NodePath, Result};
 
 /// Larger files are cut.
 const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
@@ -22,28 +22,29 @@ impl ProcessNode {
         if files.is_empty() {
             return Ok(());
         }
+
         let with_paths = files.iter().map(|file| Ok((self.path(&file.path)?, file.text.clone())));
-        let (files, account) = (with_paths.collect::<Result<Vec<_>>>()?, self.machine.account);
-        let write = move |(path, text): (PathBuf, String)| {
-            let what = format!("write {}", path.display());
-            refuse_symlinked_parent(&path).failed(&what)?;
-            write_atomic(&path, text.as_bytes(), 0o600, Some(&account)).failed(what)
+        let files = with_paths.collect::<Result<Vec<_>>>()?;
+        let account = self.machine.account;
+        let write_all = move || {
+            for (path, text) in files {
+                let what = format!("write {}", path.display());
+                refuse_symlinked_parent(&path).failed(&what)?;
+                write_atomic(&path, text.as_bytes(), 0o600, Some(&account)).failed(what)?;
+            }
+            Ok(())
         };
-        run_blocking(&format!("write files of {}", self.name), move || {
-            files.into_iter().try_for_each(write)
-        })
-        .await?
+
+        run_blocking(&format!("write files of {}", self.name), write_all).await?
     }
 
     /// Reads a file; None if it doesn't exist.
     pub async fn read(&self, node_path: &NodePath) -> Result<Option<String>> {
         let path = self.path(node_path)?;
         let what = format!("read {}", path.display());
-        match run_blocking(&format!("read a file of {}", self.name), move || {
-            read_without_following_links(&path)
-        })
-        .await?
-        {
+        let read = move || read_without_following_links(&path);
+
+        match run_blocking(&format!("read a file of {}", self.name), read).await? {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             text => text.map(Some).failed(what),
         }

@@ -1,13 +1,15 @@
-//! Splits a server's standard error into log lines.
+//! Splits a server's log into lines.
 
-use crate::model::nodes::sample::LogLine;
-use crate::runtime::log_line;
+use replab_model::nodes::sample::LogLine;
+
+use crate::log_line;
 
 /// Longer lines are cut: the server may log whole statements.
 const LINE_BYTES: usize = 4 * 1024;
 
 #[derive(Debug, Default)]
 pub struct LineSplitter {
+    /// The start of a line whose end hasn't come yet.
     rest: Vec<u8>,
     too_long: bool,
 }
@@ -27,11 +29,6 @@ impl LineSplitter {
             }
         }
         lines
-    }
-
-    /// The unfinished line at the end of the stream.
-    pub fn flush_partial_line(&mut self) -> Option<LogLine> {
-        (!self.rest.is_empty()).then(|| self.take_buffered_line())
     }
 
     fn take_buffered_line(&mut self) -> LogLine {
@@ -56,11 +53,5 @@ mod tests {
         let long = splitter.push(b"\nLOG:  after\n");
         assert_eq!(long[0].text.chars().count(), LINE_BYTES + 1);
         assert_eq!(long[1].text, "after");
-        splitter.push(b"unfinished");
-        assert_eq!(
-            splitter.flush_partial_line().map(|line| line.text),
-            Some("unfinished".to_owned())
-        );
-        assert_eq!(splitter.flush_partial_line(), None);
     }
 }

@@ -1,7 +1,5 @@
 //! One node: its data directory, its port, and its running server.
 
-use std::fs::File;
-use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -9,32 +7,29 @@ use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeState;
 use rustix::process::Signal;
-use tokio::io::AsyncReadExt;
-use tokio::process::{Child, ChildStderr, Command};
-use tokio::sync::{OnceCell, watch};
-use tokio::time::{sleep, timeout};
+use tokio::process::{Child, Command};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::directories::{NodeDirs, create_private_dir, ignore_not_found, remove_tree, replace_dir};
-use super::job;
-use super::log::LineSplitter;
+use super::directories::{NodeDirs, create_private_dir};
+use super::supervisor::{LogReader, Postmaster};
 use super::tree::{self, Process};
 use super::{Machine, ProcessErrorContext, ProcessRuntime, run_blocking, runtime_error};
-use crate::model::NodeName;
-use crate::model::nodes::sample::NodeState;
-use crate::runtime::events::EventSender;
-use crate::runtime::{JobOutput, NodeJob, Result, RuntimeEvent, SHELL_PASSFILE, lock_ignoring_poison, ports};
+use crate::events::EventSender;
+use crate::shell::SCRIPT;
+use crate::{Result, RuntimeEvent, SHELL_PASSFILE, lock_ignoring_poison, ports};
 
 /// Time for SIGKILL, SIGSTOP and SIGCONT to take effect on a busy machine.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
 const PORT_TRIES: usize = 3;
-/// A server usually listens a few hundredths of a second after its start. One that doesn't by this limit (on a busy machine) counts as started.
+/// A server usually listens a few hundredths of a second after its start. One that doesn't by this limit (on a busy
+/// machine) counts as started.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(2);
 const LISTEN_POLL: Duration = Duration::from_millis(3);
-/// The server's log file doesn't grow beyond this; log events continue.
-const LOG_FILE_BYTES: u64 = 16 * 1024 * 1024;
 /// A socket's whole path must be shorter than 108 bytes on Linux, and 104 on other systems.
 pub const SOCKET_PATH_BYTES: usize = 103;
 
@@ -45,34 +40,17 @@ pub struct ProcessNode {
     pub(super) machine: Arc<Machine>,
     pub(super) events: EventSender,
     port: AtomicU16,
-    frozen: AtomicBool,
-    server: Mutex<Option<Postmaster>>,
-    /// Locked by what needs the node without a server: start, run, destroy.
+    pub(super) frozen: AtomicBool,
+    pub(super) server: Mutex<Option<Postmaster>>,
+    pub(super) log: Mutex<LogReader>,
+    /// Locked by what needs the node without a server: start and destroy.
     pub(super) gate: tokio::sync::Mutex<()>,
     /// Locked while the node is being killed; whether the last kill succeeded.
     killed: tokio::sync::Mutex<bool>,
-    /// Set once the node has had a shell.
-    pub(super) has_shell: OnceCell<()>,
     /// The tasks of its shells.
     pub(super) shells: TaskTracker,
     /// Cancelled when the node is destroyed: that ends its shells.
     pub(super) removed: CancellationToken,
-}
-
-/// A postmaster that was started. `state` is `Exited` once its end was noticed and reported.
-#[derive(Clone, Debug)]
-pub(super) struct Postmaster {
-    pub(super) process: Process,
-    state: watch::Receiver<NodeState>,
-}
-
-impl Postmaster {
-    pub(super) async fn exits_within(mut self, limit: Duration) -> bool {
-        matches!(
-            timeout(limit, self.state.wait_for(|state| *state != NodeState::Running)).await,
-            Ok(Ok(_))
-        )
-    }
 }
 
 impl ProcessNode {
@@ -88,7 +66,7 @@ impl ProcessNode {
             server: Mutex::default(),
             gate: tokio::sync::Mutex::default(),
             killed: tokio::sync::Mutex::default(),
-            has_shell: OnceCell::new(),
+            log: Mutex::default(),
             shells: TaskTracker::new(),
             removed: CancellationToken::new(),
         }
@@ -117,7 +95,7 @@ impl ProcessNode {
     pub(super) fn running_postmaster(&self) -> Option<Postmaster> {
         lock_ignoring_poison(&self.server)
             .clone()
-            .filter(|server| *server.state.borrow() == NodeState::Running)
+            .filter(|server| server.state() == NodeState::Running)
     }
 
     /// Whether its server was started and hasn't ended, as far as is known.
@@ -127,47 +105,25 @@ impl ProcessNode {
 
     /// The exit code of its last server, as a shell reports it; None while one runs, or if there was none.
     pub fn exit_code(&self) -> Option<i64> {
-        let NodeState::Exited(code) = *lock_ignoring_poison(&self.server).as_ref()?.state.borrow() else {
+        let NodeState::Exited(code) = lock_ignoring_poison(&self.server).as_ref()?.state() else {
             return None;
         };
         code
     }
 
     /// Starts the server; succeeds if it already runs.
-    pub async fn start(&self) -> Result<()> {
+    pub async fn start(self: &Arc<Self>) -> Result<()> {
         let _idle = self.gate.lock().await;
         self.adopt_running_server().await;
         if self.is_up() {
             return Ok(());
         }
+
         self.clear_orphans_and_stale_lock().await?;
         let what = format!("start {}", self.name);
-        let (mut child, process) = self.spawn_server_with_port_retry(&what).await?;
-        let state_sender = self.record_running_server(process).await;
-        if let Some(stderr) = child.stderr.take() {
-            // Always a new file: a shell may have put a link in its place.
-            let path = self.dirs.root.join("log");
-            let log = ignore_not_found(std::fs::remove_file(&path))
-                .and_then(|()| File::create_new(&path))
-                .failed(&what)?;
-            tokio::spawn(forward_server_log(stderr, log, self.name.clone(), self.events.clone()));
-        }
-        tokio::spawn(wait_and_report_exit(
-            child,
-            state_sender,
-            self.name.clone(),
-            self.events.clone(),
-        ));
+        let (child, process) = self.spawn_server_with_port_retry(&what).await?;
+        self.supervise(process, Some(child)).await;
         Ok(())
-    }
-
-    /// Reports that this server runs. Its end is to be sent to the returned channel.
-    pub(super) async fn record_running_server(&self, process: Process) -> watch::Sender<NodeState> {
-        let (sender, state) = watch::channel(NodeState::Running);
-        *lock_ignoring_poison(&self.server) = Some(Postmaster { process, state });
-        self.frozen.store(false, Ordering::Relaxed);
-        self.events.send_state(&self.name, NodeState::Running).await;
-        sender
     }
 
     /// Starts the server program, on another port if its own was taken just before it listened.
@@ -201,12 +157,14 @@ impl ProcessNode {
         true
     }
 
-    /// A server whose postmaster was killed from outside may have left child processes, and a lock file that blocks the next start.
+    /// A server whose postmaster was killed from outside may have left child processes, and a lock file that blocks the
+    /// next start.
     async fn clear_orphans_and_stale_lock(&self) -> Result<()> {
         // It may have been removed in a shell.
-        if self.has_shell.initialized() && !self.dirs.data.exists() {
+        if !self.dirs.data.exists() {
             create_private_dir(&self.dirs.data, &self.machine.account).failed("create the data directory")?;
         }
+
         let clear = |data: &Path| {
             let gone = tree::try_kill_all(data, SIGNAL_TIMEOUT);
             if gone {
@@ -214,17 +172,20 @@ impl ProcessNode {
             }
             gone
         };
+
         if !self.with_data_dir("clear what an earlier server left", clear).await? {
             return Err(runtime_error(
                 format!("start {}", self.name),
                 "processes of an earlier server are still there",
             ));
         }
+
         self.remove_socket_lock();
         Ok(())
     }
 
-    /// The socket has a lock file too, which may name a killed server that nobody has waited for yet. Call it only when no server runs.
+    /// The socket has a lock file too, which may name a killed server that nobody has waited for yet. Call it only when
+    /// no server runs.
     fn remove_socket_lock(&self) {
         if let Some(socket) = self.socket() {
             drop(std::fs::remove_file(socket.with_added_extension("lock")));
@@ -243,47 +204,51 @@ impl ProcessNode {
         if ports::is_free(self.address().port()) {
             return Ok(());
         }
+
         let new = lock_ignoring_poison(&self.machine.ports).claim()?;
         let old = self.port.swap(new, Ordering::Relaxed);
         lock_ignoring_poison(&self.machine.ports).release(old);
         self.events.send(RuntimeEvent::Moved(self.name.clone(), old, new)).await;
-        if self.has_shell.initialized() {
-            let [_, variables] = self.shell_files();
-            self.write_files(&[variables]).await?;
-        }
-        Ok(())
+        let [_, variables] = self.shell_files();
+        self.write_files(&[variables]).await
     }
 
+    /// Starts the server as `pg_ctl start` in a shell does: through `shell.sh` under the name `postgres`, which gives
+    /// it its address and its log, and is then replaced by it.
     fn spawn_postgres(&self) -> std::io::Result<Child> {
-        let sockets = self.socket_dir();
-        let port = format!("port={}", self.address().port());
-        let sockets = format!("unix_socket_directories={sockets}");
-        let mut command = self
-            .machine
-            .postgres_command(&self.dirs.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
-        command.stdout(Stdio::null()).stderr(Stdio::piped());
-        // Defaults of the server's own connections: one without a port must not reach the user's PostgreSQL at 5432.
-        command.env("PGPORT", self.address().port().to_string());
+        let mut command = self.machine.account.command(Path::new("/bin/sh"), &self.dirs.data);
+        command
+            .args(["-c", r#". "$REPLAB_SCRIPT""#, "postgres", "-D"])
+            .arg(&self.dirs.data);
+        command.args(["-c", "logging_collector=off", "-c", "log_destination=stderr"]);
+        command.env("REPLAB_SCRIPT", self.dirs.private.join(SCRIPT));
+        command.env("REPLAB_DETACHED", "1");
         command.env("PGPASSFILE", self.dirs.private.join(SHELL_PASSFILE));
+        command.envs(self.machine.programs.environment());
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+
         // Dropping the handle doesn't kill the server: the runtime's `Drop` decides, and a kept lab keeps running.
         Command::from(command).kill_on_drop(false).spawn()
     }
 
     /// Fast shutdown; succeeds if no server runs.
-    pub async fn stop(&self, limit: Duration) -> Result<()> {
-        self.notice_server_started_by_hand().await;
+    pub async fn stop(self: &Arc<Self>, limit: Duration) -> Result<()> {
+        self.refresh_state().await;
         let Some(server) = self.running_postmaster() else {
             return Ok(());
         };
+
         let what = format!("stop {}", self.name);
         if self.frozen.load(Ordering::Relaxed) {
             let error = runtime_error(what, "it is frozen, and a frozen server can't stop");
             return Err(error.with_hint(format!("thaw {name} first, or kill {name}", name = self.name)));
         }
+
         server.process.try_signal(Signal::INT);
         if server.exits_within(limit).await {
             return Ok(());
         }
+
         let why = format!("not stopped after {} s (it may still be stopping)", limit.as_secs_f32());
         Err(runtime_error(what, why).with_hint(format!("kill {}", self.name)))
     }
@@ -298,8 +263,10 @@ impl ProcessNode {
         if has_waited && *killed {
             return Ok(());
         }
+
         *killed = false;
-        let (server, what) = (self.running_postmaster(), format!("kill {}", self.name));
+        let server = self.running_postmaster();
+        let what = format!("kill {}", self.name);
         let gone = self
             .with_data_dir(&what, |data| tree::try_kill_all(data, SIGNAL_TIMEOUT))
             .await?;
@@ -312,10 +279,11 @@ impl ProcessNode {
             None => true,
         };
         self.frozen.store(false, Ordering::Relaxed);
-        if gone && self.has_shell.initialized() {
+        if gone {
             self.with_data_dir(&what, tree::clear_lock_of_zombie).await?;
             self.remove_socket_lock();
         }
+
         *killed = gone && noticed;
         if *killed {
             Ok(())
@@ -335,6 +303,7 @@ impl ProcessNode {
         if !frozen {
             return Err(runtime_error(what, "not every process stopped").with_hint(format!("thaw {}", self.name)));
         }
+
         self.events.send_state(&self.name, NodeState::Frozen).await;
         Ok(())
     }
@@ -349,6 +318,7 @@ impl ProcessNode {
         {
             return Err(runtime_error(what, "some processes stay stopped"));
         }
+
         if self.frozen.swap(false, Ordering::Relaxed) {
             self.events.send_state(&self.name, NodeState::Running).await;
         }
@@ -356,71 +326,11 @@ impl ProcessNode {
     }
 
     fn refuse_if_down(&self, operation: &str) -> Result<()> {
-        self.is_up()
-            .then_some(())
-            .ok_or_else(|| runtime_error(operation, "it isn't running").with_hint(format!("start {}", self.name)))
-    }
-
-    /// Runs a program while no server runs.
-    pub async fn run(&self, job: &NodeJob) -> Result<JobOutput> {
-        let _idle = self.gate.lock().await;
-        self.adopt_running_server().await;
         if self.is_up() {
-            let error = runtime_error(format!("run {} on {}", job.program, self.name), "the server is running");
-            return Err(error.with_hint(format!("stop {}", self.name)));
+            Ok(())
+        } else {
+            Err(runtime_error(operation, "it isn't running").with_hint(format!("start {}", self.name)))
         }
-        self.clear_orphans_and_stale_lock().await?;
-        let mut target = self.dirs.clone();
-        if job.replaces_data {
-            target.data = self.create_staging_data_dir().await?;
-        }
-        let args = job.args.iter().map(|arg| target.expand_dir_placeholders(arg)).collect();
-        let env = job
-            .env
-            .iter()
-            .map(|(key, value)| (key.clone(), target.expand_dir_placeholders(value)))
-            .collect();
-        let done = job::run(
-            &self.machine,
-            NodeJob {
-                args,
-                env,
-                ..job.clone()
-            },
-            &self.dirs.data,
-        )
-        .await;
-        if job.replaces_data {
-            self.adopt_or_discard_data_dir(target.data, done.as_ref().is_ok_and(|done| done.code == Some(0)))
-                .await?;
-        }
-        done
-    }
-
-    /// Creates a new, empty data directory next to the node's own.
-    async fn create_staging_data_dir(&self) -> Result<PathBuf> {
-        let what = format!("create a data directory for {}", self.name);
-        let (new, account) = (self.dirs.root.join("data.new"), self.machine.account);
-        let create = move || {
-            remove_tree(&new)?;
-            create_private_dir(&new, &account).map(|()| new)
-        };
-        run_blocking(&what, create).await?.failed(what)
-    }
-
-    /// Puts the new data directory in place of the node's, or removes it if the job failed.
-    async fn adopt_or_discard_data_dir(&self, staging_dir: PathBuf, job_succeeded: bool) -> Result<()> {
-        let what = format!("replace the data of {}", self.name);
-        let (data, old) = (self.dirs.data.clone(), self.dirs.root.join("data.old"));
-        let replace = move || {
-            if !job_succeeded {
-                return remove_tree(&staging_dir);
-            }
-            remove_tree(&old)?;
-            replace_dir(&staging_dir, &data, &old)?;
-            remove_tree(&old)
-        };
-        run_blocking(&what, replace).await?.failed(what)
     }
 
     /// Ends the shells, kills the server or job, and waits until nothing uses the directories. The guard keeps it so.
@@ -437,27 +347,4 @@ impl ProcessNode {
             .await?;
         Ok(guard)
     }
-}
-
-async fn wait_and_report_exit(mut child: Child, state: watch::Sender<NodeState>, name: NodeName, events: EventSender) {
-    let code = child.wait().await.ok().and_then(job::exit_code);
-    events.send_state(&name, NodeState::Exited(code)).await;
-    state.send_replace(NodeState::Exited(code));
-}
-
-/// Reads the log as fast as the server writes it, so that the server never waits for this program.
-async fn forward_server_log(mut stderr: ChildStderr, mut file: File, name: NodeName, events: EventSender) {
-    let (mut splitter, mut chunk, mut written) = (LineSplitter::default(), vec![0; 64 * 1024], 0);
-    let mut thinned = 0;
-    while let Ok(count @ 1..) = stderr.read(&mut chunk).await {
-        if written < LOG_FILE_BYTES {
-            written += count as u64;
-            if let Err(error) = file.write_all(&chunk[..count]) {
-                tracing::warn!(%error, node = %name, "the server's log can't be written to disk");
-                written = LOG_FILE_BYTES;
-            }
-        }
-        events.try_send_log(&name, splitter.push(&chunk[..count]), &mut thinned);
-    }
-    events.try_send_log(&name, splitter.flush_partial_line().into_iter().collect(), &mut thinned);
 }

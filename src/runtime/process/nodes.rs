@@ -2,13 +2,13 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use replab_model::NodeName;
+use replab_relay::{DialTarget, ListenAddress, RelaySite};
 use tokio::sync::mpsc;
 
 use super::directories::{NodeDirs, store_dir};
 use super::{ProcessRuntime, runtime_error};
-use crate::model::NodeName;
-use crate::relay::{DialTarget, ListenAddress, RelaySite};
-use crate::runtime::{NodePath, Nodes, Result, RuntimeEvent, free_bytes, lock_ignoring_poison};
+use crate::{NodePath, Nodes, Result, RuntimeEvent, free_bytes, lock_ignoring_poison};
 
 impl Nodes for ProcessRuntime {
     fn postgres_version(&self) -> String {
@@ -17,7 +17,7 @@ impl Nodes for ProcessRuntime {
 
     async fn is_up(&self, node: &NodeName) -> Result<bool> {
         let node = self.node(node)?;
-        node.notice_server_started_by_hand().await;
+        node.refresh_state().await;
         Ok(node.is_up())
     }
 
@@ -26,7 +26,8 @@ impl Nodes for ProcessRuntime {
     }
 
     async fn relay_dial_target(&self, node: &NodeName) -> Result<DialTarget> {
-        let (what, node) = (format!("find {node}'s address"), self.node(node)?);
+        let what = format!("find {node}'s address");
+        let node = self.node(node)?;
         // Another program may have taken its port.
         if !node.is_up() {
             return Err(runtime_error(what, "it is down"));

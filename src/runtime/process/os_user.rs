@@ -1,5 +1,5 @@
-//! Chooses the user that servers run as, and the environment of every program.
-//! PostgreSQL refuses to run as root. So if replab runs as root, its servers run as `postgres` if the machine has that user, else as `nobody`.
+//! Chooses the user that servers run as, and the environment of every program. PostgreSQL refuses to run as root. So if
+//! replab runs as root, its servers run as `postgres` if the machine has that user, else as `nobody`.
 
 use std::env;
 use std::fs::{self, File};
@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{getegid, geteuid};
 
 use super::programs;
-use crate::runtime::{Result, RuntimeError, uid_and_gid_from_passwd};
+use crate::{Result, RuntimeError, uid_and_gid_from_passwd};
 
 /// The variables that programs inherit. PG* variables are left out, because they would change what the programs do.
 const INHERITED_VARS: [&str; 5] = ["PATH", "TZ", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "TMPDIR"];
@@ -36,6 +36,7 @@ impl OsUser {
                 drops_privileges: false,
             });
         }
+
         let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let found = ["postgres", "nobody"]
             .into_iter()
@@ -45,6 +46,7 @@ impl OsUser {
             let hint = "run replab as an ordinary user, or: useradd --system postgres";
             return Err(RuntimeError::new("choose a user for the servers", why).with_hint(hint));
         };
+
         Ok(Self {
             uid,
             gid,
@@ -100,16 +102,20 @@ impl OsUser {
         command
     }
 
-    /// The same for a program that gets a session of its own, which the leader of a group can't.
+    /// Like [`Self::command`], but without a process group, for a program that gets a session of its own: the leader of
+    /// a group can't start one.
     pub fn command_without_group(&self, program: &Path, work_dir: &Path) -> Command {
         let mut command = Command::new(program);
         command.env_clear().env("LC_ALL", "C").env("HOME", work_dir);
-        command.envs(
-            INHERITED_VARS
-                .into_iter()
-                .filter_map(|name| Some((name, env::var_os(name)?))),
-        );
-        command.envs(program.parent().map(programs::library_path_env).unwrap_or_default());
+        for name in INHERITED_VARS {
+            if let Some(value) = env::var_os(name) {
+                command.env(name, value);
+            }
+        }
+        if let Some(bin_dir) = program.parent() {
+            command.envs(programs::library_path_env(bin_dir));
+        }
+
         command.current_dir(work_dir).stdin(Stdio::null());
         if self.drops_privileges {
             command.gid(self.gid).uid(self.uid);

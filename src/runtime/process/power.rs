@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use replab_model::NodeName;
+
 use super::ProcessRuntime;
-use crate::model::NodeName;
-use crate::runtime::{Power, Result};
+use crate::{Power, Result};
 
 impl Power for ProcessRuntime {
     async fn start(&self, node: &NodeName) -> Result<()> {

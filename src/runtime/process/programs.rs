@@ -5,8 +5,9 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::runtime::versions::{self, VersionRequirement, parse_version};
-use crate::runtime::{Result, RuntimeError, dir_entry_paths, install};
+use replab_pg::versions::{self, VersionRequirement, parse_version};
+
+use crate::{Result, RuntimeError, dir_entry_paths, install};
 
 /// The programs that a lab needs, all in one directory.
 const NEEDED: [&str; 6] = [
@@ -18,7 +19,8 @@ const NEEDED: [&str; 6] = [
     "psql",
 ];
 
-/// Where distributions install PostgreSQL: the parent directory, the prefix of each version's directory, and the subdirectory with the programs.
+/// Where distributions install PostgreSQL: the parent directory, the prefix of each version's directory, and the
+/// subdirectory with the programs.
 const STANDARD_LOCATIONS: [(&str, &str, &str); 10] = [
     ("/usr/lib/postgresql", "", "bin"),
     ("/usr", "pgsql-", "bin"),
@@ -42,9 +44,11 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Finds an accepted version: in `pg_bin` alone if it is given, else in PATH, else where distributions install it, newest first.
+    /// Finds an accepted version: in `pg_bin` alone if it is given, else in PATH, else where distributions install it,
+    /// newest first.
     pub fn find(pg_bin: Option<&Path>, wanted: impl Into<VersionRequirement>) -> Result<Self> {
-        let (mut seen, wanted) = (Vec::new(), wanted.into());
+        let mut seen = Vec::new();
+        let wanted = wanted.into();
         let fits = |found: &Self| wanted.accepts(found.major);
         if let Some(dir) = pg_bin {
             // Programs run with other working directories than this one, so the path must be absolute.
@@ -53,6 +57,7 @@ impl Programs {
                 .filter(fits)
                 .ok_or_else(|| postgres_not_found_error(wanted, &seen, true));
         }
+
         for dir in env::split_paths(&env::var_os("PATH").unwrap_or_default()) {
             if dir.is_absolute()
                 && dir.join("postgres").is_file()
@@ -61,6 +66,7 @@ impl Programs {
                 return Ok(found);
             }
         }
+
         let usual = standard_postgres_bin_dirs();
         let found = usual.iter().filter_map(|dir| inspect_dir(dir, &mut seen)).filter(fits);
         let newest = found.max_by_key(|found| (found.major, parse_minor_version(&found.version)));
@@ -97,14 +103,14 @@ impl Programs {
     }
 }
 
-/// Checks one directory, and adds what was found there, or what is wrong with it, to `seen`.
+/// Checks one directory, and adds what was found there, or what is wrong with it, to `search_notes`.
 fn inspect_dir(dir: &Path, search_notes: &mut Vec<String>) -> Option<Programs> {
     let found = programs_in(dir);
-    search_notes.push(format!(
-        "{}: {}",
-        dir.display(),
-        found.as_ref().map_or_else(|why| why, |found| &found.version)
-    ));
+    let note = match &found {
+        Ok(programs) => &programs.version,
+        Err(why) => why,
+    };
+    search_notes.push(format!("{}: {note}", dir.display()));
     found.ok()
 }
 
@@ -117,6 +123,7 @@ fn programs_in(dir: &Path) -> std::result::Result<Programs, String> {
     if !missing.is_empty() {
         return Err(format!("no {}", missing.join(", ")));
     }
+
     let output = Command::new(dir.join("postgres"))
         .arg("--version")
         .envs(library_path_env(dir))
@@ -143,7 +150,8 @@ pub fn program_environment(dir: &Path) -> Vec<(&'static str, OsString)> {
     library_path_env(dir).into_iter().chain([terminals]).collect()
 }
 
-/// Environment of fetched programs: the library path, if they are packages unpacked into a directory (`DIR/usr/lib/postgresql/15/bin`).
+/// Environment of fetched programs: the library path, if they are packages unpacked into a directory
+/// (`DIR/usr/lib/postgresql/15/bin`).
 pub fn library_path_env(dir: &Path) -> Vec<(&'static str, OsString)> {
     let usr = dir
         .ancestors()
@@ -152,17 +160,16 @@ pub fn library_path_env(dir: &Path) -> Vec<(&'static str, OsString)> {
     let Some(root) = usr.and_then(Path::parent) else {
         return Vec::new();
     };
+
     let libraries = ["lib", "usr/lib"]
         .into_iter()
         .flat_map(|part| dir_entry_paths(&root.join(part)));
-    let of_machine = |path: &PathBuf| path.to_string_lossy().contains("-linux-");
-    let libraries = env::join_paths(libraries.filter(of_machine));
-    libraries
-        .ok()
-        .filter(|path| !path.is_empty())
-        .map(|path| ("LD_LIBRARY_PATH", path))
-        .into_iter()
-        .collect()
+    let is_architecture_dir = |path: &PathBuf| path.to_string_lossy().contains("-linux-");
+
+    match env::join_paths(libraries.filter(is_architecture_dir)) {
+        Ok(path) if !path.is_empty() => vec![("LD_LIBRARY_PATH", path)],
+        _ => Vec::new(),
+    }
 }
 
 fn parse_minor_version(version: &str) -> u32 {
@@ -184,6 +191,7 @@ fn standard_postgres_bin_dirs() -> Vec<PathBuf> {
         let versions = dir_entry_paths(Path::new(above)).filter(fits);
         found.extend(versions.map(|version| version.join(below)).filter(|dir| dir.is_dir()));
     }
+
     found.sort();
     found
 }

@@ -4,18 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
+use replab_model::NodeName;
 
 use super::directories::{self, create_dir, create_private_dir};
 use super::node::ProcessNode;
 use super::{ProcessErrorContext, ProcessRuntime, clean, copy, run_blocking, runtime_error, template};
-use crate::model::NodeName;
-use crate::runtime::provision::is_server_error_exit_code;
-use crate::runtime::{
-    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Power, ProgressSender, Provision, Result, Shell, ShellSpec,
-    TemplateSpec, lock_ignoring_poison,
+use crate::provision::is_server_error_exit_code;
+use crate::{
+    DataOrigin, NodeFile, NodePath, ProgressSender, Provision, Result, Shell, ShellSpec, TemplateSpec,
+    lock_ignoring_poison,
 };
 
-/// This many destroyed nodes stay until the end of the lab, because deleting files slows down creating new ones for minutes.
+/// This many destroyed nodes stay until the end of the lab, because deleting files slows down creating new ones for
+/// minutes.
 const TRASH_COUNT: usize = 10;
 
 impl Provision for ProcessRuntime {
@@ -48,27 +49,12 @@ impl Provision for ProcessRuntime {
         self.node(node)?.read(node_path).await
     }
 
-    async fn run(&self, node: &NodeName, job: &NodeJob) -> Result<JobOutput> {
-        let node = self.node(node)?;
-        node.write_files(&job.before).await?;
-        let done = node.run(job).await?;
-        if done.code == Some(0) {
-            node.write_files(&job.after).await?;
-        }
-        Ok(done)
-    }
-
-    async fn start_temporarily(&self, node: &NodeName, files: &[NodeFile]) -> Result<()> {
-        self.write_files(node, files).await?;
-        self.start(node).await
-    }
-
     async fn has_server_exited_with_error(&self, node: &NodeName) -> Result<bool> {
         Ok(self.node(node)?.exit_code().is_some_and(is_server_error_exit_code))
     }
 
     async fn open_shell(&self, node: &NodeName, spec: &ShellSpec) -> Result<Shell> {
-        self.node(node)?.open_shell(spec).await
+        self.node(node)?.open_shell(spec)
     }
 
     async fn destroy(&self, node: &NodeName) -> Result<()> {
@@ -80,7 +66,9 @@ impl Provision for ProcessRuntime {
     }
 
     async fn empty_store(&self) -> Result<()> {
-        let (what, lab, account) = ("empty the lab's store", self.lab.clone(), self.machine.account);
+        let what = "empty the lab's store";
+        let lab = self.lab.clone();
+        let account = self.machine.account;
         run_blocking(what, move || directories::create_empty_store(&lab, &account))
             .await?
             .failed(what)
@@ -113,9 +101,11 @@ impl ProcessRuntime {
                 "there is a node of that name already",
             ));
         }
+
         let port = lock_ignoring_poison(&self.machine.ports).claim()?;
         let node = Arc::new(ProcessNode::new(self, name, port));
         nodes.insert(name.clone(), Arc::clone(&node));
+        node.spawn_supervisor();
         Ok(node)
     }
 
@@ -128,11 +118,15 @@ impl ProcessRuntime {
                 Some(template.ok_or_else(|| runtime_error(&what, "no template was prepared"))?)
             }
         };
-        let (dirs, account) = (node.dirs.clone(), self.machine.account);
-        // Whether the data directory is complete.
+        let dirs = node.dirs.clone();
+        let account = self.machine.account;
+
+        // Returns whether the data directory is complete.
         let fill = move || {
             create_dir(&dirs.root, account.parent_dir_mode())?;
             create_private_dir(&dirs.private, &account)?;
+            // So that the data directory can be removed or renamed in a shell.
+            account.chown_dir(&dirs.root)?;
             match template {
                 Some(template) => {
                     copy::copy_tree(&template.data, &dirs.data, &account).map(|size| size == template.size)
@@ -140,17 +134,21 @@ impl ProcessRuntime {
                 None => create_private_dir(&dirs.data, &account).map(|()| true),
             }
         };
-        if !run_blocking(&what, fill).await?.failed(&what)? {
+        let is_complete = run_blocking(&what, fill).await?.failed(&what)?;
+        if !is_complete {
             return Err(runtime_error(what, "the template changed while it was copied").with_hint("try again"));
         }
-        node.write_files(files).await
+
+        node.write_files(&[files, &node.shell_files()].concat()).await
     }
 
-    /// Moves a node's directory to the trash, which is deleted at the end of the lab, or from the oldest on when it holds too many.
+    /// Moves a node's directory to the trash, which is deleted at the end of the lab. If the trash holds too many
+    /// directories, the oldest is deleted now.
     fn move_to_trash(&self, node: &ProcessNode) -> Result<()> {
         if !node.dirs.root.exists() {
             return Ok(());
         }
+
         let trash = self
             .lab
             .join("trash")
@@ -158,6 +156,7 @@ impl ProcessRuntime {
         std::fs::rename(&node.dirs.root, &trash).failed(format!("destroy {}", node.name))?;
         let mut waiting = lock_ignoring_poison(&self.trash);
         waiting.push_back(trash);
+
         if waiting.len() > TRASH_COUNT
             && let Some(oldest) = waiting.pop_front()
         {

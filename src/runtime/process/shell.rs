@@ -1,5 +1,5 @@
-//! Runs a shell for a node, as the servers' user, in a session and a pseudo-terminal of its own. Closing that terminal hangs up,
-//! so no shell outlives this program.
+//! Runs a shell for a node, as the servers' user, in a session and a pseudo-terminal of its own. Closing that terminal
+//! hangs up, so no shell outlives this program.
 
 use std::env;
 use std::fs::File;
@@ -11,15 +11,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pty_process::{OwnedWritePty, Pty, Size};
+use replab_model::basics::text::shell_quote;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStdin};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::node::ProcessNode;
-use super::{ProcessErrorContext as _, job};
-use crate::runtime::shell::{SCRIPT, ShellPlace, shell_quote};
-use crate::runtime::{NodeFile, Result, Shell, ShellInput, ShellOutput, ShellSpec};
+use super::{ProcessErrorContext as _, program};
+use crate::shell::{SCRIPT, ShellEnvironment};
+use crate::{NodeFile, Result, Shell, ShellInput, ShellOutput, ShellSpec};
 
 /// The user's variables that a shell gets, besides those of every program.
 const USER_VARS: [&str; 6] = ["LANG", "LC_ALL", "LC_CTYPE", "EDITOR", "VISUAL", "PAGER"];
@@ -31,19 +32,8 @@ const HANGUP_TIMEOUT: Duration = Duration::from_secs(1);
 const END_OF_FILE: &[u8] = b"\x04";
 
 impl ProcessNode {
-    /// Starts a shell. From the first one on, the node is watched for servers that are started by hand.
-    pub async fn open_shell(self: &Arc<Self>, spec: &ShellSpec) -> Result<Shell> {
+    pub fn open_shell(self: &Arc<Self>, spec: &ShellSpec) -> Result<Shell> {
         let what = format!("open a shell on {}", self.name);
-        self.has_shell
-            .get_or_try_init(|| async {
-                self.write_files(&[&self.shell_files()[..], &spec.first_files].concat())
-                    .await?;
-                // So that the data directory can be removed or renamed.
-                self.machine.account.chown_dir(&self.dirs.root).failed(&what)?;
-                self.watch_for_servers_started_by_hand();
-                Result::Ok(())
-            })
-            .await?;
         let (child, pty, held) = self.spawn_shell(spec).failed(what)?;
         let (shell, inputs, outputs) = Shell::new();
         let serve = Arc::clone(self).serve_shell(child, pty, inputs, outputs);
@@ -56,13 +46,15 @@ impl ProcessNode {
 
     /// The shell's script, and the variables that it reads.
     pub(super) fn shell_files(&self) -> [NodeFile; 2] {
-        let (data, private) = (self.dirs.data.to_string_lossy(), self.dirs.private.to_string_lossy());
+        let data = self.dirs.data.to_string_lossy();
+        let private = self.dirs.private.to_string_lossy();
         let sockets = self.socket_dir();
         let listen = self.address().ip().to_string();
         let host = if sockets.is_empty() { &listen } else { &sockets };
-        let (node, port) = (&self.name, self.address().port());
+        let node = &self.name;
+        let port = self.address().port();
         let store = self.dirs.store.to_string_lossy();
-        let place = ShellPlace {
+        let environment = ShellEnvironment {
             node,
             data: &data,
             private: &private,
@@ -72,45 +64,49 @@ impl ProcessNode {
             sockets: &sockets,
             host,
         };
+
         [
-            place.script_file(&shell_quote(&self.machine.programs.dir().to_string_lossy())),
-            place.variables_file(),
+            environment.script_file(&shell_quote(&self.machine.programs.dir().to_string_lossy())),
+            environment.variables_file(),
         ]
     }
 
-    /// A shell with pipes may open its terminal later, so the returned file must keep that open.
+    /// Starts the shell's process. A shell with pipes may open its terminal later, so it comes with a file that keeps
+    /// the terminal open.
     fn spawn_shell(&self, spec: &ShellSpec) -> io::Result<(Child, Pty, Option<File>)> {
-        let (account, (pty, pts)) = (self.machine.account, pty_process::open().map_err(io::Error::other)?);
+        let account = self.machine.account;
+        let (pty, pts) = pty_process::open().map_err(io::Error::other)?;
         let terminal = File::from(pts.as_fd().try_clone_to_owned()?);
         account.chown(&terminal)?;
+
         let mut command = account.command_without_group(Path::new("/bin/sh"), &self.dirs.private);
         command
             .arg(self.dirs.private.join(SCRIPT))
             .args(&spec.argv)
             .env_remove("LC_ALL");
-        command.envs(
-            USER_VARS
-                .into_iter()
-                .filter_map(|name| Some((name, env::var_os(name)?))),
-        );
+        for name in USER_VARS {
+            if let Some(value) = env::var_os(name) {
+                command.env(name, value);
+            }
+        }
         command
             .envs(self.machine.programs.environment())
             .envs(spec.env.iter().cloned());
         let mut command = pty_process::Command::from(tokio::process::Command::from(command)).kill_on_drop(true);
+
         match spec.terminal {
             Some((columns, rows)) => pty.resize(Size::new(rows, columns)).map_err(io::Error::other)?,
             None => {
                 command = command
                     .stdin(Stdio::piped())
                     .stdout(Stdio::piped())
-                    .stderr(Stdio::piped())
+                    .stderr(Stdio::piped());
             }
         }
-        Ok((
-            command.spawn(pts).map_err(io::Error::other)?,
-            pty,
-            spec.terminal.is_none().then_some(terminal),
-        ))
+
+        let child = command.spawn(pts).map_err(io::Error::other)?;
+        let held_terminal = spec.terminal.is_none().then_some(terminal);
+        Ok((child, pty, held_terminal))
     }
 
     async fn serve_shell(
@@ -125,14 +121,17 @@ impl ProcessNode {
             () = outputs.closed() => None,
             () = self.removed.cancelled() => None,
         };
+
         // The terminal is closed by now.
         if timeout(HANGUP_TIMEOUT, child.wait()).await.is_err() {
-            drop(child.kill().await);
+            let _ = child.kill().await;
         }
-        self.notice_server_started_by_hand().await;
+
+        self.refresh_state().await;
         let last = last.unwrap_or_else(|| ShellOutput::Lost(format!("{} was removed", self.name)));
-        drop(self.removed.run_until_cancelled(outputs.reserve()).await);
-        drop(outputs.try_send(last));
+        // Wait until the channel has space for the last message, unless the node is removed.
+        let _ = self.removed.run_until_cancelled(outputs.reserve()).await;
+        let _ = outputs.try_send(last);
     }
 }
 
@@ -144,20 +143,24 @@ async fn pump_until_exit(
     outputs: &mpsc::Sender<ShellOutput>,
 ) -> ShellOutput {
     let (mut screen, mut keyboard) = pty.into_split();
-    let (stdin, mut stdout, mut stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+    let stdin = child.stdin.take();
+    let mut stdout = child.stdout.take();
+    let mut stderr = child.stderr.take();
     let has_pipes = stdin.is_some();
-    let (mut screen, mut status) = (Some(&mut screen), None);
+    let mut screen = Some(&mut screen);
+    let mut status = None;
     let (prompts, prompted) = mpsc::channel(1);
+
     let feed = async {
         match stdin {
-            Some(stdin) => drop(tokio::join!(
-                feed_pipe(inputs, stdin),
-                refuse_prompts(prompted, &mut keyboard)
-            )),
+            Some(stdin) => {
+                tokio::join!(feed_pipe(inputs, stdin), refuse_prompts(prompted, &mut keyboard));
+            }
             None => feed_terminal(inputs, &mut keyboard).await,
         }
         std::future::pending::<()>().await;
     };
+
     let read = async {
         while status.is_none() || (screen.is_some() && !has_pipes) || stdout.is_some() || stderr.is_some() {
             let output = tokio::select! {
@@ -169,26 +172,28 @@ async fn pump_until_exit(
                 bytes = read_chunk(&mut stdout) => bytes.map(ShellOutput::Stdout),
                 bytes = read_chunk(&mut stderr) => bytes.map(ShellOutput::Stderr),
                 bytes = read_chunk(&mut screen) => if has_pipes {
-                    bytes.inspect(|_| prompts.try_send(()).unwrap_or(())).map(ShellOutput::Stderr)
+                        if bytes.is_some() {
+                            let _ = prompts.try_send(());
+                        }
+                        bytes.map(ShellOutput::Stderr)
                 } else {
                     bytes.map(ShellOutput::Stdout)
                 },
                 () = tokio::time::sleep(DRAIN_TIMEOUT), if status.is_some() => break,
             };
             if let Some(output) = output {
-                drop(outputs.send(output).await);
+                let _ = outputs.send(output).await;
             }
         }
     };
+
     tokio::select! {
         () = feed => {}
         () = read => {}
     }
-    match status
-        .and_then(io::Result::ok)
-        .and_then(job::exit_code)
-        .and_then(|code| u8::try_from(code).ok())
-    {
+
+    let code = status.and_then(io::Result::ok).and_then(program::exit_code);
+    match code.and_then(|code| u8::try_from(code).ok()) {
         Some(code) => ShellOutput::Exit(code),
         None => ShellOutput::Lost("its exit code is unknown".to_owned()),
     }
@@ -199,11 +204,13 @@ async fn read_chunk(stream: &mut Option<impl AsyncRead + Unpin>) -> Option<Vec<u
     let Some(open) = stream else {
         return std::future::pending().await;
     };
+
     let mut chunk = vec![0; 16 * 1024];
     let Ok(count @ 1..) = open.read(&mut chunk).await else {
         *stream = None;
         return None;
     };
+
     chunk.truncate(count);
     Some(chunk)
 }
@@ -212,8 +219,12 @@ async fn feed_terminal(mut inputs: mpsc::Receiver<ShellInput>, keyboard: &mut Ow
     // An error means that the shell is ending.
     while let Some(input) = inputs.recv().await {
         match input {
-            ShellInput::Stdin(bytes) => drop(keyboard.write_all(&bytes).await),
-            ShellInput::Resize(columns, rows) => drop(keyboard.resize(Size::new(rows, columns))),
+            ShellInput::Stdin(bytes) => {
+                let _ = keyboard.write_all(&bytes).await;
+            }
+            ShellInput::Resize(columns, rows) => {
+                let _ = keyboard.resize(Size::new(rows, columns));
+            }
             ShellInput::End => {}
         }
     }
@@ -222,9 +233,13 @@ async fn feed_terminal(mut inputs: mpsc::Receiver<ShellInput>, keyboard: &mut Ow
 async fn feed_pipe(mut inputs: mpsc::Receiver<ShellInput>, mut stdin: ChildStdin) {
     while let Some(input) = inputs.recv().await {
         match input {
-            ShellInput::Stdin(bytes) if stdin.write_all(&bytes).await.is_ok() => {}
+            ShellInput::Stdin(bytes) => {
+                if stdin.write_all(&bytes).await.is_err() {
+                    return;
+                }
+            }
             ShellInput::Resize(..) => {}
-            ShellInput::Stdin(_) | ShellInput::End => return,
+            ShellInput::End => return,
         }
     }
 }
@@ -232,6 +247,6 @@ async fn feed_pipe(mut inputs: mpsc::Receiver<ShellInput>, mut stdin: ChildStdin
 /// A program with pipes may still ask its terminal for a password. Nobody is there, so it gets the end of the input.
 async fn refuse_prompts(mut prompted: mpsc::Receiver<()>, keyboard: &mut OwnedWritePty) {
     while prompted.recv().await.is_some() {
-        drop(keyboard.write_all(END_OF_FILE).await);
+        let _ = keyboard.write_all(END_OF_FILE).await;
     }
 }

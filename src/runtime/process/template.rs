@@ -1,7 +1,8 @@
 //! Builds the template cluster that nodes are copied from, once for each version, settings and recipe.
 //!
-//! It is built in a temporary directory and then renamed, so it enters the cache atomically; if two labs build the same one, the first wins.
-//! Nothing is flushed to disk, so a template is valid only until the next boot, and only while the number and size of its files stay the same.
+//! It is built in a temporary directory and then renamed, so it enters the cache atomically; if two labs build the same
+//! one, the first wins. Nothing is flushed to disk, so a template is valid only until the next boot, and only while the
+//! number and size of its files stay the same.
 
 use std::fs;
 use std::io::{self, Write};
@@ -18,17 +19,18 @@ use super::directories::{
     self, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX, create_dir, create_private_dir, write_atomic,
 };
 use super::os_user::OsUser;
-use super::{Machine, ProcessErrorContext, job, node, run_blocking, runtime_error, tree};
-use crate::runtime::hash::{FNV_BASIS, fnv};
-use crate::runtime::{NodeJob, ProgressSender, Result, RuntimeError, TemplateSpec, owner};
+use super::{Machine, ProcessErrorContext, node, run_blocking, runtime_error, tree};
+use crate::hash::{FNV_BASIS, fnv};
+use crate::{ProgressSender, Result, RuntimeError, TemplateSpec, owner};
 
-/// Bump this when the build changes, so that old ones aren't used any more.
+/// Bump this when the build changes, so that old templates aren't used any more.
 const EDITION: u32 = 3;
 const TIMEOUT: Duration = Duration::from_mins(2);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(5);
 
-/// What the template is made from. `template.json` stores it, and a template with another recipe isn't used, whatever its directory's name is.
+/// What the template is made from. `template.json` stores it, and a template with another recipe isn't used, whatever
+/// its directory's name is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Recipe {
     edition: u32,
@@ -66,12 +68,18 @@ pub async fn find_or_build_template(
     let text = serde_json::to_string(&recipe).failed("describe the template")?;
     let cache_path =
         directories::templates_dir(&machine.dirs).join(format!("{:016x}", fnv(FNV_BASIS, text.as_bytes())));
-    let (there, wanted) = (cache_path.clone(), recipe.clone());
-    if let Some(ready) = run_blocking("look for the template", move || find_cached_template(&there, &wanted)).await? {
+
+    let path = cache_path.clone();
+    let wanted = recipe.clone();
+    if let Some(ready) = run_blocking("look for the template", move || find_cached_template(&path, &wanted)).await? {
         return Ok(ready);
     }
+
     let pending = PendingTemplate::create(machine)?;
-    let report = |step: &str| drop(progress.send(format!("building the template: {step}")));
+    let report = |step: &str| {
+        let _ = progress.send(format!("building the template: {step}"));
+    };
+
     report("initdb");
     pending.initdb(template).await?;
     let conf = format!("{}{}", io_worker_conf(machine.programs.major()), template.conf);
@@ -80,11 +88,13 @@ pub async fn find_or_build_template(
         report("roles and tables");
         pending.run_sql(&template.sql).await?;
     }
+
     report("putting it into the cache");
     pending.publish_to_cache(cache_path, recipe).await
 }
 
-/// From PostgreSQL 18 on, separate I/O workers read and write: three by default (19: two, and more on demand) for each of many small servers.
+/// The setting that limits a server to one I/O worker. PostgreSQL 18 starts three by default (19: two, and more on
+/// demand), but one is enough for each of many small servers.
 fn io_worker_conf(major: u32) -> &'static str {
     match major {
         ..18 => "",
@@ -96,8 +106,8 @@ fn io_worker_conf(major: u32) -> &'static str {
 fn find_cached_template(cache_path: &Path, wanted: &Recipe) -> Option<CachedTemplate> {
     let TemplateFile { recipe, boot_id, size } = directories::read_json_in_own_dir(cache_path, TEMPLATE_FILE)?;
     let data = cache_path.join("data");
-    (recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size)
-        .then_some(CachedTemplate { data, size })
+    let is_valid = recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size;
+    is_valid.then_some(CachedTemplate { data, size })
 }
 
 /// "template for PostgreSQL 15.18", if this directory is a template of replab.
@@ -107,8 +117,8 @@ pub fn describe_cached_template(cache_path: &Path) -> Option<String> {
 }
 
 /// Removes a quarter of all files, which a server recreates when it needs them: the free space maps (`_fsm`), the
-/// visibility maps (`_vm`; without one the server looks at the table itself: manual, "Free Space Map", "Visibility Map"),
-/// and what every start discards: the relation cache, and the statistics from the build.
+/// visibility maps (`_vm`; without one the server looks at the table itself: manual, "Free Space Map", "Visibility
+/// Map"), and what every start discards: the relation cache, and the statistics from the build.
 fn remove_rebuildable_files(data: &Path) -> io::Result<()> {
     let databases = fs::read_dir(data.join("base"))?
         .map(|entry| Ok(entry?.path()))
@@ -122,6 +132,7 @@ fn remove_rebuildable_files(data: &Path) -> io::Result<()> {
             }
         }
     }
+
     directories::ignore_not_found(fs::remove_file(data.join("pg_stat/pgstat.stat")))
 }
 
@@ -160,17 +171,11 @@ impl<'a> PendingTemplate<'a> {
     }
 
     async fn run_postgres_program(&self, program: &str, args: &[&str]) -> Result<()> {
-        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let job = NodeJob {
-            program: program.to_owned(),
-            args,
-            limit: TIMEOUT,
-            ..NodeJob::default()
-        };
-        let output = job::run(self.machine, job, &self.data).await?;
+        let output = super::program::run(self.machine, program, args, &self.data, TIMEOUT).await?;
         if output.code == Some(0) {
             return Ok(());
         }
+
         Err(runtime_error(
             format!("build the template with {program}"),
             output.output,
@@ -201,8 +206,10 @@ impl<'a> PendingTemplate<'a> {
             self.machine.account.chown_dir(short.path()).failed(what)?;
             short.path()
         };
+
         let script = self.sockets.join("template.sql");
         write_atomic(&script, sql.as_bytes(), 0o600, Some(&self.machine.account)).failed(what)?;
+
         let child = self
             .start_temporary_server(sockets)
             .failed("start the template's server")?;
@@ -211,7 +218,9 @@ impl<'a> PendingTemplate<'a> {
             data: &self.data,
         };
         self.wait_until_ready(&mut server).await?;
-        let (script, sockets) = (script.to_string_lossy(), sockets.to_string_lossy());
+
+        let script = script.to_string_lossy();
+        let sockets = sockets.to_string_lossy();
         let options = [
             "-X",
             "-q",
@@ -263,12 +272,13 @@ impl<'a> PendingTemplate<'a> {
 
     async fn stop(&self, server: &mut TemporaryServer<'_>) -> Result<()> {
         let what = "stop the template's server";
-        let asked =
-            tree::Process::with_id(server.child.id().cast_signed()).is_some_and(|one| one.try_signal(Signal::INT));
+        let postmaster = tree::Process::with_id(server.child.id().cast_signed());
+        let was_signalled = postmaster.is_some_and(|process| process.try_signal(Signal::INT));
+
         let deadline = Instant::now() + TIMEOUT;
         loop {
             match server.child.try_wait().failed(what)? {
-                Some(status) if status.success() && asked => return Ok(()),
+                Some(status) if status.success() && was_signalled => return Ok(()),
                 None if Instant::now() < deadline => sleep(POLL).await,
                 _ => return Err(self.error_with_log(what)),
             }
@@ -283,30 +293,35 @@ impl<'a> PendingTemplate<'a> {
 
     async fn publish_to_cache(&self, cache_path: PathBuf, recipe: Recipe) -> Result<CachedTemplate> {
         let what = "put the template into the cache";
-        let (dir, account) = (self.dir.clone(), self.machine.account);
+        let dir = self.dir.clone();
+        let account = self.machine.account;
         run_blocking(what, move || move_into_cache(&dir, &cache_path, recipe, &account))
             .await?
             .failed(what)
     }
 }
 
-/// Writes the remaining files and moves the template into the cache. If another lab has put the same one there meanwhile, that is used.
+/// Writes the remaining files and moves the template into the cache. If another lab has put the same one there
+/// meanwhile, that is used.
 fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUser) -> io::Result<CachedTemplate> {
-    let (data, staged) = (dir.join("data"), dir.join("made"));
+    let data = dir.join("data");
+    let staged = dir.join("made");
     write_atomic(
         &data.join("pg_hba.conf"),
         recipe.template.hba.as_bytes(),
         0o600,
         Some(account),
     )?;
-    drop(fs::remove_file(data.join("postmaster.opts")));
+    let _ = fs::remove_file(data.join("postmaster.opts"));
     remove_rebuildable_files(&data)?;
+
     create_dir(&staged, account.parent_dir_mode())?;
     let file = TemplateFile {
         size: size_of(&data)?,
         boot_id: owner::boot_id(),
         recipe,
     };
+
     write_atomic(
         &staged.join(TEMPLATE_FILE),
         &serde_json::to_vec_pretty(&file)?,
@@ -314,6 +329,7 @@ fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUs
         None,
     )?;
     fs::rename(&data, staged.join("data"))?;
+
     if fs::rename(&staged, cache_path).is_err() {
         if let Some(theirs) = find_cached_template(cache_path, &file.recipe) {
             return Ok(theirs);
@@ -322,6 +338,7 @@ fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUs
         fs::rename(cache_path, dir.join("old"))?;
         fs::rename(&staged, cache_path)?;
     }
+
     Ok(CachedTemplate {
         data: cache_path.join("data"),
         size: file.size,
@@ -347,7 +364,7 @@ struct TemporaryServer<'a> {
 impl Drop for TemporaryServer<'_> {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) && tree::try_kill_all(self.data, KILL_TIMEOUT) {
-            drop(self.child.wait());
+            let _ = self.child.wait();
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Finds, freezes, thaws and kills the processes of one data directory. All functions block.
 //!
-//! Every PostgreSQL process has its data directory as working directory. So that directory (compared by device and inode) identifies
-//! which node a process belongs to, even if the postmaster is gone or process ids were reused. Before each signal the process's
-//! start time is compared again, and the signal goes through a pidfd if the kernel has them.
+//! Every PostgreSQL process has its data directory as working directory. So that directory (compared by device and
+//! inode) identifies which node a process belongs to, even if the postmaster is gone or process ids were reused. Before
+//! each signal the process's start time is compared again, and the signal goes through a pidfd if the kernel has them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,8 +14,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use crate::runtime::dir_entry_paths;
-use crate::runtime::owner::ProcStat;
+use crate::dir_entry_paths;
+use crate::owner::ProcStat;
 
 const POLL: Duration = Duration::from_millis(1);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,7 +45,7 @@ impl Process {
         if !cfg!(target_os = "linux") {
             return is_pid_in_use(self.pid);
         }
-        from_proc(self.pid).is_some_and(|now| now.stat.start == self.stat.start)
+        from_proc(self.pid).is_some_and(|current| current.stat.start == self.stat.start)
     }
 
     fn is_stopped(&self) -> bool {
@@ -68,9 +68,10 @@ fn is_pid_in_use(pid: i32) -> bool {
 fn send(pid: Pid, process: &Process, signal: Signal) -> bool {
     use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
     let handle = pidfd_open(pid, PidfdFlags::empty());
-    if from_proc(process.pid).is_none_or(|now| now.stat.start != process.stat.start) {
+    if from_proc(process.pid).is_none_or(|current| current.stat.start != process.stat.start) {
         return false;
     }
+
     match handle {
         Ok(handle) => pidfd_send_signal(&handle, signal).is_ok(),
         Err(rustix::io::Errno::NOSYS) => kill_process(pid, signal).is_ok(),
@@ -90,17 +91,20 @@ pub fn processes_in_data_dir(data_dir: &Path) -> Vec<Process> {
     } else {
         list_processes_from_ps(&["-A"])
     };
+
     let mut inside: BTreeSet<i32> = all
         .iter()
         .filter(|one| is_postgres_program(&one.stat.name) && has_working_dir(one.pid, data_dir))
         .map(|one| one.pid)
         .collect();
+
     while let Some(child) = all
         .iter()
         .find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid))
     {
         inside.insert(child.pid);
     }
+
     let mut tree: Vec<Process> = all.into_iter().filter(|one| inside.contains(&one.pid)).collect();
     tree.sort_by_key(|one| (inside.contains(&one.stat.parent), one.pid));
     tree
@@ -112,7 +116,8 @@ pub fn listening_postmaster(data_dir: &Path) -> Option<Process> {
     Process::with_id(lock.pid).filter(|one| is_postgres_program(&one.stat.name) && has_working_dir(one.pid, data_dir))
 }
 
-/// The working directories of PostgreSQL's programs below this one: in a shell a data directory may be renamed, or a second one made.
+/// The working directories of PostgreSQL's programs below this one: in a shell a data directory may be renamed, or a
+/// second one made.
 pub fn working_dirs_below(dir: &Path) -> BTreeSet<PathBuf> {
     let programs = list_processes_from_proc()
         .into_iter()
@@ -127,16 +132,25 @@ fn is_postgres_program(name: &str) -> bool {
     name == "postgres" || name == "initdb" || name.starts_with("pg_")
 }
 
+/// Whether this process works in the data directory. Without /proc, that is known only of the postmaster.
 fn has_working_dir(pid: i32, data_dir: &Path) -> bool {
     if !cfg!(target_os = "linux") {
-        // A process that is younger than the lock file has only inherited the id. It may be the user's own server, after a reboot.
-        let is_its = |lock: LockFile| lock.pid == pid && start_from_ps(pid).is_some_and(|at| at <= lock.started + 2);
-        return read_postmaster_pid(data_dir).is_some_and(is_its);
+        // A process that is younger than the lock file has only inherited the id. It may be the user's own server,
+        // after a reboot.
+        let Some(lock) = read_postmaster_pid(data_dir) else {
+            return false;
+        };
+        return lock.pid == pid && start_from_ps(pid).is_some_and(|started| started <= lock.started + 2);
     }
-    let (Ok(there), Ok(here)) = (fs::metadata(format!("/proc/{pid}/cwd")), fs::metadata(data_dir)) else {
+
+    let Ok(working) = fs::metadata(format!("/proc/{pid}/cwd")) else {
         return false;
     };
-    (there.dev(), there.ino()) == (here.dev(), here.ino())
+    let Ok(data) = fs::metadata(data_dir) else {
+        return false;
+    };
+
+    working.dev() == data.dev() && working.ino() == data.ino()
 }
 
 fn list_processes_from_proc() -> Vec<Process> {
@@ -148,7 +162,8 @@ fn from_proc(pid: i32) -> Option<Process> {
     ProcStat::read_if_alive(pid).map(|stat| Process { pid, stat })
 }
 
-/// For systems without /proc: `ps`, which reports no start time that could be compared. `selection` has its options that choose processes.
+/// For systems without /proc: `ps`, which reports no start time that could be compared. `selection` has its options
+/// that choose processes.
 fn list_processes_from_ps(selection: &[&str]) -> Vec<Process> {
     let output = Command::new("ps")
         .args(selection)
@@ -159,7 +174,8 @@ fn list_processes_from_ps(selection: &[&str]) -> Vec<Process> {
         .unwrap_or_default();
     let read = |line: &str| {
         let mut fields = line.split_whitespace();
-        let (pid, parent) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        let pid = fields.next()?.parse().ok()?;
+        let parent = fields.next()?.parse().ok()?;
         let state = fields.next()?.chars().next()?;
         let name = fields.collect::<Vec<_>>().join(" ");
         (state != 'Z').then(|| Process {
@@ -191,7 +207,8 @@ fn parse_elapsed_seconds(text: &str) -> Option<u64> {
     parts.map(|(count, unit)| Some(count.parse::<u64>().ok()? * unit)).sum()
 }
 
-/// Stops every process in the directory, the postmaster first, so that it forks no new one. False if there is none, or if some didn't stop in time.
+/// Stops every process in the directory, the postmaster first, so that it forks no new one. False if there is none, or
+/// if some didn't stop in time.
 pub fn try_freeze_all(data_dir: &Path, limit: Duration) -> bool {
     signal_all_until_effective(data_dir, Signal::STOP, limit)
 }
@@ -203,7 +220,8 @@ pub fn try_thaw_all(data_dir: &Path, limit: Duration) -> bool {
 
 /// Sends SIGSTOP or SIGCONT until it has taken effect in every process.
 fn signal_all_until_effective(data_dir: &Path, signal: Signal, limit: Duration) -> bool {
-    let (stops, mut seen_any) = (signal == Signal::STOP, false);
+    let stops = signal == Signal::STOP;
+    let mut seen_any = false;
     let done = poll_until(limit, || {
         let mut tree = processes_in_data_dir(data_dir);
         seen_any = !tree.is_empty();
@@ -219,12 +237,14 @@ fn signal_all_until_effective(data_dir: &Path, signal: Signal, limit: Duration) 
     done && seen_any
 }
 
-/// Kills every process in the directory. The postmaster is stopped first, so that it neither forks nor cleans up meanwhile. Also
-/// removes the shared memory that the processes had mapped. False if some were still there at the limit.
+/// Kills every process in the directory. The postmaster is stopped first, so that it neither forks nor cleans up
+/// meanwhile. Also removes the shared memory that the processes had mapped. False if some were still there at the
+/// limit.
 pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
     let Some(postmaster) = processes_in_data_dir(data_dir).into_iter().next() else {
         return true;
     };
+
     postmaster.try_signal(Signal::STOP);
     let mut segments = BTreeSet::new();
     let gone = poll_until(limit, || {
@@ -235,6 +255,7 @@ pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
         }
         tree.is_empty()
     });
+
     if gone {
         for segment in segments {
             if let Err(error) = fs::remove_file(&segment) {
@@ -245,21 +266,25 @@ pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
     gone
 }
 
-/// Ends a server whose directory is about to go by an immediate shutdown, except on Linux. On macOS a killed server keeps its System V
-/// semaphores and its POSIX shared memory until a reboot, and nothing tells whose they are. A few hundred servers would use up the semaphores.
+/// Ends a server with an immediate shutdown before its directory is removed; does nothing on Linux. On macOS a killed
+/// server keeps its System V semaphores and its POSIX shared memory until a reboot, and nothing shows whose they are. A
+/// few hundred servers would use up the semaphores.
 pub fn quit_to_release_resources(data_dir: &Path) {
     if cfg!(target_os = "linux") {
         return;
     }
+
     let tree = processes_in_data_dir(data_dir);
     let Some((postmaster, children)) = tree.split_first() else {
         return;
     };
+
     postmaster.try_signal(Signal::QUIT);
     // They may be frozen.
     for child in children {
         child.try_signal(Signal::KILL);
     }
+
     postmaster.try_signal(Signal::CONT);
     poll_until(QUIT_TIMEOUT, || processes_in_data_dir(data_dir).is_empty());
 }
@@ -279,7 +304,8 @@ fn poll_until(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
     }
 }
 
-/// PostgreSQL's shared memory segments that this process has mapped. After SIGKILL only a new server in the same directory would remove them.
+/// PostgreSQL's shared memory segments that this process has mapped. After SIGKILL only a new server in the same
+/// directory would remove them.
 fn mapped_shared_memory_files(pid: i32) -> Vec<PathBuf> {
     let maps = fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
     let path = |line: &str| {
@@ -326,7 +352,8 @@ pub fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
     })
 }
 
-/// Removes the small System V segment of a killed server whose directory is about to go, if it is that very segment and no process is attached.
+/// Removes the small System V segment of a killed server whose directory is about to go, if it is that very segment and
+/// no process is attached.
 pub fn release_shared_memory(data_dir: &Path) {
     let Some(LockFile {
         pid,
@@ -336,12 +363,16 @@ pub fn release_shared_memory(data_dir: &Path) {
     else {
         return;
     };
+
     let pid = pid.to_string();
+
     let is_orphan = match fs::read_to_string("/proc/sysvipc/shm") {
+        // The columns are key, shmid, perms, size, cpid, lpid and nattch.
         Ok(table) => has_row_with_cells(&table, &[(0, &key), (1, &id), (4, &pid), (6, "0")]),
         Err(_) if cfg!(target_os = "linux") => is_orphan_in_linux_ipcs(&run_ipcs(&["-m", "-i", &id]), &pid),
         Err(_) => is_orphan_in_bsd_ipcs(&run_ipcs(&["-m", "-o", "-p"]), &id, &pid),
     };
+
     if is_orphan {
         let removed = Command::new("ipcrm").args(["-m", &id]).output();
         tracing::debug!(?removed, id, "shared memory of a killed server");
@@ -390,7 +421,8 @@ pub fn clear_stale_lock(data_dir: &Path) {
     }
 }
 
-/// Removes the lock file of a killed server that the system's first process hasn't waited for yet: `pg_ctl` would take it for a running one.
+/// Removes the lock file of a killed server that the system's first process hasn't waited for yet: `pg_ctl` would take
+/// it for a running one.
 pub fn clear_lock_of_zombie(data_dir: &Path) {
     release_shared_memory(data_dir);
     clear_stale_lock(data_dir);
@@ -410,6 +442,7 @@ mod tests {
         ] {
             assert_eq!(is_postgres_program(name), counts, "{name}");
         }
+
         let dir = tempfile::tempdir().expect("a directory");
         assert!(processes_in_data_dir(dir.path()).is_empty());
         assert!(try_kill_all(dir.path(), Duration::ZERO));
@@ -470,6 +503,7 @@ mod tests {
         for (id, pid) in [("65536", "124"), ("65537", "200"), ("65537", "123")] {
             assert!(!is_orphan_in_bsd_ipcs(bsd, id, pid), "{id} {pid}");
         }
+
         let linux = "Shared memory Segment shmid=1\nbytes=56\tlpid=124\tcpid=123\tnattch=0\n";
         assert!(is_orphan_in_linux_ipcs(linux, "123"));
         assert!(!is_orphan_in_linux_ipcs(linux, "124"));

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
+use replab_model::basics::text::toml_file_stem;
+use replab_model::commands::closest_spelling;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::{COURSE_FILE, Course, CourseLesson, file_names_in, has_toml_extension, leading_number, lesson_files_in};
-use crate::model::basics::text::toml_file_stem;
-use crate::model::commands::closest_spelling;
-use crate::scenario::table::{SpannedText, TomlTable};
-use crate::scenario::tree::FileReader;
-use crate::scenario::{Diagnostics, SHIPPED, fields, matches_name, resolve_renamed_lesson};
+use crate::table::{SpannedText, TomlTable};
+use crate::tree::FileReader;
+use crate::{Diagnostics, SHIPPED, fields, matches_name, resolve_renamed_lesson};
 
 /// A lesson's number has two digits.
 const LESSONS_MAX: u32 = 99;
@@ -20,15 +20,12 @@ pub(super) fn parse(name: &str, source: &str, dir: Option<&Path>) -> (Option<Cou
     let mut reader = FileReader::new(name, source);
     let tree = reader.parse_and_check_toml(&fields::COURSE);
     let course = tree.map(|tree| {
-        read_course(
-            &mut reader,
-            &TomlTable {
-                source,
-                fields: &tree,
-                heading: 0..0,
-            },
-            dir,
-        )
+        let file = TomlTable {
+            source,
+            fields: &tree,
+            heading: 0..0,
+        };
+        read_course(&mut reader, &file, dir)
     });
     reader.finish(course)
 }
@@ -38,28 +35,36 @@ fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&P
     if lessons.is_empty() && !reader.has_errors() {
         reader.error(0..0, "a course needs a [[part]] with a `title` and `lessons`");
     }
+
+    // The lessons keep the numbers of their file names only if each has a different one.
     let numbers: BTreeSet<u32> = lessons
         .iter()
         .map(|lesson| lesson.number)
         .filter(|n| *n <= LESSONS_MAX)
         .collect();
     if numbers.len() < lessons.len() {
-        (1..)
-            .zip(&mut lessons)
-            .for_each(|(number, lesson)| lesson.number = number);
+        for (number, lesson) in (1..).zip(&mut lessons) {
+            lesson.number = number;
+        }
     }
-    if let Some(dir) = dir.filter(|_| !reader.has_errors()) {
+
+    if let Some(dir) = dir
+        && !reader.has_errors()
+    {
         warn_of_unlisted_files(reader, dir, &lessons);
     }
+
     for at in read_selection(reader, file, "core", &lessons, &entries) {
         lessons[at].is_core = true;
     }
+
     let class = read_selection(reader, file, "class", &lessons, &entries);
     let mut class: Vec<&CourseLesson> = class.into_iter().map(|at| &lessons[at]).collect();
     if class.is_empty() {
         let has_core = lessons.iter().any(|lesson| lesson.is_core);
         class.extend(lessons.iter().filter(|lesson| lesson.is_core || !has_core));
     }
+
     let class = class.into_iter().map(|lesson| lesson.source.clone()).collect();
     let language = file
         .text("language")
@@ -79,6 +84,7 @@ fn read_title(reader: &mut FileReader<'_>, table: &TomlTable<'_>) -> String {
     let Some(SpannedText { text, span }) = table.text("title") else {
         return String::new();
     };
+
     let title = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if title.is_empty() {
         reader.error(span, "the title is empty");
@@ -89,18 +95,21 @@ fn read_title(reader: &mut FileReader<'_>, table: &TomlTable<'_>) -> String {
 /// The lessons of all parts, each with its entry in the file.
 fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Path>) -> Vec<(CourseLesson, String)> {
     let mut all: Vec<(CourseLesson, String)> = Vec::new();
-    let (mut titles, mut count) = (BTreeSet::new(), 0);
+    let mut titles = BTreeSet::new();
+    let mut count = 0;
     for table in file.tables("part") {
         let part = read_title(reader, &table);
         if !titles.insert(part.clone()) && !part.is_empty() {
             reader.error(table.value_span("title").unwrap_or(0..0), "another part has this title");
         }
+
         for SpannedText { text: entry, span } in table.texts("lessons") {
             count += 1;
             if count > LESSONS_MAX {
                 reader.error(span, format!("a course has at most {LESSONS_MAX} lessons"));
                 return all;
             }
+
             let found = find_source(&entry, dir).and_then(|source| {
                 let name = toml_file_stem(&source).to_owned();
                 check_name(&name, all.iter().map(|(lesson, _)| lesson))?;
@@ -113,6 +122,7 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
                     is_core: false,
                 })
             });
+
             match found {
                 Ok(lesson) => all.push((lesson, entry)),
                 Err(why) => reader.error(span, why),
@@ -122,7 +132,8 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
     all
 }
 
-/// A lesson's name is also that of its page, on file systems that may ignore case.
+/// Checks that a name differs from those of the `earlier` lessons in more than case. A lesson's page has its name, and
+/// file systems may ignore case.
 fn check_name<'a>(name: &str, mut earlier: impl Iterator<Item = &'a CourseLesson>) -> Result<(), String> {
     if name.eq_ignore_ascii_case("index") {
         return Err("a lesson can't be called `index`, because the course's first page is: rename the file".to_owned());
@@ -138,16 +149,28 @@ fn check_name<'a>(name: &str, mut earlier: impl Iterator<Item = &'a CourseLesson
 
 /// What `load` takes for an entry of `lessons`: a file in the folder if it ends in `.toml`, else a built-in lesson.
 fn find_source(entry: &str, dir: Option<&Path>) -> Result<String, String> {
-    let Some(dir) = dir.filter(|_| has_toml_extension(entry)) else {
-        if dir.is_some_and(|dir| dir.join(format!("{entry}.toml")).is_file()) && !entry.contains("..") {
-            return Err(format!("name the file with its extension: \"{entry}.toml\""));
+    match dir {
+        Some(dir) if has_toml_extension(entry) => find_lesson_file(entry, dir),
+        Some(dir) if dir.join(format!("{entry}.toml")).is_file() && !entry.contains("..") => {
+            Err(format!("name the file with its extension: \"{entry}.toml\""))
         }
-        let built_in = SHIPPED
-            .iter()
-            .find(|(name, _)| matches_name(name, resolve_renamed_lesson(entry)));
-        let unknown = || format!("there is no built-in lesson `{entry:.80}`, and the name of a file ends in .toml");
-        return built_in.map(|(name, _)| (*name).to_owned()).ok_or_else(unknown);
-    };
+        _ => find_built_in_lesson(entry),
+    }
+}
+
+/// The full name of the built-in lesson that an entry of `lessons` means.
+fn find_built_in_lesson(entry: &str) -> Result<String, String> {
+    let current_name = resolve_renamed_lesson(entry);
+    match SHIPPED.iter().find(|(name, _)| matches_name(name, current_name)) {
+        Some((name, _)) => Ok((*name).to_owned()),
+        None => Err(format!(
+            "there is no built-in lesson `{entry:.80}`, and the name of a file ends in .toml"
+        )),
+    }
+}
+
+/// The path of the file that an entry of `lessons` names. It must be inside the course's folder, `dir`.
+fn find_lesson_file(entry: &str, dir: &Path) -> Result<String, String> {
     // The file may have been written on Windows.
     let relative = entry.replace('\\', "/");
     let relative = Path::new(relative.trim_start_matches("./"));
@@ -157,6 +180,7 @@ fn find_source(entry: &str, dir: Option<&Path>) -> Result<String, String> {
     if relative == Path::new(COURSE_FILE) {
         return Err(format!("{COURSE_FILE} is not a lesson"));
     }
+
     let path = join_in_any_normalization(dir, relative);
     if path.symlink_metadata().is_err() {
         let files = lesson_files_in(dir);
@@ -166,18 +190,20 @@ fn find_source(entry: &str, dir: Option<&Path>) -> Result<String, String> {
         };
         return Err(format!("the folder has no file `{entry:.80}`; {hint}"));
     }
+
     check_inside(dir, &path).map_err(|why| format!("`{entry:.80}` {why}"))?;
     path.into_os_string()
         .into_string()
         .map_err(|_| "the folder's path is not UTF-8: rename it".to_owned())
 }
 
-/// An accent may be one character in the course's file and two in a file's name, as macOS stores it.
+/// Joins the paths, and takes each name as the file system spells it. An accent may be one character in the course's
+/// file and two in a file's name, as macOS stores it.
 fn join_in_any_normalization(dir: &Path, relative: &Path) -> PathBuf {
     let mut path = dir.to_owned();
     for part in relative.iter().map(|part| part.to_string_lossy()) {
-        let is_there = path.join(&*part).symlink_metadata().is_ok();
-        let equivalent = if is_there {
+        let exists = path.join(&*part).symlink_metadata().is_ok();
+        let equivalent = if exists {
             None
         } else {
             file_names_in(&path).find(|name| name.nfc().eq(part.nfc()))
@@ -187,13 +213,15 @@ fn join_in_any_normalization(dir: &Path, relative: &Path) -> PathBuf {
     path
 }
 
-/// Fails unless `path` is a regular file in `dir`, also after following symbolic links. The error continues the file's name.
+/// Fails unless `path` is a regular file in `dir`, also after following symbolic links. The error is the rest of a
+/// sentence that starts with the file's name.
 pub(super) fn check_inside(dir: &Path, path: &Path) -> Result<(), String> {
     let resolve = |path: &Path| path.canonicalize().map_err(|why| format!("can't be read: {why}"));
     let target = resolve(path)?;
     if !target.starts_with(resolve(dir)?) {
         return Err("is a link to a file outside the course's folder: copy that file there".to_owned());
     }
+
     if target.is_file() {
         Ok(())
     } else {
@@ -203,16 +231,15 @@ pub(super) fn check_inside(dir: &Path, path: &Path) -> Result<(), String> {
 
 fn warn_of_unlisted_files(reader: &mut FileReader<'_>, dir: &Path, lessons: &[CourseLesson]) {
     for name in lesson_files_in(dir) {
-        if !lessons
-            .iter()
-            .any(|lesson| Path::new(&lesson.source) == dir.join(&name))
-        {
+        let path = dir.join(&name);
+        let is_listed = lessons.iter().any(|lesson| Path::new(&lesson.source) == path);
+        if !is_listed {
             reader.warning(0..0, format!("{name} is in no part, so the course doesn't have it"));
         }
     }
 }
 
-/// The indexes of the lessons that a field names: as their parts do, or by number or name.
+/// The indexes of the lessons that a field names, by their entries in the parts' `lessons`, by number or by name.
 fn read_selection(
     reader: &mut FileReader<'_>,
     file: &TomlTable<'_>,

@@ -1,24 +1,25 @@
-//! Plays a lesson's commands on the real model, with ideal answers in place of servers. What depends on how a real run turns out is erased
-//! from the model: the state of such a node is `Unknown`, and a node whose role is unknown has no sample.
+//! Plays a lesson's commands on the real model, with ideal answers in place of servers. What depends on how a real run
+//! turns out is erased from the model: the state of such a node is `Unknown`, and a node whose role is unknown has no
+//! sample.
 
 use std::collections::BTreeSet;
 
-use crate::model::commands::action::Action;
-use crate::model::commands::{
+use replab_model::commands::action::Action;
+use replab_model::commands::{
     ArchiveAction, Command, CommandFacts, NodeScope, PowerAction, PrimaryEffect, ProcessEffect, Sql,
 };
-use crate::model::failover::detector::AutoFailover;
-use crate::model::failover::lineage::{Rejoined, RejoinedBy};
-use crate::model::lab::journal::Journal;
-use crate::model::lab::messages::{Effect, HandoverResult, LabConfig, Milestone, Msg, OpOutcome, OpOutput, Platform};
-use crate::model::lab::routing;
-use crate::model::lessons::condition::Condition;
-use crate::model::nodes::sample::{NodeState, Role, Sample};
-use crate::model::nodes::topology::Topology;
-use crate::model::restore::plan::RestoreAction;
-use crate::model::restore::target::Target;
-use crate::model::work::ledger::WriteIds;
-use crate::model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
+use replab_model::failover::detector::AutoFailover;
+use replab_model::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::lab::journal::Journal;
+use replab_model::lab::messages::{Effect, HandoverResult, LabConfig, Milestone, Msg, OpOutcome, OpOutput, Platform};
+use replab_model::lab::routing;
+use replab_model::lessons::condition::Condition;
+use replab_model::nodes::sample::{NodeState, Role, Sample};
+use replab_model::nodes::topology::Topology;
+use replab_model::restore::plan::RestoreAction;
+use replab_model::restore::target::Target;
+use replab_model::work::ledger::WriteIds;
+use replab_model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
 
 /// A lab without servers, and what is unknown of it.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +29,7 @@ pub struct DryRun {
     pub all_nodes: BTreeSet<NodeName>,
     /// Only these may be frozen while their state is unknown.
     pub ever_frozen: BTreeSet<NodeName>,
-    /// Nodes whose replay may be paused or not.
+    /// The nodes of which it is unknown whether their replay is paused.
     pub unknown_replay: BTreeSet<NodeName>,
     /// Whether the model's primary is certain. If not, it is a guess that lets commands start.
     pub knows_primary: bool,
@@ -50,12 +51,15 @@ impl DryRun {
             all_nodes,
             ..Self::default()
         };
-        let opening = LabConfig {
+        let config = LabConfig {
             topology: topology.clone(),
             ..LabConfig::default()
         };
-        run.update_model(Msg::Open(Box::new(opening)));
-        run.nodes_mut().for_each(|node| node.state = NodeState::Running);
+        run.update_model(Msg::Open(Box::new(config)));
+
+        for node in run.nodes_mut() {
+            node.state = NodeState::Running;
+        }
         run.fake_node_samples();
         run
     }
@@ -70,15 +74,14 @@ impl DryRun {
     pub fn after_any_action(&self) -> Self {
         let mut run = self.clone();
         run.forget_servers();
-        run.lab
-            .groups
-            .iter_mut()
-            .for_each(|group| group.detector.auto = Some(AutoFailover::default()));
-        (run.knows_links, run.has_waited) = (false, true);
+        for group in &mut run.lab.groups {
+            group.detector.auto = Some(AutoFailover::default());
+        }
+        run.knows_links = false;
+        run.has_waited = true;
         run
     }
 
-    /// Whether the node certainly runs.
     pub fn is_certainly_running(&self, name: &NodeName) -> bool {
         self.lab
             .groups
@@ -92,65 +95,80 @@ impl DryRun {
         self.knows_links && !self.may_be_broken && self.lab.iter().all(|model| model.faults().is_empty())
     }
 
-    /// Plays a command, whatever the lab would say to it. If it `may_fail`, its effect is unknown afterwards.
+    /// Plays a command, even one that the lab would refuse. If it `may_fail`, its effect is unknown afterwards.
     pub fn simulate_command(&mut self, command: &Command, may_fail: bool) {
         if let Some(parts) = command.expand_region_to_nodes(&self.lab.shared.regions) {
-            return parts.iter().for_each(|part| self.simulate_command(part, may_fail));
+            for part in &parts {
+                self.simulate_command(part, may_fail);
+            }
+            return;
         }
         if let Some(sql) = command.sql() {
-            return self.simulate_sql(sql);
+            self.simulate_sql(sql);
+            return;
         }
-        let (facts, was_watched, links) = (command.facts(), self.has_auto_failover(), self.lab.shared.links.clone());
+
+        let facts = command.facts();
+        let had_auto_failover = self.has_auto_failover();
+        let links_before = self.lab.shared.links.clone();
         if *command == Command::HEAL {
             self.prepare_states_for_heal();
         }
+
         self.all_nodes.extend(facts.creates.clone());
         if facts.keeps_running_primary {
             self.update_primary_uncertainty(&facts);
         }
-        if !(may_fail && matches!(facts.process_effect, Some((ProcessEffect::IsRemoved, _)))) {
+
+        let is_removal = matches!(facts.process_effect, Some((ProcessEffect::IsRemoved, _)));
+        if !(may_fail && is_removal) {
             let effects = routing::start_unchecked(&mut self.lab, command);
             self.simulate_effects(effects);
         }
+
         self.fake_node_samples();
         if facts.observed_on == NodeScope::AllNodes
             && (facts.repoints || facts.primary_effect == PrimaryEffect::Changes)
         {
             // A standby that is unreachable keeps its upstream for a while.
-            self.nodes_mut().for_each(|node| node.upstream = None);
+            self.forget_upstreams();
         }
-        let changed_links = links != self.lab.shared.links;
+
+        let changed_links = links_before != self.lab.shared.links;
         // Automatic failover kills and promotes nodes on its own.
         let is_fault = facts.node_taken_down().is_some() || (changed_links && !self.lab.shared.links.is_healthy());
-        let may_fail_over = self.has_auto_failover() && (is_fault || !was_watched);
-        let is_open = facts.names.is_empty() || (may_fail && command.promoted_standby().is_none());
-        if may_fail_over || (facts.primary_effect == PrimaryEffect::Changes && is_open) {
+        let may_fail_over = self.has_auto_failover() && (is_fault || !had_auto_failover);
+        let is_outcome_unknown = facts.names.is_empty() || (may_fail && command.promoted_standby().is_none());
+        if may_fail_over || (facts.primary_effect == PrimaryEffect::Changes && is_outcome_unknown) {
             self.mark_primary_unknown();
         }
+
         if may_fail {
             self.knows_primary &= facts.primary_effect != PrimaryEffect::Changes;
-            facts
-                .names
-                .iter()
-                .chain(&facts.creates)
-                .for_each(|name| self.mark_node_unknown(name));
+            for name in facts.names.iter().chain(&facts.creates) {
+                self.mark_node_unknown(name);
+            }
             self.knows_links &= !changed_links;
         }
+
         if self.has_recovery_target {
             self.forget_servers();
         }
-        let is_of_server = |fault: &Fault| matches!(fault, Fault::Down(_) | Fault::ReplayPaused(_) | Fault::Rival(_));
-        self.may_be_broken |= may_fail || self.lab.iter().any(|model| model.faults().iter().any(is_of_server));
+
+        let is_server_fault =
+            |fault: &Fault| matches!(fault, Fault::Down(_) | Fault::ReplayPaused(_) | Fault::Rival(_));
+        self.may_be_broken |= may_fail || self.lab.iter().any(|model| model.faults().iter().any(is_server_fault));
     }
 
-    /// SQL can promote a standby, and pause or resume its replay.
+    /// Forgets what the SQL may change: it can promote a standby, and pause or resume its replay.
     pub fn simulate_sql(&mut self, sql: &Sql) {
         let text = sql.text.to_ascii_lowercase();
         if text.contains("pg_promote") {
-            self.modify_node(&sql.node, |node| (node.sample, node.upstream) = (None, None));
+            self.modify_node(&sql.node, forget_role);
         } else if !text.contains("pg_wal_replay_") {
             return;
         }
+
         self.unknown_replay.insert(sql.node.clone());
         self.may_be_broken = true;
     }
@@ -177,19 +195,22 @@ impl DryRun {
                 if !self.knows_primary || named.is_none() || self.lab.groups[0].primary != named {
                     self.mark_primary_unknown();
                 }
-                if let Some((group, name)) = named.and_then(|name| Some((self.lab.group_index_of_node(&name)?, name))) {
-                    (self.lab.groups[group].primary, self.knows_primary) = (Some(name), true);
+                if let Some(name) = named
+                    && let Some(group) = self.lab.group_index_of_node(&name)
+                {
+                    self.lab.groups[group].primary = Some(name);
+                    self.knows_primary = true;
                     self.fake_node_samples();
                 }
             }
             ("primaries" | "handover" | "waits_for", ..) => self.mark_primary_unknown(),
             ("faults" | "streaming" | "lagging", ..) => {
                 self.mark_states_unknown(|node| !node.is_running());
-                (self.unknown_replay, self.knows_links) = (self.all_nodes.clone(), false);
-                // A former primary may have rejoined. The lab's own gets its sample back.
-                self.nodes_mut()
-                    .filter(|node| node.is_primary())
-                    .for_each(|node| node.sample = None);
+                self.unknown_replay = self.all_nodes.clone();
+                self.knows_links = false;
+
+                // A former primary may have rejoined. The lab's current primary gets its sample back.
+                self.forget_samples_of_primaries();
                 self.fake_node_samples();
             }
             _ => {}
@@ -204,14 +225,11 @@ impl DryRun {
     fn simulate_effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             if let Effect::Run(id, action) = effect {
-                let result = Ok(self.simulate_action_output(id, action));
-                self.update_model(Msg::Done(
-                    id,
-                    OpOutcome {
-                        result,
-                        steps: Vec::new(),
-                    },
-                ));
+                let outcome = OpOutcome {
+                    result: Ok(self.simulate_action_output(id, action)),
+                    steps: Vec::new(),
+                };
+                self.update_model(Msg::Done(id, outcome));
             } else if let Effect::Exam(..) = effect {
                 // A trial breaks the cluster, and may leave it with another primary.
                 self.lab.shared.exam = None;
@@ -228,43 +246,48 @@ impl DryRun {
     fn simulate_action_output(&mut self, id: OpId, action: Action) -> OpOutput {
         match action {
             Action::BringUp(_) | Action::Reset(_) => {
-                (self.knows_primary, self.knows_links, self.may_be_broken) = (true, true, false);
-                (self.has_waited, self.has_recovery_target) = (false, false);
+                self.knows_primary = true;
+                self.knows_links = true;
+                self.may_be_broken = false;
+                self.has_waited = false;
+                self.has_recovery_target = false;
                 self.unknown_replay.clear();
                 self.lab.groups[0].archive.store.timelines.clear();
-                let (postgres, platform) = (String::new(), Platform::default());
+
                 return OpOutput::BroughtUp {
                     ms: 0,
-                    postgres,
+                    postgres: String::new(),
                     system_identifier: 0,
                     others: Vec::new(),
                     samples: Vec::new(),
-                    platform,
+                    platform: Platform::default(),
                 };
             }
             Action::Switchover { old, node, .. } => {
-                let followed = Vec::from_iter(std::mem::replace(&mut self.knows_primary, true).then_some(old));
-                let may_step_down = |node: &&mut Node| followed.is_empty() && node.is_primary();
-                self.nodes_mut()
-                    .filter(may_step_down)
-                    .for_each(|node| node.sample = None);
+                let followed = if self.knows_primary {
+                    vec![old]
+                } else {
+                    // Any of the primaries may be the one that steps down.
+                    self.forget_samples_of_primaries();
+                    Vec::new()
+                };
+                self.knows_primary = true;
+
                 self.update_model(Msg::Reached(id, Milestone::Open(node)));
-                let names = String::new();
                 return OpOutput::HandedOver(HandoverResult {
                     timeline: 1,
                     fork: None,
-                    names,
+                    names: String::new(),
                     missed: Vec::new(),
                     followed,
                 });
             }
             Action::Rejoin { node, source, .. } => {
                 self.assume_replay_paused(&node, false);
-                let (method, only) = (RejoinedBy::Straight, Ok(WriteIds::default()));
                 return OpOutput::Rejoined(Rejoined {
                     source,
-                    method,
-                    only,
+                    method: RejoinedBy::Straight,
+                    discarded_rows: Ok(WriteIds::default()),
                     fallback_reason: None,
                     fork: None,
                     end: None,
@@ -277,7 +300,11 @@ impl DryRun {
             Action::Power(PowerAction::Start | PowerAction::Restart, node) | Action::Raise { node, .. } => {
                 self.assume_replay_paused(&node, false);
                 // At a recovery target it pauses, is promoted or shuts down.
-                let has_target = |node: &Node| node.changed.keys().any(|name| name.starts_with("recovery_target"));
+                let has_target = |node: &Node| {
+                    node.changed_settings
+                        .keys()
+                        .any(|name| name.starts_with("recovery_target"))
+                };
                 if self.nodes_mut().any(|one| one.name == node && has_target(one)) {
                     self.has_recovery_target = true;
                 }
@@ -324,18 +351,24 @@ impl DryRun {
             if group.primary_node().is_none() {
                 group.primary = group.nodes.first().map(|node| node.name.clone());
             }
+
             for node in &mut group.nodes {
                 if self.knows_primary && group.primary.as_ref() == Some(&node.name) {
                     set_role(node, Role::Primary);
                 } else if node.upstream.is_some() {
                     set_role(node, Role::Standby);
                 }
-                // The lab followed a guess.
-                node.upstream
-                    .take_if(|upstream| !self.knows_primary && group.primary.as_ref() == Some(upstream));
+
+                // An upstream that is only the guessed primary is unknown.
+                if !self.knows_primary && node.upstream == group.primary {
+                    node.upstream = None;
+                }
+
                 // How far a standby has come on a new timeline is unknown.
-                (node.last_action_at, node.history) = (None, None);
+                node.last_action_at = None;
+                node.history = None;
             }
+
             group.fault_log.clear();
             group.handovers.clear();
         }
@@ -347,17 +380,25 @@ impl DryRun {
         let knows_primary = self.knows_primary;
         let is_certain = |node: &Node| node.role().is_some_and(|role| role == Role::Standby || knows_primary);
         self.mark_states_unknown(|node| node.is_down() && !is_certain(node));
-        self.nodes_mut().for_each(|node| set_replay_paused(node, false));
-        (self.knows_links, self.may_be_broken) = (true, false);
+
+        for node in self.nodes_mut() {
+            set_replay_paused(node, false);
+        }
+        self.knows_links = true;
+        self.may_be_broken = false;
     }
 
-    /// Which primary runs is unknown if a node is. If the lab's primary goes and no other is known, a learner has promoted one.
+    /// Prepares for `fence` or `rejoin`, which make the primary that still runs the lab's primary. If the lab's primary
+    /// is down or is named by the command, and no other is known, the learner must have promoted a standby. The primary
+    /// is also uncertain if any node's state or role is.
     fn update_primary_uncertainty(&mut self, facts: &CommandFacts) {
         let model = self.lab.first_group();
-        let goes = |node: &Node| facts.names.contains(&node.name) || node.is_down();
-        if self.knows_primary && model.primary_node().is_some_and(goes) && model.rival_primaries().next().is_none() {
-            return self.mark_primary_unknown();
+        let is_lost = |node: &Node| facts.names.contains(&node.name) || node.is_down();
+        if self.knows_primary && model.primary_node().is_some_and(is_lost) && model.rival_primaries().next().is_none() {
+            self.mark_primary_unknown();
+            return;
         }
+
         self.knows_primary &= model
             .nodes
             .iter()
@@ -377,7 +418,7 @@ impl DryRun {
             .any(|node| node.name == *name && node.role() != Some(role))
         {
             self.knows_primary = false;
-            self.nodes_mut().for_each(|node| node.upstream = None);
+            self.forget_upstreams();
             self.modify_node(name, |node| set_role(node, role));
         }
     }
@@ -387,13 +428,30 @@ impl DryRun {
         self.modify_node(name, |node| set_replay_paused(node, paused));
     }
 
-    /// The primary may have changed. The new one isn't known, nor whether the old one was killed so that there is only one.
+    /// The primary may have changed. The new one isn't known, nor whether the old one was killed so that there is only
+    /// one.
     fn mark_primary_unknown(&mut self) {
         let may_be_fenced = |node: &Node| !node.is_standby() || node.is_frozen();
         self.mark_states_unknown(|node| !node.is_down() && may_be_fenced(node));
-        self.nodes_mut()
-            .for_each(|node| (node.sample, node.upstream) = (None, None));
-        (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.all_nodes.clone(), false, true);
+
+        for node in self.nodes_mut() {
+            forget_role(node);
+        }
+        self.unknown_replay = self.all_nodes.clone();
+        self.knows_primary = false;
+        self.may_be_broken = true;
+    }
+
+    fn forget_upstreams(&mut self) {
+        for node in self.nodes_mut() {
+            node.upstream = None;
+        }
+    }
+
+    fn forget_samples_of_primaries(&mut self) {
+        for node in self.nodes_mut().filter(|node| node.is_primary()) {
+            node.sample = None;
+        }
     }
 
     /// Lets commands about the archive pass from now on.
@@ -423,15 +481,13 @@ impl DryRun {
     }
 
     fn mark_states_unknown(&mut self, is_unknown: impl Fn(&Node) -> bool) {
-        for node in self
-            .lab
-            .groups
-            .iter_mut()
-            .flat_map(|group| &mut group.nodes)
-            .filter(|node| is_unknown(node))
-        {
-            self.ever_frozen.extend((node.is_frozen()).then(|| node.name.clone()));
-            (node.state, self.may_be_broken) = (NodeState::Unknown, true);
+        let nodes = self.lab.groups.iter_mut().flat_map(|group| &mut group.nodes);
+        for node in nodes.filter(|node| is_unknown(node)) {
+            if node.is_frozen() {
+                self.ever_frozen.insert(node.name.clone());
+            }
+            node.state = NodeState::Unknown;
+            self.may_be_broken = true;
         }
     }
 
@@ -439,9 +495,17 @@ impl DryRun {
         self.lab.groups.iter_mut().flat_map(|group| &mut group.nodes)
     }
 
-    fn modify_node(&mut self, name: &NodeName, change: impl FnMut(&mut Node)) {
-        self.nodes_mut().filter(|node| node.name == *name).for_each(change);
+    fn modify_node(&mut self, name: &NodeName, mut change: impl FnMut(&mut Node)) {
+        for node in self.nodes_mut().filter(|node| node.name == *name) {
+            change(node);
+        }
     }
+}
+
+/// Makes the node's role unknown, and with it its upstream.
+fn forget_role(node: &mut Node) {
+    node.sample = None;
+    node.upstream = None;
 }
 
 /// Gives the node a sample with this role.
@@ -453,12 +517,16 @@ pub fn set_role(node: &mut Node, role: Role) {
         replay_paused,
         ..Sample::default()
     });
-    node.seen = Some(Stamp(0));
-    node.upstream.take_if(|_| role == Role::Primary);
+    node.sampled_at = Some(Stamp(0));
+    if role == Role::Primary {
+        node.upstream = None;
+    }
 }
 
 /// Pauses or resumes the node's replay, as a user does.
 pub fn set_replay_paused(node: &mut Node, paused: bool) {
     node.paused_by_user = paused;
-    node.sample.iter_mut().for_each(|sample| sample.replay_paused = paused);
+    if let Some(sample) = &mut node.sample {
+        sample.replay_paused = paused;
+    }
 }

@@ -1,14 +1,15 @@
 //! Parses the `feedback` of a task or a "Your turn".
 
-use crate::model::lessons::script::{Feedback, FeedbackSource, GoalQuery, Step};
-use crate::scenario::spanned::TextSpans;
-use crate::scenario::steps::StepParser;
-use crate::scenario::steps::goals::QUERIES_MAX;
-use crate::scenario::table::{Span, TomlTable};
+use replab_model::lessons::script::{Feedback, FeedbackSource, GoalQuery, Step};
+
+use crate::spanned::TextSpans;
+use crate::steps::StepParser;
+use crate::steps::goals::QUERIES_MAX;
+use crate::table::{Span, TomlTable};
 
 impl StepParser<'_, '_> {
     /// Reads `feedback` into the step that waits for the learner.
-    pub(super) fn parse_feedback(&mut self, step: &mut Step, marks: &mut TextSpans) {
+    pub(super) fn parse_feedback(&mut self, step: &mut Step, text_spans: &mut TextSpans) {
         for entry in self.table.tables("feedback") {
             let texts = entry
                 .texts("when")
@@ -19,9 +20,12 @@ impl StepParser<'_, '_> {
             let Some((source, node_span)) = self.parse_feedback_source(&entry) else {
                 continue;
             };
+
             step.feedback.push(Feedback { when, source });
-            marks.conditions.extend(spans);
-            marks.queries.extend(node_span);
+            text_spans.conditions.extend(spans);
+            if let Some(span) = node_span {
+                text_spans.queries.push(span);
+            }
         }
 
         if step.feedback.iter().filter_map(Feedback::query).count() > QUERIES_MAX
@@ -32,14 +36,12 @@ impl StepParser<'_, '_> {
         }
     }
 
-    /// With the position of a query's node.
+    /// Reads where an entry of `feedback` gets its sentence. For a query, also returns the position of its node.
     fn parse_feedback_source(&mut self, entry: &TomlTable<'_>) -> Option<(FeedbackSource, Option<Span>)> {
         let (text, on) = match ["say", "sql", "shell", "on"].map(|field| entry.text(field)) {
             [Some(say), None, None, None] => {
-                return Some((
-                    FeedbackSource::Text(self.expand_vars(say)?.text.trim().to_owned()),
-                    None,
-                ));
+                let sentence = self.expand_vars(say)?.text.trim().to_owned();
+                return Some((FeedbackSource::Text(sentence), None));
             }
             [None, Some(text), None, Some(on)] | [None, None, Some(text), Some(on)] => (text, on),
             _ => {
@@ -56,6 +58,7 @@ impl StepParser<'_, '_> {
         if in_shell {
             self.reader.require_shell_consent(text.span, &text.text);
         }
+
         let on = self.expand_vars(on)?;
         let (node, span) = self.reader.parse(on)?;
         let text = text.text.trim().to_owned();

@@ -1,14 +1,15 @@
 //! Parses what the learner is to reach: the goal of a task, and the target state of a "Your turn".
 
-use crate::model::lessons::condition::Condition;
-use crate::model::lessons::script::{GoalQuery, Step, StepKind};
-use crate::scenario::spanned::{SpannedStep, TextSpans};
-use crate::scenario::steps::StepParser;
-use crate::scenario::table::{self, Span, SpannedText, TomlTable};
+use replab_model::lessons::condition::Condition;
+use replab_model::lessons::script::{GoalQuery, Step, StepKind};
+
+use crate::spanned::{SpannedStep, TextSpans};
+use crate::steps::StepParser;
+use crate::table::{self, Span, SpannedText, TomlTable};
 
 /// `within` of a goal by default, counted from the last step of the built-in solution.
 const GOAL_WITHIN_MS: u64 = 60_000;
-/// Each query of a step has a connection of its own.
+/// The most queries that a step may have. Each needs a connection of its own.
 pub(super) const QUERIES_MAX: usize = 8;
 
 impl StepParser<'_, '_> {
@@ -17,6 +18,7 @@ impl StepParser<'_, '_> {
             self.reader
                 .error(task_span.clone(), "a task needs its goal: goal = \"waiting = 0\"");
         }
+
         let (conditions, spans) = self.parse_conditions("goal");
         let within_ms = self.parse_duration_ms("within").unwrap_or(GOAL_WITHIN_MS);
         let kind = StepKind::Goal {
@@ -24,33 +26,36 @@ impl StepParser<'_, '_> {
             within_ms,
             during_ms: self.parse_duration_ms("during").unwrap_or(0),
         };
+
         let mut step = Step {
             shell_only: self.table.flag("shell_only"),
             ..Step::new("the goal is reached", kind)
         };
-        let mut marks = TextSpans::default();
-        (step.queries, marks.queries) = self.parse_queries("goal");
-        (step.forbidden, marks.conditions) = self.parse_conditions("forbid");
-        self.parse_feedback(&mut step, &mut marks);
+        let mut text_spans = TextSpans::default();
+        (step.queries, text_spans.queries) = self.parse_queries("goal");
+        (step.forbidden, text_spans.conditions) = self.parse_conditions("forbid");
+        self.parse_feedback(&mut step, &mut text_spans);
         SpannedStep {
             spans,
-            marks,
+            text_spans,
             ..SpannedStep::implied_by_text(step, task_span)
         }
     }
 
     /// Reads `done` into the step, and checks that the learner can do it.
-    pub(super) fn parse_target_state(&mut self, step: &mut Step, marks: &mut TextSpans, span: &Span) {
-        (step.done, marks.conditions) = self.parse_conditions("done");
-        (step.queries, marks.queries) = self.parse_queries("done");
+    pub(super) fn parse_target_state(&mut self, step: &mut Step, text_spans: &mut TextSpans, span: &Span) {
+        (step.done, text_spans.conditions) = self.parse_conditions("done");
+        (step.queries, text_spans.queries) = self.parse_queries("done");
+
         match self.table.key_span("feedback") {
-            Some(_) if step.by_learner => self.parse_feedback(step, marks),
+            Some(_) if step.by_learner => self.parse_feedback(step, text_spans),
             Some(key) if !self.table.has("task") => {
                 self.reader
                     .error(key, "`feedback` belongs to a task, or to a step with you = true");
             }
             _ => {}
         }
+
         let is_sequence = matches!(&step.kind, StepKind::Do(_));
         match self.table.key_span("done") {
             Some(key) if !step.by_learner => self.reader.error(key, "`done` belongs to a step with you = true"),
@@ -73,7 +78,11 @@ impl StepParser<'_, '_> {
     fn parse_conditions(&mut self, field: &str) -> (Vec<Condition>, Vec<Span>) {
         let texts = self.expanded_texts(field);
         let (conditions, spans): (Vec<Condition>, _) = self.parse_texts(texts);
-        for (condition, span) in conditions.iter().zip(&spans).filter(|_| field != "forbid") {
+        if field == "forbid" {
+            return (conditions, spans);
+        }
+
+        for (condition, span) in conditions.iter().zip(&spans) {
             if let name @ ("sql_value" | "sql_rows") = condition.quantity_name() {
                 let query = r#"{ sql = "SELECT …", on = "p", value = … }"#;
                 let why =
@@ -81,18 +90,20 @@ impl StepParser<'_, '_> {
                 self.reader.warning(span.clone(), why);
             }
         }
+
         (conditions, spans)
     }
 
     /// The queries among the items of a field, and the positions of their nodes.
     fn parse_queries(&mut self, field: &str) -> (Vec<GoalQuery>, Vec<Span>) {
         let tables = self.table.inline_tables(field);
-        if let Some(more) = tables.get(QUERIES_MAX) {
+        if let Some(first_excess) = tables.get(QUERIES_MAX) {
             self.reader.error(
-                more.heading.clone(),
+                first_excess.heading.clone(),
                 format!("a step has at most {QUERIES_MAX} queries"),
             );
         }
+
         tables
             .iter()
             .take(QUERIES_MAX)
@@ -100,7 +111,7 @@ impl StepParser<'_, '_> {
             .unzip()
     }
 
-    /// A missing node was already reported by `check_shape`.
+    /// Reads a query of a goal, and the position of its node. A missing node was already reported by `check_shape`.
     fn parse_goal_query(&mut self, query: &TomlTable<'_>) -> Option<(GoalQuery, Span)> {
         let name = query
             .text("name")
@@ -117,32 +128,33 @@ impl StepParser<'_, '_> {
                 return None;
             }
         };
+
         let SpannedText { text, span } = self.expand_vars(text)?;
         if text.trim().is_empty() {
             self.reader.error(span, "there is nothing to run here");
             return None;
         }
+
         if in_shell {
             self.reader.require_shell_consent(span.clone(), &text);
         }
-        let value = self
-            .expand_vars(SpannedText {
-                text: value,
-                span: query.value_span("value").unwrap_or(span),
-            })?
-            .text;
+
+        let value = SpannedText {
+            text: value,
+            span: query.value_span("value").unwrap_or(span),
+        };
+        let value = self.expand_vars(value)?.text;
         let on = self.expand_vars(query.text("on")?)?;
         let (node, span) = self.reader.parse(on)?;
-        Some((
-            GoalQuery {
-                name,
-                node,
-                text: text.trim().to_owned(),
-                in_shell,
-                gives_sentence: false,
-                value,
-            },
-            span,
-        ))
+
+        let goal_query = GoalQuery {
+            name,
+            node,
+            text: text.trim().to_owned(),
+            in_shell,
+            gives_sentence: false,
+            value,
+        };
+        Some((goal_query, span))
     }
 }

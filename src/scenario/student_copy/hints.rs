@@ -1,41 +1,45 @@
 //! Which hints a student's copy keeps.
 
+use replab_model::commands::Command;
 use toml::{Table, Value};
 
-use crate::model::commands::Command;
-use crate::scenario::fields::ACTIONS;
+use crate::fields::ACTIONS;
 
-/// Removes from the end of each task's hints those that are its solution, and then all but the first `most` of any step.
-/// Returns how many were a solution.
-pub(super) fn limit(steps: &mut [Table], most: usize) -> usize {
+/// Removes from the end of each task's hints those that are its solution, and then all but the first `max_hints` of any
+/// step. Returns how many were a solution.
+pub(super) fn limit(steps: &mut [Table], max_hints: usize) -> usize {
     let mut solution_hints = 0;
-    let mut first = 0;
+    let mut group_start = 0;
     for at in 0..steps.len() {
         if !has_action(&steps[at]) {
             continue;
         }
+
         let solution = if steps[at].contains_key("task") {
             solution_commands(&steps[at + 1..])
         } else {
             Vec::new()
         };
+
         // A hint that stands alone belongs to the next step.
-        let group = &mut steps[first..=at];
-        first = at + 1;
+        let group = &mut steps[group_start..=at];
+        group_start = at + 1;
 
         let mut hints: Vec<String> = group.iter().flat_map(|step| texts(step, "hint")).collect();
         let count = hints.len();
         if !solution.is_empty() && hints.last().is_some_and(|last| has_changing_command(last)) {
             hints.pop();
         }
+
         while hints
             .last()
             .is_some_and(|last| is_solution(last, hints.len(), &solution))
         {
             hints.pop();
         }
+
         solution_hints += count - hints.len();
-        hints.truncate(most);
+        hints.truncate(max_hints);
         if hints.len() < count {
             replace_hints(group, hints);
         }
@@ -69,7 +73,8 @@ fn solution_commands(steps: &[Table]) -> Vec<String> {
         .collect()
 }
 
-/// Whether a hint has a whole lab command between backticks that does more than read. It may be another solution than the file's.
+/// Whether a hint has a whole lab command between backticks that does more than read. It may be another solution than
+/// the file's.
 fn has_changing_command(hint: &str) -> bool {
     let spans = hint.split('`').skip(1).step_by(2).filter(|span| span.contains(' '));
     spans
@@ -86,15 +91,16 @@ fn is_query_of_table(sql: &str) -> bool {
 
 /// Whether the hint with this number, from 1, has a command of a solution, or a solution refers to it.
 fn is_solution(hint: &str, number: usize, commands: &[String]) -> bool {
-    let words = |text: &str| {
+    let normalize = |text: &str| {
         text.split_whitespace()
             .filter(|word| *word != "\\")
             .collect::<Vec<_>>()
             .join(" ")
             .to_lowercase()
     };
-    let hint = words(hint);
-    commands.iter().map(|command| words(command)).any(|command| {
+
+    let hint = normalize(hint);
+    commands.iter().map(|command| normalize(command)).any(|command| {
         let typed = match command.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["hint", referred] => return referred.parse() == Ok(number),
             ["shell" | "sql", _, rest] => rest.trim_end_matches(';').to_owned(),

@@ -1,23 +1,24 @@
 //! The key handlers of the main screen, referenced from `bindings::TABLE`.
 
-use crate::keys::{Intent, Key, QuitMode};
-use crate::model::commands::{
+use replab_model::commands::{
     Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
 };
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::Playback;
-use crate::model::lessons::script::{Script, Step, StepProgress};
-use crate::model::network::links::{LinkFaultKind, LinkSelector};
-use crate::model::nodes::sample::NodeState;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lab, LabStage, Model, NodeName};
-use crate::ui::bindings::next_steps::has_failed;
-use crate::ui::lesson::sql_answers;
-use crate::ui::view::{KeyResult, Panel, View};
-use crate::ui::windows::confirm::{ConfirmWindow, Confirmation};
-use crate::ui::windows::cursor::{clamped_index, wrapped_index};
-use crate::ui::windows::steps::StepsWindow;
-use crate::ui::{layout, topology};
+use replab_model::lab::journal::Tone;
+use replab_model::lab::messages::Playback;
+use replab_model::lessons::script::{Script, Step, StepProgress};
+use replab_model::network::links::{LinkFaultKind, LinkSelector};
+use replab_model::nodes::sample::NodeState;
+use replab_model::replication::sync_rule::SyncRule;
+use replab_model::{Lab, LabStage, Model, NodeName};
+
+use crate::bindings::next_steps::has_failed;
+use crate::keys::{Intent, Key, QuitMode};
+use crate::lesson::sql_answers;
+use crate::view::{KeyResult, Panel, View};
+use crate::windows::confirm::{ConfirmWindow, Confirmation};
+use crate::windows::cursor::{clamped_index, wrapped_index};
+use crate::windows::steps::StepsWindow;
+use crate::{layout, topology};
 
 pub fn selected_node_name(model: Model, view: &View) -> KeyResult<NodeName> {
     Ok(view.require_selected_node(model)?.name.clone())
@@ -33,12 +34,12 @@ pub fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
 
 pub fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
-    Ok(if node.is_frozen() {
+    let action = if node.is_frozen() {
         PowerAction::Thaw
     } else {
         PowerAction::Freeze
-    }
-    .command_for(node.name.clone()))
+    };
+    Ok(action.command_for(node.name.clone()))
 }
 
 pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
@@ -54,26 +55,28 @@ pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
 
 pub fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
-    let down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
-    Ok(if down { PowerAction::Start } else { PowerAction::Stop }.command_for(node.name.clone()))
+    let is_down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
+    let action = if is_down { PowerAction::Start } else { PowerAction::Stop };
+    Ok(action.command_for(node.name.clone()))
 }
 
 pub fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
-    let me = node.name.clone();
-    let Some(up) = topology::upstream(node).cloned() else {
+    let name = node.name.clone();
+    let Some(upstream) = topology::upstream(node).cloned() else {
         return Err(format!(
-            "{me} has no upstream: select a standby, x cuts its link to its upstream"
+            "{name} has no upstream: select a standby, x cuts its link to its upstream"
         ));
     };
-    let cut = model.is_link_cut(&up, &me);
-    let link = LinkSelector::Between(up.into(), me.into());
-    Ok(if cut {
+
+    let is_cut = model.is_link_cut(&upstream, &name);
+    let link = LinkSelector::Between(upstream.into(), name.into());
+    let command = if is_cut {
         LinkCommand::Heal(link)
     } else {
         LinkCommand::Inject(LinkFaultKind::Cut, link)
-    }
-    .into())
+    };
+    Ok(command.into())
 }
 
 pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
@@ -85,21 +88,24 @@ pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
             "{name} is at its recovery target: resumed, it would become a primary. p promotes it"
         ));
     }
-    Ok(if paused {
+
+    let command = if paused {
         NodeCommand::ResumeReplay(name)
     } else {
         NodeCommand::PauseReplay(name)
-    }
-    .into())
+    };
+    Ok(command.into())
 }
 
 pub fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
-    let from = selected_node_name(model, view)?;
+    let selected = selected_node_name(model, view)?;
     let free = (1..1_000)
         .filter_map(|n| format!("s{n}").parse::<NodeName>().ok())
         .find(|n| model.node(n).is_none());
     let name = free.ok_or("there are too many nodes")?;
-    let from = Some(from).filter(|f| Some(f) != model.primary.as_ref());
+
+    let is_primary = model.primary.as_ref() == Some(&selected);
+    let from = if is_primary { None } else { Some(selected) };
     Ok(MemberCommand::Add { name, from }.into())
 }
 
@@ -110,23 +116,24 @@ pub fn cycle_sync_standby_rule(model: Model, _: &View) -> KeyResult<Command> {
     if names.is_empty() {
         return Err(format!("{server} has no standby to wait for"));
     }
+
     let mut rules = vec![SyncRule::Off, SyncRule::First(1, names.clone())];
     if names.len() > 1 {
         rules.push(SyncRule::First(2, names.clone()));
         rules.push(SyncRule::Any(1, names));
     }
-    let now = model
+
+    let current = model
         .write_target_rule()
-        .and_then(|r| rules.iter().position(|x| *x == r));
-    let next = now.map_or(0, |i| (i + 1) % rules.len());
+        .and_then(|in_force| rules.iter().position(|rule| *rule == in_force));
+    let next = current.map_or(0, |i| (i + 1) % rules.len());
     Ok(RuleCommand::Sync(rules.swap_remove(next)).into())
 }
 
 pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
-    model
-        .commits_awaiting_standby()
-        .first()
-        .ok_or("no commit waits for a standby")?;
+    if model.commits_awaiting_standby().is_empty() {
+        return Err("no commit waits for a standby".to_owned());
+    }
     Ok(RuleCommand::Cancel.into())
 }
 
@@ -146,8 +153,10 @@ pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
     }
 }
 
-pub fn tell_class_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
-    view.pair.as_ref().ok_or("this lab has joined no class (--join)")?;
+pub fn report_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    if view.pair.is_none() {
+        return Err("this lab has joined no class (--join)".to_owned());
+    }
     Ok(Some(Intent::Stuck))
 }
 
@@ -156,34 +165,37 @@ pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
         view.next_step_refusal = Some(why.clone());
         return Err(why);
     }
+
     view.scroll.remove(&Panel::Lesson);
     let script = running_lesson(model)?;
     let has_mistake = script.shown_mistake(model.shared.now).is_some();
-    Ok(Some(Intent::Play(if has_mistake {
-        script.retry()
-    } else {
-        Playback::Next
-    })))
+    let playback = if has_mistake { script.retry() } else { Playback::Next };
+    Ok(Some(Intent::Play(playback)))
 }
 
 pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
     let Some(script) = &model.shared.script else {
         return running_lesson(model).err();
     };
+
     let is_off_course =
         script.suspending_command(model.shared.now).is_some() || script.shown_mistake(model.shared.now).is_some();
     if is_off_course || script.is_learners_turn() || script.reread.is_some() {
         return None;
     }
-    let why = match script.progress {
-        _ if script.fatal_step_index().is_some() => {
-            "the lesson stopped: its step failed. [ rebuilds the cluster, X leaves the lesson"
-        }
-        _ if script.is_over() => "the lesson is over; X leaves it, and the lab stays",
-        StepProgress::Asking(_) => "the lesson asks: answer with a digit, or H for a hint",
-        _ if script.has_open_task() => "the lesson continues when the goal is reached; H gives a hint",
-        StepProgress::Reading(_) => return None,
-        _ => "the lesson continues when this step is done",
+
+    let why = if script.fatal_step_index().is_some() {
+        "the lesson stopped: its step failed. [ rebuilds the cluster, X leaves the lesson"
+    } else if script.is_over() {
+        "the lesson is over; X leaves it, and the lab stays"
+    } else if matches!(script.progress, StepProgress::Asking(_)) {
+        "the lesson asks: answer with a digit, or H for a hint"
+    } else if script.has_open_task() {
+        "the lesson continues when the goal is reached; H gives a hint"
+    } else if matches!(script.progress, StepProgress::Reading(_)) {
+        return None;
+    } else {
+        "the lesson continues when this step is done"
     };
     Some(why.to_owned())
 }
@@ -238,6 +250,7 @@ pub fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent
     if script.is_over() {
         return Err("the lesson is over".to_owned());
     }
+
     let text = if script.autoplay_since.is_some() {
         "autoplay is off: each text waits for Space"
     } else {
@@ -251,6 +264,7 @@ pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option
     if model.shared.script.is_none() && model.shared.suspended_script.is_some() {
         return Ok(Some(Intent::Play(Playback::Return)));
     }
+
     let text = if running_lesson(model)?.is_over() {
         "X shows the lesson again"
     } else {
@@ -265,6 +279,7 @@ pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if !script.is_over() && view.class.is_none() && view.pair.is_none() {
         return Err("the lesson is not over yet; C shows what comes".to_owned());
     }
+
     let next = view.next_lesson_name(script)?;
     if !script.is_over() {
         // A class that is running late may skip the rest.
@@ -274,6 +289,7 @@ pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
         }));
         return Ok(None);
     }
+
     Ok(Some(Intent::Quit(QuitMode::Next(next))))
 }
 
@@ -290,13 +306,16 @@ pub fn toggle_mouse_capture(view: &mut View) -> Intent {
 
 pub fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     // An entry that the user has chosen comes first.
-    if let Some(sql) = sql_answers::to_copy(model).filter(|_| view.journal.is_none()) {
+    if view.journal.is_none()
+        && let Some(sql) = sql_answers::to_copy(model)
+    {
         return Ok(Some(view.copy_to_clipboard(sql, ": the lesson's SQL")));
     }
-    StepsWindow::new(model, view)
+
+    let intent = StepsWindow::new(model, view)
         .copy(model, view)
-        .map(Some)
-        .ok_or_else(|| "the journal is empty".to_owned())
+        .ok_or("the journal is empty")?;
+    Ok(Some(intent))
 }
 
 pub fn select_next_group(lab: &Lab, view: &mut View) {
@@ -312,16 +331,20 @@ pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
     let model = lab.group_at(view.group);
     match view.focus {
         Panel::Cluster => select_node(lab, view, by),
-        Panel::Trace => crate::ui::trace::step(model, view, by),
+        Panel::Trace => crate::trace::step(model, view, by),
         Panel::Journal => {
             // Below the newest entry, the cursor follows new ones.
             let end = model.shared.journal.total_entries_written();
-            let now = view
+            let current = view
                 .journal
                 .and_then(|n| model.visible_journal_entry(n))
                 .map_or(end, |(n, _)| n);
-            let next = now.saturating_add_signed(by);
-            view.journal = model.visible_journal_entry(next).map(|(n, _)| n).filter(|_| next < end);
+            let next = current.saturating_add_signed(by);
+            view.journal = if next < end {
+                model.visible_journal_entry(next).map(|(n, _)| n)
+            } else {
+                None
+            };
         }
         panel => {
             let line = view.scroll.entry(panel).or_default();
@@ -341,16 +364,15 @@ pub fn scroll_by_page(lab: &Lab, view: &mut View, by: isize) {
 }
 
 fn select_node(lab: &Lab, view: &mut View, by: isize) {
-    let (order, selected) = (
-        topology::nodes_in_display_order(lab),
-        view.selected_node(lab.group_at(view.group)).map(|node| &node.name),
-    );
-    let now = order.iter().position(|(_, name)| Some(*name) == selected).unwrap_or(0);
+    let order = topology::nodes_in_display_order(lab);
+    let selected = view.selected_node(lab.group_at(view.group)).map(|node| &node.name);
+    let current = order.iter().position(|(_, name)| Some(*name) == selected).unwrap_or(0);
+
     // From the last node the arrow leads to the first; Home and End stay at the ends.
     let next = if by.abs() == 1 {
-        wrapped_index(now, by, order.len())
+        wrapped_index(current, by, order.len())
     } else {
-        clamped_index(now, by, order.len())
+        clamped_index(current, by, order.len())
     };
     if let Some(&(group, node)) = order.get(next) {
         view.select_node(group, node.clone());
@@ -364,8 +386,9 @@ pub fn move_focus(lab: &Lab, view: &mut View, by: isize) {
     if let Some(at @ 2..) = panels.iter().position(|panel| Some(*panel) == shown) {
         panels[2..].rotate_left(at - 2);
     }
-    let now = panels.iter().position(|p| *p == view.focus).unwrap_or(0);
-    view.focus_on(panels[wrapped_index(now, by, panels.len())]);
+
+    let current = panels.iter().position(|p| *p == view.focus).unwrap_or(0);
+    view.focus_on(panels[wrapped_index(current, by, panels.len())]);
 }
 
 pub fn open_details_or_toggle_zoom(lab: &Lab, view: &mut View) {
@@ -382,17 +405,16 @@ pub fn toggle_zoom(lab: &Lab, view: &mut View) {
     if view.zoom {
         return view.close_zoom();
     }
-    let marked = lab
-        .shared
-        .script
-        .iter()
-        .flat_map(Script::highlights)
-        .find_map(Panel::for_highlight);
-    if let Some(panel) =
-        marked.filter(|panel| view.focus == Panel::Cluster && panel.is_available(lab.group_at(view.group)))
+
+    if view.focus == Panel::Cluster
+        && let Some(script) = &lab.shared.script
+        && let Some(panel) = script.highlights().iter().find_map(Panel::for_highlight)
+        && panel.is_available(lab.group_at(view.group))
     {
-        view.focus_before_zoom = Some(std::mem::replace(&mut view.focus, panel));
+        view.focus_before_zoom = Some(view.focus);
+        view.focus = panel;
     }
+
     view.zoom = true;
 }
 
@@ -402,7 +424,8 @@ pub fn close_zoom_or_reset_focus(_: &Lab, view: &mut View) {
         view.large = false;
     } else if view.journal.is_some() {
         view.journal = None;
-    } else if view.shell.shown.take().is_some() || view.focus != Panel::Cluster {
+    } else if view.shell.shown.is_some() || view.focus != Panel::Cluster {
+        view.shell.shown = None;
         view.focus_on(Panel::Cluster);
     } else {
         view.node = None;

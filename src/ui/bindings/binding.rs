@@ -1,14 +1,16 @@
-//! A row of `bindings::TABLE`: a key's label, its handler, and when it is available. Every list of keys is built from these.
+//! A row of `bindings::TABLE`: a key's label, its handler, and when it is available. Every list of keys is built from
+//! these.
 
 use std::borrow::Cow;
 
+use replab_model::commands::admit::check_admission;
+use replab_model::commands::{Command, RuleCommand};
+use replab_model::replication::sync_rule::SyncRule;
+use replab_model::{Lab, Model};
+
+use crate::bindings::actions::{running_lesson, why_next_step_is_blocked};
 use crate::keys::{Intent, Key};
-use crate::model::commands::admit::check_admission;
-use crate::model::commands::{Command, RuleCommand};
-use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lab, Model};
-use crate::ui::bindings::actions::{running_lesson, why_next_step_is_blocked};
-use crate::ui::view::{KeyResult, View, Window};
+use crate::view::{KeyResult, View, Window};
 
 /// What a key does.
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +114,7 @@ impl KeyBinding {
         self.continues_lesson
     }
 
-    /// All its keys, each as `spell` writes it.
+    /// All its keys, each as `format_key` writes it.
     pub fn format_keys(&self, format_key: impl Fn(&Key) -> String) -> String {
         match self.keys {
             [first, .., last] if self.keys.len() > KEYS_LISTED => {
@@ -136,10 +138,12 @@ impl KeyBinding {
         }
     }
 
-    /// Its position in the hint line now: what helps at this moment comes first, and what would make it worse isn't offered.
+    /// Its position in the hint line now: what helps at this moment comes first, and what would make it worse isn't
+    /// offered.
     pub fn hint_position(&self, model: Model, view: &View) -> u8 {
         const FIRST: u8 = 2;
         let has = |key: char| self.keys.contains(&Key::Char(key));
+
         // Started, a former primary would be a second one.
         let is_failed_primary = || {
             view.selected_node(model).is_some_and(|n| {
@@ -147,6 +151,7 @@ impl KeyBinding {
                 was_primary && n.is_down()
             })
         };
+
         match self.hint {
             0 if has('c') && model.has_blocked_commits() => FIRST,
             0 if has('j') && is_failed_primary() => FIRST,
@@ -161,6 +166,7 @@ impl KeyBinding {
         let KeyHandler::Action(make) = self.handler else {
             return self.label.into();
         };
+
         let command_text = match make(model, view) {
             Ok(Command::Rule(RuleCommand::Sync(rule))) => {
                 return match rule {
@@ -171,12 +177,14 @@ impl KeyBinding {
             }
             other => other.map(|command| command.to_string()).unwrap_or_default(),
         };
-        Cow::Borrowed(match command_text.split_once(' ').unwrap_or((&command_text, "")) {
+
+        let label = match command_text.split_once(' ').unwrap_or((&command_text, "")) {
             ("thaw", _) => "thaw",
             ("start", _) => "start",
             ("heal", link) if !link.is_empty() => "heal",
             ("resume", _) => "resume",
             _ => self.label,
-        })
+        };
+        Cow::Borrowed(label)
     }
 }

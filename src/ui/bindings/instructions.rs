@@ -1,24 +1,23 @@
 //! Instructions for issuing a command: which node to select, which key to press, and what to type instead.
 
-use crate::keys::Key;
-use crate::model::commands::Command;
-use crate::model::{Model, NodeName};
-use crate::ui::bindings::TABLE;
-use crate::ui::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
-use crate::ui::view::View;
+use replab_model::commands::Command;
+use replab_model::{Model, NodeName};
 
-/// Describes how to issue a command, with keys and typed text between backticks: "select s1 with the arrow keys and press `k`, or type `:kill s1`".
-pub(in crate::ui) fn instructions_for(command: &Command, model: Model, view: &View) -> String {
+use crate::bindings::TABLE;
+use crate::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
+use crate::keys::Key;
+use crate::view::View;
+
+/// Describes how to issue a command, with keys and typed text between backticks: "select s1 with the arrow keys and
+/// press `k`, or type `:kill s1`".
+pub(crate) fn instructions_for(command: &Command, model: Model, view: &View) -> String {
     if let Some(sql) = command.sql() {
         let run = format!("run `{}` (`\u{2191}` fills it in)", sql.text);
         let key = binding_by_label("SQL").map_or(Key::Other, |row| row.keys[0]);
-        return describe_key_press(
-            view.selected_node(model).map(|node| &node.name),
-            Some(&sql.node),
-            key,
-            &run,
-        );
+        let selected = view.selected_node(model).map(|node| &node.name);
+        return describe_key_press(selected, Some(&sql.node), key, &run);
     }
+
     let typed = format!("type `:{command}`");
     match key_instruction_for(command, model, view) {
         Some(press) => format!("{press}, or {typed}"),
@@ -26,7 +25,8 @@ pub(in crate::ui) fn instructions_for(command: &Command, model: Model, view: &Vi
     }
 }
 
-/// The key that does it at once, with the node that must be chosen before; else the one that opens the window for it.
+/// Describes the key that issues a command at once, with the node that must be selected first; else the key that opens
+/// a window for it.
 fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<String> {
     let (group, plain) = command.split_group();
     if let Some(group) = group.filter(|group| model.group_name.as_ref() != Some(*group)) {
@@ -35,16 +35,19 @@ fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<S
             "select a server of {group} with the arrow keys, press `{key}` and choose it there"
         ));
     }
+
     let selected = view.selected_node(model).map(|node| &node.name);
     if let Some((row, node)) = action_binding_for(command, model, view) {
         return Some(describe_key_press(selected, Some(node), row.keys[0], ""));
     }
+
     let row = window_binding_for(plain)?;
     let node = command
         .facts()
         .names
         .into_iter()
         .find(|name| row.group == KeyCategory::Node && model.node(name).is_some());
+
     Some(describe_key_press(
         selected,
         node.as_ref(),
@@ -54,7 +57,7 @@ fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<S
 }
 
 /// The row of the key that issues a command, at once or through a window.
-pub(in crate::ui) fn binding_for_command(command: &Command, model: Model, view: &View) -> Option<&'static KeyBinding> {
+pub(crate) fn binding_for_command(command: &Command, model: Model, view: &View) -> Option<&'static KeyBinding> {
     if command.sql().is_some() {
         return binding_by_label("SQL");
     }
@@ -71,13 +74,24 @@ fn action_binding_for<'a>(
 ) -> Option<(&'static KeyBinding, &'a NodeName)> {
     let selected = view.selected_node(model).map(|node| &node.name);
     let names = || model.group.nodes.iter().map(|node| &node.name);
-    selected.into_iter().chain(names().filter(|name| Some(*name) != selected)).find_map(|node| {
-        let seen = View { node: Some(node.clone()), group: view.group, ..View::default() };
-        let is_it = |produced: Command| command.is_equivalent(&produced, names());
-        let produces_it =
-            |row: &&KeyBinding| matches!(row.handler, KeyHandler::Action(make) if make(model, &seen).is_ok_and(is_it));
-        Some((TABLE.iter().find(produces_it)?, node))
-    })
+    let others = names().filter(|name| Some(*name) != selected);
+    let is_wanted = |produced: Command| command.is_equivalent(&produced, names());
+
+    for node in selected.into_iter().chain(others) {
+        let with_node_selected = View {
+            node: Some(node.clone()),
+            group: view.group,
+            ..View::default()
+        };
+        for row in TABLE {
+            if let KeyHandler::Action(make) = row.handler
+                && make(model, &with_node_selected).is_ok_and(is_wanted)
+            {
+                return Some((row, node));
+            }
+        }
+    }
+    None
 }
 
 /// The row of the key that opens a window with this command.
@@ -87,7 +101,7 @@ fn window_binding_for(command: &Command) -> Option<&'static KeyBinding> {
     TABLE.iter().find(|row| row.offers.contains(&verb))
 }
 
-/// Which node to choose, if it isn't chosen yet, which key to press, and what to do `then`.
+/// Which node to select, if it isn't selected yet, which key to press, and the `follow_up`, which may be empty.
 fn describe_key_press(selected: Option<&NodeName>, node: Option<&NodeName>, key: Key, follow_up: &str) -> String {
     match (node.filter(|node| Some(*node) != selected), follow_up) {
         (Some(node), "") => format!("select {node} with the arrow keys and press `{key}`"),
@@ -98,6 +112,6 @@ fn describe_key_press(selected: Option<&NodeName>, node: Option<&NodeName>, key:
 }
 
 /// The row of the table with this label.
-pub(in crate::ui) fn binding_by_label(label: &str) -> Option<&'static KeyBinding> {
+pub(crate) fn binding_by_label(label: &str) -> Option<&'static KeyBinding> {
     TABLE.iter().find(|row| row.label == label)
 }

@@ -1,13 +1,14 @@
-//! The natural next step in the sandbox: fail over, repoint, rejoin, or create lag. The key line offers it, and its key acts on the step's node
-//! where it can do nothing with the selected one.
+//! The natural next step in the sandbox: fail over, repoint, rejoin, or create lag. The key line offers it, and its key
+//! acts on the step's node where it can do nothing with the selected one.
+
+use replab_model::commands::HandoverCommand;
+use replab_model::commands::admit::check_admission;
+use replab_model::{Model, Node, NodeName};
 
 use crate::keys::Key;
-use crate::model::commands::HandoverCommand;
-use crate::model::commands::admit::check_admission;
-use crate::model::{Model, Node, NodeName};
 
 /// A key of `bindings::TABLE` that leads on from the present state.
-pub(in crate::ui) struct NextStep<'a> {
+pub(crate) struct NextStep<'a> {
     pub key: Key,
     /// What it does, in one word.
     pub verb: &'static str,
@@ -33,76 +34,104 @@ fn repair_group<'a>(key: char, verb: &'static str) -> NextStep<'a> {
     }
 }
 
-/// The next steps, the most urgent first, each with another key. A lesson has its own.
-pub(in crate::ui) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
-    let Some(primary) = model.group.primary_node().filter(|_| model.shared.script.is_none()) else {
+/// The next steps, the most urgent first, each with a different key. Empty in a lesson, which has its own steps.
+pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
+    if model.shared.script.is_some() {
+        return Vec::new();
+    }
+    let Some(primary) = model.group.primary_node() else {
         return Vec::new();
     };
-    let others = || {
-        model
-            .group
-            .nodes
-            .iter()
-            .filter(|n| n.name != primary.name && n.phase.is_none())
-    };
+
     if let Some(election) = model.waiting_election() {
-        let awaited = others().find(|n| n.is_down() && election.waits_for.iter().any(|name| name == n.name.as_str()));
-        return awaited.map(|node| repair('o', "start", node)).into_iter().collect();
+        let is_awaited = |node: &Node| election.waits_for.iter().any(|name| name == node.name.as_str());
+        return match idle_others(model, primary).find(|node| node.is_down() && is_awaited(node)) {
+            Some(node) => vec![repair('o', "start", node)],
+            None => Vec::new(),
+        };
     }
+
     if has_failed(primary) {
-        let can = check_admission(model, &HandoverCommand::Failover { allow_loss: false }.into()).is_ok();
-        return can.then_some(repair_group('O', "failover")).into_iter().collect();
+        let failover = HandoverCommand::Failover { allow_loss: false }.into();
+        return match check_admission(model, &failover) {
+            Ok(()) => vec![repair_group('O', "failover")],
+            Err(_) => Vec::new(),
+        };
     }
+
     if model.primary_may_change() {
         return Vec::new();
     }
-    // Two primaries: the old one must end before it can rejoin.
-    let rival = model
-        .group
-        .rival_primaries()
-        .next()
-        .map(|node| repair('k', "kill", node));
+
+    let mut steps = repairs_after_promotion(model, primary);
+    if steps.is_empty()
+        && let Some(step) = replay_step(model, primary)
+    {
+        steps.push(step);
+    }
+    steps
+}
+
+/// The nodes other than the primary on which no operation is running.
+fn idle_others<'a>(model: Model<'a>, primary: &'a Node) -> impl Iterator<Item = &'a Node> {
+    let nodes = model.group.nodes.iter();
+    nodes.filter(|node| node.name != primary.name && node.phase.is_none())
+}
+
+/// The steps that make the other nodes follow the primary again.
+fn repairs_after_promotion<'a>(model: Model<'a>, primary: &'a Node) -> Vec<NextStep<'a>> {
     let is_replaced = |node: &Node| node.is_primary() && node.name != primary.name;
     let follows_replaced = |node: &Node| node.is_standby() && model.upstream_of(node).is_some_and(is_replaced);
     let is_orphan = |node: &Node| follows_replaced(node) || model.upstream_of(node).is_some_and(Node::is_down);
-    let repoint =
-        others().find(|n| n.is_responding() && n.is_standby() && is_orphan(n) && model.can_follow(n, primary));
-    let has_left = |node: &Node| {
-        (is_replaced(node)
-            && node.is_down()
-            && node.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier)
-            || node.reported.forked
-            || (follows_replaced(node) && !model.can_follow(node, primary))
+    let to_repoint = idle_others(model, primary)
+        .find(|node| node.is_responding() && node.is_standby() && is_orphan(node) && model.can_follow(node, primary));
+
+    let needs_rejoin = |node: &Node| {
+        let is_same_cluster = node.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
+        let is_old_primary = is_replaced(node) && node.is_down() && is_same_cluster;
+        is_old_primary || node.reported.forked || (follows_replaced(node) && !model.can_follow(node, primary))
     };
-    let rejoin = others().find(|n| !n.is_frozen() && has_left(n));
-    // Neither works across a cut.
-    let is_cut = |node: &&Node| model.is_link_cut(&node.name, &primary.name);
-    let heal = repoint
-        .filter(is_cut)
-        .or(rejoin.filter(is_cut))
-        .map(|_| repair_group('B', "heal all"));
-    let repoint = repoint.filter(|n| !is_cut(n)).map(|n| repair('F', "repoint", n));
-    let repairs = [
-        rival,
-        repoint,
-        heal,
-        rejoin.filter(|n| !is_cut(n)).map(|n| repair('j', "rejoin", n)),
-    ];
-    let mut steps: Vec<NextStep> = repairs.into_iter().flatten().collect();
-    if steps.is_empty() {
-        let standbys = || others().filter(|n| n.is_responding() && n.is_standby());
-        let is_healthy = |_: &&Node| model.faults().is_empty() && !model.has_blocked_commits();
-        let paused = standbys()
-            .find(|n| n.paused_by_user && !n.is_at_recovery_target())
-            .map(|n| repair('z', "resume", n));
-        steps.extend(paused.or_else(|| {
-            standbys().next().filter(is_healthy).map(|n| NextStep {
-                repairs: false,
-                ..repair('z', "lag", n)
-            })
-        }));
+    let to_rejoin = idle_others(model, primary).find(|node| !node.is_frozen() && needs_rejoin(node));
+
+    // Of two primaries, the old one must end before it can rejoin.
+    let mut steps = Vec::new();
+    if let Some(rival) = model.group.rival_primaries().next() {
+        steps.push(repair('k', "kill", rival));
+    }
+
+    // Neither repointing nor rejoining works across a cut.
+    let is_cut = |node: &Node| model.is_link_cut(&node.name, &primary.name);
+    if let Some(node) = to_repoint
+        && !is_cut(node)
+    {
+        steps.push(repair('F', "repoint", node));
+    }
+    if to_repoint.is_some_and(is_cut) || to_rejoin.is_some_and(is_cut) {
+        steps.push(repair_group('B', "heal all"));
+    }
+    if let Some(node) = to_rejoin
+        && !is_cut(node)
+    {
+        steps.push(repair('j', "rejoin", node));
     }
     steps
+}
+
+/// Offers to resume a replay that the user has paused; or, in a healthy cluster, to pause one and so create lag.
+fn replay_step<'a>(model: Model<'a>, primary: &'a Node) -> Option<NextStep<'a>> {
+    let standbys = || idle_others(model, primary).filter(|node| node.is_responding() && node.is_standby());
+    if let Some(paused) = standbys().find(|node| node.paused_by_user && !node.is_at_recovery_target()) {
+        return Some(repair('z', "resume", paused));
+    }
+
+    let standby = standbys().next()?;
+    if !model.faults().is_empty() || model.has_blocked_commits() {
+        return None;
+    }
+    Some(NextStep {
+        repairs: false,
+        ..repair('z', "lag", standby)
+    })
 }
 
 /// Whether a node is down, frozen, or has missed more than one sample.

@@ -1,13 +1,14 @@
 //! The screen without a lesson: as many panels as fit, and tabs for the others.
 //!
-//! "Commits waiting" has a pane only while commits wait. Otherwise it is a tab, and the graphs and the timeline have its space.
+//! "Commits waiting" has a pane only while commits wait. Otherwise it is a tab, and the graphs and the timeline have
+//! its space.
 
 use ratatui::layout::Rect;
 
-use crate::ui::layout::{PaneAllocator, split_columns, split_rows};
-use crate::ui::pane::Pane;
-use crate::ui::subscriptions;
-use crate::ui::view::Panel;
+use crate::layout::{PaneAllocator, split_columns, split_rows};
+use crate::pane::Pane;
+use crate::subscriptions;
+use crate::view::Panel;
 
 /// Lines of a graph at least, and of a panel that the user asked for.
 const GRAPH_HEIGHT: u16 = 8;
@@ -17,45 +18,53 @@ impl PaneAllocator<'_> {
     pub(super) fn lay_out_wide(&mut self, body: Rect) {
         let (upper, foot) = split_rows(body, body.height - (body.height / 6).clamp(7, 14));
         self.place_panel(Panel::Journal, foot);
+
         // The cluster panel is wider where it shows several groups.
         let (share, widest) = if self.has_groups() { (47, 110) } else { (38, 76) };
         let (mut left, right) = split_columns(upper, (body.width * share / 100).clamp(46, widest));
         let nodes = self.model.nodes.len() as u16;
+
         // The writes are on the left if that leaves the cluster its drawing, or a line for each node.
         if left.height >= (nodes + 18).max(32) && !self.has_groups() {
-            let writes;
-            (left, writes) = split_rows(
-                left,
-                left.height - if self.model.verification.is_some() { 11 } else { 7 },
-            );
+            let writes_height = if self.model.verification.is_some() { 11 } else { 7 };
+            let (above, writes) = split_rows(left, left.height - writes_height);
             self.place_panel(Panel::Writes, writes);
+            left = above;
         }
-        let (cluster, words) = split_rows(left, left.height - if upper.height < 24 { 6 } else { 8 });
+
+        let words_height = if upper.height < 24 { 6 } else { 8 };
+        let (cluster, words) = split_rows(left, left.height - words_height);
         self.place_panel(Panel::Cluster, cluster);
         self.place_panel(Panel::Words, words);
-        let (standbys, table) = (nodes.saturating_sub(1), subscriptions::table_height(self.model));
+
         // Without standbys there are only subscriptions.
-        let wanted = table
-            + if standbys == 0 && table > 0 {
-                2
-            } else {
-                standbys.max(1) * 2 + 4
-            };
+        let standbys = nodes.saturating_sub(1);
+        let table = subscriptions::table_height(self.model);
+        let wanted = if standbys == 0 && table > 0 {
+            table + 2
+        } else {
+            table + standbys.max(1) * 2 + 4
+        };
+
         // A line for each standby comes before the graphs.
         let least = (standbys + table + 3).min(right.height.saturating_sub(GRAPH_HEIGHT + 5));
         let (replication, rest) = split_rows(right, wanted.min((right.height * 40 / 100).max(least)));
         self.place_panel(Panel::Replication, replication);
+
         // A trace needs a line for each message.
         if self.view.focus == Panel::Trace {
             return self.place_other_panels(rest);
         }
+
         let rest = self.place_writes_and_waiting_commits(rest);
         self.place_graphs(rest);
     }
 
-    /// One row for those of them that have no pane yet and something to say. Returns the area below it.
+    /// Gives one row to the writes, unless they have a pane already, and to the waiting commits, if there are any.
+    /// Returns the area below it.
     fn place_writes_and_waiting_commits(&mut self, area: Rect) -> Rect {
-        let (needs_writes, needs_commits) = (!self.is_placed(Panel::Writes), self.has_waiting_commits());
+        let needs_writes = !self.is_placed(Panel::Writes);
+        let needs_commits = self.has_waiting_commits();
         let lines = match (needs_writes, needs_commits) {
             (_, true) => 8,
             (true, false) if self.model.verification.is_some() => 9,
@@ -63,10 +72,15 @@ impl PaneAllocator<'_> {
             (false, false) => return area,
         };
         let (row, rest) = split_rows(area, lines.min(area.height.saturating_sub(GRAPH_HEIGHT).max(5)));
-        let (writes, commits) = split_columns(
-            row,
-            row.width * u16::from(needs_writes) / (1 + u16::from(needs_commits)),
-        );
+
+        let writes_width = if !needs_writes {
+            0
+        } else if needs_commits {
+            row.width / 2
+        } else {
+            row.width
+        };
+        let (writes, commits) = split_columns(row, writes_width);
         for (panel, area) in [(Panel::Writes, writes), (Panel::Commits, commits)] {
             if !area.is_empty() {
                 self.place_panel(panel, area);
@@ -77,16 +91,15 @@ impl PaneAllocator<'_> {
 
     /// The timeline and the graphs, one below the other so that they share their time axis. The last pane has the tabs.
     fn place_graphs(&mut self, mut area: Rect) {
-        let last = if self.requested_panels().next().is_some() {
+        let last_pane_height = if self.requested_panels().next().is_some() {
             REQUESTED_HEIGHT
         } else {
             GRAPH_HEIGHT
         };
+
         for panel in [Panel::Timeline, Panel::Lag, Panel::Latency] {
-            let (wanted, free) = (
-                panel.wanted_height(self.model).unwrap_or_default(),
-                area.height.saturating_sub(last),
-            );
+            let wanted = panel.wanted_height(self.model).unwrap_or_default();
+            let free = area.height.saturating_sub(last_pane_height);
             let lines = if panel == Panel::Timeline {
                 wanted
             } else {
@@ -95,38 +108,46 @@ impl PaneAllocator<'_> {
             if lines > free {
                 break;
             }
-            let own;
-            (own, area) = split_rows(area, lines);
-            self.place_panel(panel, own);
+
+            let (pane, below) = split_rows(area, lines);
+            self.place_panel(panel, pane);
+            area = below;
         }
+
         self.place_other_panels(area);
     }
 
     pub(super) fn lay_out_medium(&mut self, body: Rect) {
-        // Boxes and lag bars take two lines for each standby. They get one more line where that is enough, unless a verdict needs it.
-        let (usual, wanted) = (body.height * 40 / 100, self.model.nodes.len() as u16 * 2 + 1);
+        // Boxes and lag bars take two lines for each standby. They get one more line where that is enough, unless a
+        // verdict needs it.
+        let usual = body.height * 40 / 100;
+        let wanted = self.model.nodes.len() as u16 * 2 + 1;
         let grows = wanted == usual + 1 && self.model.verification.is_none() && !self.has_groups();
-        let (upper, rest) = split_rows(body, usual + u16::from(grows));
-        // Side-by-side boxes need more width than a list; the subscriptions of several groups need the area next to them.
-        let (cluster, replication) = split_columns(upper, upper.width * if self.has_groups() { 43 } else { 45 } / 100);
+        let (upper, rest) = split_rows(body, if grows { wanted } else { usual });
+
+        // Side-by-side boxes need more width than a list; the subscriptions of several groups need the area next to
+        // them.
+        let share = if self.has_groups() { 43 } else { 45 };
+        let (cluster, replication) = split_columns(upper, upper.width * share / 100);
         self.place_panel(Panel::Cluster, cluster);
         self.place_panel(Panel::Replication, replication);
+
         let front = self.view.last_focused_panel(&self.unplaced_panels());
         if front.is_some_and(|panel| panel.is_diagram() || panel == Panel::Rows) {
             return self.place_other_panels(rest);
         }
+
         let (middle, rest) = split_rows(rest, rest.height.div_ceil(2));
         let (words, beside) = split_columns(middle, body.width * 48 / 100);
         self.place_panel(Panel::Words, words);
+
         let has_lag = self.model.nodes.len() > 1;
-        self.place_panel(
-            if has_lag && !self.has_waiting_commits() {
-                Panel::Lag
-            } else {
-                Panel::Commits
-            },
-            beside,
-        );
+        let panel = if has_lag && !self.has_waiting_commits() {
+            Panel::Lag
+        } else {
+            Panel::Commits
+        };
+        self.place_panel(panel, beside);
         self.place_other_panels(rest);
     }
 

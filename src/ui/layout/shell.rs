@@ -2,15 +2,17 @@
 
 use ratatui::layout::Rect;
 
-use crate::ui::layout::lesson::panels_of;
-use crate::ui::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
-use crate::ui::lesson;
-use crate::ui::view::Panel;
-use crate::ui::widgets::{skip_top_rows, top_rows};
+use crate::layout::lesson::panels_of;
+use crate::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
+use crate::lesson;
+use crate::view::Panel;
+use crate::widgets::{skip_top_rows, top_rows};
 
-/// Lines of the shell's pane with its title: usually, where the lesson needs the others, and while it doesn't have the keys.
+/// Lines of the shell's pane with its title.
 const SHELL_USUAL: u16 = 7;
+/// The same when the lesson's text needs the other lines.
 const SHELL_SQUEEZED: u16 = 5;
+/// The same while the shell doesn't have the keys.
 const SHELL_UNFOCUSED: u16 = 3;
 
 /// Lines of a table with its frame, beside the cluster's drawing.
@@ -20,7 +22,7 @@ const TABLE_HEIGHT: u16 = 7;
 const COMMAND_WIDTH: u16 = 80;
 
 impl PaneAllocator<'_> {
-    /// A shell that isn't in use gives way to a recipe, and to a panel that the text points at.
+    /// A shell that isn't in use is hidden in favour of a recipe, or of a panel that the text points at.
     pub(super) fn shows_shell(&self, body: Rect) -> bool {
         if self.view.shown_shell().is_none() {
             return false;
@@ -49,22 +51,22 @@ impl PaneAllocator<'_> {
             self.lay_out_cluster_and_panel(upper);
         }
 
-        let (text, shell) = split_columns(
-            rest,
-            if has_lesson {
-                COMMAND_WIDTH.max(body.width * 40 / 100)
-            } else {
-                0
-            },
-        );
+        let text_width = if has_lesson {
+            COMMAND_WIDTH.max(body.width * 40 / 100)
+        } else {
+            0
+        };
+        let (text, shell) = split_columns(rest, text_width);
         if has_lesson {
             self.place_panel(Panel::Lesson, text);
         }
+
         self.place_panel(Panel::Shell, shell);
         self.terminal_rows = shell.height.saturating_sub(1);
     }
 
-    /// The commands to type come first, then a few lines of the shell, then the panel that the text points at, then the cluster.
+    /// Puts the cluster, the text and the shell one below the other. Lines go first to the commands to type, then to a
+    /// few lines of the shell, then to the panel that the text points at, then to the cluster.
     fn stack_lesson_and_shell(&mut self, body: Rect) {
         let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
         let is_tight = body.height < 28;
@@ -73,12 +75,14 @@ impl PaneAllocator<'_> {
         } else {
             (nodes * 2 + 2).clamp(6, body.height / 3)
         };
-        // On a small screen the lesson's title lies on the lower border of the panel above.
+
+        // On a small screen the lesson's title lies on the lower border of the panel above: one line overlaps.
         let overlap = u16::from(is_tight);
 
         // The terminal's size doesn't depend on the text, so that its programs rarely redraw.
         let below = body.height + overlap - cluster;
-        let usual = (below * if is_tight { 42 } else { 50 } / 100).max(SHELL_USUAL.min(below / 2));
+        let shell_percent = if is_tight { 42 } else { 50 };
+        let usual = (below * shell_percent / 100).max(SHELL_USUAL.min(below / 2));
         self.terminal_rows = usual.saturating_sub(1);
         let least = match self.view.focused_shell() {
             Some(shell) if shell.terminal().alternate_screen() => usual,
@@ -95,7 +99,7 @@ impl PaneAllocator<'_> {
             Some(lines) if lines <= spare && body.width >= 78 => {
                 let lines = lines.max(cluster.min(spare));
                 self.lay_out_cluster_and_panel(top_rows(body, lines));
-                // The border has the label "look here".
+                // The lower border has the label "look here", so the lesson's title covers it only if no line is spare.
                 skip_top_rows(body, if lines < spare { lines } else { lines - overlap })
             }
             _ if cluster > spare => {
@@ -117,8 +121,8 @@ impl PaneAllocator<'_> {
         } else {
             lesson::needed_height(rest, self.model, self.view)
         };
-        let shell = rest.height.saturating_sub(wanted).clamp(least.min(usual), usual);
-        let (text, shell) = split_rows(rest, rest.height.saturating_sub(shell));
+        let shell_height = rest.height.saturating_sub(wanted).clamp(least.min(usual), usual);
+        let (text, shell) = split_rows(rest, rest.height.saturating_sub(shell_height));
         self.place_panel(Panel::Lesson, text);
         self.place_panel(Panel::Shell, shell);
     }

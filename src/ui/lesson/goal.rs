@@ -1,8 +1,9 @@
 //! The live goal of a task, or of a turn that is typed in a shell.
 
-use crate::model::Model;
-use crate::model::lessons::script::Script;
-use crate::ui::view::View;
+use replab_model::Model;
+use replab_model::lessons::script::Script;
+
+use crate::view::View;
 
 /// The parts of the goal, each with whether it is reached. Empty if the learner has no goal now.
 pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, String)> {
@@ -11,13 +12,13 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
     if !(script.has_open_task() || is_in_turn) {
         return Vec::new();
     }
+
     if let Some(feedback) = &script.goal.feedback {
-        let sentences = [Some(feedback.clone()), script.describe_failed_start(model)];
-        return sentences
-            .into_iter()
-            .flatten()
-            .map(|sentence| (false, sentence))
-            .collect();
+        let mut sentences = vec![(false, feedback.clone())];
+        if let Some(failure) = script.describe_failed_start(model) {
+            sentences.push((false, failure));
+        }
+        return sentences;
     }
 
     if is_in_turn {

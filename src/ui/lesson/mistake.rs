@@ -2,13 +2,13 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
+use replab_model::Model;
+use replab_model::lessons::script::{Mistake, MistakeKind, Script};
 
-use crate::model::Model;
-use crate::model::lessons::script::{Mistake, MistakeKind, Script};
-use crate::ui::lesson::next::badged_lines;
-use crate::ui::theme::Theme;
-use crate::ui::view::{Medium, View};
-use crate::ui::{prose, widgets};
+use crate::lesson::next::badged_lines;
+use crate::theme::Theme;
+use crate::view::{Medium, View};
+use crate::{prose, widgets};
 
 /// What has happened, and its cost. None if the lesson's text applies.
 pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Theme) -> Option<Vec<Line<'static>>> {
@@ -18,11 +18,8 @@ pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Th
             return None;
         }
         let command = script.suspending_command(now)?;
-        return Some(prose::wrap(
-            &format!("The lesson's text no longer holds after {command}."),
-            theme.warn,
-            width,
-        ));
+        let text = format!("The lesson's text no longer holds after {command}.");
+        return Some(prose::wrap(&text, theme.warn, width));
     };
 
     let mut lines = prose::wrap_spans(&[span!(theme.bad.bold(); "✖ {}", mistake.describe())], width, 2);
@@ -38,15 +35,12 @@ pub(super) fn offer_lines(mistake: &Mistake, width: usize, view: &View) -> Vec<L
     if view.medium != Medium::Terminal || view.past.is_some() {
         return Vec::new();
     }
-    let other_way = match &mistake.kind {
+
+    let alternative = match &mistake.kind {
         MistakeKind::Stopped(node) => format!(". Or start {node} again"),
         MistakeKind::Promoted(_) | MistakeKind::Forbidden(_) => String::new(),
     };
-    let text = format!(" rebuilds the lab, and you try again{other_way}");
-    badged_lines(
-        widgets::badge("Space", view.theme.badge_good),
-        &text,
-        width,
-        &view.theme,
-    )
+    let text = format!(" rebuilds the lab, and you try again{alternative}");
+    let badge = widgets::badge("Space", view.theme.badge_good);
+    badged_lines(badge, &text, width, &view.theme)
 }

@@ -3,17 +3,17 @@
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::commands::Command;
+use replab_model::lessons::script::{Script, StepKind, StepProgress};
+use replab_model::{Model, Stamp};
 
-use crate::model::commands::Command;
-use crate::model::lessons::script::{Script, StepKind, StepProgress};
-use crate::model::{Model, Stamp};
-use crate::ui::bindings::binding::KeyCategory;
-use crate::ui::bindings::instructions::binding_by_label;
-use crate::ui::lesson::turn;
-use crate::ui::theme::Theme;
-use crate::ui::view::{Medium, View};
-use crate::ui::widgets::{self, spinner_frame};
-use crate::ui::{metrics, prose};
+use crate::bindings::binding::KeyCategory;
+use crate::bindings::instructions::binding_by_label;
+use crate::lesson::turn;
+use crate::theme::Theme;
+use crate::view::{Medium, View};
+use crate::widgets::{self, spinner_frame};
+use crate::{metrics, prose};
 
 /// The panel's last lines.
 pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
@@ -26,59 +26,65 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
     if view.medium != Medium::Terminal && waits_for_keys {
         return Vec::new();
     }
+
     if view.past.is_some() && waits_for_keys {
         return vec![Line::styled(
             "past state: the keys below seek in time, not in the lesson",
             theme.dim,
         )];
     }
+
     if script.reread.is_none() {
         if let Some(command) = script.suspending_command(model.shared.now) {
             let text = format!(" resets the lab for the lesson: you ran `{command}`");
             return badged_lines(widgets::badge("Space", theme.badge_good), &text, width, theme);
         }
+
         if script.is_learners_turn() && script.goal.is_already_reached {
             return vec![prompt_line("Space", " continues: this is done already", "", theme)];
         }
+
         if let Some(why) = &script.goal.dead_end {
-            return badged_lines(
-                widgets::badge("✖", theme.badge_bad),
-                &format!(" {why}: `[` restarts the chapter"),
-                width,
-                theme,
-            );
+            let text = format!(" {why}: `[` restarts the chapter");
+            return badged_lines(widgets::badge("✖", theme.badge_bad), &text, width, theme);
         }
+
         let turn = turn::lines(script, model, width, view);
         if !turn.is_empty() {
             return turn;
         }
     }
-    let tool = script
-        .displayed_text_step()
-        .and_then(|step| binding_by_label(step.tool.as_ref()?));
-    let tool = tool.filter(|_| matches!(script.progress, StepProgress::Reading(_)) && script.reread.is_none());
-    let mut lines = tool.map_or_else(Vec::new, |row| {
+
+    let mut lines = Vec::new();
+    let is_reading = matches!(script.progress, StepProgress::Reading(_)) && script.reread.is_none();
+    if is_reading
+        && let Some(step) = script.displayed_text_step()
+        && let Some(tool) = &step.tool
+        && let Some(row) = binding_by_label(tool)
+    {
         let on = if row.group == KeyCategory::Node {
             " on the selected server"
         } else {
             ""
         };
-        badged_lines(
-            Span::styled("Try ", theme.strong),
-            &format!("`{}`{on}: {}", row.keys[0], row.help),
-            width,
-            theme,
-        )
-    });
+        let text = format!("`{}`{on}: {}", row.keys[0], row.help);
+        lines = badged_lines(Span::styled("Try ", theme.strong), &text, width, theme);
+    }
     lines.push(progress_line(script, model, width, view));
     lines
 }
 
 /// Text after a badge; what is between backticks is a key, or to be typed.
 pub(super) fn badged_lines(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let parts = text.split('`').enumerate();
-    let spans = parts.map(|(n, part)| Span::styled(part, if n % 2 == 1 { theme.key } else { Style::new() }));
-    prose::wrap_spans(&std::iter::once(badge).chain(spans).collect::<Vec<_>>(), width, 1)
+    let mut spans = vec![badge];
+    for (n, part) in text.split('`').enumerate() {
+        let is_in_backticks = n % 2 == 1;
+        spans.push(Span::styled(
+            part,
+            if is_in_backticks { theme.key } else { Style::new() },
+        ));
+    }
+    prose::wrap_spans(&spans, width, 1)
 }
 
 fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {
@@ -86,15 +92,15 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
     if script.reread.is_some() {
         return prompt_line("Space", " continues towards the current text", "", theme);
     }
+
     let spin = spinner_frame(model.shared.now);
-    if script
-        .jump
-        .as_ref()
-        .is_some_and(|j| script.at < j.to || j.reset.is_none())
+    if let Some(jump) = &script.jump
+        && (script.at < jump.to || jump.reset.is_none())
     {
         let text = format!("{spin} rebuilding the cluster, and repeating the earlier steps");
         return prose::clipped_line(&text, theme.info, width);
     }
+
     let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));
     let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
@@ -112,18 +118,12 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             return continue_prompt_line(script, model, width_for_keys, theme);
         }
         (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {
-            format!(
-                "{}  {}",
-                commands.get(*index).map(Command::as_typed).unwrap_or_default(),
-                age(since)
-            )
+            let command = commands.get(*index).map(Command::as_typed).unwrap_or_default();
+            format!("{command}  {}", age(since))
         }
         (Some(StepKind::Together(commands)), StepProgress::Running { since, .. }) => {
-            format!(
-                "{}  {}",
-                commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
-                age(since)
-            )
+            let commands: Vec<String> = commands.iter().map(ToString::to_string).collect();
+            format!("{}  {}", commands.join("; "), age(since))
         }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
         (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
@@ -158,10 +158,13 @@ fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static>
     } else {
         ""
     };
-    let text = match script.current_step() {
-        _ if width < 60 => "",
-        Some(step) if step.shell_only => " until the goal is reached, by shell and SQL",
-        _ => " until the goal is reached   : types a command",
+
+    let text = if width < 60 {
+        ""
+    } else if script.current_step().is_some_and(|step| step.shell_only) {
+        " until the goal is reached, by shell and SQL"
+    } else {
+        " until the goal is reached   : types a command"
     };
     prompt_line("Your turn", text, help, theme)
 }
@@ -170,7 +173,7 @@ fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &The
     let left = script
         .autoplay_left_and_total_ms(model.shared.now)
         .map(|(left, _)| left.div_ceil(1_000));
-    let (badge, text, more) = match left {
+    let (badge, text, other_keys) = match left {
         Some(left) => (
             "auto",
             format!(" continues in {left} s"),
@@ -178,7 +181,7 @@ fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &The
         ),
         None => ("Space", " continues".to_owned(), "   A: autoplay   C: all steps"),
     };
-    prompt_line(badge, &text, if width >= 50 { more } else { "" }, theme)
+    prompt_line(badge, &text, if width >= 50 { other_keys } else { "" }, theme)
 }
 
 /// What is waited for as a badge, what it does, and other keys.

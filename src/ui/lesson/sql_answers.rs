@@ -2,11 +2,11 @@
 
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
+use replab_model::lessons::script::{Script, summarize_result};
+use replab_model::{Model, NodeName};
 
-use crate::model::lessons::script::{Script, summarize_result};
-use crate::model::{Model, NodeName};
-use crate::ui::prose::{self, collapse_whitespace};
-use crate::ui::theme::Theme;
+use crate::prose::{self, collapse_whitespace};
+use crate::theme::Theme;
 
 /// A statement, and its answer from each server that was asked.
 #[derive(PartialEq)]
@@ -34,35 +34,37 @@ pub struct ExecutedSql {
 
 pub(super) fn executed_statements(script: &Script, model: Model) -> Vec<ExecutedSql> {
     let answer = |answer: &NodeResult<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
-    let ran = |row: StatementRow| ExecutedSql {
+    let to_executed = |row: StatementRow| ExecutedSql {
         statement: row.statement.trim().into(),
         answers: row.answers.iter().map(answer).collect(),
     };
-    statement_rows(script, model).into_iter().map(ran).collect()
+    statement_rows(script, model).into_iter().map(to_executed).collect()
 }
 
-/// The same statement on several servers is one row, and so is one that got the same answer twice. Answers that a reset has dropped are
-/// left out.
+/// The same statement on several servers is one row, and so is one that got the same answer twice. Answers that a reset
+/// has dropped are left out.
 fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
     let mut rows: Vec<StatementRow<'a>> = Vec::new();
-    for one in script.statements_before_shown_text() {
-        let (node, statement) = (&one.sql.node, one.sql.text.as_str());
-        let answer = match model.shared.sql_results.get(&one.op) {
-            Some(got) => {
-                let is_empty = got.error.is_none() && !got.columns.is_empty() && got.rows.is_empty();
+    for executed in script.statements_before_shown_text() {
+        let node = &executed.sql.node;
+        let statement = executed.sql.text.as_str();
+        let answer = match model.shared.sql_results.get(&executed.op) {
+            Some(result) => {
+                let is_empty = result.error.is_none() && !result.columns.is_empty() && result.rows.is_empty();
                 let text = if is_empty {
                     "no rows".to_owned()
                 } else {
-                    collapse_whitespace(&summarize_result(got))
+                    collapse_whitespace(&summarize_result(result))
                 };
+
                 NodeResult {
                     node,
                     text,
-                    is_error: got.error.is_some(),
-                    has_rows: !got.columns.is_empty(),
+                    is_error: result.error.is_some(),
+                    has_rows: !result.columns.is_empty(),
                 }
             }
-            None if model.shared.ops.contains_key(&one.op) => NodeResult {
+            None if model.shared.ops.contains_key(&executed.op) => NodeResult {
                 node,
                 text: "no answer yet".to_owned(),
                 is_error: false,
@@ -70,25 +72,26 @@ fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>>
             },
             None => continue,
         };
-        let same =
-            |row: &&mut StatementRow<'_>| row.statement == statement && row.answers.iter().all(|a| a.node != node);
-        match rows.last_mut().filter(same) {
-            Some(row) => row.answers.push(answer),
-            None => {
-                let row = StatementRow {
-                    statement,
-                    answers: vec![answer],
-                };
-                rows.retain(|before| *before != row);
-                rows.push(row);
-            }
+
+        if let Some(last) = rows.last_mut()
+            && last.statement == statement
+            && last.answers.iter().all(|earlier| earlier.node != node)
+        {
+            last.answers.push(answer);
+        } else {
+            let row = StatementRow {
+                statement,
+                answers: vec![answer],
+            };
+            rows.retain(|earlier| *earlier != row);
+            rows.push(row);
         }
     }
     rows
 }
 
-/// The statements with their answers, in so many lines at most. When space is short, statements are clipped before their answers, and
-/// statements without rows go first.
+/// The statements with their answers, in at most `max_lines`. When space is short, statements are clipped before
+/// their answers, and statements without rows are the first to be left out.
 pub(super) fn statement_lines(
     script: &Script,
     model: Model,
@@ -100,35 +103,43 @@ pub(super) fn statement_lines(
     if whole.len() <= max_lines {
         return whole;
     }
+
     while rows.len() > max_lines {
         let bare = rows
             .iter()
             .position(|row| row.answers.iter().all(|answer| !answer.has_rows && !answer.is_error));
         rows.remove(bare.unwrap_or(0));
     }
+
     rows.iter().map(|row| row.clipped_line(width, theme)).collect()
 }
 
 impl StatementRow<'_> {
-    /// One server's name stands before its statement, those of several before their answers.
+    /// The spans before the statement and those after it. The name of a single server stands before the statement;
+    /// those of several stand before their answers.
     fn statement_and_answer_spans(&self, theme: &Theme) -> (Vec<Span<'static>>, Vec<Span<'static>>) {
-        let name = |answer: &NodeResult<'_>| span!(theme.key; "{}: ", answer.node);
-        let is_one = self.answers.len() == 1;
-        let before = self.answers.iter().filter(|_| is_one).map(name).collect();
+        let mut before = Vec::new();
         let mut after = vec![Span::styled("→ ", theme.dim)];
         for (n, answer) in self.answers.iter().enumerate() {
-            after.extend((n > 0).then(|| Span::raw("   ")));
-            after.extend((!is_one).then(|| name(answer)));
+            if n > 0 {
+                after.push(Span::raw("   "));
+            }
+
+            let name = span!(theme.key; "{}: ", answer.node);
+            if self.answers.len() == 1 {
+                before.push(name);
+            } else {
+                after.push(name);
+            }
+
             // A function that returns void gives an empty value.
             let text = if answer.text.is_empty() {
                 "(empty)".to_owned()
             } else {
                 answer.text.clone()
             };
-            after.push(Span::styled(
-                text,
-                if answer.is_error { theme.warn } else { theme.strong },
-            ));
+            let style = if answer.is_error { theme.warn } else { theme.strong };
+            after.push(Span::styled(text, style));
         }
         (before, after)
     }
@@ -142,6 +153,7 @@ impl StatementRow<'_> {
             all.extend(after);
             return vec![Line::from(all)];
         }
+
         let below: Vec<Span<'_>> = std::iter::once(Span::raw("  ")).chain(after).collect();
         let mut lines = prose::wrap_spans(&all, width, 4);
         lines.extend(prose::wrap_spans(&below, width, 4));
@@ -152,15 +164,14 @@ impl StatementRow<'_> {
     fn clipped_line(&self, width: usize, theme: &Theme) -> Line<'static> {
         let (mut all, after) = self.statement_and_answer_spans(theme);
         let taken = prose::width_of(&all) + prose::width_of(&after);
-        let least = if self.answers.iter().any(|answer| answer.is_error) {
+        let min_statement_width = if self.answers.iter().any(|answer| answer.is_error) {
             width / 2
         } else {
             width / 5
         };
-        let statement = prose::clip(
-            &collapse_whitespace(self.statement),
-            width.saturating_sub(taken + 1).max(least),
-        );
+        let statement_width = width.saturating_sub(taken + 1).max(min_statement_width);
+
+        let statement = prose::clip(&collapse_whitespace(self.statement), statement_width);
         all.push(Span::styled(statement + " ", theme.code));
         all.extend(after);
         let mut line = Line::from(all);
@@ -172,15 +183,16 @@ impl StatementRow<'_> {
 }
 
 /// The statements to be copied, each with its servers in a comment; None where the lesson shows none.
-pub(in crate::ui) fn to_copy(model: Model) -> Option<String> {
+pub(crate) fn to_copy(model: Model) -> Option<String> {
     let rows = statement_rows(model.shared.script.as_ref()?, model);
-    let one = |row: &StatementRow<'_>| {
+    if rows.is_empty() {
+        return None;
+    }
+
+    let with_comment = |row: &StatementRow<'_>| {
         let nodes: Vec<&str> = row.answers.iter().map(|answer| answer.node.as_str()).collect();
-        format!(
-            "-- on {}\n{};",
-            nodes.join(", "),
-            row.statement.trim_end_matches([';', ' ', '\n'])
-        )
+        let statement = row.statement.trim_end_matches([';', ' ', '\n']);
+        format!("-- on {}\n{statement};", nodes.join(", "))
     };
-    (!rows.is_empty()).then(|| rows.iter().map(one).collect::<Vec<_>>().join("\n"))
+    Some(rows.iter().map(with_comment).collect::<Vec<_>>().join("\n"))
 }

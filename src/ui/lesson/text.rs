@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
-use crate::model::Model;
-use crate::model::lessons::script::{QuizQuestion, Script, StepKind, without_predictions};
-use crate::model::replication::sync_rule::UNKNOWN_STANDBY;
+use replab_model::Model;
+use replab_model::lessons::script::{QuizQuestion, Script, StepKind, without_predictions};
+use replab_model::replication::sync_rule::UNKNOWN_STANDBY;
 
-/// A sentence of the lab. While the lesson asks a question, it doesn't say what will happen next. While the cause of an
-/// incident is to be found, and no hint was taken, it doesn't name that cause.
-pub(in crate::ui) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, str> {
+/// One of the lab's sentences, without what would give away a lesson's answer. While the lesson asks a question, it
+/// doesn't say what will happen next. While the cause of an incident is to be found, and no hint was taken, it doesn't
+/// name that cause.
+pub(crate) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, str> {
     match &model.shared.script {
         Some(script) if script.is_awaiting_answer() => without_predictions(text).into(),
         Some(script) if script.first_visible_journal_entry() > 0 && script.hints == 0 => {
@@ -22,12 +23,9 @@ pub(in crate::ui) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, 
 }
 
 /// The choices of the present text, if it is a question, each with its digit.
-pub(in crate::ui) fn choices(script: &Script) -> impl Iterator<Item = (usize, &String)> {
-    (1..).zip(
-        current_question(script)
-            .into_iter()
-            .flat_map(|question| &question.choices),
-    )
+pub(crate) fn choices(script: &Script) -> impl Iterator<Item = (usize, &String)> {
+    let choices = current_question(script).map_or(&[][..], |question| &question.choices);
+    (1..).zip(choices)
 }
 
 /// The present text, if it is a question.
@@ -36,7 +34,7 @@ pub(super) fn current_question(script: &Script) -> Option<&QuizQuestion> {
 }
 
 /// The present text with its choices, in markdown.
-pub(in crate::ui) fn text(script: &Script) -> String {
+pub(crate) fn text(script: &Script) -> String {
     let choices: String = choices(script)
         .map(|(digit, choice)| format!("\n{digit}. {choice}"))
         .collect();
@@ -49,10 +47,16 @@ pub(super) fn current_narration(script: &Script) -> String {
     let Some(step) = script.displayed_text_step() else {
         return script.summary.clone();
     };
-    let present = script.current_step().filter(|_| script.reread.is_none());
-    let hints = present.into_iter().flat_map(|step| &step.hints).take(script.hints);
-    let hints: String = hints.map(|hint| format!("\n\n{}", as_hint(hint))).collect();
-    step_markdown(script, &step.kind) + &hints
+
+    let mut text = step_markdown(script, &step.kind);
+    if script.reread.is_none()
+        && let Some(current) = script.current_step()
+    {
+        for hint in current.hints.iter().take(script.hints) {
+            text += &format!("\n\n{}", as_hint(hint));
+        }
+    }
+    text
 }
 
 pub(super) fn as_hint(hint: &str) -> String {
@@ -63,16 +67,18 @@ fn step_markdown(script: &Script, kind: &StepKind) -> String {
     match kind {
         StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => text.clone(),
         StepKind::Ask(question) => question.text.clone(),
-        StepKind::Reveal(of) => {
-            let Some(question) = script.question_at_step(*of) else {
+        StepKind::Reveal(question_step) => {
+            let Some(question) = script.question_at_step(*question_step) else {
                 return String::new();
             };
+
             let right = question.correct_choice();
-            let verdict = match script.answers.get(of) {
+            let verdict = match script.answers.get(question_step) {
                 Some(n) if *n == question.answer => format!("✔ Right: **{right}**"),
                 Some(_) => format!("✖ Not quite. The answer is: **{right}**"),
                 None => format!("**{right}**"),
             };
+
             // The question isn't repeated: it was just answered, and Backspace shows it.
             format!("{verdict}\n\n{}", question.why)
         }

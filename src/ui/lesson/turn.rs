@@ -1,16 +1,16 @@
 //! "Your turn": what to press or to type, and the same with real commands.
 
 use ratatui::text::{Line, Span};
+use replab_model::commands::admit::check_admission;
+use replab_model::commands::{Command, ShellLine};
+use replab_model::lessons::script::{Script, Step};
+use replab_model::{Model, NodeName};
 
-use crate::model::commands::admit::check_admission;
-use crate::model::commands::{Command, ShellLine};
-use crate::model::lessons::script::{Script, Step};
-use crate::model::{Model, NodeName};
-use crate::ui::bindings::instructions::instructions_for;
-use crate::ui::lesson::next::badged_lines;
-use crate::ui::shell::NEXT_SHELL_KEY;
-use crate::ui::view::View;
-use crate::ui::{command_lines, metrics, prose, widgets};
+use crate::bindings::instructions::instructions_for;
+use crate::lesson::next::badged_lines;
+use crate::shell::NEXT_SHELL_KEY;
+use crate::view::View;
+use crate::{command_lines, metrics, prose, widgets};
 
 /// Outside the shell, real commands that take more lines than this are only announced.
 const BY_HAND_LINES_MAX: usize = 2;
@@ -20,6 +20,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
     if !script.is_learners_turn() {
         return Vec::new();
     }
+
     let turn = Turn {
         script,
         model,
@@ -35,9 +36,11 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
     let Some(wanted) = script.expected_command() else {
         return Vec::new();
     };
+
     match script.turn_by_hand(model) {
         Some(by_hand) if view.focused_shell().is_some() => {
-            turn.typed_commands(&by_hand.lines.into_iter().map(Command::from).collect::<Vec<_>>())
+            let commands: Vec<Command> = by_hand.lines.into_iter().map(Command::from).collect();
+            turn.typed_commands(&commands)
         }
         Some(by_hand) => [turn.lab_command(wanted), turn.by_hand(&by_hand.lines)].concat(),
         None => [turn.lab_command(wanted), turn.example(wanted)].concat(),
@@ -54,27 +57,19 @@ struct Turn<'a> {
 impl Turn<'_> {
     fn instruction(&self, text: &str) -> Vec<Line<'static>> {
         let theme = &self.view.theme;
-        badged_lines(
-            widgets::badge("Your turn", theme.badge_good),
-            &format!(" {text}"),
-            self.width,
-            theme,
-        )
+        let badge = widgets::badge("Your turn", theme.badge_good);
+        badged_lines(badge, &format!(" {text}"), self.width, theme)
     }
 
     fn labelled(&self, label: &'static str, text: &str) -> Vec<Line<'static>> {
-        badged_lines(
-            Span::styled(label, self.view.theme.strong),
-            text,
-            self.width,
-            &self.view.theme,
-        )
+        let theme = &self.view.theme;
+        badged_lines(Span::styled(label, theme.strong), text, self.width, theme)
     }
 
     /// What Space does now.
     fn alternative(&self) -> String {
         match &self.script.interfering_command {
-            Some(own) => format!("Or `Space` resets the lab to before `{own}`"),
+            Some(command) => format!("Or `Space` resets the lab to before `{command}`"),
             None => "Space: the lab does it".to_owned(),
         }
     }
@@ -84,12 +79,14 @@ impl Turn<'_> {
         if self.view.focused_shell().is_some() {
             return self.instruction(&format!("leave the shell with `Ctrl-]`, then {how}"));
         }
+
         if self.script.interfering_command.is_some()
             && !wanted.targets_other_group(self.model)
             && let Err(why_not) = check_admission(self.model, wanted)
         {
             how = why_not;
         }
+
         self.instruction(&format!("{how}. {}", self.alternative()))
     }
 
@@ -102,30 +99,30 @@ impl Turn<'_> {
                 return lines;
             }
         }
-        self.labelled(
-            LABEL,
-            &format!(
-                "`$` opens a shell, and shows the {}",
-                metrics::plural(commands.len(), "command")
-            ),
-        )
+
+        let count = metrics::plural(commands.len(), "command");
+        self.labelled(LABEL, &format!("`$` opens a shell, and shows the {count}"))
     }
 
-    /// For what the lab's shells can't do, or what the lesson wouldn't notice there.
+    /// An example of the real command, for a step that the lab's shells can't do, or that the lesson wouldn't notice
+    /// there.
     fn example(&self, wanted: &Command) -> Vec<Line<'static>> {
         // The instructions for SQL have the statement already.
         if wanted.sql().is_some() || self.view.focused_shell().is_some() {
             return Vec::new();
         }
-        let unnoticed = || {
+
+        let last_shell_line = || {
             let line = wanted.by_hand(self.model)?.lines.pop()?;
             Some(format!("on {}: `{}`", line.node, line.script))
         };
-        let text = wanted.example(self.model).or_else(unnoticed);
-        text.map_or_else(Vec::new, |text| self.labelled(" Example only ", &text))
+        match wanted.example(self.model).or_else(last_shell_line) {
+            Some(text) => self.labelled(" Example only ", &text),
+            None => Vec::new(),
+        }
     }
 
-    /// The commands, each after the prompt of its place: a node's shell, or the lab's `:`.
+    /// The commands, each after the prompt at which it is typed: a node's shell, or the lab's `:`.
     fn typed_commands(&self, commands: &[Command]) -> Vec<Line<'static>> {
         let theme = &self.view.theme;
         let mut lines = self.instruction(&self.where_to_type(&self.script.shells_of_step(self.model)));

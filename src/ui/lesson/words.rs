@@ -1,7 +1,7 @@
 //! A text of the lesson with all that belongs to it, for a page in a browser.
 
-use crate::model::Lab;
-use crate::model::lessons::script::{QuizQuestion, StepKind};
+use replab_model::Lab;
+use replab_model::lessons::script::{QuizQuestion, StepKind};
 
 pub use super::sql_answers::ExecutedSql;
 use super::{sql_answers, text};
@@ -34,16 +34,18 @@ pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
     let values = lab.lesson_metric_values();
     let shown = if kind == "ask" { &[][..] } else { &step.show };
     let metrics = shown.iter().filter_map(|metric| values.get(&metric.to_string()));
-    let answered = if let StepKind::Reveal(of) = step.kind {
-        Some(of)
-    } else {
-        None
+    let answers = match step.kind {
+        StepKind::Reveal(asked_at) => script
+            .question_at_step(asked_at)
+            .map(|question| (asked_at, question.answer)),
+        _ => None,
     };
+
     Some(LessonText {
         kind,
         text: text::current_narration(&script),
         question: text::current_question(&script).cloned(),
-        answers: answered.and_then(|of| Some((of, script.question_at_step(of)?.answer))),
+        answers,
         metrics: metrics.cloned().collect(),
         losses: (0..shown.len())
             .filter(|at| lab.iter().any(|model| shown[*at].reports_loss(model)))

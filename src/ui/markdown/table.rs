@@ -4,7 +4,7 @@ use pulldown_cmark::Alignment;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use crate::ui::prose;
+use crate::prose;
 
 const SEPARATOR: &str = " │ ";
 const SEPARATOR_WIDTH: usize = 3;
@@ -27,6 +27,7 @@ impl Table {
         let Some(widths) = self.column_widths(width) else {
             return self.lines_as_lists(width);
         };
+
         let mut lines = Vec::new();
         for (n, row) in self.rows.iter().enumerate() {
             let wrap = |(cell, width): (&Cell, &usize)| prose::wrap_spans(cell, *width, 0);
@@ -34,15 +35,16 @@ impl Table {
             for at in 0..cells.iter().map(Vec::len).max().unwrap_or(0) {
                 let mut spans = Vec::new();
                 for (column, (cell, width)) in cells.iter().zip(&widths).enumerate() {
-                    spans.extend((column > 0).then(|| Span::styled(SEPARATOR, rule)));
-                    spans.extend(padded(
-                        cell.get(at).cloned().unwrap_or_default(),
-                        *width,
-                        self.alignments[column],
-                    ));
+                    if column > 0 {
+                        spans.push(Span::styled(SEPARATOR, rule));
+                    }
+                    let line = cell.get(at).cloned().unwrap_or_default();
+                    spans.extend(padded(line, *width, self.alignments[column]));
                 }
+
                 lines.push(Line::from(spans));
             }
+
             if n == 0 {
                 let dashes: Vec<String> = widths.iter().map(|width| "─".repeat(*width)).collect();
                 lines.push(Line::from(Span::styled(dashes.join("─┼─"), rule)));
@@ -72,11 +74,15 @@ impl Table {
         let Some((header, rows)) = self.rows.split_first() else {
             return Vec::new();
         };
+
         let mut lines = Vec::new();
         for row in rows {
             for (column, (name, cell)) in header.iter().zip(row).enumerate() {
                 let mut spans = vec![Span::raw(if column == 0 { "• " } else { "  " })];
-                spans.extend(name.iter().cloned().chain((!name.is_empty()).then(|| Span::raw(": "))));
+                if !name.is_empty() {
+                    spans.extend(name.iter().cloned());
+                    spans.push(Span::raw(": "));
+                }
                 spans.extend(cell.iter().cloned());
                 lines.extend(prose::wrap_spans(&spans, width, 4));
             }
@@ -92,10 +98,9 @@ fn padded(line: Line<'static>, width: usize, alignment: Alignment) -> Vec<Span<'
         Alignment::Center => spare / 2,
         Alignment::Right => spare,
     };
-    [
-        vec![Span::raw(" ".repeat(before))],
-        line.spans,
-        vec![Span::raw(" ".repeat(spare - before))],
-    ]
-    .concat()
+
+    let mut spans = vec![Span::raw(" ".repeat(before))];
+    spans.extend(line.spans);
+    spans.push(Span::raw(" ".repeat(spare - before)));
+    spans
 }

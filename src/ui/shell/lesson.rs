@@ -1,9 +1,11 @@
-//! How the shell pane and a lesson share the keys: which shell is the next, and which keys the lesson takes from an empty prompt.
+//! How the shell pane and a lesson share the keys: which shell is the next, and which keys the lesson takes from an
+//! empty prompt.
 
-use crate::model::lessons::script::{Script, StepProgress};
-use crate::model::{Model, NodeName};
-use crate::ui::shell::ShellScreen;
-use crate::ui::view::{Panel, View};
+use replab_model::lessons::script::{Script, StepProgress};
+use replab_model::{Model, NodeName};
+
+use crate::shell::ShellScreen;
+use crate::view::{Panel, View};
 
 /// The key that a lesson waits for. It gets that key from a shell whose prompt is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,7 +19,8 @@ pub enum ExpectedKey {
 }
 
 impl ExpectedKey {
-    /// In a turn, Space lets the lab do the learner's work: a blank before a command must not.
+    /// During the learner's turn, Space isn't expected: it would let the lab do the work when the learner only types a
+    /// blank before a command.
     fn of(script: &Script, model: Model) -> Self {
         let now = model.shared.now;
         let continues = matches!(script.progress, StepProgress::Reading(_))
@@ -42,25 +45,30 @@ impl ShellScreen {
         {
             return false;
         }
+
         let (row, column) = terminal.cursor_position();
         let line = terminal.rows(0, terminal.size().1).nth(row.into()).unwrap_or_default();
         let prompt = line.trim_end();
         let is_psql = !prompt.contains(' ') && (prompt.ends_with("=#") || prompt.ends_with("=>"));
-        (is_psql || prompt == format!("{}$", self.node)) && usize::from(column) == prompt.len() + 1
+        let is_shell = prompt == format!("{}$", self.node);
+        (is_psql || is_shell) && usize::from(column) == prompt.len() + 1
     }
 }
 
 impl View {
-    /// Before a frame. A shell that has ended is closed when the lesson moves on.
-    pub(in crate::ui) fn sync_shell_with_lesson(&mut self, model: Model, is_new_text: bool) {
+    /// Notes which key the lesson waits for, and closes the shells that have ended when the lesson moves on. Called
+    /// before each frame.
+    pub(crate) fn sync_shell_with_lesson(&mut self, model: Model, is_new_text: bool) {
         let Some(script) = &model.shared.script else {
             self.shell.expected_key = ExpectedKey::NoLesson;
             return;
         };
+
         self.shell.expected_key = ExpectedKey::of(script, model);
         if is_new_text {
             self.shell.is_used_since_text = false;
         }
+
         if is_new_text || script.jump.is_some() {
             let ended = self.shell.screens.iter().filter(|screen| screen.ended.is_some());
             for node in ended.map(|screen| screen.node.clone()).collect::<Vec<_>>() {
@@ -70,7 +78,7 @@ impl View {
     }
 
     /// Whether the learner works in the shell, or is about to.
-    pub(in crate::ui) fn is_shell_in_use(&self, model: Model) -> bool {
+    pub(crate) fn is_shell_in_use(&self, model: Model) -> bool {
         if self.focus != Panel::Shell {
             return false;
         }
@@ -81,16 +89,19 @@ impl View {
             || model.shared.script.as_ref().is_none_or(has_work)
     }
 
-    /// The node whose shell `$` opens: that of the lesson's step, unless the user has selected another.
+    /// The node whose shell `$` opens: that of the lesson's step, unless the user has selected another. From within a
+    /// shell, it is the next shell's node.
     pub(super) fn node_for_shell(&self, model: Model) -> Option<NodeName> {
         if let Some(shell) = self.focused_shell() {
             return node_after(&shell.node, model);
         }
+
         let of_step = model
             .shared
             .script
             .as_ref()
             .and_then(|script| script.shells_of_step(model).into_iter().next());
+
         match of_step {
             Some(node) if !self.is_node_chosen => Some(node),
             _ => self.selected_node(model).map(|node| node.name.clone()),
@@ -108,14 +119,11 @@ pub(super) fn node_after(current: &NodeName, model: Model) -> Option<NodeName> {
             .cloned()
             .collect();
     }
+
+    // The search starts at the current node, and wraps around.
     let position = nodes.iter().position(|node| node == current).unwrap_or(0);
-    nodes
-        .iter()
-        .cycle()
-        .skip(position)
-        .take(nodes.len())
-        .find(|node| *node != current)
-        .cloned()
+    nodes.rotate_left(position);
+    nodes.into_iter().find(|node| node != current)
 }
 
 /// The node whose shell the lesson's step needs, if this isn't one of them.

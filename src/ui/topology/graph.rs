@@ -4,19 +4,22 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::widgets::Widget;
+use replab_model::Stamp;
 
-use crate::model::Stamp;
-use crate::ui::prose;
-use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, NodeTree, StreamState, describe_node_fork};
-use crate::ui::view::View;
-use crate::ui::widgets::{self, draw_text_at};
+use crate::prose;
+use crate::theme::Theme;
+use crate::topology::card::NodeCard;
+use crate::topology::forks::describe_node_fork;
+use crate::topology::links::StreamState;
+use crate::topology::tree::NodeTree;
+use crate::view::View;
+use crate::widgets::{self, draw_text_at};
 
-/// The narrowest and the widest box.
-const WIDTHS: (u16, u16) = (17, 26);
+const MIN_BOX_WIDTH: u16 = 17;
+const MAX_BOX_WIDTH: u16 = 26;
 
 /// Columns of two boxes side by side.
-pub(super) const PAIR: u16 = 2 * (WIDTHS.0 + 1);
+pub(super) const PAIR_WIDTH: u16 = 2 * (MIN_BOX_WIDTH + 1);
 
 /// From this width on boxes may be larger.
 const WIDE: u16 = 70;
@@ -25,28 +28,37 @@ const WIDE: u16 = 70;
 pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     let levels = tree.branches.iter().map(|b| b.depth + 1).max()? as u16;
     let leaves = tree.leaf_count();
-    let slot = area.width / leaves;
-    let links = |height: u16| {
+    let column_width = area.width / leaves;
+    let lines_between_levels = |box_height: u16| {
         if levels < 2 {
             0
         } else {
-            (area.height.saturating_sub(levels * height)) / (levels - 1)
+            area.height.saturating_sub(levels * box_height) / (levels - 1)
         }
     };
-    let height = if links(5) >= 2 || levels < 2 { 5 } else { 4 };
-    let fits = area.height >= levels * height && slot > WIDTHS.0 && (levels < 2 || links(height) >= 2);
+    let links_fit = |box_height: u16| levels < 2 || lines_between_levels(box_height) >= 2;
+    let height = if links_fit(5) { 5 } else { 4 };
+    let fits = area.height >= levels * height && column_width > MIN_BOX_WIDTH && links_fit(height);
     if !fits {
         return None;
     }
-    let widest = if area.width >= WIDE { WIDTHS.1 + 8 } else { WIDTHS.1 };
-    let (width, gap) = ((slot - 1).min(widest), links(height).min(4));
-    let slot = slot.min(width + 10);
-    let all = widgets::centred_area(area, (slot * leaves, levels * height + (levels - 1) * gap));
+
+    let widest = if area.width >= WIDE {
+        MAX_BOX_WIDTH + 8
+    } else {
+        MAX_BOX_WIDTH
+    };
+    let width = (column_width - 1).min(widest);
+    let gap = lines_between_levels(height).min(4);
+    let column_width = column_width.min(width + 10);
+    let all = widgets::centred_area(area, (column_width * leaves, levels * height + (levels - 1) * gap));
+
     let mut middles = vec![0; tree.branches.len()];
-    let mut next = 0;
+    let mut next_leaf = 0;
     for root in tree.root_indices() {
-        assign_box_centres(tree, root, slot, &mut next, &mut middles);
+        assign_box_centres(tree, root, column_width, &mut next_leaf, &mut middles);
     }
+
     let boxes = tree.branches.iter().zip(middles).map(|(branch, middle)| {
         Rect::new(
             all.x + middle - width / 2,
@@ -58,7 +70,8 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     Some(boxes.collect())
 }
 
-/// Leaves side by side, each parent over the middle of its children.
+/// Fills `middles` for a subtree, and returns that of its root. Leaves stand side by side, each parent over the middle
+/// of its children.
 fn assign_box_centres(
     tree: &NodeTree,
     branch_index: usize,
@@ -66,11 +79,13 @@ fn assign_box_centres(
     next_leaf: &mut u16,
     middles: &mut [u16],
 ) -> u16 {
-    let found: Vec<u16> = tree
+    let children: Vec<u16> = tree
         .child_indices(branch_index)
         .map(|child| assign_box_centres(tree, child, column_width, next_leaf, middles))
         .collect();
-    middles[branch_index] = if let (Some(first), Some(last)) = (found.first(), found.last()) {
+    middles[branch_index] = if let Some(first) = children.first()
+        && let Some(last) = children.last()
+    {
         u16::midpoint(*first, *last)
     } else {
         *next_leaf += 1;
@@ -84,19 +99,16 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rec
     for at in 0..boxes.len() {
         draw_standby_links(buf, area, tree, boxes, at, theme);
     }
+
     for (at, rect) in boxes.iter().enumerate() {
-        draw_box(
-            buf,
-            *rect,
-            &NodeCard::of(tree, at, theme),
-            tree.is_selected(at, view),
-            theme,
-        );
+        let card = NodeCard::of(tree, at, theme);
+        draw_box(buf, *rect, &card, tree.is_selected(at, view), theme);
         draw_clients(buf, area, tree, boxes, at, theme);
         if let Some(fork) = describe_node_fork(tree.model, tree.node(at), header) {
             draw_text_on_border(buf, *rect, rect.bottom() - 1, &fork, theme.dim);
         }
     }
+
     draw_network_partition(buf, area, tree, boxes, theme);
 }
 
@@ -108,6 +120,7 @@ fn draw_network_partition(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: 
         if gap == 0 || !tree.is_link_cut(one, next) {
             continue;
         }
+
         let x = left.right() + gap / 2;
         for y in left.y..area.bottom() {
             draw_text_at(buf, area, x, y, if y == left.y + 1 { "╳" } else { "╎" }, theme.bad);
@@ -123,55 +136,53 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme
     if let Some(sync) = card.sync {
         draw_text_on_border(buf, rect, rect.bottom() - 1, sync, theme.strong);
     }
+
     let inner = widgets::inside_border(rect);
     let available = usize::from(inner.width).saturating_sub(2);
-    let (x, right) = (inner.x + 1, inner.right().saturating_sub(1));
+    let x = inner.x + 1;
+    let right = inner.right().saturating_sub(1);
     let at_right = |text: &str| right.saturating_sub(prose::width(text) as u16);
+
     // The state matters more than the end of a long name.
     let head = format!("{} {}", card.badge.glyph, card.name);
-    let left = available.saturating_sub(prose::width(card.badge.word) + 1);
+    let head_width = available.saturating_sub(prose::width(card.badge.word) + 1);
+
     // The region is shown whole or not at all.
-    let head = if prose::width(&head) > left {
+    let head = if prose::width(&head) > head_width {
         head.split(" (").next().unwrap_or_default()
     } else {
         &head
     };
-    let head = prose::clip(head, left);
+    let head = prose::clip(head, head_width);
+    let state = card.badge.word;
     draw_text_at(buf, inner, x, inner.y, &head, card.badge.style);
-    draw_text_at(
-        buf,
-        inner,
-        at_right(card.badge.word),
-        inner.y,
-        card.badge.word,
-        card.badge.style,
-    );
-    let full = format!("{}{}", card.timeline, card.began_by);
+    draw_text_at(buf, inner, at_right(state), inner.y, state, card.badge.style);
+
+    let full = format!("{}{}", card.timeline, card.timeline_creator);
     let fits = prose::width(&card.lsn) + 1 + prose::width(&full) <= available;
     let timeline = if fits { &full } else { &card.timeline };
-    // Clipped without a mark, a position would read as another one.
-    let room = available.saturating_sub(prose::width(timeline) + 1);
-    let lsn = card
-        .instead_of_position(room)
-        .filter(|_| inner.height < 3)
-        .unwrap_or_else(|| prose::clip(&card.lsn, room));
-    draw_text_at(buf, inner, x, inner.y + 1, &lsn, card.value);
+
+    let lsn_width = available.saturating_sub(prose::width(timeline) + 1);
+    let has_note_line = inner.height >= 3;
+    let lsn = if !has_note_line && let Some(text) = card.instead_of_position(lsn_width) {
+        text
+    } else {
+        // Clipped without a mark, a position would read as another one.
+        prose::clip(&card.lsn, lsn_width)
+    };
+    draw_text_at(buf, inner, x, inner.y + 1, &lsn, card.value_style);
     draw_text_at(buf, inner, at_right(timeline), inner.y + 1, timeline, theme.dim);
-    draw_text_at(
-        buf,
-        inner,
-        x,
-        inner.y + 2,
-        &prose::clip(&card.note, available),
-        card.warning.unwrap_or_default(),
-    );
+
+    let note = prose::clip(&card.note, available);
+    draw_text_at(buf, inner, x, inner.y + 2, &note, card.warning.unwrap_or_default());
 }
 
-/// The clients, where they write or their route has a fault: an arrow over a root, else on the box's border, as its own link is above.
+/// Draws the clients, if they write to this node or their link to it has a fault. They are above a root's box. Other
+/// nodes have their upstream's link there, so the clients are on their upper border.
 fn draw_clients(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], branch_index: usize, theme: &Theme) {
     let rect = boxes[branch_index];
-    let over = tree.branches[branch_index].parent.is_none() && rect.y > area.y;
-    let available = if over {
+    let is_above_box = tree.branches[branch_index].parent.is_none() && rect.y > area.y;
+    let available = if is_above_box {
         distance_to_next_box(boxes, branch_index)
     } else {
         usize::from(rect.width).saturating_sub(2)
@@ -181,8 +192,9 @@ fn draw_clients(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], b
     let Some((sign, style)) = tree.client_link_glyph(branch_index, '▼', remark.is_some(), theme) else {
         return;
     };
+
     let text = format!("{sign} clients {}", prose::clip(&remark.unwrap_or_default(), available));
-    if over {
+    if is_above_box {
         draw_text_at(buf, area, centre_x(rect), rect.y - 1, text.trim_end(), style);
     } else {
         draw_text_on_border(buf, rect, rect.y, text.trim_end(), style);
@@ -197,44 +209,40 @@ fn draw_text_on_border(buf: &mut Buffer, rect: Rect, y: u16, text: &str, style: 
     }
 }
 
-/// From a node to each of its standbys.
+/// Draws the links from a node to each of its standbys. They share a horizontal line, the bus.
 fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
     let Some(first) = tree.child_indices(parent).next() else {
         return;
     };
-    let (from, y, end) = (centre_x(boxes[parent]), boxes[parent].bottom(), boxes[first].y);
+
+    let from = centre_x(boxes[parent]);
+    let y = boxes[parent].bottom();
+    let end = boxes[first].y;
     let bus = if end - y >= 3 { y + 1 } else { y };
     let middles: Vec<u16> = tree.child_indices(parent).map(|child| centre_x(boxes[child])).collect();
-    draw_link_trunk(buf, area, (from, y, bus), &middles, theme.dim);
+    draw_link_trunk(buf, area, (from, y), bus, &middles, theme.dim);
+
     for (child, x) in tree.child_indices(parent).zip(middles) {
-        let subscription = tree.upstream_stream_state(child);
+        let stream = tree.upstream_stream_state(child);
         for row in bus + 1..end {
-            draw_text_at(
-                buf,
-                area,
-                x,
-                row,
-                link_glyph(subscription, row + 1 == end),
-                subscription.style(theme),
-            );
+            let glyph = link_glyph(stream, row + 1 == end);
+            draw_text_at(buf, area, x, row, glyph, stream.style(theme));
         }
-        // Up to the next box's stem. A fault is worth a warning even where bytes still flow.
+
+        // The label may reach up to the next box's link.
         let available = distance_to_next_box(boxes, child).saturating_sub(4);
         let remark = tree.upstream_link_label(child, available);
-        let style = if remark.is_none() || subscription == StreamState::Cut {
-            subscription.style(theme)
+        let label = prose::clip(remark.as_deref().unwrap_or(stream.label()), available);
+
+        // A fault is worth a warning even if the link still streams.
+        let style = if remark.is_none() || stream == StreamState::Cut {
+            stream.style(theme)
         } else {
             theme.warn
         };
-        draw_text_at(
-            buf,
-            area,
-            x + 2,
-            end - 1,
-            &prose::clip(remark.as_deref().unwrap_or(subscription.label()), available),
-            style,
-        );
-        if subscription == StreamState::Live(true) {
+        draw_text_at(buf, area, x + 2, end - 1, &label, style);
+
+        if stream.is_busy() {
             let down = (y..bus).map(|row| (from, row));
             let along = coordinates_between(from, x).map(|x| (x, bus));
             let path: Vec<_> = down
@@ -246,7 +254,7 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
     }
 }
 
-/// From a box's middle to that of the next one on its level.
+/// The columns from a box's middle to that of the next one on its level; its own width if it is the last.
 fn distance_to_next_box(boxes: &[Rect], box_index: usize) -> usize {
     let here = boxes[box_index];
     let right = boxes
@@ -263,8 +271,8 @@ fn centre_x(rect: Rect) -> u16 {
 
 fn link_glyph(stream_state: StreamState, is_arrowhead: bool) -> &'static str {
     match (stream_state, is_arrowhead) {
-        (StreamState::Live(_), true) => "▼",
-        (StreamState::Live(_) | StreamState::Cut, false) => "┃",
+        (StreamState::Live { .. }, true) => "▼",
+        (StreamState::Live { .. } | StreamState::Cut, false) => "┃",
         (StreamState::Silent, true) => "▽",
         (StreamState::Silent, false) => "╏",
         (StreamState::Cut, true) => "╳",
@@ -272,23 +280,18 @@ fn link_glyph(stream_state: StreamState, is_arrowhead: bool) -> &'static str {
     }
 }
 
-/// The stem below the parent and the bar over its children, joined.
-fn draw_link_trunk(buf: &mut Buffer, area: Rect, (from, y, bus): (u16, u16, u16), children: &[u16], style: Style) {
+/// Draws the stem from the cell below the parent down to the row `bus`, and in that row the bar over the columns in
+/// `children`.
+fn draw_link_trunk(buf: &mut Buffer, area: Rect, (from, y): (u16, u16), bus: u16, children: &[u16], style: Style) {
     for row in y..bus {
         draw_text_at(buf, area, from, row, "┃", style);
     }
-    let (left, right) = children
-        .iter()
-        .fold((from, from), |(left, right), x| (left.min(*x), right.max(*x)));
+
+    let left = children.iter().copied().fold(from, u16::min);
+    let right = children.iter().copied().fold(from, u16::max);
     for x in left..=right {
-        draw_text_at(
-            buf,
-            area,
-            x,
-            bus,
-            junction_glyph((x == from, children.contains(&x)), (x > left, x < right)),
-            style,
-        );
+        let glyph = junction_glyph((x == from, children.contains(&x)), (x > left, x < right));
+        draw_text_at(buf, area, x, bus, glyph, style);
     }
 }
 
@@ -316,9 +319,10 @@ pub(super) fn coordinates_between(from: u16, to: u16) -> impl Iterator<Item = u1
 
 /// Dots that move along a path: at least one, however short it is.
 pub(super) fn draw_moving_dots(buf: &mut Buffer, area: Rect, path: &[(u16, u16)], now: Stamp, theme: &Theme) {
-    let (step, every) = ((now.0 / 80_000) as usize, path.len().clamp(1, 12));
+    let step = (now.0 / 80_000) as usize;
+    let spacing = path.len().clamp(1, 12);
     for (i, (x, y)) in path.iter().enumerate() {
-        if (i + every - step % every).is_multiple_of(every) {
+        if (i + spacing - step % spacing).is_multiple_of(spacing) {
             draw_text_at(buf, area, *x, *y, "●", theme.good);
         }
     }

@@ -1,28 +1,29 @@
-//! A lab of several groups: each in a column, with the subscriptions between them; if columns don't fit, one below the other.
-//! `ring` draws two or three groups where that is too large, and `matrix` four or more.
+//! A lab of several groups: each in a column, with the subscriptions between them; if columns don't fit, one below the
+//! other. `ring` draws two or three groups where that is too large, and `matrix` four or more.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::primaries::subscriptions::SubscriptionStatus;
+use replab_model::{Lab, Model};
 
-use crate::model::primaries::subscriptions::SubscriptionStatus;
-use crate::model::{Lab, Model};
-use crate::ui::prose;
-use crate::ui::subscriptions::SubscriptionArrow;
-use crate::ui::theme::Theme;
-use crate::ui::topology::matrix::{self, Matrix};
-use crate::ui::topology::{NodeTree, graph, list, ring};
-use crate::ui::view::View;
-use crate::ui::widgets::{self, draw_text_at};
+use crate::prose;
+use crate::subscriptions::SubscriptionArrow;
+use crate::theme::Theme;
+use crate::topology::matrix::{self, Matrix};
+use crate::topology::tree::NodeTree;
+use crate::topology::{graph, list, ring};
+use crate::view::View;
+use crate::widgets::{self, draw_text_at};
 
 /// Space between two groups for an arrow with a word over it.
-const ARROW: u16 = 15;
+const ARROW_WIDTH: u16 = 15;
 /// The narrowest column of one node; the widest is twice that.
-const COLUMN: u16 = 18;
-/// What a primary's name and role take in a list.
-pub(super) const NAMED: u16 = 14;
+const MIN_COLUMN_WIDTH: u16 = 18;
+/// The columns that a primary's name and role take in a list.
+pub(super) const NAME_WIDTH: u16 = 14;
 
 /// A group's area in the panel.
 pub(super) struct GroupArea {
@@ -45,43 +46,63 @@ impl GroupArea {
     }
 }
 
-/// An area for each group; below them, why changes can't be applied; and the matrix, if there is one.
-pub(super) fn group_and_error_areas(inner: Rect, lab: &Lab, view: &View) -> (Vec<GroupArea>, Rect, Option<Matrix>) {
-    let why = (apply_error_lines(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
+/// How the panel is divided.
+pub(super) struct MeshLayout {
+    pub groups: Vec<GroupArea>,
+    /// The lines below the groups that say why changes can't be applied.
+    errors: Rect,
+    matrix: Option<Matrix>,
+}
+
+/// Divides the inside of the panel, using the best drawing that fits.
+pub(super) fn layout(inner: Rect, lab: &Lab, view: &View) -> MeshLayout {
+    let error_lines = apply_error_lines(lab, usize::from(inner.width), &view.theme).len() as u16;
+    let error_height = error_lines.min(inner.height / 3);
+    let mut above = widgets::top_rows(inner, inner.height - error_height);
+
     // An arrow shows what fails, too: the drawing takes priority over the reasons.
     let has_arrows = |area| ring_layout(area, lab).is_some() || matrix::layout(area, lab, view).is_some();
-    let above = widgets::top_rows(inner, inner.height - why);
-    let above = if why > 0 && !has_arrows(above) && has_arrows(inner) {
-        inner
-    } else {
-        above
-    };
-    let foot = widgets::skip_top_rows(inner, above.height);
-    if let Some((parts, matrix)) = matrix::layout(above, lab, view) {
-        return (parts, foot, Some(matrix));
+    if error_height > 0 && !has_arrows(above) && has_arrows(inner) {
+        above = inner;
     }
-    let incoming = lab
+
+    let errors = widgets::skip_top_rows(inner, above.height);
+    if let Some((groups, matrix)) = matrix::layout(above, lab, view) {
+        return MeshLayout {
+            groups,
+            errors,
+            matrix: Some(matrix),
+        };
+    }
+
+    let incoming_lines = lab
         .iter()
         .map(|model| incoming_subscriptions(model).count())
         .max()
         .unwrap_or(0) as u16;
-    let drawn = side_by_side_layout(above, lab, ARROW, 0)
+    let groups = side_by_side_layout(above, lab, ARROW_WIDTH, 0)
         .or_else(|| ring_layout(above, lab))
-        .or_else(|| side_by_side_layout(above, lab, 0, incoming));
-    (drawn.unwrap_or_else(|| stacked_layout(above, lab, view)), foot, None)
+        .or_else(|| side_by_side_layout(above, lab, 0, incoming_lines))
+        .unwrap_or_else(|| stacked_layout(above, lab, view));
+    MeshLayout {
+        groups,
+        errors,
+        matrix: None,
+    }
 }
 
 fn ring_layout(area: Rect, lab: &Lab) -> Option<Vec<GroupArea>> {
-    let part = |(area, model)| GroupArea {
+    let boxes = ring::layout(area, lab)?;
+    let groups = boxes.into_iter().zip(lab.iter()).map(|(area, model)| GroupArea {
         area,
         boxes: ring::node_areas(area, model),
         incoming: Rect::default(),
-    };
-    Some(ring::layout(area, lab)?.into_iter().zip(lab.iter()).map(part).collect())
+    });
+    Some(groups.collect())
 }
 
-/// Side by side, each as wide as its nodes need; `gap_width` columns are kept free for arrows, which only two groups have, and
-/// `incoming_lines` for the names of subscriptions.
+/// Side by side, each as wide as its nodes need; `gap_width` columns are kept free for arrows, which only two groups
+/// have, and `incoming_lines` for the names of subscriptions.
 pub(super) fn side_by_side_layout(
     area: Rect,
     lab: &Lab,
@@ -93,16 +114,18 @@ pub(super) fn side_by_side_layout(
     if gap_width > 0 && (!is_pair || !lab.shared.has_drawn_subscriptions()) {
         return None;
     }
+
     let leaves: u16 = trees.iter().map(NodeTree::leaf_count).sum();
-    let each = (area.width.checked_sub(gap_width)? / leaves.max(1)).min(2 * COLUMN);
+    let leaf_width = (area.width.checked_sub(gap_width)? / leaves.max(1)).min(2 * MIN_COLUMN_WIDTH);
     let height = area.height.checked_sub(incoming_lines)?;
-    let mut x = area.x + (area.width - gap_width - each * leaves) / 2;
+
+    let mut x = area.x + (area.width - gap_width - leaf_width * leaves) / 2;
     let mut parts = Vec::with_capacity(trees.len());
     for tree in &trees {
         let column = Rect {
             x,
             y: area.y,
-            width: each * tree.leaf_count(),
+            width: leaf_width * tree.leaf_count(),
             height,
         };
         x = column.right() + gap_width;
@@ -112,17 +135,22 @@ pub(super) fn side_by_side_layout(
             incoming: Rect::default(),
         });
     }
+
     // The primaries stand side by side, however deep the trees below them are.
     let top = parts.iter().map(|part| part.boxes[0].y).min()?;
     for part in &mut parts {
-        let lower = part.boxes[0].y - top;
-        part.boxes.iter_mut().for_each(|rect| rect.y -= lower);
+        let offset = part.boxes[0].y - top;
+        for rect in &mut part.boxes {
+            rect.y -= offset;
+        }
     }
+
     let bottom = parts
         .iter()
         .flat_map(|part| &part.boxes)
         .map(|rect| rect.bottom())
         .max()?;
+
     for part in &mut parts {
         part.incoming = Rect {
             y: bottom,
@@ -133,93 +161,102 @@ pub(super) fn side_by_side_layout(
     Some(parts)
 }
 
-/// One below the other. Where not all nodes have a line, the group shown has all of its own, and the others their primary's.
+/// The groups as lists, one below the other. If not all nodes can have a line, the group shown gets lines for all of
+/// its nodes, and each other group one line for its primary.
 fn stacked_layout(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
-    let all: Vec<u16> = lab.iter().map(|model| model.nodes.len() as u16).collect();
-    let (nodes, groups) = (all.iter().sum::<u16>(), all.len() as u16);
-    let own_lines = nodes + groups <= area.height;
-    let each = if nodes * 2 + groups <= area.height { 2 } else { 1 };
-    let left = area.height.saturating_sub(groups - 1).max(1);
+    let node_counts: Vec<u16> = lab.iter().map(|model| model.nodes.len() as u16).collect();
+    let total_nodes = node_counts.iter().sum::<u16>();
+    let groups = node_counts.len() as u16;
+    let has_subscription_lines = total_nodes + groups <= area.height;
+    let lines_per_node = if total_nodes * 2 + groups <= area.height { 2 } else { 1 };
+    let lines_for_shown_group = area.height.saturating_sub(groups - 1).max(1);
+
     let mut y = area.y;
-    let mut parts = Vec::with_capacity(all.len());
-    for (number, (model, nodes)) in lab.iter().zip(&all).enumerate() {
-        let wanted = match nodes * each {
-            lines if area.height >= all.iter().sum() => lines,
-            lines if number == view.group => lines.min(left),
-            _ => 1,
+    let mut parts = Vec::with_capacity(node_counts.len());
+    for (number, (model, nodes)) in lab.iter().zip(&node_counts).enumerate() {
+        let needed = nodes * lines_per_node;
+        let wanted = if total_nodes <= area.height {
+            needed
+        } else if number == view.group {
+            needed.min(lines_for_shown_group)
+        } else {
+            1
         };
         let lines = wanted.min(area.bottom().saturating_sub(y));
-        let whole = Rect {
+        let mut part = GroupArea::list(Rect {
             y,
             height: lines,
             ..area
-        };
-        let (area, gets) = if own_lines {
-            (
-                whole,
-                Rect {
-                    y: y + lines,
-                    height: 1,
-                    ..area
-                },
-            )
+        });
+        let mut next_y = part.area.bottom();
+
+        if has_subscription_lines {
+            part.incoming = Rect {
+                y: y + lines,
+                height: 1,
+                ..area
+            };
+            next_y += 1;
         } else {
-            // Beside the name and role of its primary.
-            let available = area.width.saturating_sub(NAMED);
+            // The subscriptions are named beside the name and role of the primary.
+            let available = area.width.saturating_sub(NAME_WIDTH);
             let taken = describe_incoming_changes(model, available, &view.theme)
                 .map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
-            let free = area.width - taken;
-            (
-                Rect { width: free, ..whole },
-                Rect {
-                    x: area.x + free,
-                    width: taken,
-                    height: lines.min(1),
-                    y,
-                },
-            )
-        };
-        y = whole.bottom() + u16::from(own_lines);
-        parts.push(GroupArea {
-            area,
-            boxes: Vec::new(),
-            incoming: gets,
-        });
+            part.area.width = area.width - taken;
+            part.incoming = Rect {
+                x: area.x + part.area.width,
+                y,
+                width: taken,
+                height: lines.min(1),
+            };
+        }
+
+        parts.push(part);
+        y = next_y;
     }
     parts
 }
 
-/// Returns whether it is a drawing.
+/// Draws all groups. Returns false if there was space only for lists of their nodes.
 pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> bool {
-    let (parts, foot, matrix) = group_and_error_areas(inner, lab, view);
+    let MeshLayout { groups, errors, matrix } = layout(inner, lab, view);
     let area = Rect {
-        height: inner.height - foot.height,
+        height: inner.height - errors.height,
         ..inner
     };
-    let boxes: Vec<Rect> = parts.iter().map(|part| part.area).collect();
+    let boxes: Vec<Rect> = groups.iter().map(|part| part.area).collect();
+
     if ring::layout(area, lab).is_some_and(|areas| areas == boxes) {
         ring::render(buf, area, &boxes, lab, view);
     } else {
-        for (model, part) in lab.iter().zip(&parts) {
+        for (model, part) in lab.iter().zip(&groups) {
             draw_group(buf, part, model, view);
         }
-        if let [left, right] = &parts[..]
-            && right.area.x >= left.area.right() + ARROW
-            && let (Some(left), Some(right)) = (left.boxes.first(), right.boxes.first())
+        if let [left, right] = &groups[..]
+            && right.area.x >= left.area.right() + ARROW_WIDTH
+            && let Some(left_primary) = left.boxes.first()
+            && let Some(right_primary) = right.boxes.first()
         {
-            draw_subscription_arrows(buf, inner, lab, [*left, *right], &view.theme);
+            draw_subscription_arrows(buf, inner, lab, *left_primary, *right_primary, &view.theme);
         }
     }
-    widgets::lines(buf, foot, apply_error_lines(lab, usize::from(inner.width), &view.theme));
+
+    widgets::lines(
+        buf,
+        errors,
+        apply_error_lines(lab, usize::from(inner.width), &view.theme),
+    );
     if let Some(matrix) = &matrix {
         matrix.draw(buf, lab, &view.theme);
     }
-    matrix.is_some() || parts.iter().all(|part| !part.boxes.is_empty())
+
+    matrix.is_some() || groups.iter().all(|part| !part.boxes.is_empty())
 }
 
 /// The nodes of a group, and its subscriptions by name.
 fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &View) {
-    let (tree, theme) = (NodeTree::of(model), &view.theme);
+    let tree = NodeTree::of(model);
+    let theme = &view.theme;
     if !group_area.boxes.is_empty() {
         let area = Rect {
             height: group_area.incoming.y.saturating_sub(group_area.area.y),
@@ -233,18 +270,17 @@ fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &Vie
         );
         return;
     }
+
     list::render(buf, group_area.area, &tree, view, "");
+
     // Indented like the second line of a node, where it has a line of its own.
     let indent = if group_area.incoming.x == group_area.area.x {
         "   "
     } else {
         " "
     };
-    if let Some((text, style)) = describe_incoming_changes(
-        model,
-        group_area.incoming.width.saturating_sub(indent.len() as u16),
-        theme,
-    ) {
+    let available = group_area.incoming.width.saturating_sub(indent.len() as u16);
+    if let Some((text, style)) = describe_incoming_changes(model, available, theme) {
         widgets::line(buf, group_area.incoming, Line::styled(format!("{indent}{text}"), style));
     }
 }
@@ -261,7 +297,7 @@ fn incoming_subscriptions(model: Model<'_>) -> impl Iterator<Item = &Subscriptio
 fn subscription_line(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
     let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
     line![
-        span!(arrow.style; " {} ", arrow.ends[1]),
+        span!(arrow.style; " {} ", arrow.left_head),
         format!("{} ", subscription.from),
         Span::styled(arrow.word, arrow.style)
     ]
@@ -276,76 +312,78 @@ fn describe_incoming_changes(model: Model, max_width: u16, theme: &Theme) -> Opt
         )
     });
     let (healthy, unhealthy): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_healthy);
+
     let names: Vec<&str> = healthy.iter().map(|(from, _)| *from).collect();
     let gets = (!names.is_empty()).then(|| format!("gets {}", names.join(", ")));
-    let each: Vec<String> = unhealthy
+    let failures: Vec<String> = unhealthy
         .iter()
         .map(|(from, arrow)| format!("{from} ({})", arrow.word))
         .collect();
-    let misses = (!unhealthy.is_empty()).then(|| format!("misses {}", each.join(", ")));
-    let all = gets.iter().chain(&misses).cloned().collect::<Vec<_>>().join(" · ");
-    let shown = if prose::width(&all) <= usize::from(max_width) {
-        all
-    } else {
-        misses.or(gets)?
+    let misses = (!failures.is_empty()).then(|| format!("misses {}", failures.join(", ")));
+
+    let max_width = usize::from(max_width);
+    let shown = match (gets, misses) {
+        (None, None) => return None,
+        (Some(text), None) | (None, Some(text)) => text,
+        (Some(gets), Some(misses)) => {
+            let both = format!("{gets} · {misses}");
+            if prose::width(&both) <= max_width { both } else { misses }
+        }
     };
-    (!shown.is_empty()).then(|| {
-        (
-            prose::clip(&shown, usize::from(max_width)),
-            if unhealthy.is_empty() { theme.dim } else { theme.bad },
-        )
-    })
+    let style = if unhealthy.is_empty() { theme.dim } else { theme.bad };
+    Some((prose::clip(&shown, max_width), style))
 }
 
 /// The subscriptions of two groups, between the boxes of their primaries.
-fn draw_subscription_arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], theme: &Theme) {
-    let (x, width) = (left.right() + 1, right.x.saturating_sub(left.right() + 2));
+fn draw_subscription_arrows(buf: &mut Buffer, area: Rect, lab: &Lab, left: Rect, right: Rect, theme: &Theme) {
+    let x = left.right() + 1;
+    let width = right.x.saturating_sub(left.right() + 2);
+
     // The word is over the upper line, and under the lower one.
     let rows = [
         (false, left.y, left.y + 1),
         (true, left.bottom() - 1, left.bottom() - 2),
     ];
-    for (source, (back, word_at, line_at)) in lab.iter().zip(rows) {
-        let is_outflow = |subscription: &&SubscriptionStatus| Some(&subscription.from) == source.group_name.as_ref();
-        let Some(subscription) = lab.shared.drawn_subscriptions().find(is_outflow) else {
+    for (source, (points_left, word_y, line_y)) in lab.iter().zip(rows) {
+        let is_outgoing = |subscription: &&SubscriptionStatus| Some(&subscription.from) == source.group_name.as_ref();
+        let Some(subscription) = lab.shared.drawn_subscriptions().find(is_outgoing) else {
             continue;
         };
+
         let arrow = SubscriptionArrow::of(&lab.shared, subscription, theme);
         let word = prose::clip(&arrow.word, usize::from(width));
-        draw_text_at(
-            buf,
-            area,
-            x + (width - prose::width(&word) as u16) / 2,
-            word_at,
-            &word,
-            arrow.style,
-        );
-        let mut path: Vec<(u16, u16)> = (x..x + width).map(|at| (at, line_at)).collect();
-        if back {
+        let word_x = x + (width - prose::width(&word) as u16) / 2;
+        draw_text_at(buf, area, word_x, word_y, &word, arrow.style);
+
+        let mut path: Vec<(u16, u16)> = (x..x + width).map(|at| (at, line_y)).collect();
+        if points_left {
             path.reverse();
         }
+
         let Some((end, stem)) = path.split_last() else { continue };
         for (x, y) in stem {
             draw_text_at(buf, area, *x, *y, arrow.line, arrow.style);
         }
-        draw_text_at(buf, area, end.0, end.1, arrow.ends[usize::from(back)], arrow.style);
+
+        let head = if points_left { arrow.left_head } else { arrow.right_head };
+        draw_text_at(buf, area, end.0, end.1, head, arrow.style);
         if arrow.is_healthy && source.writer.pulse.commits > 0 {
             graph::draw_moving_dots(buf, area, stem, lab.shared.now, theme);
         }
     }
 }
 
+/// The last error of each subscription that has one, wrapped to `width`.
 fn apply_error_lines(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let trouble = |subscription: &SubscriptionStatus| {
-        let why = subscription.last_error.as_deref()?;
-        Some(prose::wrap(
-            &format!(
+    let mut lines = Vec::new();
+    for subscription in lab.shared.drawn_subscriptions() {
+        if let Some(why) = &subscription.last_error {
+            let text = format!(
                 "{} can't apply what {} wrote: {why}",
                 subscription.to, subscription.from
-            ),
-            theme.bad,
-            width,
-        ))
-    };
-    lab.shared.drawn_subscriptions().filter_map(trouble).flatten().collect()
+            );
+            lines.extend(prose::wrap(&text, theme.bad, width));
+        }
+    }
+    lines
 }

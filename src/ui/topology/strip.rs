@@ -4,11 +4,12 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::Line;
+use replab_model::{Lab, NodeName};
 
-use crate::model::{Lab, NodeName};
-use crate::ui::topology::{NodeTree, StreamState};
-use crate::ui::view::View;
-use crate::ui::{node_badge, widgets};
+use crate::topology::links::StreamState;
+use crate::topology::tree::NodeTree;
+use crate::view::View;
+use crate::{node_badge, widgets};
 
 /// A node in the line. Its first column is for marks.
 pub(super) struct StripNode<'a> {
@@ -41,9 +42,11 @@ pub(super) fn layout<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<StripNode
             break;
         }
     }
+
     let selected = nodes.iter().position(|node| node.is_selected).unwrap_or(0);
     let first = (0..selected).find(|first| width(&nodes[*first..=selected]) <= usize::from(area.width));
     nodes.drain(..first.unwrap_or(selected));
+
     let mut x = area.x;
     for node in &mut nodes {
         node.area = Rect {
@@ -54,18 +57,22 @@ pub(super) fn layout<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<StripNode
         };
         x = node.area.right().saturating_add(1);
     }
+
     nodes.retain(|node| node.area.right() <= area.right());
     nodes
 }
 
 fn describe_node<'a>(tree: &NodeTree<'a>, at: usize, detail: Detail, view: &View) -> StripNode<'a> {
-    let (theme, node, is_selected) = (&view.theme, tree.node(at), tree.is_selected(at, view));
+    let theme = &view.theme;
+    let node = tree.node(at);
+    let is_selected = tree.is_selected(at, view);
     let badge = node_badge::badge_for_node(tree.model, node, theme);
     let state = if detail == Detail::Name {
         String::new()
     } else {
         format!(" {}", badge.word)
     };
+
     let style = if is_selected {
         badge.style.patch(theme.selected)
     } else {
@@ -73,19 +80,24 @@ fn describe_node<'a>(tree: &NodeTree<'a>, at: usize, detail: Detail, view: &View
     };
     let mark = span!(theme.key; "{}", if is_selected { "▸" } else { " " });
     let mut text = line![mark, span!(style; "{} {}{state}", badge.glyph, node.name)];
-    if let Some(parent) = tree.branches[at].parent.filter(|_| detail == Detail::Upstream) {
+
+    if detail == Detail::Upstream
+        && let Some(parent) = tree.branches[at].parent
+    {
         let link = tree.upstream_stream_state(at);
         let words = match link {
-            StreamState::Live(_) => "follows",
+            StreamState::Live { .. } => "follows",
             StreamState::Silent => "silent to",
             StreamState::Cut => "cut from",
             StreamState::Gone => "no link to",
         };
+
         text.extend([
             span!(theme.dim; ", "),
             span!(link.style(theme); "{words} {}", tree.node(parent).name),
         ]);
     }
+
     text.push_span(" ");
     StripNode {
         group: tree.model.number,

@@ -5,17 +5,18 @@ use std::ops::Range;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
+use replab_model::NodeName;
+use replab_model::basics::terms::SyncState;
+use replab_model::work::trace::{CommitTrace, TraceEvent, TracedStandby};
 
-use crate::model::NodeName;
-use crate::model::basics::terms::SyncState;
-use crate::model::work::trace::{CommitTrace, TraceEvent, TracedStandby};
-use crate::ui::theme::Theme;
-use crate::ui::{prose, widgets};
+use crate::theme::Theme;
+use crate::{prose, widgets};
 
 /// Columns for a time such as "+502 ms".
 const TIME_WIDTH: u16 = 7;
-/// Columns for the notes in the margin, which are there if the lanes still have this many columns to spare.
+/// Columns for the notes in the margin.
 const NOTE_WIDTH: u16 = 23;
+/// The notes are shown only if the lanes still have this many columns to spare.
 const SPARE_WIDTH: u16 = 15;
 /// The least distance between two lanes: with "COMMIT" between them, with "replayed", and without a label.
 const CLIENT_GAP: u16 = 9;
@@ -40,17 +41,19 @@ pub(super) struct Lanes<'a> {
 
 /// The least distance of each of these servers' lanes from the lane before it; the primary's comes first.
 fn min_gaps(trace: &CommitTrace, standbys: &[&TracedStandby]) -> Vec<u16> {
-    let before = std::iter::once(&trace.plan.primary).chain(standbys.iter().map(|standby| &standby.node));
-    let gap = |(before, standby): (&NodeName, &&TracedStandby)| {
-        (before.as_str().len() as u16 + 1).max(if standby.upstream == *before {
+    let mut gaps = vec![CLIENT_GAP];
+    let mut before = &trace.plan.primary;
+    for standby in standbys {
+        let for_label = if standby.upstream == *before {
             REPLY_GAP
         } else {
             PLAIN_GAP
-        })
-    };
-    std::iter::once(CLIENT_GAP)
-        .chain(before.zip(standbys).map(gap))
-        .collect()
+        };
+        let for_name = before.as_str().len() as u16 + 1;
+        gaps.push(for_name.max(for_label));
+        before = &standby.node;
+    }
+    gaps
 }
 
 fn width_with_times(gaps: &[u16]) -> u16 {
@@ -63,7 +66,8 @@ impl<'a> Lanes<'a> {
         width_with_times(&min_gaps(trace, &trace.plan.standbys.iter().collect::<Vec<_>>()))
     }
 
-    /// Spreads the lanes over `area`. If not all fit, those stay that the commit waits for, and those of the `selected` arrow.
+    /// Spreads the lanes over `area`. If not all fit, those stay that the commit waits for, and those of the `selected`
+    /// arrow.
     pub fn new(trace: &'a CommitTrace, selected: Option<&TraceEvent>, area: Rect) -> Self {
         let missing = trace.missing_replies().map(|(_, names)| names).unwrap_or_default();
         let rank = |node: &NodeName| {
@@ -77,34 +81,37 @@ impl<'a> Lanes<'a> {
         };
         let is_selected =
             |node: &NodeName| selected.is_some_and(|e| [e.from.node(), e.to.node()].contains(&Some(node)));
+
         let mut shown: Vec<&TracedStandby> = trace.plan.standbys.iter().collect();
         while width_with_times(&min_gaps(trace, &shown)) > area.width
-            && let Some(last) =
+            && let Some(least_important) =
                 (0..shown.len()).max_by_key(|at| (!is_selected(&shown[*at].node), rank(&shown[*at].node)))
         {
-            shown.remove(last);
+            shown.remove(least_important);
         }
+
         let mut gaps = min_gaps(trace, &shown);
         let has_notes = width_with_times(&gaps) + SPARE_WIDTH + NOTE_WIDTH <= area.width;
-        for _ in width_with_times(&gaps)..area.width - if has_notes { NOTE_WIDTH } else { 0 } {
-            if let Some(narrowest) = gaps
-                .iter_mut()
-                .rev()
-                .min_by_key(|gap| **gap)
-                .filter(|gap| **gap < MAX_GAP)
+        let lanes_width = if has_notes { area.width - NOTE_WIDTH } else { area.width };
+
+        // Each spare column goes to the narrowest gap.
+        for _ in width_with_times(&gaps)..lanes_width {
+            if let Some(narrowest) = gaps.iter_mut().rev().min_by_key(|gap| **gap)
+                && *narrowest < MAX_GAP
             {
                 *narrowest += 1;
             }
         }
+
         let mut ranked: Vec<&NodeName> = shown.iter().map(|standby| &standby.node).collect();
-        let (mut columns, mut x) = (vec![(None, area.x)], area.x);
-        for (node, gap) in std::iter::once(&trace.plan.primary)
-            .chain(ranked.iter().copied())
-            .zip(gaps)
-        {
+        let mut columns = vec![(None, area.x)];
+        let mut x = area.x;
+        let servers = std::iter::once(&trace.plan.primary).chain(ranked.iter().copied());
+        for (node, gap) in servers.zip(gaps) {
             x += gap;
             columns.push((Some(node), x));
         }
+
         ranked.sort_by_key(|node| rank(node));
         Self {
             columns,
@@ -117,7 +124,7 @@ impl<'a> Lanes<'a> {
 
     /// The column of a node's lane, or of the client's; None if it has none.
     pub fn x_of(&self, node: Option<&NodeName>) -> Option<u16> {
-        self.columns.iter().find(|(of, _)| *of == node).map(|(_, x)| *x)
+        self.columns.iter().find(|(owner, _)| *owner == node).map(|(_, x)| *x)
     }
 
     /// Each lane's name, with its role and region as far as they fit.
@@ -132,18 +139,15 @@ impl<'a> Lanes<'a> {
                 }
                 (_, Some(standby)) => {
                     let state = trace.at_commit.states.get(&standby.node);
-                    (
-                        state.map_or("disconnected", |state| state.word()).to_owned(),
-                        theme.standby,
-                    )
+                    let word = state.map_or("disconnected", |state| state.word());
+                    (word.to_owned(), theme.standby)
                 }
             };
             let name = node.map_or("client", NodeName::as_str);
             widgets::draw_text_at(buf, line, x, line.y, name, style.bold());
-            let (x, end) = (
-                x + name.len() as u16 + 1,
-                self.columns.get(at + 1).map_or(line.right(), |next| next.1 - 1),
-            );
+
+            let x = x + name.len() as u16 + 1;
+            let end = self.columns.get(at + 1).map_or(line.right(), |next| next.1 - 1);
             let in_region = standby
                 .and_then(|standby| standby.region.as_ref())
                 .map(|region| format!("{role}, in {region}"));
@@ -160,17 +164,20 @@ impl<'a> Lanes<'a> {
         for (node, x) in &self.columns {
             let (symbol, style) = match node {
                 None if is_waiting => ("┃", theme.warn),
-                _ => (if is_gap { "┊" } else { "│" }, theme.dim),
+                _ if is_gap => ("┊", theme.dim),
+                _ => ("│", theme.dim),
             };
             widgets::draw_text_at(buf, line, *x, line.y, symbol, style);
         }
     }
 
-    /// Writes the first label that fits on an arrow's shaft: centred before the next lane if it fits there, so that labels line up.
+    /// Writes the first label that fits on an arrow's shaft: centred before the next lane if it fits there, so that
+    /// labels line up.
     pub fn draw_label(&self, buf: &mut Buffer, line: Rect, shaft: Range<u16>, labels: Vec<String>, style: Style) {
         let Some(label) = prose::first_fitting(labels, shaft.len()) else {
             return;
         };
+
         let next_lane = self
             .columns
             .iter()
@@ -182,16 +189,10 @@ impl<'a> Lanes<'a> {
     }
 
     pub fn draw_note(&self, buf: &mut Buffer, line: Rect, note: &str, style: Style) {
-        let x = self.time_x + TIME_WIDTH + 2;
         if self.has_notes {
-            widgets::draw_text_at(
-                buf,
-                line,
-                x,
-                line.y,
-                &prose::clip(note, usize::from(line.right().saturating_sub(x))),
-                style,
-            );
+            let x = self.time_x + TIME_WIDTH + 2;
+            let note = prose::clip(note, usize::from(line.right().saturating_sub(x)));
+            widgets::draw_text_at(buf, line, x, line.y, &note, style);
         }
     }
 

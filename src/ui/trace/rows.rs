@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 
-use crate::model::NodeName;
-use crate::model::work::trace::{CommitTrace, TraceEvent, TraceMessage, TraceOutcome};
-use crate::ui::trace::lanes::Lanes;
+use replab_model::NodeName;
+use replab_model::work::trace::{CommitTrace, TraceEvent, TraceMessage, TraceOutcome};
+
+use crate::trace::lanes::Lanes;
 
 /// A pause of this many microseconds gets a row, if it is also a quarter of the whole trace.
 const MIN_GAP_US: u64 = 40_000;
@@ -36,68 +37,82 @@ enum Importance {
 
 /// All rows that have lanes, in order.
 fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEvent>) -> Vec<(Importance, Row<'a>)> {
-    // Where no reply is required and no link is slow, the stages of one standby are the story.
+    // If no reply is required and no link is slow, the diagram is about the stages of one standby.
     let shows_stages = trace.required_stage().is_none() && !trace.events.iter().any(TraceEvent::is_slow);
     let mut ranked = lanes.ranked.clone();
     if shows_stages {
-        // A standby may report two stages in one reply.
-        ranked.sort_by_key(|node| {
-            Reverse(
-                trace
-                    .events
-                    .iter()
-                    .filter(|event| event.standby() == Some(node))
-                    .count(),
-            )
-        });
+        // The standby with the most messages comes first: others may have reported two stages in one reply.
+        let message_count = |node: &NodeName| {
+            trace
+                .events
+                .iter()
+                .filter(|event| event.standby() == Some(node))
+                .count()
+        };
+        ranked.sort_by_key(|node| Reverse(message_count(node)));
     }
+
     let rank = |node: &NodeName| ranked.iter().position(|ranked| *ranked == node);
     let key_reply = |node: &NodeName| {
         let required = trace.required_stage().and_then(|stage| trace.first_reply(node, stage));
         required.or_else(|| trace.events.iter().rfind(|event| event.standby() == Some(node)))
     };
+    let importance_of = |event: &TraceEvent| {
+        if selected == Some(event) {
+            return Importance::Always;
+        }
+        let Some(node) = event.standby() else {
+            return Importance::Always;
+        };
+        let Some(rank) = rank(node) else {
+            return Importance::Always;
+        };
+
+        let is_key_message = event.message == TraceMessage::Wal || key_reply(node) == Some(event);
+        if is_key_message || (shows_stages && rank == 0) {
+            Importance::Essential(rank)
+        } else {
+            Importance::Detail(rank, Reverse(event.message))
+        }
+    };
+
     let span = trace.events.last().map_or(0, TraceEvent::at_us);
-    let (mut rows, mut previous_us) = (Vec::new(), 0);
-    for event in trace
-        .events
-        .iter()
-        .filter(|e| lanes.x_of(e.from.node()).and(lanes.x_of(e.to.node())).is_some())
-    {
-        let gap = event
-            .at_us()
-            .saturating_sub(std::mem::replace(&mut previous_us, event.at_us()));
+    let mut rows = Vec::new();
+    let mut previous_us = 0;
+    for event in &trace.events {
+        let has_lanes = lanes.x_of(event.from.node()).is_some() && lanes.x_of(event.to.node()).is_some();
+        if !has_lanes {
+            continue;
+        }
+
+        let gap = event.at_us().saturating_sub(previous_us);
         if gap >= MIN_GAP_US.max(span / 4) {
             rows.push((Importance::Pause(Reverse(gap)), Row::Gap(gap)));
         }
-        let importance = match event
-            .standby()
-            .filter(|_| selected != Some(event))
-            .and_then(|n| Some((n, rank(n)?)))
-        {
-            None => Importance::Always,
-            Some((node, rank)) if event.message == TraceMessage::Wal || key_reply(node) == Some(event) => {
-                Importance::Essential(rank)
-            }
-            Some((_, 0)) if shows_stages => Importance::Essential(0),
-            Some((_, rank)) => Importance::Detail(rank, Reverse(event.message)),
-        };
-        rows.push((importance, Row::Arrow(event)));
+        rows.push((importance_of(event), Row::Arrow(event)));
+        previous_us = event.at_us();
     }
+
     if trace.answer().is_none() && trace.outcome != TraceOutcome::Acknowledged {
-        for node in trace.missing_replies().into_iter().flat_map(|(_, names)| names) {
-            rows.extend(rank(node).map(|rank| (Importance::Essential(rank), Row::Missing(node))));
+        let missing = trace.missing_replies().map(|(_, names)| names).unwrap_or_default();
+        for node in missing {
+            if let Some(rank) = rank(node) {
+                rows.push((Importance::Essential(rank), Row::Missing(node)));
+            }
         }
         rows.push((Importance::Always, Row::Open));
     }
     rows
 }
 
-/// How many rows tell the story, including one for the client's wait; or how many there are, `with_details`.
+/// How many rows are essential, including one for the client's wait. With `with_details`, how many rows there are in
+/// all.
 pub(super) fn count(trace: &CommitTrace, lanes: &Lanes, with_details: bool) -> usize {
     let rows = all_rows(trace, lanes, None);
     if with_details {
         return rows.len();
     }
+
     let essential = rows
         .iter()
         .filter(|(importance, _)| *importance < Importance::Pause(Reverse(u64::MAX)))
@@ -105,7 +120,12 @@ pub(super) fn count(trace: &CommitTrace, lanes: &Lanes, with_details: bool) -> u
     let has_waited = trace
         .releasing_reply()
         .is_some_and(|reply| reply.arrived_us >= MIN_GAP_US);
-    essential + usize::from(has_waited && rows.iter().any(|(_, row)| matches!(row, Row::Gap(_))))
+    let has_gap = rows.iter().any(|(_, row)| matches!(row, Row::Gap(_)));
+    if has_waited && has_gap {
+        essential + 1
+    } else {
+        essential
+    }
 }
 
 /// The `height` most important rows, in order.
@@ -119,21 +139,21 @@ pub(super) fn select<'a>(
     rows.sort_by_key(|(_, (importance, _))| *importance);
     rows.truncate(height);
     rows.sort_by_key(|(at, _)| *at);
+
     // A pause is the time between the arrows that remain.
-    let (mut shown, mut previous_us, mut has_pause) = (Vec::new(), 0, false);
+    let mut shown = Vec::new();
+    let mut previous_us = 0;
+    let mut has_pause = false;
     for (_, (_, row)) in rows {
         match row {
             Row::Gap(_) => has_pause = true,
             Row::Arrow(event) => {
-                let pause = event
-                    .at_us()
-                    .saturating_sub(std::mem::replace(&mut previous_us, event.at_us()));
-                shown.extend(
-                    std::mem::take(&mut has_pause)
-                        .then_some(Row::Gap(pause))
-                        .into_iter()
-                        .chain([row]),
-                );
+                if has_pause {
+                    shown.push(Row::Gap(event.at_us().saturating_sub(previous_us)));
+                    has_pause = false;
+                }
+                shown.push(row);
+                previous_us = event.at_us();
             }
             Row::Missing(_) | Row::Open => shown.push(row),
         }

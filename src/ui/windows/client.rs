@@ -4,21 +4,21 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::Model;
+use replab_model::work::client_log::Exchange;
+use replab_model::work::ledger::Ack;
 
 use crate::keys::Key;
-use crate::model::Model;
-use crate::model::work::client_log::Exchange;
-use crate::model::work::ledger::Ack;
-use crate::ui::theme::Theme;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::cursor::try_scroll_from_bottom;
-use crate::ui::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::try_scroll_from_bottom;
+use crate::{metrics, prose};
 
 #[derive(Debug, Default)]
 pub struct ClientWindow {
     /// How many of the newest entries are scrolled away.
-    pub up: usize,
+    pub scrolled_back: usize,
 }
 
 impl Window for ClientWindow {
@@ -34,22 +34,24 @@ impl Window for ClientWindow {
             .map_or("A client".to_owned(), |client| format!("Client {client}"));
         let size = (86, buf.area.height.saturating_sub(4));
         let inner = draw_window_frame(buf, size, &title, "↑↓ scroll   Esc closes", theme);
+
         let count = log.exchanges().len();
         if count == 0 {
             return widgets::draw_placeholder(buf, inner, "It has sent nothing yet.", theme);
         }
-        let last = count - self.up.min(count - 1);
+
+        let shown_count = count - self.scrolled_back.min(count - 1);
         let lines = log
             .exchanges()
-            .take(last)
+            .take(shown_count)
             .flat_map(|exchange| exchange_lines(exchange, usize::from(inner.width), theme));
         widgets::draw_scrolled_text(buf, inner, lines.collect(), usize::MAX);
     }
 
     fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
         match key {
-            Key::Home => self.up = 1_000,
-            _ if try_scroll_from_bottom(&mut self.up, key) => {}
+            Key::Home => self.scrolled_back = 1_000,
+            _ if try_scroll_from_bottom(&mut self.scrolled_back, key) => {}
             _ => return WindowOutcome::Close(None),
         }
         WindowOutcome::Stay(None)
@@ -57,7 +59,8 @@ impl Window for ClientWindow {
 }
 
 fn exchange_lines(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let (first, last) = (exchange.writes.first, exchange.writes.last);
+    let first = exchange.writes.first;
+    let last = exchange.writes.last;
     let which = if first == last {
         format!("write {}", metrics::format_count(first))
     } else {
@@ -67,6 +70,7 @@ fn exchange_lines(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<
             metrics::format_count(last)
         )
     };
+
     let (text, style) = match exchange.answer {
         None => ("INSERT sent", Style::new()),
         Some(Ack::Acked) => ("✔ INSERT 0 1", theme.good),
@@ -77,6 +81,7 @@ fn exchange_lines(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<
         Some(Ack::Failed) => ("✖ ERROR: the server refused it", theme.bad),
         Some(Ack::Unknown) => ("? no answer: the connection ended", theme.warn),
     };
+
     let spans = [
         span!(theme.dim; "{}  {which:<20}  ", metrics::format_timestamp(exchange.at)),
         Span::styled(text, style),

@@ -1,19 +1,19 @@
 //! The command prompt: what is typed, its completions, and at once whether it can run.
 
+use completions::completions;
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::Span;
+use replab_model::Model;
+use replab_model::commands::admit::check_admission;
+use replab_model::commands::{Command, ParseCommandError, WATCH_EXAMPLE};
 
 use crate::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
-use crate::model::Model;
-use crate::model::commands::admit::check_admission;
-use crate::model::commands::{Command, ParseCommandError, WATCH_EXAMPLE};
-use crate::ui::prose;
-use crate::ui::theme::Theme;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, Cell, draw_window_frame};
-use crate::ui::windows::input_line::InputLine;
-use completions::completions;
+use crate::prose;
+use crate::theme::Theme;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, Cell, draw_window_frame};
+use crate::windows::input_line::InputLine;
 
 mod completions;
 
@@ -37,25 +37,24 @@ impl CommandWindow {
 
     /// Offers a query to watch, or the end of the current watch.
     pub fn for_watch(model: Model) -> Self {
-        Self::with_text(format!(
-            "watch {}",
-            if model.shared.watch.is_some() {
-                "off"
-            } else {
-                WATCH_EXAMPLE
-            }
-        ))
+        let argument = if model.shared.watch.is_some() {
+            "off"
+        } else {
+            WATCH_EXAMPLE
+        };
+        Self::with_text(format!("watch {argument}"))
     }
 
-    /// Shows the line that was entered so many lines ago; for 0, what was being typed.
+    /// Shows the line that was entered `back` lines ago; for 0, what was being typed.
     fn recall(&mut self, back: usize, view: &View) {
         if back > view.commands.len() {
             return;
         }
-        let draft = self
-            .recalled
-            .take()
-            .map_or_else(|| self.input.text.clone(), |(_, draft)| draft);
+
+        let draft = match self.recalled.take() {
+            Some((_, draft)) => draft,
+            None => self.input.text.clone(),
+        };
         self.input = InputLine::with_text(view.commands.get(view.commands.len() - back).unwrap_or(&draft));
         self.recalled = (back > 0).then_some((back, draft));
     }
@@ -68,12 +67,15 @@ impl CommandWindow {
         if let Some(address) = parse_share_argument(&self.input.text) {
             return WindowOutcome::Close(Some(Intent::Share(address.to_owned())));
         }
+
         match self.input.text.parse::<Command>() {
-            // `admit` knows only the group shown: the model validates a command for another one, and the journal says why it can't run.
+            // `check_admission` knows only the group shown: the model validates a command for another one, and the
+            // journal says why it can't run.
             Ok(command) if command.targets_other_group(model) => WindowOutcome::Close(Some(Intent::Command(command))),
-            Ok(command) => view
-                .submit(model, command)
-                .map_or(WindowOutcome::Stay(None), WindowOutcome::Close),
+            Ok(command) => match view.submit(model, command) {
+                Ok(intent) => WindowOutcome::Close(intent),
+                Err(_) => WindowOutcome::Stay(None),
+            },
             Err(_) => WindowOutcome::Stay(None),
         }
     }
@@ -89,6 +91,7 @@ impl Window for CommandWindow {
         let foot = "Tab completes   ↑ earlier   ↓ select   Enter runs   Esc closes";
         let inner = draw_window_frame(buf, (88, 18), "Command", foot, theme);
         self.input.draw(buf, inner, ": ", theme);
+
         let list = completions(model, &self.input.text);
         let feedback = validation_message(&self.input.text, !list.is_empty(), model, theme);
         let rest = widgets::lines(
@@ -96,6 +99,7 @@ impl Window for CommandWindow {
             widgets::skip_top_rows(inner, 1),
             prose::wrap_spans(&[feedback], inner.width.into(), 2),
         );
+
         let area = widgets::skip_top_rows(rest, 1);
         let first = self.selected.map_or(0, |p| (p + 1).saturating_sub(area.height.into()));
         let widest = list
@@ -104,6 +108,7 @@ impl Window for CommandWindow {
             .max()
             .unwrap_or(0)
             .clamp(10, 34) as u16;
+
         for ((i, c), row) in list.iter().enumerate().skip(first).zip(area.rows()) {
             let cells = [
                 Cell::new(widest, &c.text, theme.strong),
@@ -117,6 +122,7 @@ impl Window for CommandWindow {
         let list = completions(model, &self.input.text);
         self.selected = self.selected.filter(|p| *p < list.len());
         let back = self.recalled.as_ref().map_or(0, |(back, _)| *back);
+
         match key {
             Key::Up if self.selected.is_none() => self.recall(back + 1, view),
             Key::Down if back > 0 => self.recall(back - 1, view),
@@ -130,7 +136,8 @@ impl Window for CommandWindow {
             }
             Key::Enter => {
                 *self = Self::with_text(self.selected.map_or(&self.input.text, |p| &list[p].text));
-                let (outcome, text) = (self.submit_command(model, view), self.input.text.trim());
+                let outcome = self.submit_command(model, view);
+                let text = self.input.text.trim();
                 if matches!(outcome, WindowOutcome::Close(_)) {
                     view.commands.retain(|earlier| earlier != text);
                     view.commands.push(text.to_owned());
@@ -138,9 +145,13 @@ impl Window for CommandWindow {
                 return outcome;
             }
             Key::Backspace if self.input.text.is_empty() => return WindowOutcome::Close(None),
-            _ if self.input.key(key) => (self.selected, self.recalled) = (None, None),
+            _ if self.input.key(key) => {
+                self.selected = None;
+                self.recalled = None;
+            }
             _ => {}
         }
+
         WindowOutcome::Stay(None)
     }
 
@@ -153,9 +164,13 @@ impl Window for CommandWindow {
     }
 }
 
+/// The line below the prompt: whether the text is a command, and whether that can run now.
 fn validation_message(text: &str, has_completions: bool, model: Model, theme: &Theme) -> Span<'static> {
+    if text.trim().is_empty() {
+        return span!("{}", ParseCommandError::Empty);
+    }
+
     match text.parse::<Command>() {
-        _ if text.trim().is_empty() => span!("{}", ParseCommandError::Empty),
         Err(ParseCommandError::Verb { .. }) if has_completions => Span::raw("Tab completes"),
         Err(why) => span!("{why}"),
         Ok(command) => match check_admission(model, &command) {

@@ -1,15 +1,16 @@
-//! Commands to choose from, one a row, with what each does or why it can't run now. Tab switches to the commands for the next partner.
+//! Commands to choose from, one a row, with what each does or why it can't run now. The commands are about a partner,
+//! such as the other end of a link or another group; Tab switches to the next one.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use replab_model::Model;
+use replab_model::commands::Command;
+use replab_model::commands::admit::check_admission;
 
 use crate::keys::Key;
-use crate::model::Model;
-use crate::model::commands::Command;
-use crate::model::commands::admit::check_admission;
-use crate::ui::view::{View, WindowOutcome};
-use crate::ui::widgets::{self, Cell};
-use crate::ui::windows::cursor::{move_list_cursor, wrapped_index};
+use crate::view::{View, WindowOutcome};
+use crate::widgets::{self, Cell};
+use crate::windows::cursor::{move_list_cursor, wrapped_index};
 
 /// A command, and what it does in a few words.
 pub(super) type CommandChoice = (Command, &'static str);
@@ -17,9 +18,9 @@ pub(super) type CommandChoice = (Command, &'static str);
 /// The cursor in a list of commands.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CommandList {
-    /// The number of the partner.
-    pub with: usize,
-    /// The row.
+    /// The index of the partner whose commands are shown.
+    pub partner_index: usize,
+    /// The row under the cursor.
     pub line: usize,
 }
 
@@ -34,8 +35,8 @@ impl CommandList {
         view: &mut View,
     ) -> WindowOutcome {
         match key {
-            Key::Tab => self.with = wrapped_index(self.with, 1, partner_count),
-            Key::BackTab => self.with = wrapped_index(self.with, -1, partner_count),
+            Key::Tab => self.partner_index = wrapped_index(self.partner_index, 1, partner_count),
+            Key::BackTab => self.partner_index = wrapped_index(self.partner_index, -1, partner_count),
             Key::Enter => {
                 let chosen = choices.get(self.line);
                 return WindowOutcome::Close(chosen.and_then(|(command, _)| view.run(model, command.clone())));
@@ -49,23 +50,28 @@ impl CommandList {
     pub(super) fn draw(self, buf: &mut Buffer, area: Rect, choices: &[CommandChoice], model: Model, view: &View) {
         let theme = &view.theme;
         for (i, (command, help)) in choices.iter().enumerate() {
-            let (here, why) = (self.line == i, check_admission(model, command).err());
-            let measured = here
+            let is_selected = self.line == i;
+            let refusal = check_admission(model, command).err();
+            let shows_arrows = is_selected
                 && command
                     .link_fault()
                     .is_some_and(|(fault_kind, _)| !fault_kind.format_amount().is_empty());
-            let text = if measured {
+            let text = if shows_arrows {
                 format!("◀ {command} ▶")
             } else {
                 format!("  {command}")
             };
-            let style = if why.is_some() { theme.dim } else { theme.key };
-            let (note, style_of_note) = why.as_deref().map_or((*help, theme.dim), |why| (why, theme.warn));
+
+            let style = if refusal.is_some() { theme.dim } else { theme.key };
+            let (note, note_style) = match &refusal {
+                Some(why) => (why.as_str(), theme.warn),
+                None => (*help, theme.dim),
+            };
             let cells = [
                 Cell::new(31, &text, style),
-                Cell::new(area.width.saturating_sub(36), note, style_of_note),
+                Cell::new(area.width.saturating_sub(36), note, note_style),
             ];
-            widgets::draw_list_row(buf, widgets::skip_top_rows(area, i as u16), here, &cells, theme);
+            widgets::draw_list_row(buf, widgets::skip_top_rows(area, i as u16), is_selected, &cells, theme);
         }
     }
 }

@@ -1,29 +1,40 @@
-//! A question with its answers: whether to run a command that can't be undone or that a lesson didn't ask for, or what becomes of the servers on quitting.
+//! A question with its answers: whether to run a command that can't be undone or that a lesson didn't ask for, or what
+//! becomes of the servers on quitting.
 
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
 use ratatui::text::Line;
+use replab_model::commands::Command;
+use replab_model::commands::admit::{check_admission, confirmation_warning};
+use replab_model::lab::messages::Playback;
+use replab_model::lessons::script::Script;
+use replab_model::{LabStage, Model};
 
 use crate::keys::{Intent, Key, QuitMode};
-use crate::model::commands::Command;
-use crate::model::commands::admit::{check_admission, confirmation_warning};
-use crate::model::lab::messages::Playback;
-use crate::model::lessons::script::Script;
-use crate::model::{LabStage, Model};
-use crate::ui::prose;
-use crate::ui::view::{Panel, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, badge, draw_window_frame};
-use crate::ui::windows::cursor::wrapped_index;
+use crate::prose;
+use crate::view::{Panel, View, Window, WindowOutcome};
+use crate::widgets::{self, badge, draw_window_frame};
+use crate::windows::cursor::wrapped_index;
 
-/// Bytes of WAL. A dying primary may send one standby a heartbeat (200) or a commit more: the journal says so, but no question is asked.
+/// A standby that is behind another one by at most this much is promoted without a question. A dying primary may send
+/// one standby a heartbeat (200 bytes) or a commit more than the others; the journal says so.
 const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
+const QUIT_QUESTION: &str = "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.";
 const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task can earn no points, even in a later attempt.";
+
+/// The positions of the answers to a yes-or-no question.
+const YES: usize = 0;
+const NO: usize = 1;
+/// The positions of the first answers to [`Confirmation::Quit`] while the lab is up.
+const DESTROY: usize = 0;
+const KEEP: usize = 1;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Confirmation {
     /// Whether to run this command.
     Run(Command),
-    /// Whether to run this command, which the lesson didn't ask for. No single letter answers: it may be part of a typed word.
+    /// Whether to run this command, which the lesson didn't ask for. No single letter answers: it may be part of a
+    /// typed word.
     Unasked(Command),
     /// What happens to the servers on quitting.
     Quit,
@@ -42,15 +53,16 @@ pub struct ConfirmWindow {
 
 impl ConfirmWindow {
     /// Asks before quitting; the cursor is on what happens by default.
-    pub(in crate::ui) fn quit(model: Model, view: &View) -> Self {
+    pub(crate) fn quit(model: Model, view: &View) -> Self {
+        let keeps_servers = view.keep && model.shared.stage == LabStage::Live;
         Self {
             question: Confirmation::Quit,
-            choice: usize::from(view.keep && model.shared.stage == LabStage::Live),
+            choice: if keeps_servers { KEEP } else { DESTROY },
         }
     }
 
     /// Whether this letter is an answer, and not a part of a word.
-    pub(in crate::ui) fn is_answered_by(&self, letter: char) -> bool {
+    pub(crate) fn is_answered_by(&self, letter: char) -> bool {
         self.question == Confirmation::Quit || "yn".contains(letter)
     }
 
@@ -94,6 +106,23 @@ impl ConfirmWindow {
             _ => None,
         }
     }
+
+    fn title_and_text(&self, model: Model) -> (String, String) {
+        match &self.question {
+            Confirmation::Run(command) => (format!("{command}?"), confirmation_warning(model, command)),
+            Confirmation::Unasked(command) => (format!("{command}?"), describe_unasked(model, command)),
+            Confirmation::Next(next) => {
+                let text = "This lesson isn't over. Its lab is removed.";
+                (format!("Lesson {next} now?"), text.to_owned())
+            }
+            Confirmation::GiveUp => ("Give up this task?".to_owned(), GIVE_UP_WARNING.to_owned()),
+            Confirmation::Quit if model.shared.stage != LabStage::Live => {
+                let text = "The lab is not up. Everything created so far is removed.";
+                ("Quit?".to_owned(), text.to_owned())
+            }
+            Confirmation::Quit => ("Quit?".to_owned(), QUIT_QUESTION.to_owned()),
+        }
+    }
 }
 
 impl Window for ConfirmWindow {
@@ -103,27 +132,19 @@ impl Window for ConfirmWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let (title, text) = match &self.question {
-            Confirmation::Run(command) => (format!("{command}?"), confirmation_warning(model, command)),
-            Confirmation::Unasked(command) => (format!("{command}?"), describe_unasked(model, command)),
-            Confirmation::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
-            Confirmation::GiveUp => ("Give up this task?".to_owned(), GIVE_UP_WARNING.to_owned()),
-            Confirmation::Quit if model.shared.stage != LabStage::Live => ("Quit?".to_owned(), "The lab is not up. Everything created so far is removed.".to_owned()),
-            Confirmation::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
-        };
+        let (title, text) = self.title_and_text(model);
         let foot = if self.needs_enter() {
             "y selects   Enter confirms   Esc cancels"
         } else {
             "↑↓ select   Enter confirms   Esc cancels"
         };
-        let lines = prose::wrap(
-            &text,
-            Style::new(),
-            60.min(usize::from(buf.area.width).saturating_sub(6)),
-        );
+
+        let width = 60.min(usize::from(buf.area.width).saturating_sub(6));
+        let lines = prose::wrap(&text, Style::new(), width);
         let choices = self.answer_keys_and_labels(model);
         let inner = draw_window_frame(buf, (66, (lines.len() + choices.len()) as u16 + 5), &title, foot, theme);
         let rest = widgets::lines(buf, widgets::skip_top_rows(inner, 1), lines);
+
         let badges = choices.iter().enumerate().map(|(i, (letter, words))| {
             let (mark, style) = if i == self.choice {
                 ("▸", theme.badge_warn)
@@ -139,7 +160,8 @@ impl Window for ConfirmWindow {
         let choices = self.answer_keys_and_labels(model);
         let needs_enter = self.needs_enter();
         match key {
-            Key::Char(answer @ ('y' | 'n')) if needs_enter => self.choice = usize::from(answer == 'n'),
+            Key::Char('y') if needs_enter => self.choice = YES,
+            Key::Char('n') if needs_enter => self.choice = NO,
             Key::Char(other) if needs_enter => {
                 view.catch_typing(format!("…{other}"));
                 return WindowOutcome::Close(None);
@@ -147,13 +169,15 @@ impl Window for ConfirmWindow {
             Key::Left | Key::Up | Key::BackTab => self.choice = wrapped_index(self.choice, -1, choices.len()),
             Key::Right | Key::Down | Key::Tab => self.choice = wrapped_index(self.choice, 1, choices.len()),
             Key::Enter => {
-                return WindowOutcome::Close(self.intent_for_key(choices[self.choice.min(choices.len() - 1)].0));
+                let (letter, _) = choices[self.choice.min(choices.len() - 1)];
+                return WindowOutcome::Close(self.intent_for_key(letter));
             }
             Key::Char(c) if choices.iter().any(|(letter, _)| *letter == c.to_ascii_lowercase()) => {
                 return WindowOutcome::Close(self.intent_for_key(c.to_ascii_lowercase()));
             }
             _ => {}
         }
+
         WindowOutcome::Stay(None)
     }
 }
@@ -164,7 +188,7 @@ fn needs_confirmation(model: Model, command: &Command) -> bool {
         model
             .nodes_ahead_with_lead_bytes(node)
             .iter()
-            .any(|(_, by)| *by > NEGLIGIBLE_WAL_BYTES)
+            .any(|(_, lead_bytes)| *lead_bytes > NEGLIGIBLE_WAL_BYTES)
     };
     command.facts().needs_confirmation || command.promoted_standby().is_some_and(is_behind)
 }
@@ -183,47 +207,54 @@ fn describe_unasked(model: Model, command: &Command) -> String {
 
 impl View {
     /// Submits a typed command, asking for confirmation if it needs one; else returns why it can't run now.
-    pub(in crate::ui) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
+    pub(crate) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         check_admission(model, &command)?;
         if command.split_group().1.facts().traces {
             self.scroll.remove(&Panel::Trace);
             self.focus_on(Panel::Trace);
         }
+
         if !needs_confirmation(model, &command) {
             return Ok(Some(Intent::Command(command)));
         }
+
         self.windows.push(Box::new(ConfirmWindow {
             question: Confirmation::Run(command),
-            choice: 1,
+            choice: NO,
         }));
         Ok(None)
     }
 
-    /// Submits the command of a key. In a lesson, one that changes something must be what the step asks for, or be confirmed.
-    pub(in crate::ui) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
+    /// Submits the command of a key. In a lesson, one that changes something must be what the step asks for, or be
+    /// confirmed.
+    pub(crate) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         let Some(script) = &model.shared.script else {
             return self.submit(model, command);
         };
+
         let is_asked = script
             .expected_command()
             .is_some_and(|wanted| wanted.is_equivalent(&command, model.node_names()));
         if is_asked || command.facts().read_only {
             return self.submit(model, command);
         }
+
         check_admission(model, &command)?;
         self.windows.push(Box::new(ConfirmWindow {
             question: Confirmation::Unasked(command),
-            choice: 1,
+            choice: NO,
         }));
         Ok(None)
     }
 
     /// Submits a command that was chosen in a window, or tells the user why it can't run.
-    pub(in crate::ui) fn run(&mut self, model: Model, command: Command) -> Option<Intent> {
-        // A window may reach the value that the step asks for by way of others.
+    pub(crate) fn run(&mut self, model: Model, command: Command) -> Option<Intent> {
+        // The user may have to step through other values before the one that the lesson asks for, so the same verb is
+        // enough.
         let verb = |command: &Command| command.to_string().split(' ').next().map(str::to_owned);
         let wanted = model.shared.script.as_ref().and_then(Script::expected_command);
         let is_harmless = !command.is_shortcut() || wanted.is_some_and(|wanted| verb(wanted) == verb(&command));
+
         let submitted = if is_harmless {
             self.submit(model, command)
         } else {

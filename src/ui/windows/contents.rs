@@ -1,19 +1,20 @@
-//! The steps of the lesson: done, present and to come. Of a step to come it shows neither a question's answer nor a check's result.
+//! The steps of the lesson: finished, current and coming. A coming step shows neither a question's answer nor a check's
+//! result.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::Model;
+use replab_model::lab::messages::Playback;
+use replab_model::lessons::script::{Script, Step, StepKind};
 
 use crate::keys::{Intent, Key};
-use crate::model::Model;
-use crate::model::lab::messages::Playback;
-use crate::model::lessons::script::{Script, Step, StepKind};
-use crate::ui::theme::Theme;
-use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, Cell, draw_window_frame};
-use crate::ui::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::{KeyResult, View, Window, WindowOutcome};
+use crate::widgets::{self, Cell, draw_window_frame};
+use crate::{metrics, prose};
 
 enum ContentsRow<'a> {
     Chapter(usize, &'a str),
@@ -24,7 +25,7 @@ enum ContentsRow<'a> {
 enum StepState {
     Done,
     Failed,
-    Here,
+    Current,
     Coming,
 }
 
@@ -33,7 +34,7 @@ impl StepState {
         match script.results.get(step_index) {
             Some(result) if result.ok => Self::Done,
             Some(_) => Self::Failed,
-            None if step_index == script.at => Self::Here,
+            None if step_index == script.at => Self::Current,
             None => Self::Coming,
         }
     }
@@ -46,7 +47,7 @@ pub struct ContentsWindow {
 }
 
 impl ContentsWindow {
-    pub(in crate::ui) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
         model.shared.script.as_ref().ok_or("no lesson is running")?;
         Ok(Box::new(Self::default()))
     }
@@ -64,12 +65,14 @@ impl Window for ContentsWindow {
         let size = (100, buf.area.height.saturating_sub(4));
         let inner = draw_window_frame(buf, size, &format!("Steps of \"{}\"", script.title), foot, theme);
         widgets::line(buf, inner, progress_summary(script, usize::from(inner.width), theme));
+
         let body = widgets::skip_top_rows(inner, 2);
         let rows = rows(script);
         let cursor = self
             .selected
             .unwrap_or(script.current_index())
             .min(script.steps.len().saturating_sub(1));
+
         // The present step itself may be hidden.
         let line = rows
             .iter()
@@ -77,6 +80,7 @@ impl Window for ContentsWindow {
             .unwrap_or(0);
         let height = usize::from(body.height);
         let first = line.saturating_sub(height / 2).min(rows.len().saturating_sub(height));
+
         for (row, area) in rows.iter().skip(first).zip(body.rows()) {
             match row {
                 ContentsRow::Chapter(number, name) => {
@@ -86,7 +90,7 @@ impl Window for ContentsWindow {
                         prose::clipped_line(&format!("{number}  {name}"), theme.title, area.width.into()),
                     );
                 }
-                ContentsRow::Step(at, step) => draw_step(buf, area, (*at, step), *at == cursor, script, theme),
+                ContentsRow::Step(at, step) => draw_step(buf, area, *at, step, *at == cursor, script, theme),
             }
         }
     }
@@ -95,27 +99,27 @@ impl Window for ContentsWindow {
         let Some(script) = &model.shared.script else {
             return WindowOutcome::Close(None);
         };
+
         // The steps by which the lab itself reaches a goal aren't listed.
         let listed: Vec<usize> = script.steps_visible_to_learner().map(|(at, _)| at).collect();
-        let now = listed.partition_point(|at| *at < self.selected.unwrap_or(script.current_index()));
-        let to = match key {
-            Key::Up => now.saturating_sub(1),
-            Key::Down | Key::Tab => now + 1,
-            Key::PageUp => now.saturating_sub(10),
-            Key::PageDown => now + 10,
+        let cursor = self.selected.unwrap_or(script.current_index());
+        let position = listed.partition_point(|at| *at < cursor);
+        let new_position = match key {
+            Key::Up => position.saturating_sub(1),
+            Key::Down | Key::Tab => position + 1,
+            Key::PageUp => position.saturating_sub(10),
+            Key::PageDown => position + 10,
             Key::Home => 0,
             Key::End => listed.len(),
             Key::Enter => {
-                return WindowOutcome::Close(
-                    self.selected
-                        .and_then(|to| playback_to_step(script, to))
-                        .map(Intent::Play),
-                );
+                let playback = self.selected.and_then(|step| playback_to_step(script, step));
+                return WindowOutcome::Close(playback.map(Intent::Play));
             }
             Key::Char('C' | 'q') => return WindowOutcome::Close(None),
             _ => return WindowOutcome::Stay(None),
         };
-        self.selected = listed.get(to).or(listed.last()).copied();
+
+        self.selected = listed.get(new_position).or(listed.last()).copied();
         WindowOutcome::Stay(None)
     }
 }
@@ -135,15 +139,19 @@ fn progress_summary(script: &Script, width: usize, theme: &Theme) -> Line<'stati
     if failed > 0 {
         spans.push(span!(theme.bad; ", {failed} failed"));
     }
-    if let (right, answered @ 1..) = script.correct_and_total_answers() {
+
+    let (right, answered) = script.correct_and_total_answers();
+    if answered > 0 {
         spans.push(Span::raw(format!(
             ", {right} of {} right",
             metrics::plural(answered, "answer")
         )));
     }
+
     if script.autoplay_since.is_some() && width >= 60 {
         spans.push(span!(theme.key; "   ▶ autoplay ×{}", script.reading_speed_factor()));
     }
+
     Line::from(spans)
 }
 
@@ -160,30 +168,31 @@ fn rows(script: &Script) -> Vec<ContentsRow<'_>> {
     rows
 }
 
-fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), selected: bool, script: &Script, theme: &Theme) {
+fn draw_step(buf: &mut Buffer, area: Rect, at: usize, step: &Step, selected: bool, script: &Script, theme: &Theme) {
     let state = StepState::of(script, at);
     let (word, text) = step_kind_and_text(script, at, step, state);
-    let (glyph, style, plain) = match state {
+    let (glyph, glyph_style, text_style) = match state {
         StepState::Done => ("✔", theme.good, Style::new()),
         StepState::Failed => ("✖", theme.bad, theme.bad),
-        StepState::Here => ("●", theme.key, theme.strong),
+        StepState::Current => ("●", theme.key, theme.strong),
         StepState::Coming => (" ", theme.dim, theme.dim),
     };
+
     let cells = [
-        Cell::new(1, glyph, style),
+        Cell::new(1, glyph, glyph_style),
         Cell::right_aligned(4, (at + 1).to_string(), theme.dim),
         Cell::new(7, word, theme.dim),
-        Cell::new(area.width.saturating_sub(17), &text, plain),
+        Cell::new(area.width.saturating_sub(17), &text, text_style),
     ];
     widgets::draw_list_row(buf, area, selected, &cells, theme);
 }
 
 /// What a step is, and as much of its text as may be known by now.
 fn step_kind_and_text(script: &Script, step_index: usize, step: &Step, state: StepState) -> (&'static str, String) {
-    let is_open = matches!(state, StepState::Coming | StepState::Here);
+    let is_open = matches!(state, StepState::Coming | StepState::Current);
     let detail = script.results.get(step_index).map_or("", |r| r.detail.as_str());
     let text = match &step.kind {
-        StepKind::Reveal(of) if is_open => format!("to step {}", of + 1),
+        StepKind::Reveal(question_index) if is_open => format!("to step {}", question_index + 1),
         StepKind::Reveal(_) => detail.to_owned(),
         StepKind::Goal { .. } if is_open => "for you to reach".to_owned(),
         StepKind::Sql(query) if state == StepState::Coming => query.sql.to_string(),
@@ -192,6 +201,7 @@ fn step_kind_and_text(script: &Script, step_index: usize, step: &Step, state: St
         _ if state == StepState::Failed => detail.to_owned(),
         _ => step.headline(),
     };
+
     let word = match step.kind_name() {
         "expect" => "check",
         "look" => "observe",

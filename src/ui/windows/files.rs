@@ -1,19 +1,20 @@
-//! The lines of a server's files that differ from PostgreSQL's defaults: what each means, and where the manual says more.
+//! The lines of a server's files that differ from PostgreSQL's defaults: what each means, and where the manual says
+//! more.
 
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
+use replab_model::commands::NodeCommand;
+use replab_model::commands::admit::check_admission;
+use replab_model::nodes::sql_result::SqlResult;
+use replab_model::{Model, NodeName};
 
 use crate::keys::{Intent, Key};
-use crate::model::commands::NodeCommand;
-use crate::model::commands::admit::check_admission;
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::{Model, NodeName};
-use crate::ui::prose;
-use crate::ui::theme::Theme;
-use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::cursor::{node_at_offset, scroll_from_top};
+use crate::prose;
+use crate::theme::Theme;
+use crate::view::{KeyResult, View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::{node_at_offset, scroll_from_top};
 
 #[derive(Debug)]
 pub struct FilesWindow {
@@ -23,23 +24,29 @@ pub struct FilesWindow {
 }
 
 impl FilesWindow {
-    /// The selected node is asked while the window opens.
-    pub(in crate::ui) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    /// Opens the window, and returns the command that asks the selected node for its files.
+    pub(crate) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
         if view.past.is_some() {
             return Err("only a running server can be asked for its files".to_owned());
         }
+
         let node = view.require_selected_node(model)?.name.clone();
         let command = NodeCommand::Files(node.clone()).into();
         check_admission(model, &command)?;
+
         view.windows.push(Box::new(Self { node, scroll: 0 }));
         Ok(Some(Intent::Command(command)))
     }
 
     /// The lines as the files have them.
     fn files_as_text(&self, model: Model) -> String {
-        let files = model.node(&self.node).and_then(|node| node.files.as_ref());
-        let rows = files.iter().flat_map(|(_, files)| &files.rows);
-        rows.map(|row| row.get(2).cloned().flatten().unwrap_or_default() + "\n")
+        let Some((_, files)) = model.node(&self.node).and_then(|node| node.files.as_ref()) else {
+            return String::new();
+        };
+        files
+            .rows
+            .iter()
+            .map(|row| row.get(2).cloned().flatten().unwrap_or_default() + "\n")
             .collect()
     }
 
@@ -59,7 +66,8 @@ impl Window for FilesWindow {
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
-        let (node, theme) = (&self.node, &view.theme);
+        let node = &self.node;
+        let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other nodes   y copies   Esc closes";
         let title = format!("Files of {node}: what differs from the defaults");
         let inner = draw_window_frame(buf, (100, buf.area.height.saturating_sub(4)), &title, foot, theme);
@@ -71,11 +79,13 @@ impl Window for FilesWindow {
                 theme,
             );
         };
+
         widgets::line(
             buf,
             inner,
             Line::styled(format!("as they were at {}", at.format_elapsed()), theme.dim),
         );
+
         widgets::draw_scrolled_text(
             buf,
             widgets::skip_top_rows(inner, 2),
@@ -85,7 +95,7 @@ impl Window for FilesWindow {
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        WindowOutcome::Stay(match key {
+        let intent = match key {
             Key::Enter | Key::Char('q' | 'e') => return WindowOutcome::Close(None),
             Key::Left => self.switch_node(-1, model, view),
             Key::Right | Key::Tab => self.switch_node(1, model, view),
@@ -94,39 +104,45 @@ impl Window for FilesWindow {
                 scroll_from_top(&mut self.scroll, key);
                 None
             }
-        })
+        };
+        WindowOutcome::Stay(intent)
     }
 }
 
 fn config_file_lines(files: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let (mut lines, mut file) = (Vec::new(), "");
+    let mut lines = Vec::new();
+    let mut current_file = "";
     for row in &files.rows {
         let cell = |n: usize| row.get(n).and_then(Option::as_deref).unwrap_or_default();
-        if cell(0) != file {
-            file = cell(0);
+        let file = cell(0);
+        let line_number = cell(1);
+        let text = cell(2);
+        let meaning = cell(3);
+        let manual = cell(4);
+        let warning = cell(5);
+
+        if file != current_file {
+            current_file = file;
             lines.extend([Line::default(), Line::styled(file.to_owned(), theme.title)]);
         }
-        let spans = [
-            span!(theme.dim; "{:>4}  ", cell(1)),
-            Span::styled(cell(2), theme.strong),
-        ];
+
+        let spans = [span!(theme.dim; "{line_number:>4}  "), Span::styled(text, theme.strong)];
         lines.extend(prose::wrap_spans(&spans, width, 6));
-        lines.extend(prose::wrap_spans(
-            &[span!(theme.dim; "      {} (manual: {})", cell(3), cell(4))],
-            width,
-            6,
-        ));
-        if !cell(5).is_empty() {
-            lines.extend(prose::wrap_spans(
-                &[Span::raw("      "), span!(theme.warn; "▲ {}", cell(5))],
-                width,
-                8,
-            ));
+
+        let spans = [span!(theme.dim; "      {meaning} (manual: {manual})")];
+        lines.extend(prose::wrap_spans(&spans, width, 6));
+
+        if !warning.is_empty() {
+            let spans = [Span::raw("      "), span!(theme.warn; "▲ {warning}")];
+            lines.extend(prose::wrap_spans(&spans, width, 8));
         }
     }
+
     if lines.is_empty() {
         return vec!["All settings have PostgreSQL's defaults.".into()];
     }
+
+    // The first file needs no blank line above it.
     lines.remove(0);
     lines
 }

@@ -1,14 +1,14 @@
 //! The choice of a standby's upstream.
 
 use ratatui::buffer::Buffer;
+use replab_model::commands::MemberCommand;
+use replab_model::{Model, Node, NodeName};
 
 use crate::keys::Key;
-use crate::model::commands::MemberCommand;
-use crate::model::{Model, Node, NodeName};
-use crate::ui::node_badge;
-use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, Cell, draw_window_frame};
-use crate::ui::windows::cursor::move_list_cursor;
+use crate::node_badge;
+use crate::view::{KeyResult, View, Window, WindowOutcome};
+use crate::widgets::{self, Cell, draw_window_frame};
+use crate::windows::cursor::move_list_cursor;
 
 #[derive(Debug)]
 pub struct FollowWindow {
@@ -18,7 +18,7 @@ pub struct FollowWindow {
 }
 
 impl FollowWindow {
-    pub(in crate::ui) fn open(model: Model, view: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: Model, view: &View) -> KeyResult<Box<dyn Window>> {
         let node = view.require_selected_node(model)?;
         if node.is_primary() {
             return Err(format!("{} is a primary; select a standby", node.name));
@@ -26,13 +26,14 @@ impl FollowWindow {
         if model.nodes.len() < 2 {
             return Err("there is no other node".to_owned());
         }
+
         Ok(Box::new(Self {
             standby: node.name.clone(),
             choice: 0,
         }))
     }
 
-    /// The nodes that the standby could follow: those that answer first, and of them the primary.
+    /// The nodes that the standby could follow. Responding nodes come first, and among them the primary.
     fn candidate_upstreams<'a>(&self, model: Model<'a>) -> Vec<&'a Node> {
         let mut others: Vec<_> = model.group.nodes.iter().filter(|n| n.name != self.standby).collect();
         others.sort_by_key(|n| (!n.is_responding(), model.primary.as_ref() != Some(&n.name)));
@@ -57,12 +58,13 @@ impl Window for FollowWindow {
             theme,
         );
         let upstream = model.node(&self.standby).and_then(|standby| standby.upstream.as_ref());
+
         for ((i, node), row) in nodes.into_iter().enumerate().zip(inner.rows().skip(1)) {
-            let face = node_badge::badge_for_node(model, node, theme);
+            let badge = node_badge::badge_for_node(model, node, theme);
             let cells = [
                 Cell::new(1, if i == self.choice { "▸" } else { " " }, theme.key),
-                Cell::new(16, format!("{} {}", face.glyph, node.name), face.style),
-                Cell::new(12, face.word, theme.dim),
+                Cell::new(16, format!("{} {}", badge.glyph, node.name), badge.style),
+                Cell::new(12, badge.word, theme.dim),
                 Cell::new(4, if upstream == Some(&node.name) { "now" } else { "" }, theme.dim),
             ];
             widgets::draw_row(buf, row, &cells);
@@ -75,14 +77,14 @@ impl Window for FollowWindow {
             move_list_cursor(&mut self.choice, key, nodes.len());
             return WindowOutcome::Stay(None);
         }
-        let follow = |node: &&Node| MemberCommand::Follow {
+
+        let Some(node) = nodes.get(self.choice) else {
+            return WindowOutcome::Close(None);
+        };
+        let follow = MemberCommand::Follow {
             standby: self.standby.clone(),
             upstream: node.name.clone(),
         };
-        WindowOutcome::Close(
-            nodes
-                .get(self.choice)
-                .and_then(|node| view.run(model, follow(node).into())),
-        )
+        WindowOutcome::Close(view.run(model, follow.into()))
     }
 }

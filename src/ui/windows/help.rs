@@ -1,23 +1,24 @@
-//! The keys by group, with the reason why one is unavailable, and the commands; or the glossary. A search covers all. In the past: the keys that work there.
+//! The keys by group, with the reason why one is unavailable, and the commands; or the glossary. A search covers all.
+//! During time travel it lists the keys that work there.
 
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::Model;
+use replab_model::commands::{CommandSpec, all_command_specs};
 
+use crate::bindings::binding::KeyBinding;
+use crate::bindings::next_steps::next_steps;
+use crate::glossary::{self, Term};
 use crate::keys::Key;
-use crate::model::Model;
-use crate::model::commands::{CommandSpec, all_command_specs};
-use crate::ui::bindings::binding::KeyBinding;
-use crate::ui::bindings::next_steps::next_steps;
-use crate::ui::glossary::{self, Term};
-use crate::ui::past::{PAST, usable_keys};
-use crate::ui::theme::Theme;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::cursor::scroll_from_top;
-use crate::ui::windows::input_line::InputLine;
-use crate::ui::{markdown, prose};
+use crate::past::{PAST, usable_keys};
+use crate::theme::Theme;
+use crate::view::{Past, View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::scroll_from_top;
+use crate::windows::input_line::InputLine;
+use crate::{markdown, prose};
 
 /// The keys of the start screen.
 const START_KEYS: [(&str, &str); 4] = [
@@ -50,7 +51,9 @@ impl HelpEntry {
             (theme.key, Style::new())
         };
         let mut spans = vec![span!(key; "  {:<11} ", self.keys), Span::styled(self.help, style)];
-        spans.extend(self.why.as_ref().map(|why| span!(theme.warn; "  (not now: {why})")));
+        if let Some(why) = &self.why {
+            spans.push(span!(theme.warn; "  (not now: {why})"));
+        }
         prose::wrap_spans(&spans, width, 14)
     }
 }
@@ -78,33 +81,32 @@ impl HelpWindow {
     }
 
     fn entries(&self, model: Model, view: &View) -> Vec<HelpEntry> {
-        let Some(past) = &view.past else {
+        match &view.past {
+            Some(past) => self.time_travel_entries(past),
             // On the start screen there is no lab yet in which a key could act: only a search finds those keys.
-            if model.nodes.is_empty() && self.filter.text.is_empty() {
-                let entry = |(keys, help): (&str, &'static str)| HelpEntry {
-                    group: "The start screen",
-                    keys: keys.to_owned(),
-                    label: "",
-                    help,
-                    why: None,
-                };
-                return START_KEYS.map(entry).into();
+            None if model.nodes.is_empty() && self.filter.text.is_empty() => start_screen_entries(),
+            None => self.live_entries(model, view),
+        }
+    }
+
+    fn live_entries(&self, model: Model, view: &View) -> Vec<HelpEntry> {
+        let steps = next_steps(model);
+        let works = |row: &KeyBinding| model.nodes.is_empty() || steps.iter().any(|s| row.keys.contains(&s.key));
+        let why_not = |row: &KeyBinding| {
+            if works(row) {
+                None
+            } else {
+                row.unavailable_reason(model, view)
             }
-            let steps = next_steps(model);
-            let works = |row: &KeyBinding| model.nodes.is_empty() || steps.iter().any(|s| row.keys.contains(&s.key));
-            let why_not = |row: &KeyBinding| {
-                if works(row) {
-                    None
-                } else {
-                    row.unavailable_reason(model, view)
-                }
-            };
-            return self
-                .rows
-                .iter()
-                .map(|row| help_entry_for(row, row.format_keys(Key::to_string), why_not(row)))
-                .collect();
         };
+
+        self.rows
+            .iter()
+            .map(|row| help_entry_for(row, row.format_keys(Key::to_string), why_not(row)))
+            .collect()
+    }
+
+    fn time_travel_entries(&self, past: &Past) -> Vec<HelpEntry> {
         let moves = PAST.iter().map(|row| HelpEntry {
             group: "Time travel",
             keys: join_key_names(row.keys),
@@ -112,6 +114,7 @@ impl HelpWindow {
             help: row.help,
             why: None,
         });
+
         let others = self
             .rows
             .iter()
@@ -130,21 +133,28 @@ impl Window for HelpWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let (words, filter) = (self.shows_glossary, &self.filter);
+        let filter = &self.filter;
         let searching = !filter.text.is_empty();
-        let (title, other) = match (searching, words) {
-            (true, _) => ("Keys, commands and glossary", "keys or terms"),
-            (false, true) => ("Glossary", "keys"),
-            (false, false) if view.past.is_some() => ("Keys in the past", "glossary"),
-            (false, false) => ("Keys", "glossary"),
+        let (title, other) = if searching {
+            ("Keys, commands and glossary", "keys or terms")
+        } else if self.shows_glossary {
+            ("Glossary", "keys")
+        } else if view.past.is_some() {
+            ("Keys in the past", "glossary")
+        } else {
+            ("Keys", "glossary")
         };
+
         let size = (104, buf.area.height.saturating_sub(2));
         let foot = format!("Tab {other}   type to search   ↑↓ scroll   Esc closes");
         let inner = draw_window_frame(buf, size, title, &foot, theme);
         filter.draw(buf, inner, "search: ", theme);
-        let (query, width) = (filter.text.to_lowercase(), usize::from(inner.width));
+
+        let query = filter.text.to_lowercase();
+        let width = usize::from(inner.width);
         let mut lines = Vec::new();
-        if searching || !words {
+
+        if searching || !self.shows_glossary {
             let entries = self
                 .entries(model, view)
                 .into_iter()
@@ -155,7 +165,9 @@ impl Window for HelpWindow {
                 theme,
             );
         }
-        if view.past.is_none() && (searching || !(words || model.nodes.is_empty())) {
+
+        let lists_commands = !self.shows_glossary && !model.nodes.is_empty();
+        if view.past.is_none() && (searching || lists_commands) {
             let matches = |spec: &&CommandSpec| {
                 format!(":{} {} {}", spec.verb, spec.usage, spec.help)
                     .to_lowercase()
@@ -168,14 +180,17 @@ impl Window for HelpWindow {
                 theme,
             );
         }
-        if searching || words {
+
+        if searching || self.shows_glossary {
             let item = |term: &Term| markdown::render(&format!("- **{}**: {}", term.word, term.meaning), width, theme);
             let terms = glossary::terms().filter(|term| term.matches(&query));
             append_with_group_headings(&mut lines, terms.map(|term| (term.group, item(&term))), theme);
         }
+
         if lines.is_empty() {
             lines.push(Line::styled("No key, command or term matches.", theme.dim));
         }
+
         widgets::draw_scrolled_text(buf, widgets::skip_top_rows(inner, 2), lines, self.scroll);
     }
 
@@ -198,6 +213,17 @@ impl Window for HelpWindow {
     fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.filter)
     }
+}
+
+fn start_screen_entries() -> Vec<HelpEntry> {
+    let entry = |(keys, help): (&str, &'static str)| HelpEntry {
+        group: "The start screen",
+        keys: keys.to_owned(),
+        label: "",
+        help,
+        why: None,
+    };
+    START_KEYS.map(entry).into()
 }
 
 fn command_lines(spec: &CommandSpec, width: usize, theme: &Theme) -> Vec<Line<'static>> {
@@ -229,10 +255,13 @@ fn append_with_group_headings<'a>(
     items: impl Iterator<Item = (&'a str, Vec<Line<'a>>)>,
     theme: &Theme,
 ) {
-    let mut last = None;
+    let mut current_group = None;
     for (group, item) in items {
-        if last.replace(group) != Some(group) {
-            lines.extend((!lines.is_empty()).then(Line::default));
+        if current_group != Some(group) {
+            current_group = Some(group);
+            if !lines.is_empty() {
+                lines.push(Line::default());
+            }
             lines.push(Line::styled(group, theme.title));
         }
         lines.extend(item);

@@ -7,8 +7,8 @@ use ratatui::style::Style;
 use ratatui::text::Span;
 
 use crate::keys::Key;
-use crate::ui::theme::Theme;
-use crate::ui::{prose, widgets};
+use crate::theme::Theme;
+use crate::{prose, widgets};
 
 /// A line of text being typed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,15 +40,16 @@ impl InputLine {
     /// Edits the line; returns false for a key that edits nothing.
     pub(super) fn key(&mut self, key: Key) -> bool {
         let (before, after) = self.text.split_at(self.cursor);
-        let back = self.cursor - before.chars().next_back().map_or(0, char::len_utf8);
-        let on = self.cursor + after.chars().next().map_or(0, char::len_utf8);
+        let previous_char = self.cursor - before.chars().next_back().map_or(0, char::len_utf8);
+        let next_char = self.cursor + after.chars().next().map_or(0, char::len_utf8);
+
         match key {
             Key::Char(c) => self.insert(c.encode_utf8(&mut [0; 4])),
-            Key::Backspace => self.erase_to_cursor(back),
+            Key::Backspace => self.erase_to_cursor(previous_char),
             Key::Ctrl('w') => self.erase_to_cursor(before.trim_end().rfind(' ').map_or(0, |i| i + 1)),
-            Key::Delete => self.text.replace_range(self.cursor..on, ""),
-            Key::Left => self.cursor = back,
-            Key::Right => self.cursor = on,
+            Key::Delete => self.text.replace_range(self.cursor..next_char, ""),
+            Key::Left => self.cursor = previous_char,
+            Key::Right => self.cursor = next_char,
             Key::Home | Key::Ctrl('a') => self.cursor = 0,
             Key::End | Key::Ctrl('e') => self.cursor = self.text.len(),
             Key::Ctrl('u') => *self = Self::default(),
@@ -63,19 +64,20 @@ impl InputLine {
         self.cursor = from;
     }
 
-    /// Draws the line after a mark that asks for it.
+    /// Draws the prompt and then the text, with the cursor.
     pub(super) fn draw(&self, buf: &mut Buffer, area: Rect, prompt: &str, theme: &Theme) {
         let (before, after) = self.text.split_at(self.cursor);
         let available = usize::from(area.width).saturating_sub(prose::width(prompt) + 2);
         let mut rest = after.chars();
-        let under = span!(Style::new().reversed(); "{}", rest.next().unwrap_or(' '));
+        let under_cursor = span!(Style::new().reversed(); "{}", rest.next().unwrap_or(' '));
+
         widgets::line(
             buf,
             area,
             line![
                 Span::styled(prompt, theme.key),
                 prose::fitting_suffix(before, available),
-                under,
+                under_cursor,
                 rest.as_str()
             ],
         );

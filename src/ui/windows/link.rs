@@ -2,18 +2,18 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::text::Line;
-
-use crate::keys::Key;
-use crate::model::commands::{Command, LinkCommand};
-use crate::model::network::links::{
+use replab_model::commands::{Command, LinkCommand};
+use replab_model::network::links::{
     DirectionTraffic, LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector, Traffic,
 };
-use crate::model::{Model, NodeName};
-use crate::ui::metrics;
-use crate::ui::theme::Theme;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::command_list::{CommandChoice, CommandList};
+use replab_model::{Model, NodeName};
+
+use crate::keys::Key;
+use crate::metrics;
+use crate::theme::Theme;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::command_list::{CommandChoice, CommandList};
 
 /// Delays and jitters to choose from, in milliseconds.
 const DELAYS: [(u64, u64); 5] = [(20, 0), (80, 10), (150, 20), (500, 0), (2_000, 0)];
@@ -60,7 +60,7 @@ impl LinkWindow {
         let other = self
             .linked_ends(model)
             .into_iter()
-            .nth(self.list.with)
+            .nth(self.list.partner_index)
             .unwrap_or(LinkEnd::Client);
         (self.node.clone().into(), other)
     }
@@ -73,10 +73,12 @@ impl LinkWindow {
             jitter_us: jitter * 1_000,
         };
         let rate = RATES[self.amount % RATES.len()] * 1_024;
-        let life = LIFETIMES[self.amount % LIFETIMES.len()] * 1_000_000;
+        let lifetime = LIFETIMES[self.amount % LIFETIMES.len()] * 1_000_000;
+
         let both = || LinkSelector::Between(other.clone(), me.clone());
         let toward = |a: &LinkEnd, b: &LinkEnd| LinkSelector::Toward(a.clone(), b.clone());
-        let inject = |inject: LinkFaultKind, which: LinkSelector| Command::from(LinkCommand::Inject(inject, which));
+        let inject = |kind: LinkFaultKind, links: LinkSelector| Command::from(LinkCommand::Inject(kind, links));
+
         vec![
             (inject(LinkFaultKind::Cut, both()), "silent, both directions"),
             (
@@ -100,7 +102,7 @@ impl LinkWindow {
                 "limits bandwidth in each direction",
             ),
             (
-                inject(LinkFaultKind::Expire(life), both()),
+                inject(LinkFaultKind::Expire(lifetime), both()),
                 "each connection is reset after that time",
             ),
             (
@@ -123,6 +125,7 @@ impl Window for LinkWindow {
         let foot = "↑↓ select   ←→ amount   Tab other link   Enter applies   Esc";
         let size = (78, commands.len() as u16 + 9);
         let inner = draw_window_frame(buf, size, &format!("Link {other} – {me}"), foot, &view.theme);
+
         widgets::line(buf, inner, link_state_line(model, &other, &me, &view.theme));
         let rest = widgets::lines(
             buf,
@@ -150,60 +153,68 @@ impl Window for LinkWindow {
 }
 
 fn link_state_line(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static> {
-    let here = |f: &&LinkFault| [(a, b), (b, a)].contains(&(&f.from, &f.to));
+    let is_on_link = |f: &&LinkFault| [(a, b), (b, a)].contains(&(&f.from, &f.to));
     let faults: Vec<String> = model
         .shared
         .links
         .faults()
         .iter()
-        .filter(here)
+        .filter(is_on_link)
         .map(|f| format!("{} {f}", f.kind.display_symbol()))
         .collect();
-    let away = model
+
+    let distance = model
         .shared
         .regions
         .distance_between(a, b)
         .map_or(String::new(), |away| format!("{b} is {away} (round trip). "));
+
     if faults.is_empty() {
         let has_sidecar = model.shared.platform.sidecar_reason.is_some()
-            && away.is_empty()
+            && distance.is_empty()
             && *a != LinkEnd::Client
             && *b != LinkEnd::Client;
-        let carried = if has_sidecar {
+        let sidecar_note = if has_sidecar {
             " A sidecar container relays this link."
         } else {
             ""
         };
-        return Line::raw(format!("{away}The link is healthy.{carried}"));
+        return Line::raw(format!("{distance}The link is healthy.{sidecar_note}"));
     }
-    Line::styled(format!("{away}{}", faults.join("   ")), theme.bad)
+
+    Line::styled(format!("{distance}{}", faults.join("   ")), theme.bad)
 }
 
 fn link_traffic_lines(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Vec<Line<'static>> {
-    let here = |t: &&Traffic| !t.external && [(a, b), (b, a)].contains(&(&t.from, &t.to));
-    let Some(t) = model.shared.traffic.iter().find(here) else {
+    let is_on_link = |t: &&Traffic| !t.external && [(a, b), (b, a)].contains(&(&t.from, &t.to));
+    let Some(traffic) = model.shared.traffic.iter().find(is_on_link) else {
         let why = match &model.shared.platform.direct_links {
             Some(why) if *a != LinkEnd::Client => format!("The link is direct, so nothing is counted: {why}"),
             _ => "No relay carries it now, so nothing is counted.".to_owned(),
         };
         return vec![Line::styled(why, theme.dim)];
     };
-    let one = |from: &LinkEnd, to: &LinkEnd, p: DirectionTraffic| {
-        let messages = p.messages.map_or_else(
-            || "messages unknown".to_owned(),
-            |n| metrics::plural(n as usize, "message"),
-        );
+
+    let direction_line = |from: &LinkEnd, to: &LinkEnd, counts: DirectionTraffic| {
+        let messages = match counts.messages {
+            Some(count) => metrics::plural(count as usize, "message"),
+            None => "messages unknown".to_owned(),
+        };
         Line::styled(
-            format!("{from} → {to}: {}, {messages}", metrics::format_bytes(p.bytes)),
+            format!("{from} → {to}: {}, {messages}", metrics::format_bytes(counts.bytes)),
             theme.dim,
         )
     };
-    let open = metrics::plural(t.open as usize, "connection");
-    let turns = metrics::plural(t.round_trips as usize, "round trip");
-    let turns = format!("{turns}, {open} open; {} connects to {}", t.from, t.to);
+
+    let open = metrics::plural(traffic.open as usize, "connection");
+    let round_trips = metrics::plural(traffic.round_trips as usize, "round trip");
+    let summary = format!(
+        "{round_trips}, {open} open; {} connects to {}",
+        traffic.from, traffic.to
+    );
     vec![
-        one(&t.to, &t.from, t.down),
-        one(&t.from, &t.to, t.up),
-        Line::styled(turns, theme.dim),
+        direction_line(&traffic.to, &traffic.from, traffic.down),
+        direction_line(&traffic.from, &traffic.to, traffic.up),
+        Line::styled(summary, theme.dim),
     ]
 }

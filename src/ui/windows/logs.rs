@@ -4,15 +4,15 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Line;
+use replab_model::{LogEntry, Model, NodeName};
 
 use crate::keys::Key;
-use crate::model::{LogEntry, Model, NodeName};
-use crate::ui::theme::Theme;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::cursor::{node_at_offset, try_scroll_from_bottom};
-use crate::ui::windows::input_line::InputLine;
-use crate::ui::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::{node_at_offset, try_scroll_from_bottom};
+use crate::windows::input_line::InputLine;
+use crate::{metrics, prose};
 
 #[derive(Debug)]
 pub struct LogsWindow {
@@ -22,16 +22,16 @@ pub struct LogsWindow {
     /// Whether the filter is being typed.
     pub typing: bool,
     /// How many of the newest lines are scrolled away.
-    pub up: usize,
+    pub scrolled_back: usize,
 }
 
 impl LogsWindow {
-    pub(in crate::ui) fn new(node: NodeName, typing: bool) -> Self {
+    pub(crate) fn new(node: NodeName, typing: bool) -> Self {
         Self {
             node,
             filter: InputLine::default(),
             typing,
-            up: 0,
+            scrolled_back: 0,
         }
     }
 }
@@ -42,21 +42,30 @@ impl Window for LogsWindow {
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
-        let (name, filter) = (&self.node, &self.filter);
+        let name = &self.node;
+        let filter = &self.filter;
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other node   / filter   Esc closes";
         let size = (buf.area.width.saturating_sub(4), buf.area.height.saturating_sub(4));
         let inner = draw_window_frame(buf, size, &format!("Log of {name}"), foot, theme);
         let Some(node) = model.node(name) else { return };
+
         if self.typing {
             filter.draw(buf, inner, "/", theme);
         } else if !filter.text.is_empty() {
             widgets::line(buf, inner, Line::styled(format!("/{}", filter.text), theme.key));
         }
-        let body = widgets::skip_top_rows(inner, u16::from(self.typing || !filter.text.is_empty()));
+
+        let has_filter_row = self.typing || !filter.text.is_empty();
+        let body = if has_filter_row {
+            widgets::skip_top_rows(inner, 1)
+        } else {
+            inner
+        };
+
         let query = filter.text.to_lowercase();
-        let has_it = |text: &str| query.is_empty() || text.to_lowercase().contains(&query);
-        let matches = |l: &&LogEntry| has_it(&l.line.text) || has_it(&l.line.severity);
+        let contains_query = |text: &str| query.is_empty() || text.to_lowercase().contains(&query);
+        let matches = |l: &&LogEntry| contains_query(&l.line.text) || contains_query(&l.line.severity);
         let total = node.logs.iter().filter(matches).count();
         if total == 0 {
             let text = if node.logs.is_empty() {
@@ -66,8 +75,14 @@ impl Window for LogsWindow {
             };
             return widgets::draw_placeholder(buf, body, text, theme);
         }
+
         // From the newest back until the window is full: a long line takes several rows.
-        let newest = node.logs.iter().rev().filter(matches).skip(self.up.min(total - 1));
+        let newest = node
+            .logs
+            .iter()
+            .rev()
+            .filter(matches)
+            .skip(self.scrolled_back.min(total - 1));
         let rows = newest.flat_map(|logged| {
             log_entry_lines(logged, usize::from(body.width), theme)
                 .into_iter()
@@ -79,15 +94,20 @@ impl Window for LogsWindow {
 
     fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
         match key {
-            Key::Esc => (self.filter, self.typing) = (InputLine::default(), false),
+            Key::Esc => {
+                self.filter = InputLine::default();
+                self.typing = false;
+            }
             Key::Enter if self.typing => self.typing = false,
-            _ if self.typing && self.filter.key(key) => self.up = 0,
+            _ if self.typing && self.filter.key(key) => self.scrolled_back = 0,
             Key::Char('/') => self.typing = true,
             Key::Char('L' | 'q') | Key::Enter => return WindowOutcome::Close(None),
             Key::Left => self.node = node_at_offset(model, &self.node, -1),
             Key::Right | Key::Tab => self.node = node_at_offset(model, &self.node, 1),
-            Key::Home => self.up = 5_000,
-            _ => drop(try_scroll_from_bottom(&mut self.up, key)),
+            Key::Home => self.scrolled_back = 5_000,
+            _ => {
+                try_scroll_from_bottom(&mut self.scrolled_back, key);
+            }
         }
         WindowOutcome::Stay(None)
     }

@@ -1,15 +1,15 @@
 //! The recipes that a lesson's last text only names, one at a time.
 
 use ratatui::buffer::Buffer;
+use replab_model::Model;
+use replab_scenario::recipes::{Recipe, related_recipes};
 
+use crate::bindings::actions::running_lesson;
 use crate::keys::Key;
-use crate::model::Model;
-use crate::scenario::recipes::{Recipe, related_recipes};
-use crate::ui::bindings::actions::running_lesson;
-use crate::ui::markdown;
-use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::cursor::{scroll_from_top, wrapped_index};
+use crate::markdown;
+use crate::view::{KeyResult, View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::{scroll_from_top, wrapped_index};
 
 /// Columns and lines of the window: every shipped recipe fits.
 const SIZE: (u16, u16) = (80, 21);
@@ -24,7 +24,7 @@ pub struct RecipesWindow {
 }
 
 impl RecipesWindow {
-    pub(in crate::ui) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
         let recipes: Vec<&Recipe> = related_recipes(running_lesson(model)?).collect();
         if recipes.is_empty() {
             return Err("this text names no recipes; a lesson's last text does".to_owned());

@@ -5,33 +5,64 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::Model;
+use replab_model::commands::RuleCommand;
+use replab_model::replication::sync_rule::SyncRule;
 
 use crate::keys::Key;
-use crate::model::Model;
-use crate::model::commands::RuleCommand;
-use crate::model::replication::sync_rule::SyncRule;
-use crate::ui::theme::Theme;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::cursor::move_list_cursor;
-use crate::ui::{prose, rule_text};
+use crate::theme::Theme;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::move_list_cursor;
+use crate::{prose, rule_text};
 
-const KINDS: [(&str, &str); 3] = [
-    ("off", "asynchronous: wait for no standby"),
-    ("FIRST", "the first of the list that are connected"),
-    ("ANY", "any of the list"),
-];
+/// The cursor's lines: the kind, the number, and from there on the names.
+const KIND_LINE: usize = 0;
+const NUMBER_LINE: usize = 1;
+const FIRST_NAME_LINE: usize = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RuleKind {
+    Off,
+    First,
+    Any,
+}
+
+impl RuleKind {
+    fn next(self) -> Self {
+        match self {
+            Self::Off => Self::First,
+            Self::First => Self::Any,
+            Self::Any => Self::Off,
+        }
+    }
+
+    fn previous(self) -> Self {
+        match self {
+            Self::Off => Self::Any,
+            Self::First => Self::Off,
+            Self::Any => Self::First,
+        }
+    }
+
+    fn word_and_meaning(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Off => ("off", "asynchronous: wait for no standby"),
+            Self::First => ("FIRST", "the first of the list that are connected"),
+            Self::Any => ("ANY", "any of the list"),
+        }
+    }
+}
 
 /// The window, with the rule as edited so far.
 #[derive(Debug)]
 pub struct RuleWindow {
-    /// 0 off, 1 FIRST, 2 ANY.
-    pub kind: u8,
+    kind: RuleKind,
     /// How many standbys must confirm.
     pub k: u32,
     /// Names in their order, and whether the rule lists each.
     pub names: Vec<(String, bool)>,
-    /// The cursor's line: kind, number, then the names.
+    /// The line under the cursor.
     pub line: usize,
 }
 
@@ -49,16 +80,18 @@ impl RuleWindow {
                 names.push((node.application_name().to_owned(), false));
             }
         }
+
         let kind = match rule {
-            SyncRule::Off => 0,
-            SyncRule::First(..) => 1,
-            SyncRule::Any(..) => 2,
+            SyncRule::Off => RuleKind::Off,
+            SyncRule::First(..) => RuleKind::First,
+            SyncRule::Any(..) => RuleKind::Any,
         };
+
         Self {
             kind,
             k: rule.required_confirmations().max(1),
             names,
-            line: 0,
+            line: KIND_LINE,
         }
     }
 
@@ -71,17 +104,19 @@ impl RuleWindow {
             .map(|(n, _)| n.clone())
             .collect();
         match self.kind {
-            0 => Some(SyncRule::Off),
+            RuleKind::Off => Some(SyncRule::Off),
             _ if names.is_empty() => None,
-            1 => Some(SyncRule::First(self.k, names)),
-            _ => Some(SyncRule::Any(self.k, names)),
+            RuleKind::First => Some(SyncRule::First(self.k, names)),
+            RuleKind::Any => Some(SyncRule::Any(self.k, names)),
         }
     }
 
-    /// Goes on by so many kinds. A rule needs names: if none is ticked, the server's own standbys are.
-    fn change_kind(&mut self, by: u8, model: Model) {
-        self.kind = (self.kind + by) % 3;
-        if let Some(server) = model.write_target_name().filter(|_| self.edited_rule().is_none()) {
+    /// Sets the kind. FIRST and ANY need names, so if none is ticked, this ticks the server's own standbys.
+    fn change_kind(&mut self, kind: RuleKind, model: Model) {
+        self.kind = kind;
+        if self.edited_rule().is_none()
+            && let Some(server) = model.write_target_name()
+        {
             for (name, listed) in &mut self.names {
                 *listed = model
                     .nodes
@@ -92,10 +127,10 @@ impl RuleWindow {
     }
 
     fn field_line(&self, line_index: usize, theme: &Theme, label: &str, value: &str, note: &str) -> Line<'static> {
-        let here = self.line == line_index;
-        let style = if here { theme.selected } else { Style::new() };
+        let is_selected = self.line == line_index;
+        let style = if is_selected { theme.selected } else { Style::new() };
         line![
-            Span::styled(if here { "▸ " } else { "  " }, theme.key),
+            Span::styled(if is_selected { "▸ " } else { "  " }, theme.key),
             span!(theme.dim; "{label:<9} "),
             span!(style; "{value:<16}"),
             span!(theme.dim; "  {note}"),
@@ -110,6 +145,7 @@ impl RuleWindow {
             widgets::lines(buf, area, prose::wrap(text, theme.warn, width));
             return;
         };
+
         let sql = format!(
             "ALTER SYSTEM SET synchronous_standby_names = '{}'; SELECT pg_reload_conf();",
             rule.to_setting_value()
@@ -135,71 +171,88 @@ impl Window for RuleWindow {
             rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" of {server}"));
         let title = format!("Synchronous rule{whose}");
         let inner = draw_window_frame(buf, (84, self.names.len() as u16 + 13), &title, foot, theme);
-        let (kind, meaning) = KINDS[usize::from(self.kind.min(2))];
-        let mut lines = vec![self.field_line(0, theme, "kind", &format!("◀ {kind} ▶"), meaning)];
-        let k = if self.kind == 0 {
+
+        let (kind, meaning) = self.kind.word_and_meaning();
+        let mut lines = vec![self.field_line(KIND_LINE, theme, "kind", &format!("◀ {kind} ▶"), meaning)];
+        let k = if self.kind == RuleKind::Off {
             "–".to_owned()
         } else {
             format!("◀ {} ▶", self.k)
         };
-        lines.push(self.field_line(1, theme, "how many", &k, "must confirm before a commit returns"));
+        lines.push(self.field_line(
+            NUMBER_LINE,
+            theme,
+            "how many",
+            &k,
+            "must confirm before a commit returns",
+        ));
         lines.push(Line::default());
+
         // Only the server's own name gives no sync candidate: an unknown name gives one without a standby.
-        let is_own = |name: &str| name != "*" && model.sync_candidates(&single_standby_rule(name)).is_empty();
+        let is_server_itself = |name: &str| name != "*" && model.sync_candidates(&single_standby_rule(name)).is_empty();
         for (i, (name, listed)) in self.names.iter().enumerate() {
             let priority = self
                 .names
                 .iter()
                 .take(i + 1)
-                .filter(|(n, on)| *on && !is_own(n))
+                .filter(|(n, on)| *on && !is_server_itself(n))
                 .count();
+
             let tick = if *listed {
                 format!("[✔] {name}")
             } else {
                 format!("[ ] {name}")
             };
-            let order = match (self.kind, listed) {
-                (1, true) if priority <= self.k as usize => "must confirm while it is connected",
-                (1, true) => "takes over when one before it disconnects",
-                (2, true) => "counts like the others",
-                _ => "",
+
+            let order = match self.kind {
+                _ if !listed => "",
+                RuleKind::Off => "",
+                RuleKind::First if priority <= self.k as usize => "must confirm while it is connected",
+                RuleKind::First => "takes over when one before it disconnects",
+                RuleKind::Any => "counts like the others",
             };
+
             let note = match model.sync_candidates(&single_standby_rule(name)).first() {
-                _ if is_own(name) => "the server itself: never counts",
+                _ if is_server_itself(name) => "the server itself: never counts",
                 Some(first) if first.state.is_none() => "no standby has this name",
                 _ => order,
             };
-            lines.push(self.field_line(i + 2, theme, "", &tick, note));
+            lines.push(self.field_line(FIRST_NAME_LINE + i, theme, "", &tick, note));
         }
+
         let rest = widgets::lines(buf, inner, lines);
         self.draw_explanation(buf, widgets::skip_top_rows(rest, 1), model, theme);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+        let line_count = FIRST_NAME_LINE + self.names.len();
         match (key, self.line) {
             (Key::Enter, _) => {
                 if let Some(rule) = self.edited_rule() {
                     return WindowOutcome::Close(view.run(model, RuleCommand::Sync(rule).into()));
                 }
             }
-            (Key::Left, 0) => self.change_kind(2, model),
-            (Key::Right | Key::Char(' '), 0) => self.change_kind(1, model),
-            (Key::Left, 1) => self.k = self.k.saturating_sub(1).max(1),
-            (Key::Right | Key::Char(' '), 1) => self.k = (self.k + 1).min(16),
+            (Key::Left, KIND_LINE) => self.change_kind(self.kind.previous(), model),
+            (Key::Right | Key::Char(' '), KIND_LINE) => self.change_kind(self.kind.next(), model),
+            (Key::Left, NUMBER_LINE) => self.k = self.k.saturating_sub(1).max(1),
+            (Key::Right | Key::Char(' '), NUMBER_LINE) => self.k = (self.k + 1).min(16),
             (Key::Left | Key::Right | Key::Char(' '), line) => {
-                let listed = &mut self.names[line - 2].1;
+                let (_, listed) = &mut self.names[line - FIRST_NAME_LINE];
                 *listed = !*listed;
+
                 // Listing a name under "off" can only mean that a rule is wanted.
-                self.kind = self.kind.max(u8::from(*listed));
+                if *listed && self.kind == RuleKind::Off {
+                    self.kind = RuleKind::First;
+                }
             }
-            (Key::Char(bracket @ ('[' | ']')), line @ 2..) => {
+            (Key::Char(bracket @ ('[' | ']')), line @ FIRST_NAME_LINE..) => {
                 let to = if bracket == '[' { line - 1 } else { line + 1 };
-                if (2..self.names.len() + 2).contains(&to) {
-                    self.names.swap(line - 2, to - 2);
+                if (FIRST_NAME_LINE..line_count).contains(&to) {
+                    self.names.swap(line - FIRST_NAME_LINE, to - FIRST_NAME_LINE);
                     self.line = to;
                 }
             }
-            _ => move_list_cursor(&mut self.line, key, self.names.len() + 2),
+            _ => move_list_cursor(&mut self.line, key, line_count),
         }
         WindowOutcome::Stay(None)
     }

@@ -6,16 +6,16 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 use ratatui::text::Line;
+use replab_model::Model;
 
+use crate::class::ClassStatus;
 use crate::keys::{Intent, Key};
-use crate::model::Model;
-use crate::ui::class::ClassStatus;
-use crate::ui::large_text::{LETTER, draw_large_letters};
-use crate::ui::prose;
-use crate::ui::theme::Glyphs;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame, skip_top_rows};
-use crate::ui::windows::cursor::scroll_from_top;
+use crate::large_text::{LETTER, draw_large_letters};
+use crate::prose;
+use crate::theme::Glyphs;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame, skip_top_rows};
+use crate::windows::cursor::scroll_from_top;
 
 /// Cameras want black on white, whatever the theme is.
 const PAPER: Style = Style::new().fg(Color::Indexed(16)).bg(Color::Indexed(231));
@@ -38,14 +38,14 @@ impl Window for ShareWindow {
     }
 
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
-        let foot = format!(
-            "Tab {}   o stops sharing   Esc closes",
-            if self.shows_list { "address" } else { "pairs" }
-        );
-        let title = view.audience.as_ref().map_or("Not shared".to_owned(), |audience| {
-            format!("{} · {}", audience.url, audience.attendance_summary())
-        });
+        let other_page = if self.shows_list { "address" } else { "pairs" };
+        let foot = format!("Tab {other_page}   o stops sharing   Esc closes");
+        let title = match &view.audience {
+            Some(audience) => format!("{} · {}", audience.url, audience.attendance_summary()),
+            None => "Not shared".to_owned(),
+        };
         let inner = draw_window_frame(buf, (100, 26), &title, &foot, &view.theme);
+
         match &view.audience {
             Some(audience) if self.shows_list => {
                 widgets::draw_scrolled_text(
@@ -82,13 +82,15 @@ fn class_overview_lines(audience: &ClassStatus, width: usize) -> Vec<Line<'stati
         .collect()
 }
 
-/// The host has the whole width. Port and word stand below it, next to the QR code. No part is drawn that would be cut.
+/// Draws the address in large letters. The host gets the whole width; the port and the path stand below it, next to the
+/// QR code. If the large letters don't fit, the address is ordinary text. A QR code that doesn't fit is left out.
 fn draw_url_and_qr_code(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
     let short = url.trim_start_matches("http://");
     let (host, rest) = short.split_at(short.rfind(':').unwrap_or(0));
-    let (port, word) = rest.split_at(rest.find('/').map_or(0, |slash| slash + 1));
-    let wide = |text: &str| text.len() as u16 * LETTER.0;
-    if view.glyphs != Glyphs::All || wide(host) > area.width || area.height < 3 * (LETTER.1 + 1) {
+    let (port, path) = rest.split_at(rest.find('/').map_or(0, |slash| slash + 1));
+    let large_width = |text: &str| text.len() as u16 * LETTER.0;
+
+    if view.glyphs != Glyphs::All || large_width(host) > area.width || area.height < 3 * (LETTER.1 + 1) {
         widgets::lines(
             buf,
             skip_top_rows(area, 1),
@@ -98,18 +100,22 @@ fn draw_url_and_qr_code(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
         let parts = [
             (host, view.theme.strong),
             (port, view.theme.strong),
-            (word, view.theme.key),
+            (path, view.theme.key),
         ];
         for (line, (text, style)) in (0..).zip(parts) {
             draw_large_letters(buf, skip_top_rows(area, line * (LETTER.1 + 1)), text, style);
         }
     }
+
     let Ok(code) = QrCode::with_error_correction_level(url, EcLevel::L) else {
         return;
     };
+
     let drawn = code.render::<Dense1x2>().quiet_zone(false).build();
-    let (width, height) = (code.width() as u16 + 4, drawn.lines().count() as u16 + 2);
-    if view.glyphs == Glyphs::All && wide(word) + width <= area.width && LETTER.1 + height <= area.height {
+    let width = code.width() as u16 + 4;
+    let height = drawn.lines().count() as u16 + 2;
+    let fits = large_width(path) + width <= area.width && LETTER.1 + height <= area.height;
+    if view.glyphs == Glyphs::All && fits {
         let qr_area = Rect {
             x: area.right() - width,
             y: area.bottom() - height,

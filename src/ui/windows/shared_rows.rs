@@ -1,15 +1,15 @@
 //! The rows that the shown group shares with another one: compare them, create a conflict, set the conflict policy.
 
 use ratatui::buffer::Buffer;
+use replab_model::Model;
+use replab_model::commands::{SharedRowsCommand, SubscriptionCommand};
+use replab_model::nodes::topology::GroupName;
+use replab_model::primaries::shared_rows::{ConflictKind, ConflictPolicy};
 
 use crate::keys::Key;
-use crate::model::Model;
-use crate::model::commands::{SharedRowsCommand, SubscriptionCommand};
-use crate::model::nodes::topology::GroupName;
-use crate::model::primaries::shared_rows::{ConflictKind, ConflictPolicy};
-use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::draw_window_frame;
-use crate::ui::windows::command_list::{CommandChoice, CommandList};
+use crate::view::{KeyResult, View, Window, WindowOutcome};
+use crate::widgets::draw_window_frame;
+use crate::windows::command_list::{CommandChoice, CommandList};
 
 const CONFLICTS: [(ConflictKind, &str); 6] = [
     (ConflictKind::UpdateUpdate, "both change one row"),
@@ -42,7 +42,7 @@ pub struct SharedRowsWindow {
 }
 
 impl SharedRowsWindow {
-    pub(in crate::ui) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
         let why =
             "this group subscribes to no other group; `replab up --masters 2` opens a lab with two that share rows";
         model.incoming_subscriptions().next().ok_or(why)?;
@@ -52,10 +52,14 @@ impl SharedRowsWindow {
     /// The commands for rows that the shown group shares with another one, and what each does.
     fn command_choices(&self, model: Model) -> Vec<CommandChoice> {
         let others = publishing_groups(model);
-        let (Some(own), Some(other)) = (&model.group_name, others.get(self.list.with)) else {
+        let Some(shown) = &model.group_name else {
             return Vec::new();
         };
-        let sides = || [own.clone(), (*other).clone()];
+        let Some(&other) = others.get(self.list.partner_index) else {
+            return Vec::new();
+        };
+
+        let sides = || [shown.clone(), other.clone()];
         let resolve = |keep: &GroupName| {
             SharedRowsCommand::Resolve {
                 sides: sides(),
@@ -64,20 +68,19 @@ impl SharedRowsWindow {
             }
             .into()
         };
+
         let skip = SubscriptionCommand::Skip {
-            from: (*other).clone(),
-            to: own.clone(),
+            from: other.clone(),
+            to: shown.clone(),
         };
+        let diff = SharedRowsCommand::Diff {
+            sides: sides(),
+            table: None,
+        };
+
         let mut choices: Vec<CommandChoice> = vec![
-            (
-                SharedRowsCommand::Diff {
-                    sides: sides(),
-                    table: None,
-                }
-                .into(),
-                "compare all rows that both share",
-            ),
-            (resolve(own), "where rows differ, keep this group's"),
+            (diff.into(), "compare all rows that both share"),
+            (resolve(shown), "where rows differ, keep this group's"),
             (resolve(other), "where rows differ, keep the other's"),
             (skip.into(), "skip the change that can't be applied"),
         ];
@@ -98,11 +101,11 @@ impl Window for SharedRowsWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let commands = self.command_choices(model);
-        let own = model.group_name.as_ref().map_or("", |name| name.as_str());
+        let shown = model.group_name.as_ref().map_or("", |name| name.as_str());
         let other = publishing_groups(model)
-            .get(self.list.with)
+            .get(self.list.partner_index)
             .map_or("", |name| name.as_str());
-        let title = format!("Rows that {own} and {other} share");
+        let title = format!("Rows that {shown} and {other} share");
         let foot = "↑↓ select   Tab other group   Enter runs   Esc";
         let inner = draw_window_frame(buf, (78, commands.len() as u16 + 2), &title, foot, &view.theme);
         self.list.draw(buf, inner, &commands, model, view);

@@ -4,19 +4,20 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
+use replab_model::commands::{Command, Sql};
+use replab_model::lessons::script::Script;
+use replab_model::nodes::sql_result::SqlResult;
+use replab_model::{Model, NodeName};
 
 use crate::keys::Key;
-use crate::model::commands::{Command, Sql};
-use crate::model::lessons::script::Script;
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::{Model, NodeName};
-use crate::ui::theme::Theme;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::cursor::{node_at_offset, scroll_from_top};
-use crate::ui::windows::input_line::InputLine;
-use crate::ui::{metrics, prose};
+use crate::theme::Theme;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::{node_at_offset, scroll_from_top};
+use crate::windows::input_line::InputLine;
+use crate::{metrics, prose};
 
+/// The greatest width of a column of the result.
 const WIDEST: usize = 48;
 
 #[derive(Debug)]
@@ -41,21 +42,29 @@ impl SqlWindow {
         }
     }
 
-    /// Brings a statement back that was run before. The newest is the one that the lesson asks for.
+    /// Shows the statement that was run `steps_back` statements ago, or an empty line for 0. A statement that the
+    /// lesson asks for counts as the newest.
     fn recall_from_history(&mut self, steps_back: usize, model: Model, view: &View) {
+        if steps_back == 0 {
+            self.back = 0;
+            self.input = InputLine::default();
+            return;
+        }
+
         let wanted = model
             .shared
             .script
             .as_ref()
             .and_then(Script::expected_command)
             .and_then(Command::sql);
+
         let mut earlier = wanted
             .map(|sql| &sql.text)
             .into_iter()
             .chain(view.statements.iter().rev());
-        let text = steps_back.checked_sub(1).and_then(|n| earlier.nth(n));
-        if steps_back == 0 || text.is_some() {
-            (self.back, self.input) = (steps_back, text.map(InputLine::with_text).unwrap_or_default());
+        if let Some(text) = earlier.nth(steps_back - 1) {
+            self.back = steps_back;
+            self.input = InputLine::with_text(text);
         }
     }
 }
@@ -74,11 +83,13 @@ impl Window for SqlWindow {
         let foot = "Enter runs   ↑ earlier   PgUp PgDn   Tab other node   Esc closes";
         let inner = draw_window_frame(buf, size, &format!("SQL on {}", self.node), foot, theme);
         self.input.draw(buf, inner, &format!("{}=# ", self.node), theme);
+
         let body = widgets::skip_top_rows(inner, 2);
         let Some((from, result)) = model.shared.user_sql.as_ref().or(model.shared.sql.as_ref()) else {
             let example = "For example: SELECT pg_is_in_recovery(), or TABLE pg_stat_replication";
             return widgets::draw_placeholder(buf, body, example, theme);
         };
+
         let rest = widgets::lines(
             buf,
             body,
@@ -107,6 +118,7 @@ impl Window for SqlWindow {
             _ if self.input.key(key) => {}
             _ => scroll_from_top(&mut self.scroll, key),
         }
+
         WindowOutcome::Stay(None)
     }
 
@@ -133,6 +145,7 @@ fn result_header_lines(from: &NodeName, result: &SqlResult, width: usize, theme:
             .iter()
             .flat_map(|notice| prose::wrap(notice, theme.warn, width)),
     );
+
     if let Some((state, why)) = &result.error {
         lines.extend(prose::wrap_spans(
             &[span!(theme.bad; "✖ ERROR {state} {why}")],
@@ -153,20 +166,19 @@ fn draw_result_table(buf: &mut Buffer, area: Rect, result: &SqlResult, scroll: u
     if widths.is_empty() {
         return;
     }
+
     let heads = result.columns.iter().map(|name| Span::styled(name, theme.title));
     widgets::draw_row(buf, area, &widgets::table_row_cells(&widths, widths.len(), heads));
+
     let body = widgets::top_rows(widgets::skip_top_rows(area, 1), area.height.saturating_sub(2));
-    for (values, row) in result
-        .rows
-        .iter()
-        .skip(scroll.min(result.rows.len().saturating_sub(1)))
-        .zip(body.rows())
-    {
+    let first_row = scroll.min(result.rows.len().saturating_sub(1));
+    for (values, row) in result.rows.iter().skip(first_row).zip(body.rows()) {
         let texts = values
             .iter()
             .map(|value| value.as_ref().map_or(Span::styled("NULL", theme.dim), Span::raw));
         widgets::draw_row(buf, row, &widgets::table_row_cells(&widths, widths.len(), texts));
     }
+
     let kept = metrics::plural(result.rows.len(), "row");
     let foot = if result.more > 0 {
         format!("{kept} shown, {} more", metrics::format_count(result.more))

@@ -3,14 +3,14 @@
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
+use replab_model::commands::steps::{format_as_shell_script, join_steps};
+use replab_model::{ExactStep, Model};
 
 use crate::keys::{Intent, Key};
-use crate::model::commands::steps::{format_as_shell_script, join_steps};
-use crate::model::{ExactStep, Model};
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, draw_window_frame};
-use crate::ui::windows::cursor::scroll_from_top;
-use crate::ui::{metrics, prose};
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::scroll_from_top;
+use crate::{metrics, prose};
 
 #[derive(Debug)]
 pub struct StepsWindow {
@@ -23,16 +23,14 @@ pub struct StepsWindow {
 impl StepsWindow {
     /// Shows the selected entry, or the last action.
     pub fn new(model: Model, view: &View) -> Self {
-        Self {
-            entry: view
-                .journal
-                .unwrap_or_else(|| model.shared.journal.last_entry_number_with_steps()),
-            scroll: 0,
-        }
+        let entry = view
+            .journal
+            .unwrap_or_else(|| model.shared.journal.last_entry_number_with_steps());
+        Self { entry, scroll: 0 }
     }
 
     /// Copies the steps, or the entry itself where there are none.
-    pub(in crate::ui) fn copy(&self, model: Model, view: &mut View) -> Option<Intent> {
+    pub(crate) fn copy(&self, model: Model, view: &mut View) -> Option<Intent> {
         let (n, entry) = model.visible_journal_entry(self.entry)?;
         let (text, how) = match model.shared.journal.steps_of_entry(n) {
             [] => (entry.text.clone(), ""),
@@ -64,6 +62,7 @@ impl Window for StepsWindow {
         let Some((n, entry)) = model.visible_journal_entry(self.entry) else {
             return widgets::draw_placeholder(buf, inner, "Nothing has happened yet.", theme);
         };
+
         let width = usize::from(inner.width);
         let head = format!("{}  {}", metrics::format_timestamp(entry.at), entry.actor.word());
         let mut lines = vec![Line::styled(head, theme.dim)];
@@ -74,6 +73,7 @@ impl Window for StepsWindow {
         ));
         lines.push(Line::default());
         let steps = model.shared.journal.steps_of_entry(n);
+
         if steps.is_empty() {
             let is_running = model.shared.ops.values().any(|op| op.entry == Some(n));
             let none = "This action needed no SQL, file change or Docker call.";
@@ -90,6 +90,7 @@ impl Window for StepsWindow {
             lines.push(Line::default());
             lines.extend(prose::wrap(manual_steps_note(steps, model), theme.dim, width));
         }
+
         widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
     }
 
@@ -99,20 +100,17 @@ impl Window for StepsWindow {
         match key {
             Key::Char('y') => return WindowOutcome::Stay(self.copy(model, view)),
             Key::Left => {
-                *self = Self {
-                    entry: nearest(self.entry.saturating_sub(1)),
-                    scroll: 0,
-                }
+                self.entry = nearest(self.entry.saturating_sub(1));
+                self.scroll = 0;
             }
             Key::Right => {
-                *self = Self {
-                    entry: nearest(self.entry + 1),
-                    scroll: 0,
-                }
+                self.entry = nearest(self.entry + 1);
+                self.scroll = 0;
             }
             Key::Enter | Key::Char('q' | 'J') => return WindowOutcome::Close(None),
             _ => scroll_from_top(&mut self.scroll, key),
         }
+
         WindowOutcome::Stay(None)
     }
 }

@@ -1,15 +1,15 @@
 //! The settings of the writer: clients, rate, `synchronous_commit`, pause. Each change is a command of its own.
 
 use ratatui::buffer::Buffer;
+use replab_model::Model;
+use replab_model::basics::terms::CommitLevel;
+use replab_model::commands::{Command, Rate, WorkloadCommand};
 
 use crate::keys::Key;
-use crate::model::Model;
-use crate::model::basics::terms::CommitLevel;
-use crate::model::commands::{Command, Rate, WorkloadCommand};
-use crate::ui::metrics;
-use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, Cell, draw_window_frame};
-use crate::ui::windows::cursor::move_list_cursor;
+use crate::metrics;
+use crate::view::{View, Window, WindowOutcome};
+use crate::widgets::{self, Cell, draw_window_frame};
+use crate::windows::cursor::move_list_cursor;
 
 #[derive(Debug, Default)]
 pub struct WriterWindow {
@@ -41,16 +41,17 @@ impl WriterWindow {
 }
 
 /// The command that pauses or resumes the writer.
-pub(in crate::ui) fn pause(model: Model) -> Command {
-    if model.writer.plan.paused {
+pub(crate) fn pause(model: Model) -> Command {
+    let command = if model.writer.plan.paused {
         WorkloadCommand::Resume
     } else {
         WorkloadCommand::Pause
-    }
-    .into()
+    };
+    command.into()
 }
 
-/// The next larger or smaller value of the row; None beyond its upper end, the lowest beyond its lower.
+/// The next larger or smaller of the presets. Above the largest there is None; below the smallest it is the smallest
+/// again.
 fn adjacent_preset(presets: &[u32], current: u32, increase: bool) -> Option<u32> {
     let mut values = presets.iter().copied();
     if increase {
@@ -87,16 +88,19 @@ impl Window for WriterWindow {
             ),
         ];
         let inner = draw_window_frame(buf, (76, 8), "Writer", "↑↓ select   ←→ change   Esc closes", theme);
+
         for ((i, (word, value, help)), row) in rows.into_iter().enumerate().zip(inner.rows().skip(1)) {
-            let here = i == self.line;
-            if here {
+            let is_selected = i == self.line;
+            if is_selected {
                 buf.set_style(row, theme.selected);
             }
-            let value = if here {
+
+            let value = if is_selected {
                 format!("◀ {value} ▶")
             } else {
                 format!("  {value}")
             };
+
             let cells = [
                 Cell::new(18, word, theme.strong),
                 Cell::new(16, &value, theme.key),
@@ -107,7 +111,7 @@ impl Window for WriterWindow {
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        let up = match key {
+        let increase = match key {
             Key::Enter | Key::Char('w' | 'q') => return WindowOutcome::Close(None),
             Key::Left | Key::Char('-') => false,
             Key::Right | Key::Char('+' | ' ') => true,
@@ -116,9 +120,8 @@ impl Window for WriterWindow {
                 return WindowOutcome::Stay(None);
             }
         };
-        WindowOutcome::Stay(
-            self.command_to_adjust_value(model, up)
-                .and_then(|command| view.run(model, command)),
-        )
+
+        let command = self.command_to_adjust_value(model, increase);
+        WindowOutcome::Stay(command.and_then(|command| view.run(model, command)))
     }
 }

@@ -1,4 +1,5 @@
-//! A shop with two writers and a reader on deadpool: `shop OPTIONS [SECONDS]`. After that time it gives up a statement with its connection.
+//! A shop with two writers and a reader on deadpool: `shop OPTIONS [SECONDS]`. After that time it gives up a statement
+//! with its connection.
 
 use std::env::{args, var};
 use std::time::Duration;
@@ -31,6 +32,7 @@ async fn work(pool: &Pool, name: &str, sql: &str) {
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     let [url, primary, standby] = ["DATABASE_URL", "REPLAB_PRIMARY", "REPLAB_STANDBY"].map(|name| var(name).unwrap());
-    let (writes, reads) = (pool(&format!("{url}?{}", args().nth(1).unwrap())), pool(&url.replace(&primary, &standby)));
+    let writes = pool(&format!("{url}?{}", args().nth(1).unwrap()));
+    let reads = pool(&url.replace(&primary, &standby));
     tokio::join!(work(&writes, "a", INSERT), work(&writes, "b", INSERT), work(&reads, "a", "SELECT id FROM orders WHERE id = $1"));
 }

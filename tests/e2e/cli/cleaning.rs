@@ -1,13 +1,15 @@
 //! What `clean` removes, and how it reports what it couldn't inspect.
 
-use super::replab;
 use std::os::unix::fs::PermissionsExt as _;
 
+use super::replab;
+
 /// An engine that can't be inspected isn't reported as clean.
-#[test]
+#[lab_test]
 fn clean_reports_an_unreachable_engine() {
     let dir = tempfile::tempdir().unwrap();
     let dead = dir.path().join("dead.sock");
+
     // A socket file remains after its listener exits.
     drop(std::os::unix::net::UnixListener::bind(&dead).unwrap());
     for (host, why) in [
@@ -40,7 +42,7 @@ fn clean_reports_an_unreachable_engine() {
 }
 
 /// A build that was killed leaves its directory; similarly named paths aren't touched.
-#[test]
+#[lab_test]
 fn clean_removes_what_a_killed_image_build_left() {
     let tmp = tempfile::tempdir().unwrap();
     let mine = |name: &str| {
@@ -51,7 +53,8 @@ fn clean_removes_what_a_killed_image_build_left() {
         dir
     };
     let left = mine("replab-image.replab_test_1.a1B2c3D4");
-    let (other, open) = (mine("replab-image.mine"), mine("replab-image.replab_test_1.00000000"));
+    let other = mine("replab-image.mine");
+    let open = mine("replab-image.replab_test_1.00000000");
     std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o777)).unwrap();
     let link = tmp.path().join("replab-image.replab_test_1.11111111");
     std::os::unix::fs::symlink(&other, &link).unwrap();
@@ -73,6 +76,7 @@ fn clean_removes_what_a_killed_image_build_left() {
         cleaned.err
     );
     assert!(!left.exists() && !clean(&["clean", "--dry-run"]).out.contains("image build"));
+
     for spared in [&other, &open] {
         assert!(
             spared.join("root/etc/passwd").is_file(),
@@ -80,5 +84,6 @@ fn clean_removes_what_a_killed_image_build_left() {
             spared.display()
         );
     }
+
     assert!(link.is_symlink());
 }

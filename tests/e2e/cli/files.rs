@@ -7,7 +7,7 @@ use super::plain;
 use crate::support::env::Backend;
 use crate::support::env::TestEnv;
 
-#[test]
+#[lab_test]
 fn invalid_file_exits_3_with_error_position() {
     let head = "title = \"T\"\nsummary = \"S\"\n";
     for (verb, text, position, part) in [
@@ -44,7 +44,7 @@ fn invalid_file_exits_3_with_error_position() {
     }
 }
 
-#[test]
+#[lab_test]
 fn check_reports_all_errors_and_starts_nothing() {
     let good = plain(&["check", "01", "sync-blocks"]);
     assert_eq!(
@@ -61,6 +61,7 @@ fn check_reports_all_errors_and_starts_nothing() {
     let file = file.to_str().unwrap();
     let bad = plain(&["check", file, "01"]);
     assert_eq!((bad.code, bad.out.as_str()), (3, "01: no errors\n"), "{}", bad.err);
+
     for part in [
         ":4:19: unknown command `kil`; did you mean `kill`?",
         ":6:9: warning: a wait without a deadline",
@@ -68,6 +69,7 @@ fn check_reports_all_errors_and_starts_nothing() {
     ] {
         assert!(bad.err.contains(part), "no {part} in {}", bad.err);
     }
+
     let rows: Vec<serde_json::Value> = serde_json::from_str(&plain(&["check", "--json", file]).out).expect("JSON");
     assert!(
         rows.len() == 2 && rows[0]["line"] == 4 && rows[0]["column"] == 19,
@@ -94,8 +96,9 @@ fn check_reports_all_errors_and_starts_nothing() {
     assert_eq!(schema["type"], "object");
 }
 
-/// `play` and `check` share one validator: invalid files are rejected with the same diagnostics, and nothing is started.
-#[test]
+/// `play` and `check` share one validator: invalid files are rejected with the same diagnostics, and nothing is
+/// started.
+#[lab_test]
 fn play_rejects_what_check_rejects() {
     let here = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/diagnostics");
     for name in [
@@ -117,13 +120,14 @@ fn play_rejects_what_check_rejects() {
         );
         assert_eq!(play.err, check.err, "{name}");
     }
+
     let doubtful = plain(&["check", &format!("{here}/a-wait-without-a-deadline.toml")]);
     assert_eq!(doubtful.code, 0, "{}", doubtful.err);
     assert!(doubtful.out.ends_with(": no errors, 2 warnings\n"), "{}", doubtful.out);
 }
 
 /// Reading a pipe without a writer would block forever.
-#[test]
+#[lab_test]
 fn non_regular_files_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let pipe = dir.path().join("pipe.toml");
@@ -134,7 +138,9 @@ fn non_regular_files_are_rejected() {
             .unwrap()
             .success()
     );
-    let (pipe, dir) = (pipe.to_str().unwrap(), dir.path().to_str().unwrap());
+    let pipe = pipe.to_str().unwrap();
+    let dir = dir.path().to_str().unwrap();
+
     for words in [
         &["check", pipe][..],
         &["play", pipe, "--headless"],
@@ -148,11 +154,13 @@ fn non_regular_files_are_rejected() {
             out.err
         );
     }
+
     assert!(
         plain(&["play", &format!("{dir}/"), "--headless"])
             .err
             .contains("a directory, not a regular file")
     );
+
     assert!(
         plain(&["check", &format!("{dir}/")])
             .err
@@ -160,7 +168,7 @@ fn non_regular_files_are_rejected() {
     );
 }
 
-#[test]
+#[lab_test]
 fn conflicting_options_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("x.svg");
@@ -174,6 +182,7 @@ fn conflicting_options_are_rejected() {
         "-o",
         out.to_str().unwrap(),
     ]);
+
     assert!(
         two.code == 2 && two.err.contains("-o names one file") && !out.exists(),
         "{}",
@@ -187,11 +196,12 @@ fn conflicting_options_are_rejected() {
     );
 }
 
-#[test]
+#[lab_test]
 fn a_lesson_for_a_newer_postgresql_is_refused() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("new.toml");
     std::fs::write(
@@ -199,6 +209,7 @@ fn a_lesson_for_a_newer_postgresql_is_refused() {
         "title = \"T\"\nsummary = \"S\"\nrequires = 99\n[[step]]\npause = \"1s\"\n",
     )
     .unwrap();
+
     let out = capture(
         &env.replab(&["play", file.to_str().unwrap(), "--headless"])
             .stdin(Stdio::null())

@@ -7,7 +7,7 @@ use super::{CliOutput, capture, in_order, no_engine, replab, short_lesson};
 use crate::support::bare::may_mount;
 use crate::support::env::{Backend, TestEnv};
 
-#[test]
+#[lab_test]
 fn missing_runtime_exits_4_with_a_hint() {
     let no_programs = ["--runtime", "process", "--pg-bin", "/nonexistent"];
     for (words, hints) in [
@@ -52,11 +52,12 @@ fn on_a_disk_of(size: &str, words: &[&str]) -> (CliOutput, String) {
 }
 
 /// Rejected before anything is created, also when a lab fits but free space would be below the writer's floor.
-#[test]
+#[lab_test]
 fn nearly_full_disk_is_rejected_up_front() {
     if !Backend::Process.is_available() || !may_mount() {
         return;
     }
+
     let all = "removes old labs and templates";
     for (size, words, text) in [
         (
@@ -89,7 +90,7 @@ fn nearly_full_disk_is_rejected_up_front() {
 }
 
 /// A directory that can't be written to is named, with the variable that names another; doctor has really tried.
-#[test]
+#[lab_test]
 fn unwritable_directories_are_reported() {
     // Nothing can be created in /proc, not even by root.
     let without_space = |command: &mut Command| {
@@ -125,12 +126,14 @@ fn unwritable_directories_are_reported() {
     );
 }
 
-/// Without `HOME` and the variables that name directories the account's home counts; where it has none either, what to set is named.
-#[test]
+/// Without `HOME` and the variables that name directories the account's home counts; where it has none either, what to
+/// set is named.
+#[lab_test]
 fn without_a_home_the_variables_are_named() {
     if !may_mount() {
         return;
     }
+
     let dir = tempfile::tempdir().unwrap();
     std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o711)).unwrap();
     std::fs::write(dir.path().join("passwd"), "root:x:0:0::/proc/nobody:/bin/sh\n").unwrap();
@@ -155,6 +158,7 @@ fn without_a_home_the_variables_are_named() {
             .args(["--mount", "sh", "-c", &script, "sh"])
             .arg(dir.path())
             .arg(env!("CARGO_BIN_EXE_replab"));
+
         for name in [
             "HOME",
             "XDG_CACHE_HOME",
@@ -164,6 +168,7 @@ fn without_a_home_the_variables_are_named() {
         ] {
             command.env_remove(name);
         }
+
         let out = capture(&command.stdin(Stdio::null()).output().unwrap());
         assert_eq!(out.code, 4, "{}{}", out.out, out.err);
         in_order(&out.err, text);
@@ -171,12 +176,13 @@ fn without_a_home_the_variables_are_named() {
 }
 
 /// Servers work in a directory whose name contains separators of PostgreSQL lists and libpq connection strings.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn state_directory_may_have_any_name() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let lesson = short_lesson(&env, "acked >= 20");
     for name in [r#"with "quotes""#, "a, b", "o'clock $x %d \\n"] {
         let dir = tempfile::Builder::new().prefix(name).tempdir().unwrap();
@@ -191,7 +197,7 @@ fn state_directory_may_have_any_name() {
 }
 
 /// A resource limit that is too low is reported, with how to raise it.
-#[test]
+#[lab_test]
 fn low_resource_limits_are_reported() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

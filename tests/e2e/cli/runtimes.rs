@@ -5,13 +5,13 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
+use replab_runtime::docker::Engine;
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::{capture, in_order, no_engine, plain, replab, short_lesson, until};
 use crate::support::empty_engine::EmptyEngine;
 use crate::support::env::{Backend, TestEnv, block_on};
 use crate::support::images::no_builds;
-
-use replab::runtime::docker::Engine;
-use rustix::process::{Pid, Signal, kill_process};
 
 /// The runtime that a lesson selected, and the output during selection.
 fn selected_runtime(test_env: &TestEnv, options: &[&str], env: &[(&str, &str)]) -> (String, String) {
@@ -28,9 +28,9 @@ fn selected_runtime(test_env: &TestEnv, options: &[&str], env: &[(&str, &str)]) 
     (report["runtime"].as_str().unwrap().to_owned(), out.err)
 }
 
-/// A missing image is pulled, or built if that fails. The registry is mocked, and so is the recipe, by a `bash` that only records its call;
-/// both yield the local image.
-#[test]
+/// A missing image is pulled, or built if that fails. The registry is mocked, and so is the recipe, by a `bash` that
+/// only records its call; both yield the local image.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn missing_image_is_pulled_or_built() {
     if no_builds() {
@@ -39,6 +39,7 @@ fn missing_image_is_pulled_or_built() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     let real = block_on(Engine::connect()).unwrap();
     let bash = env.path().join("bash");
     let path = format!("{}:{}", env.path().display(), std::env::var("PATH").unwrap());
@@ -75,7 +76,7 @@ fn missing_image_is_pulled_or_built() {
 }
 
 /// A stalled pull is abandoned, with its progress and the reason.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn stalled_pull_is_abandoned() {
     let engine = EmptyEngine::that_stalls();
@@ -99,7 +100,7 @@ fn stalled_pull_is_abandoned() {
 }
 
 /// An engine older than the minimum supported version is rejected; the minimum itself is accepted.
-#[test]
+#[lab_test]
 fn an_engine_that_is_too_old_is_refused() {
     for (api, refused) in [("1.40", true), ("1.41", false)] {
         let engine = EmptyEngine::of_api(api);
@@ -117,15 +118,17 @@ fn an_engine_that_is_too_old_is_refused() {
     }
 }
 
-/// `--runtime auto`: the image that is here; else it is pulled, then built (above); else the programs; else what was tried.
-#[test]
+/// `--runtime auto`: the image that is here; else it is pulled, then built (above); else the programs; else what was
+/// tried.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn runtimes_are_tried_in_order() {
     let engine = EmptyEngine::start();
     let empty = format!("unix://{}", engine.socket().display());
+
     // Neither an image nor programs of that version are anywhere.
     let out = replab(&["up", "--headless", "--postgres", "98"], |command| {
-        _ = command.env("DOCKER_HOST", &empty)
+        command.env("DOCKER_HOST", &empty);
     });
     assert_eq!(out.code, 4, "{}{}", out.out, out.err);
     in_order(
@@ -137,11 +140,13 @@ fn runtimes_are_tried_in_order() {
             "ask for another version: --postgres 18",
         ],
     );
+
     if let Some(env) = TestEnv::on(Backend::Process) {
         let (runtime, err) = selected_runtime(&env, &[], &[("DOCKER_HOST", "unix:///nonexistent")]);
         in_order(&err, &["Docker isn't reachable", "using the programs in"]);
         assert_eq!(runtime, "process");
     }
+
     if let Some(env) = TestEnv::on(Backend::Docker(18)) {
         let (runtime, err) = selected_runtime(&env, &["--image", "replab/postgres:18"], &[]);
         assert!(runtime == "docker" && !err.contains("pulling"), "{runtime}: {err}");
@@ -149,14 +154,16 @@ fn runtimes_are_tried_in_order() {
 }
 
 /// An explicitly named image, version or directory is used or rejected with advice, never substituted.
-#[test]
+#[lab_test]
 fn explicit_runtime_is_never_substituted() {
     let engine = EmptyEngine::start();
     let empty = format!("unix://{}", engine.socket().display());
     let lesson = ["play", "01", "--headless"];
-    let (up, chaos) = (["up", "--headless"], ["chaos", "--for", "1s"]);
+    let up = ["up", "--headless"];
+    let chaos = ["chaos", "--for", "1s"];
     let nowhere = ["--pg-bin", "/nonexistent"];
     let image = ["--image", "replab/none:18"];
+
     for (words, code, text) in [
         (
             [&lesson[..], &image].concat(),
@@ -206,6 +213,7 @@ fn explicit_runtime_is_never_substituted() {
         in_order(&out.err, text);
         assert!(!out.err.contains("using the programs"), "{words:?}: {}", out.err);
     }
+
     if Backend::Docker(18).is_available() {
         // An engine with everything on it changes nothing.
         let named = [&up[..], &["--pg-bin", "/nonexistent"]].concat();
@@ -227,11 +235,12 @@ fn explicit_runtime_is_never_substituted() {
 }
 
 /// A relative binary directory works, although servers run in their own directories.
-#[test]
+#[lab_test]
 fn binary_directory_may_be_relative() {
     let Some(programs) = crate::support::pgserver::programs_or_skip() else {
         return;
     };
+
     let env = TestEnv::prepared(Backend::Process);
     let lesson = short_lesson(&env, "acked >= 20");
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
@@ -244,11 +253,12 @@ fn binary_directory_may_be_relative() {
 }
 
 /// The cluster matches the file, and the lab is removed on termination.
-#[test]
+#[lab_test]
 fn a_topology_comes_from_a_file() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let file = env.path().join("mine.toml");
     std::fs::write(
         &file,
@@ -267,12 +277,14 @@ fn a_topology_comes_from_a_file() {
     while !out.contains("nodes are up") {
         assert_ne!(lines.read_line(&mut out).unwrap(), 0, "it ended: {out}");
     }
+
     let labs = env.labs_of(child.id());
     let nodes = env
         .path()
         .join("state/replab/labs")
         .join(labs.first().unwrap())
         .join("nodes");
+
     let names: BTreeSet<_> = std::fs::read_dir(nodes)
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
@@ -284,12 +296,13 @@ fn a_topology_comes_from_a_file() {
 }
 
 /// Ctrl-C in headless mode, during and after startup: exit code 130 and no leftovers.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn interrupted_headless_lab_leaves_nothing() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let lesson = env.path().join("endless.toml");
     let text =
         "title = \"T\"\nsummary = \"S\"\n[cluster]\nstandbys = 8\n[[step]]\nwait = \"lost > 0\"\nwithin = \"10m\"\n";
@@ -307,6 +320,7 @@ fn interrupted_headless_lab_leaves_nothing() {
                 .unwrap();
             let mut lines = BufReader::new(child.stdout.take().unwrap());
             let mut out = String::new();
+
             if lives {
                 while !out.contains("nodes are up") {
                     assert_ne!(lines.read_line(&mut out).unwrap(), 0, "it ended: {out}");
@@ -314,6 +328,7 @@ fn interrupted_headless_lab_leaves_nothing() {
             } else {
                 until("a starting lab", || !env.labs_of(child.id()).is_empty());
             }
+
             let labs = env.labs_of(child.id());
             kill_process(Pid::from_child(&child), Signal::INT).unwrap();
             lines.read_to_string(&mut out).unwrap();
@@ -332,7 +347,7 @@ fn interrupted_headless_lab_leaves_nothing() {
     }
 }
 
-#[test]
+#[lab_test]
 fn images_are_listed() {
     let empty = EmptyEngine::start();
     let host = format!("unix://{}", empty.socket().display());
@@ -340,13 +355,14 @@ fn images_are_listed() {
     assert_eq!((none.code, none.err.as_str()), (0, ""));
     assert!(none.out.contains("replab image build --postgres 18"), "{}", none.out);
     let none = replab(&["image", "list", "--json"], |command| {
-        _ = command.env("DOCKER_HOST", &host)
+        command.env("DOCKER_HOST", &host);
     });
     assert_eq!((none.code, none.out.trim()), (0, "[]"));
     assert_eq!(replab(&["image", "list"], no_engine).code, 4);
     if !Backend::Docker(18).is_available() {
         return;
     }
+
     let here = plain(&["image", "list"]);
     assert!(
         here.code == 0 && here.out.lines().any(|line| line.starts_with("18  ")),

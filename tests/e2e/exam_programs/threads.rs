@@ -1,4 +1,5 @@
-//! Generated programs with several threads, of which one may die. Plain SQL says which threads still work after the fault.
+//! Generated programs with several threads, of which one may die. Plain SQL says which threads still work after the
+//! fault.
 
 use std::process::Stdio;
 
@@ -17,7 +18,8 @@ const SCHEMA: &str = "
     CREATE SEQUENCE reads_0; CREATE SEQUENCE reads_1; CREATE SEQUENCE reads_2; CREATE SEQUENCE reads_3;
     CREATE FUNCTION run_job(t int, k int) RETURNS void LANGUAGE sql AS 'INSERT INTO work (thread, n) VALUES (t, k)'";
 
-/// What a thread repeats. `$t` is its number and `$n` its round. Writers share a table, so only their statements tell them apart.
+/// What a thread repeats. `$t` is its number and `$n` its round. Writers share a table, so only their statements tell
+/// them apart.
 const JOBS: [Job; 5] = [
     Job::Writer("INSERT INTO work (thread, n) VALUES ($t, $n)"),
     Job::Writer("SELECT run_job($t, $n)"),
@@ -105,7 +107,8 @@ fn generate(rng: &mut fastrand::Rng) -> Vec<Thread> {
 
 /// The exam's grade for the seed's program. Panics if plain SQL contradicts it.
 ///
-/// That SQL runs as `--check`, whose rows would fail the trial anyway. So they are compared with the statements that the exam itself has named.
+/// That SQL runs as `--check`, whose rows would fail the trial anyway. So they are compared with the statements that
+/// the exam itself has named.
 fn examine(seed: u64) -> String {
     let env = TestEnv::prepared(Backend::Process);
     let mut rng = fastrand::Rng::with_seed(seed);
@@ -124,6 +127,7 @@ fn examine(seed: u64) -> String {
         "--start",
         "60s",
     ]);
+
     command.args([
         "--only",
         "restart",
@@ -145,6 +149,7 @@ fn examine(seed: u64) -> String {
         let url = std::fs::read_to_string(url_file).unwrap();
         join_all(threads.iter().map(|thread| thread.run_forever(&url))).await;
     };
+
     let output = block_on(async {
         tokio::select! {
             output = tokio::process::Command::from(command).output() => output.unwrap(),
@@ -169,14 +174,14 @@ fn examine(seed: u64) -> String {
     trial["grade"].as_str().expect(&context).to_owned()
 }
 
-#[test]
+#[lab_test]
 fn a_dead_thread_is_found_as_plain_sql_finds_it() {
     if Backend::Process.is_available() {
         examine_seeds(1..4, examine);
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn dead_threads_of_many_programs_are_found_as_plain_sql_finds_them() {
     if Backend::Process.is_available() {

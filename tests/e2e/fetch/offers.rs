@@ -1,4 +1,5 @@
-//! What replab says about the versions that a package client has, and what it downloads. The clients are mocks unless a test is long.
+//! What replab says about the versions that a package client has, and what it downloads. The clients are mocks unless a
+//! test is long.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -43,10 +44,12 @@ fn mock_apt_env() -> Option<TestEnv> {
     Some(env)
 }
 
-/// Runs the shell text `before` and then replab on the bare machine, with an empty home. Returns the exit code and all output.
+/// Runs the shell text `before` and then replab on the bare machine, with an empty home. Returns the exit code and all
+/// output.
 fn run(env: &TestEnv, before: &str, words: &str) -> (i32, String) {
     let home = env.path().join("home");
     fs::create_dir_all(&home).unwrap();
+
     // Other labs of root are none of this test's business.
     let script = format!(
         "set -e; [ ! -d /var/tmp/replab-0 ] || mount -t tmpfs -o mode=711 none /var/tmp/replab-0\n{before}\nexec \"$0\" {words}"
@@ -83,7 +86,7 @@ fn take_calls(env: &TestEnv) -> String {
     calls
 }
 
-#[test]
+#[lab_test]
 fn lesson_for_a_newer_version_is_refused_without_a_second_fetch() {
     let Some(env) = mock_apt_env() else { return };
     // Stands for what apt-get has fetched, whichever version this machine has.
@@ -97,6 +100,7 @@ fn lesson_for_a_newer_version_is_refused_without_a_second_fetch() {
     ] {
         add_program(&env, program, "#!/bin/sh\necho 'postgres (PostgreSQL) 15.1'\n");
     }
+
     let (code, text) = run(&env, DEBIAN_12, "play 27 --headless");
     assert_eq!((code, take_calls(&env).as_str()), (4, ""), "{text}");
     assert!(
@@ -106,7 +110,7 @@ fn lesson_for_a_newer_version_is_refused_without_a_second_fetch() {
     assert!(!text.contains("replay") && !text.contains("fetches"), "{text}");
 }
 
-#[test]
+#[lab_test]
 fn release_tells_the_version_where_apt_has_no_lists() {
     let Some(env) = mock_apt_env() else { return };
     let (code, text) = run(
@@ -116,6 +120,7 @@ fn release_tells_the_version_where_apt_has_no_lists() {
     );
     assert_eq!((code, take_calls(&env).as_str()), (4, ""), "{text}");
     assert!(text.contains("`replab replay 28`"), "{text}");
+
     // The PostgreSQL project's repository may have more, so apt is asked.
     let (code, text) = run(
         &env,
@@ -125,7 +130,7 @@ fn release_tells_the_version_where_apt_has_no_lists() {
     assert_eq!((code, take_calls(&env).as_str()), (4, "update\n"), "{text}");
 }
 
-#[test]
+#[lab_test]
 fn list_and_doctor_name_the_lessons_that_need_a_newer_version() {
     let Some(env) = mock_apt_env() else { return };
     let missing = |machine: &str| {
@@ -155,12 +160,13 @@ fn list_and_doctor_name_the_lessons_that_need_a_newer_version() {
         "{check}"
     );
     assert_eq!(take_calls(&env), "");
+
     // The advice works.
     add_program(&env, "micromamba", CLIENT);
     assert_eq!(missing(DEBIAN_12), [None; 3]);
 }
 
-#[test]
+#[lab_test]
 fn start_screen_marks_such_a_lesson_and_opens_its_recording() {
     let Some(env) = mock_apt_env() else { return };
     let environment = bare_environment(&env);
@@ -177,7 +183,7 @@ fn start_screen_marks_such_a_lesson_and_opens_its_recording() {
     assert_eq!(take_calls(&env), "");
 }
 
-#[test]
+#[lab_test]
 fn doctor_promises_no_version_that_micromamba_lacks() {
     let Some(env) = bare_env() else { return };
     for (major, is_ok) in [(18, true), (19, false)] {
@@ -189,7 +195,7 @@ fn doctor_promises_no_version_that_micromamba_lacks() {
     }
 }
 
-#[test]
+#[lab_test]
 fn doctor_promises_no_version_that_apt_lacks_or_may_lack() {
     let Some(env) = mock_apt_env() else { return };
     for (machine, options, is_ok) in [
@@ -206,7 +212,7 @@ fn doctor_promises_no_version_that_apt_lacks_or_may_lack() {
     }
 }
 
-#[test]
+#[lab_test]
 fn too_old_a_release_is_refused_before_the_download() {
     let Some(env) = mock_apt_env() else { return };
     // The second time, only the loaded lists tell.
@@ -217,6 +223,7 @@ fn too_old_a_release_is_refused_before_the_download() {
             (4, calls, 0),
             "{text}"
         );
+
         assert!(
             text.contains("14, which is too old") && !text.contains("try again"),
             "{text}"
@@ -225,7 +232,7 @@ fn too_old_a_release_is_refused_before_the_download() {
     }
 }
 
-#[test]
+#[lab_test]
 fn working_lab_without_docker_prints_no_error_or_advice() {
     let Some(env) = bare_env() else { return };
     let (code, text) = run(&env, "", LAB);
@@ -234,6 +241,7 @@ fn working_lab_without_docker_prints_no_error_or_advice() {
         "{text}"
     );
     assert_eq!(run(&env, "", LAB), (0, String::new()));
+
     // An engine that the user named gets a remark.
     let (code, text) = run(&env, "export DOCKER_HOST=unix:///nonexistent", LAB);
     assert!(
@@ -242,7 +250,7 @@ fn working_lab_without_docker_prints_no_error_or_advice() {
     );
 }
 
-#[test]
+#[lab_test]
 fn missing_time_zone_data_is_named() {
     let Some(env) = mock_apt_env() else { return };
     if !require(
@@ -251,6 +259,7 @@ fn missing_time_zone_data_is_named() {
     ) {
         return;
     }
+
     let without = format!("{DEBIAN_12}; mount -t tmpfs none /usr/share/zoneinfo");
     let (code, text) = run(&env, &without, LAB);
     assert!(code == 0 && text.contains("tzdata"), "{text}");
@@ -258,12 +267,13 @@ fn missing_time_zone_data_is_named() {
     assert_eq!(doctor_check(&env, DEBIAN_12, "", "time zones"), Value::Null);
 }
 
-#[test]
+#[lab_test]
 fn fetched_size_counts_hard_links_once_and_read_only_clean_keeps_it() {
     let linking = format!("{CLIENT}head -c 7000000 /dev/zero >\"$2/a\" && ln \"$2/a\" \"$2/b\"\n");
     let Some(env) = bare_env_with("micromamba", &linking) else {
         return;
     };
+
     let (code, text) = run(&env, "", LAB);
     assert!(code == 0 && text.contains("it takes 7 MB"), "{text}");
     let (code, text) = run(&env, "", "clean --all --read-only");
@@ -273,7 +283,7 @@ fn fetched_size_counts_hard_links_once_and_read_only_clean_keeps_it() {
     );
 }
 
-#[test]
+#[lab_test]
 fn clients_read_the_users_settings() {
     for (client, settings, before) in [
         (
@@ -299,7 +309,8 @@ fn clients_read_the_users_settings() {
     }
 }
 
-/// Fetches with the machine's real client after `before`, and runs a lab. The announced size is about right, and the home stays empty.
+/// Fetches with the machine's real client after `before`, and runs a lab. The announced size is about right, and the
+/// home stays empty.
 fn fetch_for_real(env: &TestEnv, before: &str) {
     let (code, text) = run(env, before, "run --fresh --standbys 1 -- true");
     assert_eq!(code, 0, "{text}");
@@ -327,7 +338,7 @@ fn pretend_installed(package: &str, depends: &str) -> String {
     )
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn real_apt_fetches_although_the_client_package_is_installed() {
     let Some(env) = bare_env_with("unused", "") else { return };
@@ -335,6 +346,7 @@ fn real_apt_fetches_although_the_client_package_is_installed() {
         &env,
         &pretend_installed("postgresql-client-$(ls \"$HERE/real\" | tail -n 1)", "libc6"),
     );
+
     // Whether this release has 17 or not, the question needs no second fetch.
     let check = doctor_check(&env, "", "", "lessons");
     if !check.is_null() {
@@ -343,7 +355,7 @@ fn real_apt_fetches_although_the_client_package_is_installed() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn real_apt_fetches_despite_unmet_dependencies_and_runs_no_hooks() {
     let Some(env) = bare_env_with("unused", "") else { return };
@@ -354,10 +366,10 @@ fn real_apt_fetches_despite_unmet_dependencies_and_runs_no_hooks() {
     );
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn real_micromamba_writes_only_into_the_cache() {
-    let Some(program) = replab::runtime::install::find_in_path("micromamba") else {
+    let Some(program) = replab_runtime::install::find_in_path("micromamba") else {
         skip("needs micromamba");
         return;
     };
@@ -369,7 +381,7 @@ fn real_micromamba_writes_only_into_the_cache() {
 }
 
 /// System V segments are counted in a namespace of their own. macOS has no `/proc/sysvipc`, and only 32 segments.
-#[test]
+#[lab_test]
 fn no_shared_memory_is_left_where_proc_does_not_list_it() {
     let Some(env) = bare_env() else { return };
     let lesson = env.path().join("short.toml").display().to_string();

@@ -1,4 +1,5 @@
-//! Every lesson with commands for a shell, played by typing them. In the core lessons and the shell exercises, a beginner makes mistakes first.
+//! Every lesson with commands for a shell, played by typing them. In the core lessons and the shell exercises, a
+//! beginner makes mistakes first.
 
 use super::learner::Act::{Command, Key, Retry, Sees, Shell, TypesOutside};
 use super::learner::{Act, Detour, play};
@@ -408,7 +409,7 @@ macro_rules! lessons {
             use super::*;
 
             $(
-                #[test]
+                #[lab_test]
                 #[ignore = "long: the extended suite runs it"]
                 fn $test() {
                     let backend = if stringify!($test) == "as_processes" { Backend::Process } else { Backend::Docker(18) };
@@ -461,16 +462,17 @@ lessons! {
     lesson_63: "63", DROPPED_TABLE, [as_processes, in_docker_18];
 }
 
-#[test]
+#[lab_test]
 fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
-    for (name, _) in replab::scenario::SHIPPED {
-        let is_core = replab::scenario::course::BUILT_IN.lesson_of(name).unwrap().is_core;
-        let is_shell_exercise = replab::scenario::load(name)
+    for (name, _) in replab_scenario::SHIPPED {
+        let is_core = replab_scenario::course::BUILT_IN.lesson_of(name).unwrap().is_core;
+        let is_shell_exercise = replab_scenario::load(name)
             .unwrap()
             .script
             .steps
             .iter()
             .any(|step| step.shell_only);
+
         let detours = PLAYED
             .iter()
             .filter(|(number, _)| name.starts_with(number))

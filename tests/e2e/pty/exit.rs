@@ -1,22 +1,23 @@
 //! However a lab exits, the terminal is restored and nothing is left.
 
+use rustix::process::Signal;
+
 use super::{ExitMethod, SMALL, acked, end, is_starting, leave, sandbox};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::Terminal;
-
-use rustix::process::Signal;
 
 fn report(env: &TestEnv) -> serde_json::Value {
     serde_json::from_slice(&std::fs::read(env.path().join("report.json")).unwrap()).unwrap()
 }
 
 /// On any exit, nodes are healed and read for the report, and the exit code reflects the result.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn lab_is_evaluated_for_its_report_on_exit() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let file = env.path().join("report.json").display().to_string();
     for signal in [None, Some((Signal::TERM, 143))] {
         let mut terminal = Terminal::start(&env, &["up", "--report", &file], SMALL);
@@ -29,6 +30,7 @@ fn lab_is_evaluated_for_its_report_on_exit() {
                 assert_eq!(terminal.exit(), code);
             }
         }
+
         let report = report(&env);
         let nodes = report["nodes"].as_array().unwrap();
         let whole = nodes
@@ -40,6 +42,7 @@ fn lab_is_evaluated_for_its_report_on_exit() {
             "{report:#}"
         );
     }
+
     let words = ["up", "--set", "no_such_setting=1", "--report", &file];
     let mut terminal = Terminal::start(&env, &words, SMALL);
     terminal.until_text("\"no_such_setting\"");
@@ -66,9 +69,11 @@ fn check_every_exit(backend: Backend, both: bool) {
             assert_eq!(env.labs_of(terminal.pid()).len(), 1);
             end(&env, &mut terminal, how);
         }
+
         if !both && number % 2 == 0 {
             continue;
         }
+
         // Many nodes take their time to come up: it is ended in the middle of that.
         let mut terminal = Terminal::start(&env, &["up", "--standbys", "8"], SMALL);
         terminal.until("bring-up", |s| is_starting(s).then_some(()));
@@ -76,9 +81,9 @@ fn check_every_exit(backend: Backend, both: bool) {
     }
 }
 
-/// The window closes while keys are still being handled: end of input must not block shutdown. This is a race: without a reader thread, about
-/// one run in thirty hung.
-#[test]
+/// The window closes while keys are still being handled: end of input must not block shutdown. This is a race: without
+/// a reader thread, about one run in thirty hung.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn closing_the_window_while_typing_does_not_hang() {
     let Some(env) = TestEnv::on(Backend::Process) else {
@@ -90,18 +95,18 @@ fn closing_the_window_while_typing_does_not_hang() {
     }
 }
 
-#[test]
+#[lab_test]
 fn every_exit_cleans_up() {
     check_every_exit(Backend::Process, false);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn every_exit_cleans_up_processes() {
     check_every_exit(Backend::Process, true);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn every_exit_cleans_up_in_docker() {
     check_every_exit(Backend::Docker(18), true);
@@ -111,6 +116,7 @@ fn check_panic(backend: Backend) {
     let Some(env) = TestEnv::with_panics(backend) else {
         return;
     };
+
     // A backtrace would push the message off the screen.
     let variables = [("REPLAB_PANIC_AT", "key"), ("RUST_BACKTRACE", "0")];
     let mut terminal = Terminal::start_in(&env, &variables, &["up", "--standbys", "1"], SMALL);
@@ -127,12 +133,12 @@ fn check_panic(backend: Backend) {
     env.assert_gone(&labs);
 }
 
-#[test]
+#[lab_test]
 fn panic_on_the_screen_removes_the_lab() {
     check_panic(Backend::Process);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn panic_on_the_screen_removes_the_containers() {
     check_panic(Backend::Docker(18));

@@ -1,13 +1,14 @@
-//! Homework as docs/homework.md describes it, from `replab new` to the table of grades. The students play by keys, on real servers.
+//! Homework as docs/homework.md describes it, from `replab new` to the table of grades. The students play by keys, on
+//! real servers.
 
 use std::fs;
 use std::process::Command;
 
+use rustix::process::Signal;
+
 use super::{ExitMethod, SMALL, end, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{Terminal, number_after};
-
-use rustix::process::Signal;
 
 /// Runs a teacher's command, and returns what it prints.
 fn teacher(env: &TestEnv, args: &str) -> String {
@@ -23,10 +24,8 @@ fn teacher(env: &TestEnv, args: &str) -> String {
 }
 
 fn start(env: &TestEnv, lesson: &str, name: &str) -> Terminal {
-    let (lesson, out) = (
-        env.path().join(lesson),
-        env.path().join("in").join(format!("{name}.replab")),
-    );
+    let lesson = env.path().join(lesson);
+    let out = env.path().join("in").join(format!("{name}.replab"));
     Terminal::start(
         env,
         &[
@@ -74,17 +73,19 @@ fn finish(env: &TestEnv, mut terminal: Terminal, closing_line: &str) {
             (s.contains("Finished:") || page(s) > page(&before)).then_some(())
         });
     }
+
     terminal.until_text(&format!("✔ Finished: {closing_line}"));
     leave(env, &mut terminal);
     terminal.until_text("replab: wrote ");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn five_hand_ins_from_a_new_lesson_to_the_table() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     teacher(&env, "new hw.toml");
     teacher(&env, "student-copy hw.toml copy.toml");
     let copy = fs::read_to_string(env.path().join("copy.toml")).unwrap();
@@ -147,12 +148,13 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
     assert_eq!(learner(3)["questions"][0]["attempts"], 2);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     teacher(&env, "new hw.toml");
     fs::create_dir(env.path().join("in")).unwrap();
     let ends = [
@@ -160,11 +162,13 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
         ExitMethod::Signal(Signal::TERM, 143),
         ExitMethod::Window,
     ];
+
     for (number, method) in ends.into_iter().enumerate() {
         let mut terminal = start(&env, "hw.toml", &format!("S{number}"));
         answer(&mut terminal, "2");
         end(&env, &mut terminal, method);
     }
+
     let mut again = start(&env, "hw.toml", "S0");
     assert_eq!(again.exit(), 2);
     again.until_text("exists");
@@ -174,7 +178,8 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
         "{table}"
     );
 
-    let (lesson, out) = (env.path().join("hw.toml"), env.path().join("none.replab"));
+    let lesson = env.path().join("hw.toml");
+    let out = env.path().join("none.replab");
     let args = [
         "play",
         lesson.to_str().unwrap(),
@@ -183,6 +188,7 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
         "--name",
         "A",
     ];
+
     let mut failed = Terminal::start_anywhere(
         &env,
         &[],
@@ -193,12 +199,13 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
     assert!(!out.exists(), "{}", failed.text());
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn a_student_gives_up_and_hands_in_no_home_directory() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     teacher(&env, "new hw.toml");
     teacher(&env, "student-copy hw.toml copy.toml --hints 0");
     let [home, lesson, out] = ["", "copy.toml", "fay.replab"].map(|name| env.path().join(name).display().to_string());

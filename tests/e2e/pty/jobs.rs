@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
 use super::{LARGE, SMALL, acked, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{DEADLINE, Terminal, number_after};
-
-use rustix::process::Signal;
 
 /// The state of a process by Linux' letter: `T` when it is stopped.
 fn state_of(pid: u32) -> char {
@@ -25,26 +25,30 @@ pub fn until_state(pid: u32, wanted: impl Fn(char) -> bool) {
     }
 }
 
-/// Stopped by Ctrl-Z or a signal, replab releases the terminal and retakes it on resume. The pause is attributed to replab and triggers no
-/// failover.
-#[test]
+/// Stopped by Ctrl-Z or a signal, replab releases the terminal and retakes it on resume. The pause is attributed to
+/// replab and triggers no failover.
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn suspend_and_resume() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let settings = ["--set", "wal_sender_timeout=2s", "--set", "wal_receiver_timeout=2s"];
     let mut terminal = Terminal::start_as_job(&env, &[&["up"][..], &settings[..]].concat(), LARGE);
     terminal.until_text("● live");
     terminal.command("auto-failover on timeout 1s");
     terminal.until_text("auto-failover");
-    // Longer than every timeout of the servers and of the detector. The message about one gap stays on the screen, so the next is longer.
+
+    // Longer than every timeout of the servers and of the detector. The message about one gap stays on the screen, so
+    // the next is longer.
     for (how, seconds) in [("Ctrl-Z", 3), ("TSTP", 5), ("STOP", 7)] {
         match how {
             "Ctrl-Z" => terminal.keys("\x1a"),
             "TSTP" => terminal.signal(Signal::TSTP),
             _ => terminal.signal(Signal::STOP),
         }
+
         until_state(terminal.pid(), |state| state == 'T');
         if how != "STOP" {
             terminal.until_text(&format!(
@@ -53,6 +57,7 @@ fn suspend_and_resume() {
             ));
             terminal.assert_restored();
         }
+
         std::thread::sleep(Duration::from_secs(seconds));
         terminal.resume();
         until_state(terminal.pid(), |state| state != 'T');
@@ -80,15 +85,17 @@ fn suspend_and_resume() {
         ];
         assert!(!blamed.iter().any(|word| text.contains(word)), "{how}: {text}");
     }
+
     leave(&env, &mut terminal);
 }
 
 /// The start screen stops and continues, too.
-#[test]
+#[lab_test]
 fn start_screen_suspends_and_resumes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start_as_job(&env, &[], SMALL);
     terminal.until_text("Sandbox");
     terminal.keys("\x1a");
@@ -104,11 +111,12 @@ fn start_screen_suspends_and_resumes() {
 }
 
 /// As in `xterm -e replab`: no shell started it, and nothing could resume it.
-#[test]
+#[lab_test]
 fn suspend_is_ignored_without_job_control() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start(&env, &[], SMALL);
     terminal.until_text("Sandbox");
     terminal.keys("\x1a");
@@ -116,6 +124,7 @@ fn suspend_is_ignored_without_job_control() {
     terminal.keys("\x1b[B\r");
     terminal.until_text("● live");
     terminal.until_no("can't be suspended");
+
     // Nor does a signal stop it: later input is handled after the signal.
     terminal.signal(Signal::TSTP);
     terminal.keys("\x1a");

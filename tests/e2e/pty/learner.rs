@@ -1,7 +1,7 @@
 //! A learner who plays a lesson at 80x24, and types into the shell pane exactly the commands that the screen shows.
 
-use replab::model::commands::ShellLine;
-use replab::model::lessons::script::{Step, StepKind};
+use replab_model::commands::ShellLine;
+use replab_model::lessons::script::{Step, StepKind};
 
 use super::shell_pane::LEAVE;
 use super::{SMALL, leave};
@@ -88,6 +88,7 @@ impl Learner {
                 focused_shell(screen).filter(|next| *next != current)
             });
         }
+
         panic!("F2 doesn't lead to {node}:\n{}", self.terminal.text());
     }
 
@@ -158,17 +159,24 @@ impl Learner {
     fn wait_for_next_text(&mut self) {
         self.text += 1;
         self.last_turn.clear();
-        let is_there = |screen: &str| text_number(screen) == Some(self.text);
-        // The lesson asks for Space if the commands have ended before it first looked for their effect.
-        let needs_space = self.terminal.until(&format!("text {}", self.text), |screen| {
+        let text = self.text;
+        self.wait_for_lesson(&format!("text {text}"), |screen| text_number(screen) == Some(text));
+    }
+
+    /// Waits until the lesson has moved on. It asks for Space if the commands of a turn have had their effect before
+    /// it had sampled every node once.
+    fn wait_for_lesson(&mut self, what: &str, is_there: impl Fn(&str) -> bool) {
+        let needs_space = self.terminal.until(what, |screen| {
             assert!(!screen.contains("The lesson has stopped"), "{screen}");
-            (is_there(screen) || screen.contains("this is done already")).then(|| !is_there(screen))
+            if is_there(screen) {
+                return Some(false);
+            }
+            screen.contains("this is done already").then_some(true)
         });
+
         if needs_space {
             self.continue_after_reading();
-            self.terminal.until("the next text", |screen| {
-                (text_number(screen) == Some(self.text)).then_some(())
-            });
+            self.terminal.until(what, |screen| is_there(screen).then_some(()));
         }
     }
 
@@ -219,8 +227,9 @@ impl Learner {
 
     /// By hand if the screen shows how; otherwise the lab does it.
     fn take_turn(&mut self, first_command: &str) {
-        self.terminal.until("the next turn", |screen| {
-            turn_on(screen).filter(|turn| *turn != self.last_turn)
+        let last_turn = self.last_turn.clone();
+        self.wait_for_lesson("the next turn", |screen| {
+            turn_on(screen).is_some_and(|turn| turn != last_turn)
         });
         self.take_detours(first_command);
 
@@ -242,6 +251,7 @@ impl Learner {
             self.terminal.keys(HINT);
             self.type_commands_of(hint);
         }
+
         if !goal.shell_only {
             self.leave_shell();
             self.terminal.until_text("H: a solution");
@@ -312,7 +322,7 @@ pub fn play(backend: Backend, lesson: &str, detours: &[Detour]) {
         // With several groups the header has no room for it.
         Backend::Process => number_after(&terminal.text(), "PostgreSQL").map_or(15, |major| major as u32),
     };
-    let scenario = replab::scenario::load(lesson).unwrap();
+    let scenario = replab_scenario::load(lesson).unwrap();
     let edition = scenario.by_version.range(..=major).next_back();
     let steps = &edition.map_or(&scenario.script, |(_, script)| script).steps;
 
@@ -326,6 +336,7 @@ pub fn play(backend: Backend, lesson: &str, detours: &[Detour]) {
     for (at, step) in steps.iter().enumerate() {
         learner.do_step(step, steps.get(at + 1));
     }
+
     learner.terminal.until_text("✔ Finished");
     assert!(
         learner.commands_typed > 0 && learner.detours.is_empty(),

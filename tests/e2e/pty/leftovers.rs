@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
+use rustix::process::Signal;
+
 use super::{LARGE, SMALL, is_starting, leave};
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{DEADLINE, Terminal};
-
-use rustix::process::Signal;
 
 fn cleaned(env: &TestEnv) -> String {
     let cleaned = env.replab(&["clean"]).output().unwrap();
@@ -30,7 +30,8 @@ fn cleaned_from_the_menu(env: &TestEnv) -> String {
     printed
 }
 
-/// A standby is being copied: its card says so, or by now that it starts; then its container or its processes are there, too.
+/// A standby is being copied: its card says so, or by now that it starts; then its container or its processes are
+/// there, too.
 fn until_copied_to_s3(env: &TestEnv, terminal: &Terminal, lab: &str) {
     let spins = |before: &str| before.ends_with(|c: char| ('\u{2800}'..='\u{28ff}').contains(&c));
     let says = |s: &str, word: &str| s.match_indices(word).any(|(at, _)| spins(&s[..at]));
@@ -55,6 +56,7 @@ fn killed_and_cleaned(backend: Backend) {
     ] {
         let mut terminal = Terminal::start(&env, words, size);
         let pid = terminal.pid();
+
         // The lab's first resource is still being created when the screen announces it.
         let reached = |s: &str| {
             if moment == "bring-up" {
@@ -70,6 +72,7 @@ fn killed_and_cleaned(backend: Backend) {
             terminal.command(moment);
             until_copied_to_s3(&env, &terminal, labs.first().unwrap());
         }
+
         terminal.signal(Signal::KILL);
         assert_eq!(terminal.exit(), 255);
         if moment == "● live" {
@@ -78,6 +81,7 @@ fn killed_and_cleaned(backend: Backend) {
             next.until_text("servers of an earlier lab are still running; `replab clean` removes them");
             leave(&env, &mut next);
         }
+
         let decoy = env.decoy(labs.first().unwrap());
         let printed = if moment == "● live" {
             cleaned_from_the_menu(&env)
@@ -89,6 +93,7 @@ fn killed_and_cleaned(backend: Backend) {
         decoy.remove();
         env.assert_gone(&labs);
     }
+
     assert!(
         running.is_running() && env.leftovers(&running.lab).len() > 2,
         "clean damaged the running lab"
@@ -97,12 +102,12 @@ fn killed_and_cleaned(backend: Backend) {
     env.assert_gone(&[running.lab.clone()].into());
 }
 
-#[test]
+#[lab_test]
 fn leftover_processes_are_cleaned() {
     killed_and_cleaned(Backend::Process);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn leftover_containers_are_cleaned() {
     killed_and_cleaned(Backend::Docker(18));

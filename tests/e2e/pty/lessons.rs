@@ -1,9 +1,10 @@
 //! Lessons played interactively.
 
+use replab_model::lessons::script::StepKind;
+
 use super::{LARGE, SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{Terminal, number_after};
-use replab::model::lessons::script::StepKind;
 
 /// What a lesson waits for.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,7 +38,8 @@ fn stop(screen: &str) -> Option<Stop> {
 
 /// Follows the screen's instruction until it changes.
 fn follow_instruction(terminal: &mut Terminal, how: &str) {
-    // A marked node is a mark, its symbol and its name. Links have the same corners, and their animation covers them at times.
+    // A marked node is a mark, its symbol and its name. Links have the same corners, and their animation covers them at
+    // times.
     let marked = |s: &str, marks: &[char]| {
         let labels = s.split(marks).skip(1).map(str::split_whitespace);
         // The chosen answer has the same mark, before its number.
@@ -46,6 +48,7 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
         names.map(str::to_owned).collect::<Vec<_>>()
     };
     let marks = |s: &str| marked(s, &['▸', '╔', '┏']);
+
     // A frame arrives in parts. Once the wanted node is selected, the instruction is about to change too.
     let is_selected = |s: &str| {
         marked(s, &['▸', '┏'])
@@ -55,6 +58,7 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     let key = how.split_once("press ").and_then(|(_, rest)| rest.chars().next());
     let typed = how.split_once("type :").map(|(_, command)| command);
     let before = (stop(&terminal.text()), marks(&terminal.text()));
+
     match (key, typed) {
         // Once the node is chosen, the text no longer asks for it.
         _ if how.contains("with the arrow keys") => terminal.keys("\x1b[B"),
@@ -70,12 +74,14 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
         (_, Some(command)) => terminal.command(command),
         (None, None) => panic!("the screen doesn't say how: {how}"),
     }
+
     let chooses = how.contains("with the arrow keys");
     let confirms = terminal.until("the screen to have heard", |s| {
         let confirms = s.contains("y  yes, do it");
         let heard = stop(s) != before.0 || (chooses && marks(s) != before.1 && !is_selected(s));
         (heard || confirms).then_some(confirms)
     });
+
     if confirms {
         terminal.keys("y");
         terminal.until("the action to start", |s| {
@@ -84,8 +90,8 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     }
 }
 
-/// Plays a lesson to its end: each question gets the third choice, or the second where there are no more. `actions`: whether the learner does what
-/// the lesson leaves to them; else the lab does.
+/// Plays a lesson to its end: each question gets the third choice, or the second where there are no more. `actions`:
+/// whether the learner does what the lesson leaves to them; else the lab does.
 fn play(terminal: &mut Terminal, actions: bool) {
     let position = |s: &str| (number_after(s, "─ text"), number_after(s, "▼"), stop(s));
     loop {
@@ -98,8 +104,10 @@ fn play(terminal: &mut Terminal, actions: bool) {
             Some(Stop::YourTurn(how)) if actions => follow_instruction(terminal, &how),
             Some(Stop::Reads | Stop::YourTurn(_)) => terminal.keys(" "),
         }
-        // A frame may be seen half drawn, and the wrong key be pressed: then what is asked for differs, and the right one follows.
-        // If the machine stalled between two keys, they arrived together and were ignored: the next one works.
+
+        // A frame may be seen half drawn, and the wrong key be pressed: then what is asked for differs, and the right
+        // one follows. If the machine stalled between two keys, they arrived together and were ignored: the next one
+        // works.
         if !(actions && matches!(what, Some(Stop::YourTurn(_)))) {
             let is_new = |s: &str| position(s) != (text, more, what.clone()) || s.contains("pasted text does nothing");
             terminal.until("something new", |s| is_new(s).then_some(()));
@@ -157,13 +165,15 @@ fn paragraphs(text: &str) -> Vec<String> {
     each.filter(|part| !part.is_empty()).collect()
 }
 
-/// On a terminal of the usual size every choice and every text is there to be read whole, and what it points at is framed.
-#[test]
+/// On a terminal of the usual size every choice and every text is there to be read whole, and what it points at is
+/// framed.
+#[lab_test]
 fn lesson_text_is_fully_visible_at_80x24() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
-    let script = replab::scenario::load("08").unwrap().script;
+
+    let script = replab_scenario::load("08").unwrap().script;
     let mut terminal = Terminal::start(&env, &["play", "08"], (80, 24));
     for step in script.steps.iter().filter(|step| step.is_text()) {
         let (parts, key) = match &step.kind {
@@ -188,12 +198,13 @@ fn lesson_text_is_fully_visible_at_80x24() {
             }
         }
     }
+
     terminal.until_text("✔ Finished:");
     terminal.until_text("1 of 1 questions right");
     leave(&env, &mut terminal);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn learner_performs_the_actions() {
     for lesson in ["01", "08", "21", "28"] {
@@ -201,7 +212,7 @@ fn learner_performs_the_actions() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn space_alone_plays_a_lesson() {
     for lesson in ["01", "08", "21", "28"] {
@@ -210,7 +221,7 @@ fn space_alone_plays_a_lesson() {
     check_lesson(Backend::Process, LARGE, "01", false);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn lesson_plays_interactively_in_docker() {
     check_lesson(Backend::Docker(18), SMALL, "01", true);
@@ -236,12 +247,13 @@ say = "Hello two"
 "#;
 
 /// Answers a question with a hint and a step back, then jumps to a chapter on a rebuilt cluster.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn question_step_back_and_chapter_jump() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("quiz.toml");
     std::fs::write(&file, QUIZ).unwrap();
@@ -260,6 +272,7 @@ fn question_step_back_and_chapter_jump() {
     terminal.until_text("auto ×1 ");
     terminal.keys(">");
     terminal.until_text("auto ×1.5");
+
     // No key: the text advances automatically, and the question waits.
     terminal.until_text("answers, H gives a hint");
     terminal.keys("A");
@@ -283,6 +296,7 @@ fn question_step_back_and_chapter_jump() {
             (s.contains(text) && s.contains("Space  continues")).then_some(())
         });
     };
+
     // From the beginning of a chapter to the one before, and on again; pressed once more, before the cluster is there.
     terminal.keys("[");
     terminal.until_text("back in its initial state");
@@ -291,6 +305,7 @@ fn question_step_back_and_chapter_jump() {
     stands_at(&mut terminal, "Hello two");
     terminal.keys("[[");
     stands_at(&mut terminal, "Hello one");
+
     // Leave the lesson and return to it.
     terminal.keys("X");
     terminal.until_text("X returns to the lesson");
@@ -308,12 +323,13 @@ fn question_step_back_and_chapter_jump() {
     leave(&env, &mut terminal);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn the_last_hint_of_the_released_file_44_works_without_consent() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/released/c484044b/44-the-disk-fills-while-nothing-writes.toml"

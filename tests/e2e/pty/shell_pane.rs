@@ -26,11 +26,12 @@ fn size_in_pane(terminal: &mut Terminal, mark: &str) -> (u16, u16) {
     })
 }
 
-#[test]
+#[lab_test]
 fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = sandbox(&env, SMALL);
     let labs = env.labs_of(terminal.pid());
     enter(&mut terminal, "p");
@@ -54,6 +55,7 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     for keys in ["k", "q", "\x1b", "\x1b[A", "\x1b[200~pasted\x1b[201~", "\r"] {
         terminal.keys(keys);
     }
+
     terminal.until_text("kq^[^[[Apasted");
     terminal.keys("\x03");
     let small = size_in_pane(&mut terminal, "small");
@@ -91,12 +93,13 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     env.assert_gone(&labs);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn editor_works_in_the_pane() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = sandbox(&env, SMALL);
     enter(&mut terminal, "p");
     terminal.keys("printf 'first\\nsecond\\n' > $PGDATA/note; clear; vi $PGDATA/note\r");
@@ -106,6 +109,7 @@ fn editor_works_in_the_pane() {
     for keys in ["\x1b[B", "A", " line", "\x1b", ":wq\r"] {
         terminal.keys(keys);
     }
+
     terminal.until_no("\n~");
     terminal.keys("tr '\\n' + < $PGDATA/note\r");
     terminal.until_text("first+second line+");
@@ -113,11 +117,12 @@ fn editor_works_in_the_pane() {
     leave(&env, &mut terminal);
 }
 
-#[test]
+#[lab_test]
 fn viewers_and_recordings_never_get_the_pane() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let file = env.path().join("lab.replab").display().to_string();
     let mut terminal = Terminal::start(&env, &["up", "--share", "127.0.0.1:0", "--record", &file], SMALL);
     let shared = Shared::on(&mut terminal);
@@ -144,7 +149,7 @@ fn viewers_and_recordings_never_get_the_pane() {
 
     let recorded = format!(
         "{:?}",
-        replab::recording::messages(&std::fs::read(&file).unwrap()).collect::<Vec<_>>()
+        replab_recording::messages(&std::fs::read(&file).unwrap()).collect::<Vec<_>>()
     );
     assert!(recorded.contains("Freeze") && !recorded.contains("PRIVATE"));
     let mut replay = Terminal::start_anywhere(&env, &[], &["replay", &file], SMALL);
@@ -153,7 +158,7 @@ fn viewers_and_recordings_never_get_the_pane() {
     replay.until_text("a recording can't be changed");
 }
 
-#[test]
+#[lab_test]
 fn read_only_refuses_the_pane() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -165,11 +170,12 @@ fn read_only_refuses_the_pane() {
     assert!(!terminal.text().contains("Shell on"));
 }
 
-#[test]
+#[lab_test]
 fn pane_says_why_the_shell_did_not_start() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "0"], SMALL);
     terminal.until_text("● live");
     let sockets = std::process::Command::new("find")
@@ -182,11 +188,12 @@ fn pane_says_why_the_shell_did_not_start() {
     terminal.until_text("Enter closes the pane");
 }
 
-#[test]
+#[lab_test]
 fn panic_of_the_emulator_ends_only_the_shell() {
     let Some(env) = TestEnv::with_panics(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start_in(
         &env,
         &[("REPLAB_PANIC_AT", "emulator")],
@@ -201,16 +208,18 @@ fn panic_of_the_emulator_ends_only_the_shell() {
     leave(&env, &mut terminal);
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn pager_says_how_to_quit_and_leaves_its_text() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let has_less = std::process::Command::new("less").arg("--version").output().is_ok();
     if !crate::support::skip::require(has_less, "less is not installed") {
         return;
     }
+
     let mut terminal = Terminal::start_in(&env, &[("PAGER", "less")], &["up", "--standbys", "0"], (160, 45));
     terminal.until_text("● live");
     enter(&mut terminal, "p");

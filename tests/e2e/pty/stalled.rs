@@ -3,12 +3,12 @@
 use std::sync::mpsc;
 use std::time::Instant;
 
+use rustix::process::Signal;
+
 use super::jobs::until_state;
 use super::{LARGE, SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{DEADLINE, Terminal};
-
-use rustix::process::Signal;
 
 /// What `replab do` prints. The lab must answer, whatever the terminal does.
 #[track_caller]
@@ -36,11 +36,12 @@ fn fail_over_unread(env: &TestEnv, terminal: &Terminal) {
     terminal.resume_reading();
 }
 
-#[test]
+#[lab_test]
 fn lab_continues_while_screen_is_blocked() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "1"], LARGE);
     terminal.until_text("● live");
     fail_over_unread(&env, &terminal);
@@ -54,11 +55,12 @@ fn lab_continues_while_screen_is_blocked() {
     env.assert_gone(&labs);
 }
 
-#[test]
+#[lab_test]
 fn lab_continues_while_line_output_is_blocked() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start(&env, &["up", "--standbys", "1", "--headless"], LARGE);
     terminal.until_text("2 nodes are up");
     fail_over_unread(&env, &terminal);
@@ -74,11 +76,12 @@ fn lab_continues_while_line_output_is_blocked() {
 }
 
 /// Shell output after a suspend isn't mixed with the rest of a frame.
-#[test]
+#[lab_test]
 fn blocked_screen_can_be_suspended() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut terminal = Terminal::start_as_job(&env, &["up"], SMALL);
     terminal.until_text("● live");
     terminal.stop_reading();

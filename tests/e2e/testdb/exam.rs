@@ -1,9 +1,10 @@
-//! What `replab exam` shares with `replab testdb`, and what it reports about the program: schema, variables, output and pooler.
+//! What `replab exam` shares with `replab testdb`, and what it reports about the program: schema, variables, output and
+//! pooler.
 
 use std::fs;
 use std::process::{Command, Stdio};
 
-use replab::exam::ExamReport;
+use replab_exam::ExamReport;
 
 use super::output;
 use super::schema::DUMP;
@@ -25,6 +26,7 @@ fn exam(env: &TestEnv, options: &str, argv: &[&str]) -> Command {
         "--report",
         "exam.json",
     ]);
+
     command
         .args(options.split_whitespace())
         .arg("--")
@@ -38,11 +40,12 @@ fn report(env: &TestEnv) -> ExamReport {
     serde_json::from_slice(&fs::read(env.path().join("exam.json")).unwrap()).unwrap()
 }
 
-#[test]
+#[lab_test]
 fn program_gets_the_dump_and_its_settings_and_its_whole_output_is_kept() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     // Go's lib/pq requires TLS unless PGSSLMODE says otherwise.
     let script = r#"PGSSLMODE=${PGSSLMODE:-require} psql -XAtq -c 'ALTER TABLE shop.orders ADD price int' \
             -c "SELECT count(*), nextval('shop.orders_id_seq'), current_setting('work_mem') FROM shop.orders"
@@ -58,12 +61,13 @@ fn program_gets_the_dump_and_its_settings_and_its_whole_output_is_kept() {
     assert!(code == 2 && err.contains(&file), "{err}");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn program_on_a_dump_passes_and_a_broken_schema_stops_the_exam() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut command = exam(&env, "--only restart", &["sh", "-c", WRITER]);
     let (code, out, err) = output(&mut command);
     assert_eq!(
@@ -76,12 +80,13 @@ fn program_on_a_dump_passes_and_a_broken_schema_stops_the_exam() {
     assert!(report(&env).error.unwrap().starts_with("dump.sql:2: ERROR"));
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn several_primaries_replicate_the_tables_of_a_dump() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else {
         return;
     };
+
     let script = r#"psql -Xq "postgresql://$REPLAB_NODE_A" -c 'INSERT INTO shop.orders VALUES (1)'
         until psql -XAt "postgresql://$REPLAB_NODE_B" -c 'SELECT count(*) FROM shop.orders' | grep -x 3; do sleep 0.1; done"#;
     let mut command = exam(&env, "--masters 2 --only restart", &["sh", "-c", script]);
@@ -96,12 +101,13 @@ fn several_primaries_replicate_the_tables_of_a_dump() {
     assert!(report(&env).error.unwrap().contains("keyless needs a primary key"));
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn advice_names_the_pooler_and_following_it_passes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let unpacked = Command::new(format!("{CLIENTS}/unpack.sh"))
         .arg(env.path())
         .arg("pgbouncer")
@@ -110,6 +116,7 @@ fn advice_names_the_pooler_and_following_it_passes() {
     if !require(unpacked.success(), "needs apt-get, for PgBouncer") {
         return;
     }
+
     let behind_pooler = |settings: &str| {
         let argv = [&format!("{CLIENTS}/pgbouncer.sh"), settings, "sh", "-c", WRITER];
         let (code, out, err) = output(&mut exam(&env, "--only switchover --recover 8s", &argv));

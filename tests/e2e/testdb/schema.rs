@@ -55,11 +55,12 @@ fn assert_refused(env: &TestEnv, file: &str, message: &str) {
     assert!(env.lab_dirs_are_empty());
 }
 
-#[test]
+#[lab_test]
 fn dump_saved_by_powershell_is_loaded_and_errors_have_file_and_line() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     write(
         &env,
         "db/dump.sql",
@@ -71,6 +72,7 @@ fn dump_saved_by_powershell_is_loaded_and_errors_have_file_and_line() {
         "db/all.sql",
         "-- Everything\n\\ir dump.sql\n\nCREATE TABLE shop.t (a integr);\n",
     );
+
     assert_refused(
         &env,
         "db/all.sql",
@@ -78,7 +80,7 @@ fn dump_saved_by_powershell_is_loaded_and_errors_have_file_and_line() {
     );
 }
 
-#[test]
+#[lab_test]
 fn unreadable_file_is_refused_before_a_server_starts() {
     let env = TestEnv::prepared(Backend::Process);
     write(&env, "picture.sql", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR");
@@ -90,6 +92,7 @@ fn unreadable_file_is_refused_before_a_server_starts() {
     let cut_in_rows = &DUMP[..DUMP.find("tea").unwrap()];
     write(&env, "short.sql", cut_in_rows);
     write(&env, "rows.sql", cut_in_rows.replace("\\restrict abc123", ""));
+
     for (file, message) in [
         ("absent.sql", "can't read absent.sql"),
         ("picture.sql", "neither SQL nor an archive"),
@@ -103,15 +106,17 @@ fn unreadable_file_is_refused_before_a_server_starts() {
     ] {
         assert_refused(&env, file, message);
     }
+
     assert!(!env.path().join("state").exists());
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn every_encoding_and_dump_format_gives_the_same_database() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     gzip.write_all(DUMP.as_bytes()).unwrap();
     let latin1 = format!("SET client_encoding = 'LATIN1';\n{DUMP}")
@@ -124,6 +129,7 @@ fn every_encoding_and_dump_format_gives_the_same_database() {
     );
     write(&env, "parts/dump.sql", DUMP);
     write(&env, "parts/last.sql", "CREATE TABLE t () -- no semicolon");
+
     for (file, bytes) in [
         (
             "bom.sql",
@@ -142,11 +148,13 @@ fn every_encoding_and_dump_format_gives_the_same_database() {
         write(&env, file, bytes);
         assert_loads(&env, file);
     }
+
     let dumps = "pg_dump -f plain && pg_dump -Fc -f custom && pg_dump -Ft -f tar && pg_dump --clean --if-exists --inserts -f clean";
     assert_eq!(output(&mut testdb(&env, "--schema bom.sql", dumps)).0, 0);
     for file in ["plain", "custom", "tar", "clean"] {
         assert_loads(&env, file);
     }
+
     write(&env, "cut", &fs::read(env.path().join("custom")).unwrap()[..300]);
     assert_refused(&env, "cut", "cut: pg_restore: error");
     assert_eq!(
@@ -158,21 +166,24 @@ fn every_encoding_and_dump_format_gives_the_same_database() {
         .0,
         0
     );
+
     for file in ["custom", "tar"] {
         let whole = fs::read(env.path().join(file)).unwrap();
         write(&env, "half", &whole[..whole.len() / 2]);
         assert_refused(&env, "half", "file ends early");
     }
+
     write(&env, "early.sql", format!("\nSELEC 1;\n{rows}"));
     assert_refused(&env, "early.sql", "early.sql:2: ERROR:  syntax error");
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn file_that_would_leave_the_database_incomplete_is_refused() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     write(&env, "inner.sql", "SELECT 1;\n\nSELECT 1/0;\n");
     write(&env, "unfinished.sql", "SELECT 1;\nSELECT 1/0");
     for (sql, message) in [
@@ -200,18 +211,22 @@ fn file_that_would_leave_the_database_incomplete_is_refused() {
     }
 }
 
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn schema_is_loaded_in_docker_without_a_local_psql() {
     let Some(env) = TestEnv::on(Backend::Docker(18)).filter(|_| may_mount()) else {
         return;
     };
+
     write(&env, "dump.sql", DUMP);
     let query = "SELECT count(*), upper(max(item)), 'a' < 'B' FROM shop.orders";
     let script = format!("! psql --version && replab shell s1 -- psql -XAt -d test -c \"{query}\"");
     let inner = testdb(&env, "--schema dump.sql", &script);
-    let hide =
-        r#"for dir in /usr/lib/postgresql /var/tmp; do [ ! -d $dir ] || mount -t tmpfs none $dir; done; exec "$@""#;
+    // Other tests fetch PostgreSQL into the cache.
+    let hide = r#"for dir in /usr/lib/postgresql /var/tmp "$XDG_CACHE_HOME/replab/programs"; do
+            [ ! -d "$dir" ] || mount -t tmpfs none "$dir"
+        done
+        exec "$@""#;
     let mut command = Command::new("unshare");
     command
         .args(["--mount", "sh", "-c", hide, "sh"])
@@ -222,12 +237,13 @@ fn schema_is_loaded_in_docker_without_a_local_psql() {
 }
 
 /// The dump is four times as large as the memory that replab may use.
-#[test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 fn large_dump_is_streamed() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
+
     let mut file = fs::File::create(env.path().join("large.sql")).unwrap();
     file.write_all(b"CREATE TABLE big (a text);\nCOPY big FROM stdin;\n")
         .unwrap();

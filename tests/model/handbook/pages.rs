@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use replab::model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
-use replab::scenario::Scenario;
-use replab::scenario::course::{BUILT_IN, CourseLesson};
-use replab::scenario::recipes::{Recipe, SHIPPED_RECIPES};
+use replab_model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
+use replab_scenario::Scenario;
+use replab_scenario::course::{BUILT_IN, CourseLesson};
+use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
 
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
@@ -17,6 +17,7 @@ pub fn contents(lessons: &[Scenario]) -> String {
         let Script { name, title, .. } = &lesson.script;
         let _ = writeln!(text, "{n}. [{} {title}]({name}.md)", &name[..2]);
     }
+
     for part in lessons.chunk_by(|a, b| position(a).part == position(b).part) {
         let _ = writeln!(text, "\n## {}\n\n| | | min |\n|---|---|---|", position(&part[0]).part);
         for lesson in part {
@@ -49,6 +50,7 @@ pub fn cheat_sheet(lessons: &[Scenario]) -> String {
     for title in SHIPPED_RECIPES.iter().map(|recipe| &recipe.title) {
         let _ = writeln!(text, "- [{title}](#{})", anchor(title));
     }
+
     for recipe in SHIPPED_RECIPES.iter() {
         let markdown = recipe.markdown();
         let shows = |step: &Step| {
@@ -90,6 +92,7 @@ pub fn page(lesson: &Scenario) -> String {
         position(lesson).part
     );
     let mut solution_steps = 0;
+
     for step in &script.steps {
         if let Some(chapter) = &step.chapter {
             let _ = writeln!(text, "\n## {chapter}");
@@ -97,10 +100,12 @@ pub fn page(lesson: &Scenario) -> String {
         if let Some(note) = &step.note {
             let _ = writeln!(text, "\n> For the teacher: {}", note.replace('\n', "\n> "));
         }
+
         solution_steps = if step.is_solution { solution_steps + 1 } else { 0 };
         if solution_steps == 1 {
             text += "\nOne solution:\n";
         }
+
         text += &step_text(script, step);
     }
 

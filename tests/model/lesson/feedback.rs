@@ -1,9 +1,9 @@
 //! What a lesson says about the learner's progress and mistakes.
 
-use replab::model::lab::messages::Msg;
-use replab::model::lessons::script::Step;
-use replab::model::nodes::sample::NodeState;
-use replab::scenario::{self, Consent, Edition};
+use replab_model::lab::messages::Msg;
+use replab_model::lessons::script::Step;
+use replab_model::nodes::sample::NodeState;
+use replab_scenario::{Consent, Edition};
 
 use super::Lab;
 use crate::screens::{picture, view};
@@ -53,6 +53,7 @@ fn the_first_entry_with_a_sentence_is_shown() {
     for silent in [Ok("NULL"), Ok(""), Err("no such table")] {
         assert_eq!(lab.feedback_after(silent), "s1 still runs");
     }
+
     assert!(!lab.feedback_after(Ok("\x1b[2Jclean")).contains('\x1b'));
 
     lab.set_state("s1", NodeState::Frozen);
@@ -75,7 +76,7 @@ fn a_solution_takes_its_commands_from_a_hint() {
              [[step]]\nsolution = 1\ndo = '{reference}'"
         )
     };
-    let parse = |text: &str, consent| scenario::parse_with("t", text, Edition::default(), consent);
+    let parse = |text: &str, consent| replab_scenario::parse_with("t", text, Edition::default(), consent);
     let steps = parse(&lesson("hint 2"), Consent::Given).unwrap().script.steps;
     let commands: Vec<String> = steps.iter().flat_map(Step::commands).map(ToString::to_string).collect();
     assert_eq!(commands, ["shell p psql -c CHECKPOINT", "shell s1 pg_ctl stop"]);
@@ -88,8 +89,9 @@ fn a_solution_takes_its_commands_from_a_hint() {
                 .contains("the task has no hint")
         );
     }
+
     assert!(
-        scenario::parse("t", &lesson("hint 2"))
+        replab_scenario::parse("t", &lesson("hint 2"))
             .unwrap_err()
             .to_string()
             .contains("--allow-shell")
@@ -100,7 +102,7 @@ fn a_solution_takes_its_commands_from_a_hint() {
 fn feedback_that_runs_a_program_needs_consent() {
     let lesson = format!("title = 'T'\nsummary = 'S'\n{}", TASK.replace("sql = ", "shell = "));
     assert!(
-        scenario::parse("t", &lesson)
+        replab_scenario::parse("t", &lesson)
             .unwrap_err()
             .to_string()
             .contains("--allow-shell")

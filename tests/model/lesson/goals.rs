@@ -1,14 +1,14 @@
 //! Steps and goals that are recognised by their effect.
 
-use replab::model::commands::Command;
-use replab::model::commands::action::Action;
-use replab::model::commands::action::SqlRights;
-use replab::model::failover::handover::Timeline;
-use replab::model::lab::messages::{Msg, OpOutput, Playback};
-use replab::model::nodes::sample::NodeState;
-use replab::model::nodes::sql_result::SqlResult;
-use replab::model::work::verdict::Verification;
-use replab::scenario::{self, Consent, Edition};
+use replab_model::commands::Command;
+use replab_model::commands::action::Action;
+use replab_model::commands::action::SqlRights;
+use replab_model::failover::handover::Timeline;
+use replab_model::lab::messages::{Msg, OpOutput, Playback};
+use replab_model::nodes::sample::NodeState;
+use replab_model::nodes::sql_result::SqlResult;
+use replab_model::work::verdict::Verification;
+use replab_scenario::{Consent, Edition};
 
 use super::{Lab, name, rows};
 
@@ -92,12 +92,13 @@ fn check_warns_about_goals_on_the_last_answer_and_validates_queries() {
         let text = format!(
             "title = \"T\"\nsummary = \"S\"\n[[step]]\ntask = \"T\"\ngoal = {goal}\n[[step]]\nsolution = 1\ndo = \"pause\""
         );
-        let found = scenario::check("t", &text);
+        let found = replab_scenario::check("t", &text);
         (
             found.has_errors(),
             found.shown.iter().map(|one| one.message.clone()).collect::<String>(),
         )
     };
+
     for (goal, is_error, part) in [
         ("\"sql_value = 3\"", false, "give the goal its own"),
         (
@@ -115,6 +116,7 @@ fn check_warns_about_goals_on_the_last_answer_and_validates_queries() {
         let (has_errors, text) = check(goal);
         assert!(has_errors == is_error && text.contains(part), "{goal}: {text}");
     }
+
     assert_eq!(
         check("[\"waiting = 0\", { sql = \"SELECT 1\", on = \"p\", value = 1 }]"),
         (false, String::new())
@@ -128,7 +130,8 @@ fn reading_from_before_a_promotion_loses_its_tick() {
         true,
     );
     let read = |lab: &mut Lab, lost| {
-        let (at, primary) = (lab.model.shared.now, Some(name("p")));
+        let at = lab.model.shared.now;
+        let primary = Some(name("p"));
         lab.model.groups[0].verification = Some(Verification {
             at,
             primary,
@@ -186,6 +189,7 @@ fn shell_only_task_refuses_lab_commands_that_change_the_cluster() {
             lab.last()
         );
     }
+
     lab.asked("verify");
     lab.asked("sql p SELECT 1");
     assert_eq!(lab.actions.len(), 2);
@@ -198,6 +202,7 @@ fn turn_is_done_when_the_cluster_reaches_its_state() {
     let mut lab = Lab::live(&turn("do = \"kill s1\""), true);
     lab.set_state("s1", NodeState::Exited(None));
     assert!(lab.is_done() && lab.actions.is_empty());
+
     // A clean stop is no crash.
     let mut lab = Lab::live(&turn("do = \"kill s1\""), true);
     lab.asked("stop s1");
@@ -252,6 +257,7 @@ fn sql_matches_in_any_case_outside_quotes() {
         "insert into T(id,item)  values(1,'Tea') ;"
     ));
     assert!(same("SELECT 'it''s', $x$A$x$ FROM t", "select 'it''s',$x$A$x$ from T"));
+
     for (a, b) in [
         ("'tea'", "'Tea'"),
         ("'a b'", "'a  b'"),
@@ -318,7 +324,7 @@ fn check_assumes_nothing_after_a_shell_step() {
     ] {
         let parse = |between: &str| {
             let text = format!("title = \"T\"\nsummary = \"S\"\n[[step]]\ndo = [{before}, {between}{after}]");
-            scenario::parse_with("t", &text, Edition::default(), Consent::Given)
+            replab_scenario::parse_with("t", &text, Edition::default(), Consent::Given)
                 .map(drop)
                 .map_err(|e| e.to_string())
         };
@@ -333,7 +339,7 @@ fn learners_sql_has_no_more_rights_than_an_untrusted_lesson_with_sql() {
     let is_superuser = |steps: &str, consent| {
         std::fs::write(file.path(), format!("title = \"T\"\nsummary = \"S\"\n{steps}")).unwrap();
         let mut lab = Lab::live(steps, true);
-        let loaded = scenario::load_with(file.path().to_str().unwrap(), Edition::default(), consent).unwrap();
+        let loaded = replab_scenario::load_with(file.path().to_str().unwrap(), Edition::default(), consent).unwrap();
         lab.model.shared.script.as_mut().unwrap().limits_learner_sql = loaded.script.limits_learner_sql;
         lab.asked("sql p SELECT 1");
         matches!(
@@ -348,5 +354,5 @@ fn learners_sql_has_no_more_rights_than_an_untrusted_lesson_with_sql() {
     assert!(!is_superuser(&with_sql, Consent::Withheld));
     assert!(is_superuser(&with_sql, Consent::Given));
     assert!(is_superuser(&turn("do = \"pause\""), Consent::Withheld));
-    assert!(!scenario::load("50").unwrap().script.limits_learner_sql);
+    assert!(!replab_scenario::load("50").unwrap().script.limits_learner_sql);
 }

@@ -1,80 +1,12 @@
 //! Homework: what reports say about the learner, and the student's copy of a lesson.
 
-mod grading;
+use replab_model::lab::messages::Playback;
+use replab_model::lessons::script::{HandIn, Solver, Step};
+use replab_report::{EXTENSIONS, Report};
+use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 
 use super::Lab;
-use replab::model::lab::messages::Playback;
-use replab::model::lessons::script::{HandIn, Solver, Step};
-use replab::report::learner::LearnerReport;
-use replab::report::{EXTENSIONS, Report};
-use replab::scenario::{self, Consent, Edition, SHIPPED, StudentCopy};
-
-/// Its steps: question, answer, task, solution, goal, text.
-const LESSON: &str = r#"title = "Homework"
-summary = "S"
-[cluster]
-standbys = 1
-[vars]
-secret = 37
-node = "s1"
-[[step]]
-chapter = "Question"
-ask = "Which?"
-choices = ["this", "that"]
-answer = 2
-why = "So."
-hint = "Not this."
-points = 2
-note = "presenter only"
-[[step]]
-chapter = "Task"
-task = """Freeze ${node}.
-Now."""
-goal = "state(s1) = frozen"
-hint = ["mild", "strong"]
-points = 3
-# The trick: freeze it.
-[[step]]
-note = "presenter only"
-[[step]]
-way = 1
-do = "clients ${secret}"
-[[step]]
-chapter = "End"
-say = "Done"
-"#;
-
-fn copy_of(text: &str) -> StudentCopy {
-    StudentCopy::of_text("test", text, None).unwrap_or_else(|why| panic!("{why}"))
-}
-
-impl Lab {
-    fn keys(&mut self, keys: &[Playback]) {
-        for key in keys {
-            self.key(*key);
-        }
-    }
-
-    fn jump(&mut self, key: Playback) {
-        self.key(key);
-        self.complete_reset();
-    }
-
-    fn learner(&self) -> LearnerReport {
-        Report::from_lab(&self.model).learner.expect("a learner")
-    }
-
-    /// From the question to the end, with this answer and so many presses of `H` at the task.
-    fn play_homework(text: &str, choice: usize, hints: usize) -> Self {
-        let mut lab = Self::of_file(text, true);
-        lab.keys(&[Playback::Answer(choice), Playback::Next]);
-        lab.keys(&vec![Playback::Hint; hints]);
-        lab.wait(10_000);
-        lab.frozen("s1");
-        lab.key(Playback::Next);
-        lab
-    }
-}
+use crate::support::homework::{LESSON, copy_of};
 
 #[test]
 fn first_answer_and_hints_survive_jumps_and_restarts() {
@@ -88,7 +20,8 @@ fn first_answer_and_hints_survive_jumps_and_restarts() {
         lab.frozen("s1");
         lab.key(Playback::Next);
         let learner = lab.learner();
-        let (question, task) = (&learner.questions[0], &learner.tasks[0]);
+        let question = &learner.questions[0];
+        let task = &learner.tasks[0];
         assert_eq!(
             (question.first_answer.as_deref(), question.right),
             (Some("this"), false),
@@ -131,6 +64,7 @@ fn a_shown_solution_makes_the_task_the_labs() {
         (repeated.learner().tasks[0].solved_by, repeated.learner().points),
         (Some(Solver::Lab), 2)
     );
+
     // A jump to the goal itself runs the solution, too.
     let mut jumped = Lab::of_file(LESSON, true);
     jumped.jump(Playback::Step(4));
@@ -154,11 +88,12 @@ fn an_answer_that_could_be_looked_up_has_no_points() {
 
 #[test]
 fn the_learners_commands_are_listed_and_a_headless_run_has_no_learner() {
-    use replab::model::commands::CommandOrigin::{External, Lab as ByLab, User};
+    use replab_model::commands::CommandOrigin::{External, Lab as ByLab, User};
     let mut lab = Lab::of_file(LESSON, true);
     for (text, origin) in [("clients 2", User), ("kill nobody", External(1)), ("pause", ByLab)] {
         lab.msg(super::Msg::Command(text.parse().unwrap(), origin));
     }
+
     lab.jump(Playback::Restart);
     let commands: Vec<_> = lab
         .learner()
@@ -166,6 +101,7 @@ fn the_learners_commands_are_listed_and_a_headless_run_has_no_learner() {
         .into_iter()
         .map(|one| (one.command, one.refused))
         .collect();
+
     assert_eq!(
         commands,
         [("clients 2".to_owned(), false), ("kill nobody".to_owned(), true)]
@@ -201,6 +137,7 @@ fn reports_have_only_the_solutions_that_were_shown() {
         (Lab::play_homework(LESSON, 1, 2), false),
         (Lab::play_homework(LESSON, 1, 3), true),
     ];
+
     for (lab, is_shown) in labs {
         for (extension, format) in EXTENSIONS {
             let text = format.render(&Report::from_lab(&lab.model), &lab.model);
@@ -212,7 +149,7 @@ fn reports_have_only_the_solutions_that_were_shown() {
 #[test]
 fn the_html_report_leads_with_the_learner() {
     let lab = Lab::play_homework(LESSON, 0, 1);
-    let page = replab::report::ReportFormat::Html.render(&Report::from_lab(&lab.model), &lab.model);
+    let page = replab_report::ReportFormat::Html.render(&Report::from_lab(&lab.model), &lab.model);
     let page = page.split_once("<body>").unwrap().1;
     let parts = [
         "1 of 1 tasks solved by the learner, 1 hint",
@@ -231,7 +168,7 @@ fn a_students_copy_has_no_solutions_notes_or_comments() {
     for secret in ["clients", "secret", "presenter", "trick", "solution", "way"] {
         assert!(!copy.text.contains(secret), "{secret} is in\n{}", copy.text);
     }
-    assert_eq!(scenario::check("copy", &copy.text).shown, []);
+    assert_eq!(replab_scenario::check("copy", &copy.text).shown, []);
     assert_eq!(copy_of(&copy.text), copy, "the copy of a copy is the same");
     let number = format!("{LESSON}[[step]]\nsql = 'SELECT 1.50'\non = 'p'\nvalue = 1.50\n");
     assert!(copy_of(&number).text.contains("value = \"1.50\""));
@@ -250,10 +187,12 @@ fn the_fingerprint_follows_what_the_student_gets() {
         LESSON.replace("way = 1", "solution = 1"),
         LESSON.replace("points = 3", "points = 30"),
     ];
+
     for text in same {
         assert_ne!(text, LESSON);
         assert_eq!(copy_of(&text).fingerprint, original, "{text}");
     }
+
     let changes = [
         ("Which?", "What?"),
         ("\"this\", \"that\"", "\"that\", \"this\""),
@@ -272,8 +211,8 @@ fn the_fingerprint_follows_what_the_student_gets() {
 #[test]
 fn every_shipped_exercise_has_a_copy_with_the_same_steps() {
     for (name, text) in SHIPPED.iter().filter(|(_, text)| text.contains("\ntask = ")) {
-        let copy = scenario::parse(name, &copy_of(text).text).unwrap_or_else(|why| panic!("{why}"));
-        let original = scenario::parse_with(name, text, Edition::default(), Consent::Given).unwrap();
+        let copy = replab_scenario::parse(name, &copy_of(text).text).unwrap_or_else(|why| panic!("{why}"));
+        let original = replab_scenario::parse_with(name, text, Edition::default(), Consent::Given).unwrap();
         let shared = |steps: Vec<Step>| -> Vec<Step> {
             let kept = steps
                 .into_iter()
@@ -285,6 +224,7 @@ fn every_shipped_exercise_has_a_copy_with_the_same_steps() {
             })
             .collect()
         };
+
         assert!(
             copy.script
                 .steps
@@ -292,6 +232,7 @@ fn every_shipped_exercise_has_a_copy_with_the_same_steps() {
                 .all(|step| !step.is_solution && step.note.is_none()),
             "{name}"
         );
+
         assert!(
             !copy.script.limits_learner_sql && copy_of(text).solution_hints > 0,
             "{name}"
@@ -303,10 +244,11 @@ fn every_shipped_exercise_has_a_copy_with_the_same_steps() {
             "{name}"
         );
     }
+
     let (_, with_shell) = SHIPPED.iter().find(|(name, _)| name.starts_with("58")).unwrap();
     let changed = format!("{}\n[[step]]\ndo = 'shell p id'\n", copy_of(with_shell).text);
     assert!(
-        scenario::parse("changed", &changed)
+        replab_scenario::parse("changed", &changed)
             .unwrap_err()
             .to_string()
             .contains("--allow-shell")
@@ -342,7 +284,7 @@ fn in_a_copy_hints_end_and_jumps_stop_at_open_work() {
 }
 
 fn hints_of_task(text: &str) -> Vec<String> {
-    let steps = scenario::parse_with("copy", text, Edition::default(), Consent::Given)
+    let steps = replab_scenario::parse_with("copy", text, Edition::default(), Consent::Given)
         .unwrap()
         .script
         .steps;
@@ -379,7 +321,7 @@ fn a_copy_has_no_hint_that_is_the_solution_and_no_more_than_asked_for() {
 fn a_copy_does_not_show_its_answers() {
     let copy = copy_of(&LESSON.replace("So.", "Because of ${node}.")).text;
     assert!(!copy.contains("\nanswer") && !copy.contains("Because"), "{copy}");
-    let script = scenario::parse("copy", &copy).unwrap().script;
+    let script = replab_scenario::parse("copy", &copy).unwrap().script;
     let question = script.question_at_step(0).unwrap();
     assert_eq!((question.answer, question.why.as_str()), (1, "Because of s1."));
 
@@ -388,9 +330,10 @@ fn a_copy_does_not_show_its_answers() {
         let text = format.render(&Report::from_lab(&headless.model), &headless.model);
         assert!(!text.contains("answer is") && !text.contains("Because"), "{extension}");
     }
+
     let edited = copy.replace("encoded_answer = \"", "encoded_answer = \"!");
     assert!(
-        scenario::parse("copy", &edited)
+        replab_scenario::parse("copy", &edited)
             .unwrap_err()
             .to_string()
             .contains("get the student's copy again")
@@ -410,8 +353,8 @@ fn the_teachers_run_gives_the_learner_the_rights_of_the_copy() {
             } else {
                 Consent::Withheld
             };
-            let teacher = scenario::parse_with("t", &lesson, Edition::default(), consent).unwrap();
-            let student = scenario::parse("s", &copy_of(&lesson).text).unwrap();
+            let teacher = replab_scenario::parse_with("t", &lesson, Edition::default(), consent).unwrap();
+            let student = replab_scenario::parse("s", &copy_of(&lesson).text).unwrap();
             let has_sql = goal == goal_with_sql || solution.starts_with("sql");
             assert_eq!(
                 [teacher.script.limits_learner_sql, student.script.limits_learner_sql],

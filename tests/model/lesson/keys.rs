@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use replab::model::lessons::script::{Step, StepKind};
-use replab::scenario::{self, SHIPPED};
+use replab_model::lessons::script::{Step, StepKind};
+use replab_scenario::SHIPPED;
 
 /// Typed at the prompt, where no key does it; the hints name them.
 const ONLY_TYPED: [&str; 4] = ["file", "isolate", "raise", "restart"];
@@ -23,9 +23,10 @@ fn verbs<'a>(steps: impl Iterator<Item = &'a Step>) -> BTreeSet<String> {
 
 #[test]
 fn exercises_need_only_what_learners_have_done() {
-    let (mut done, mut missing) = (BTreeSet::new(), Vec::new());
+    let mut done = BTreeSet::new();
+    let mut missing = Vec::new();
     for (name, text) in SHIPPED {
-        let script = scenario::parse(name, text).unwrap().script;
+        let script = replab_scenario::parse(name, text).unwrap().script;
         let own = verbs(
             script
                 .steps
@@ -35,6 +36,7 @@ fn exercises_need_only_what_learners_have_done() {
         );
         done.extend(own.clone());
         let is_exercise = script.steps.iter().any(|step| matches!(step.kind, StepKind::Task(_)));
+
         if is_exercise {
             let needed = verbs(script.steps.iter().filter(|step| step.is_solution));
             missing.extend(
@@ -47,6 +49,7 @@ fn exercises_need_only_what_learners_have_done() {
             assert!(!own.is_empty(), "{name} leaves no action to the learner");
         }
     }
+
     assert!(
         missing.is_empty(),
         "no lesson before has these as the learner's own action: {missing:?}"

@@ -1,14 +1,14 @@
 //! Steps with SQL, sessions, and commands that hang.
 
-use super::{Lab, name, rows};
-use replab::model::commands::action::SqlRights;
+use replab_model::basics::ids::OpId;
+use replab_model::commands::action::Action;
+use replab_model::commands::action::SqlRights;
+use replab_model::commands::{CommandOrigin, PowerAction, Sql};
+use replab_model::lab::messages::{Msg, OpOutput};
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::nodes::sql_result::{SessionState, SqlResult};
 
-use replab::model::basics::ids::OpId;
-use replab::model::commands::action::Action;
-use replab::model::commands::{CommandOrigin, PowerAction, Sql};
-use replab::model::lab::messages::{Msg, OpOutput};
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab::model::nodes::sql_result::{SessionState, SqlResult};
+use super::{Lab, name, rows};
 
 #[test]
 fn sql_expected_to_be_rejected_fails_if_it_runs() {
@@ -56,6 +56,7 @@ fn a_do_fails_with_its_sql() {
             "{then}: {result:?}"
         );
     }
+
     let mut lab = Lab::live(&action.replace("(1)\"", "(1)\"\nmay_fail = true"), false);
     lab.answer(bad);
     assert!(lab.script().results[0].ok);
@@ -67,7 +68,7 @@ fn timeout_includes_the_node_log() {
         "[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"1s\"\n",
         false,
     );
-    let line = replab::model::nodes::sample::LogLine {
+    let line = replab_model::nodes::sample::LogLine {
         severity: "LOG".into(),
         text: "checkpoint starting".into(),
     };
@@ -129,6 +130,7 @@ fn the_journal_has_the_last_answer_of_sql_that_is_repeated() {
             "the top of the screen stays as it is"
         );
     }
+
     let text: Vec<&str> = lab
         .model
         .shared
@@ -150,6 +152,7 @@ fn sql_mismatch_fails_with_the_actual_result() {
         notices: vec!["WARNING: canceling".into()],
         ..SqlResult::default()
     };
+
     for (wish, got, ok, part) in [
         ("rows = [[1], [2]]", rows(&["1", "2"]), true, "1 2"),
         (
@@ -236,6 +239,7 @@ fn a_session_runs_in_the_background_and_is_kept() {
             ..SqlResult::default()
         })),
     );
+
     assert!(
         lab.script().is_over() && lab.closed,
         "at the end the lesson's sessions are closed"
@@ -256,6 +260,7 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
         };
         (id, opens)
     };
+
     let open = || {
         OpOutput::Sql(SqlResult {
             session_state: SessionState::InTransaction,
@@ -312,6 +317,7 @@ fn silent_disconnect_is_not_blamed_on_the_server() {
     for command in [None, Some("kill p")] {
         assert_eq!(gone(command, ""), format!("{lost}. A killed server process sends none"));
     }
+
     let reported = "FATAL 57P01: terminating connection due to administrator command";
     assert_eq!(
         gone(Some("stop s1"), reported),
@@ -338,6 +344,7 @@ fn a_command_that_hangs_ends_the_lesson() {
             (vec![text.as_str()], Some(0))
         );
     }
+
     // Each command has its own time.
     let mut lab = Lab::live(
         "[[step]]\ndo = [\"verify\", \"stop s1\"]\nmay_fail = true\nwithin = \"2m\"\n",

@@ -1,12 +1,11 @@
 //! The SQL that a lesson has run is shown below the text after it.
 
+use replab_model::commands::CommandOrigin;
+use replab_model::lab::messages::{Msg, Playback};
+use replab_model::nodes::sql_result::SqlResult;
+use replab_ui::keys::{Intent, Key};
+
 use super::{Lab, rows};
-
-use replab::keys::{Intent, Key};
-use replab::model::commands::CommandOrigin;
-use replab::model::lab::messages::{Msg, Playback};
-use replab::model::nodes::sql_result::SqlResult;
-
 use crate::screens::{picture, press, view};
 
 const ITEMS: &str = r#"

@@ -1,11 +1,11 @@
 //! How long a text stays, and when it comes.
 
-use super::{Lab, name};
+use replab_model::lab::messages::{Msg, OpOutput, Playback};
+use replab_model::lessons::script::StepProgress;
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::{Stamp, update};
 
-use replab::model::lab::messages::{Msg, OpOutput, Playback};
-use replab::model::lessons::script::StepProgress;
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab::model::{self, Stamp, update};
+use super::{Lab, name};
 
 const TEXTS: &str = r#"
 [[step]]
@@ -33,6 +33,7 @@ fn until_step(lab: &mut Lab, step: usize) -> u64 {
             lab.script().at
         );
     }
+
     (lab.at - begun) / 1_000
 }
 
@@ -77,6 +78,7 @@ fn autoplay_can_change_pace_and_be_stopped() {
         (lab.script().reading_speed_factor(), until_step(&mut lab, 1))
     };
     let (_, usual) = time(true, 0);
+
     for (faster, keys, pace) in [(true, 2, 2.0), (true, 9, 4.0), (false, 9, 0.5)] {
         let (got, took) = time(faster, keys);
         assert!(
@@ -84,6 +86,7 @@ fn autoplay_can_change_pace_and_be_stopped() {
             "×{got}: {took} of {usual} ms"
         );
     }
+
     let mut lab = Lab::live(TEXTS, true);
     lab.key(Playback::Auto);
     lab.wait_ms(3_000);
@@ -113,11 +116,13 @@ fn autoplay_recording_replays_identically() {
     for key in [Playback::Auto, Playback::Pace { faster: true }] {
         lab.key(key);
     }
+
     until_step(&mut lab, 2);
-    let mut again = model::Lab::default();
+    let mut again = replab_model::Lab::default();
     for (at, msg) in serde_json::from_str::<Vec<(Stamp, Msg)>>(&serde_json::to_string(&lab.text).unwrap()).unwrap() {
         update(&mut again, at, msg);
     }
+
     assert_eq!(again, lab.model);
 }
 
@@ -150,6 +155,7 @@ fn conditional_text_appears_when_true_and_stays_until_read() {
     assert_eq!((reads(&lab), lab.script().highlights().len()), (Some(1), 1));
     lab.wait(60_000);
     assert!(reads(&lab) == Some(1) && !lab.script().is_text_stale(lab.model.shared.now));
+
     // The condition ends on its own: that is reported, and the text stays.
     lab.msg(Msg::Observed(Observation::Node(
         name("s1"),

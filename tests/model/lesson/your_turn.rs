@@ -1,12 +1,12 @@
 //! Actions that the lesson leaves to the learner, and what happens when the learner does something else.
 
-use replab::model::commands::action::Action;
-use replab::model::commands::{Command, CommandOrigin, PowerAction};
-use replab::model::lab::journal::Tone;
-use replab::model::lab::messages::{Msg, OpOutput, Playback};
-use replab::model::lessons::script::StepProgress;
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab::model::work::verdict::Verification;
+use replab_model::commands::action::Action;
+use replab_model::commands::{Command, CommandOrigin, PowerAction};
+use replab_model::lab::journal::Tone;
+use replab_model::lab::messages::{Msg, OpOutput, Playback};
+use replab_model::lessons::script::StepProgress;
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::work::verdict::Verification;
 
 use super::{Lab, name};
 
@@ -98,6 +98,7 @@ fn unexpected_action_is_reported_with_how_to_undo_it() {
     ] {
         assert!(reported.contains(part), "{reported}");
     }
+
     let before = lab.model.shared.journal.total_entries_written();
     lab.asked("verify");
     assert!(
@@ -188,6 +189,7 @@ fn lab_performs_the_action_only_when_unblocked() {
     lab.key(Playback::Next);
     assert!(!lab.is_yours());
     lab.complete_reset();
+
     // An undone action blocks nothing.
     let mut lab = Lab::live(FREEZE, true);
     lab.asked("replay pause s1");
@@ -246,6 +248,7 @@ fn equivalent_actions_count() {
     ] {
         assert!(same(a, b), "{a} = {b}");
     }
+
     for (a, b) in [
         ("sync first 1 (s1, s2)", "sync first 1 (s2, s1)"),
         ("sync first 1 (s1, s2)", "sync any 1 (s1, s2)"),
@@ -311,6 +314,7 @@ fn no_solution_is_shown_once_writes_are_lost() {
         "{}",
         lab.last()
     );
+
     // What is on another server can come back.
     lab.model.groups[0].verification = Some(Verification { stranded: 81, ..lost });
     lab.key(Playback::Hint);

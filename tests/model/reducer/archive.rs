@@ -1,20 +1,22 @@
 //! The archive, from samples and listings alone: holes, how far a restore gets, warnings, faults and the size limit.
 
+use replab_model::archive::ArchiveMode;
+use replab_model::archive::archiver::{ArchiverSample, CommandKind};
+use replab_model::archive::listing::{StoreListing, StoredBackup};
+use replab_model::archive::segment::{SEGMENT_BYTES as MB, Segment};
+use replab_model::commands::ArchiveAction;
+use replab_model::incident::lanes::LaneState;
+use replab_model::lessons::condition::Condition;
+use replab_model::nodes::setup::{Peer, Setup, Source};
+use replab_pg::archive::{archive_command, command_kind};
+
 use super::*;
 use crate::screens::{picture, view};
-use replab::model::archive::ArchiveMode;
-use replab::model::archive::archiver::{ArchiverSample, CommandKind};
-use replab::model::archive::listing::{StoreListing, StoredBackup};
-use replab::model::archive::segment::{SEGMENT_BYTES as MB, Segment};
-use replab::model::commands::ArchiveAction;
-use replab::model::incident::lanes::LaneState;
-use replab::model::lessons::condition::Condition;
-use replab::model::nodes::setup::{Peer, Setup, Source};
-use replab::pg::archive::{archive_command, command_kind};
 
 fn archiver(command: CommandKind, waiting: u64, is_failing: bool) -> ArchiverSample {
     let failing_file = is_failing.then(|| "000000010000000000000005".to_owned());
-    let (mode, waiting_bytes) = (ArchiveMode::On, waiting * MB);
+    let mode = ArchiveMode::On;
+    let waiting_bytes = waiting * MB;
     ArchiverSample {
         mode,
         command,
@@ -31,6 +33,7 @@ fn listing(ranges: &[(u32, u64, u64)], forks: &[u64]) -> StoreListing {
     for &(timeline, first, last) in ranges {
         (first..=last).for_each(|number| listing.add_segment(Segment { timeline, number }));
     }
+
     let mut history = Vec::new();
     for (parent, fork) in (1_u32..).zip(forks) {
         history.push((parent, Lsn(*fork)));
@@ -41,6 +44,7 @@ fn listing(ranges: &[(u32, u64, u64)], forks: &[u64]) -> StoreListing {
             .history
             .clone_from(&history);
     }
+
     listing.wal_bytes = listing.segment_count() * MB;
     listing
 }
@@ -118,12 +122,14 @@ fn segment_names_round_trip() {
             Ok(name)
         );
     }
+
     assert_eq!(
         "000000010000000100000000"
             .parse::<Segment>()
             .map(|s| Segment::start_of(s.number)),
         Ok(Lsn(1 << 32))
     );
+
     for name in [
         "",
         "00000002.history",
@@ -230,7 +236,8 @@ fn restore_reaches_the_first_missing_segment_after_the_newest_backup() {
     }
 }
 
-/// Against a list of every write's LSN. The estimate may be wrong only by writes between the two samples around a segment's start.
+/// Against a list of every write's LSN. The estimate may be wrong only by writes between the two samples around a
+/// segment's start.
 #[test]
 fn newer_writes_are_estimated_within_one_sample() {
     let mut errors = Vec::new();
@@ -242,8 +249,11 @@ fn newer_writes_are_estimated_within_one_sample() {
                 .wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) % limit
         };
-        let (mut lab, mut wal, mut commits) = (Lab::with(None), 3 * MB, Vec::new());
+        let mut lab = Lab::with(None);
+        let mut wal = 3 * MB;
+        let mut commits = Vec::new();
         lab.observe_archiver(wal, archiver(CommandKind::Lab, 0, false));
+
         for turn in 0..60 {
             for _ in 0..40 {
                 wal += 3_000 + below(300);
@@ -253,9 +263,11 @@ fn newer_writes_are_estimated_within_one_sample() {
                     wal = wal.next_multiple_of(MB);
                 }
             }
+
             lab.acknowledge_more(40);
             lab.observe_archiver(wal, archiver(CommandKind::Lab, 0, false));
         }
+
         for last in 3..wal / MB {
             lab.list_store(listing(&[(1, 3, last)], &[]));
             let newer = commits.iter().filter(|end| **end > (last + 1) * MB).count() as u64;
@@ -264,6 +276,7 @@ fn newer_writes_are_estimated_within_one_sample() {
             errors.push(off);
         }
     }
+
     // It is far off only where two segments were ended between two samples.
     let close = errors.iter().filter(|off| **off <= 2).count();
     assert!(close * 10 > errors.len() * 9, "{errors:?}");
@@ -277,6 +290,7 @@ fn failing_archiver_of_the_user_is_a_warning() {
     for waiting in [1, 2, 3, 40] {
         lab.observe_archiver(6 * MB, archiver(CommandKind::Other, waiting, true));
     }
+
     assert_eq!(
         lab.log_count("p can't archive 000000010000000000000005"),
         2,
@@ -320,6 +334,7 @@ fn archiver_without_progress_is_stalled() {
                 },
             );
         }
+
         lab.assert_archive(&format!("archiver(p) = {state}"));
         assert_eq!(lab.logged("archiving on p is stalled"), progress == 0);
     }
@@ -373,6 +388,7 @@ fn newer_timeline_than_the_primarys_is_a_warning() {
         "{}",
         lab.header_text()
     );
+
     assert_eq!(
         lab.archive_reach(),
         "restorable up to 00:05; 10 acknowledged writes are newer"
@@ -419,11 +435,13 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
             application_name: "s1".into(),
             slot: None,
         });
+
         let setup = Some(Setup {
             source,
             has_restore_command: true,
             ..Setup::default()
         });
+
         Sample {
             setup,
             receiver: None,
@@ -461,6 +479,7 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
     assert!(drawn.contains("│ from archive"), "{drawn}");
     let lanes = &lab.model.groups[0].incidents.lanes;
     assert!(lanes.iter().any(|lane| lane.state() == LaneState::FromArchive));
+
     // It has come to the hole.
     lab.observe("s1", fetching(6 * MB - 100));
     lab.assert_archive("wal_source(s1) = none");
@@ -477,11 +496,12 @@ fn check_knows_when_a_lesson_has_an_archive() {
             "title = \"t\"\nsummary = \"s\"\n[cluster]\n{cluster}\n{}",
             steps.concat()
         );
-        replab::scenario::parse("test", &text)
+        replab_scenario::parse("test", &text)
             .err()
             .map(|why| why.to_string())
             .unwrap_or_default()
     };
+
     let faults = [
         "archive fail",
         "archive switch",
@@ -492,6 +512,7 @@ fn check_knows_when_a_lesson_has_an_archive() {
     assert_eq!(error_of("archive = \"always\"", &faults), "");
     assert_eq!(error_of("", &["archive on", "restart p", "archive switch"]), "");
     let groups = "archive = \"on\"\nnode = [{ name = \"a\", group = \"a\" }, { name = \"b\", group = \"b\" }]";
+
     for (cluster, command, expected) in [
         ("", "archive switch", "archiving is off"),
         ("archive = \"on\"", "archive fetch p", "p is a primary"),

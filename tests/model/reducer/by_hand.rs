@@ -1,9 +1,11 @@
 //! Changes that no command made: the lab derives roles, upstreams and histories from samples.
 
+use replab_model::nodes::setup::{DataCopy, Peer, Setup, Source};
+use replab_observe::addresses::AddressBook;
+use replab_pg::conninfo::{Conninfo, without_passwords};
+
+use super::slots::slot;
 use super::*;
-use replab::model::nodes::setup::{DataCopy, Peer, Setup, Source};
-use replab::observe::addresses::AddressBook;
-use replab::pg::conninfo::{Conninfo, without_passwords};
 
 const RULE: &str = "ANY 1 (s1, s2)";
 
@@ -28,6 +30,7 @@ fn following(upstream: &str, application_name: &str, wal: u64) -> Sample {
         application_name: application_name.into(),
         slot: None,
     };
+
     Sample {
         setup: Some(Setup {
             source: Some(source),
@@ -106,6 +109,7 @@ fn a_standby_that_has_followed_already_is_not_ahead() {
             ..following("s1", "s2", 300)
         },
     );
+
     assert!(
         effects.contains(&Effect::Upstream(name("s2"), Some(name("s1")))),
         "{effects:?}"
@@ -166,11 +170,12 @@ fn a_primary_that_restarts_as_a_standby_leaves_no_primary() {
     assert_eq!(lab.model.first_group().primary, None);
     for (width, height) in [(80, 24), (160, 45)] {
         let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
-        let view = replab::ui::view::View::new(replab::ui::ColourMode::Full, replab::ui::Shade::Dark);
+        let view = replab_ui::view::View::new(replab_ui::ColourMode::Full, replab_ui::Shade::Dark);
         terminal
-            .draw(|frame| replab::ui::render(frame, &lab.model, &view))
+            .draw(|frame| replab_ui::render(frame, &lab.model, &view))
             .unwrap();
     }
+
     promote_s1(&mut lab);
     lab.observe("s2", following("p", "s2", 100));
     lab.observe("p", following("s1", "p", 100));
@@ -194,6 +199,7 @@ fn an_unknown_address_is_shown_as_unknown_and_reported_once() {
     for _ in 0..2 {
         lab.observe("s2", following("", "s2", 100));
     }
+
     assert_eq!(
         (
             upstream_of(&lab, "s2"),
@@ -220,6 +226,7 @@ fn of_two_standbys_with_one_name_the_one_that_is_down_is_disconnected() {
         .into_iter()
         .map(|s| s.link)
         .collect();
+
     assert_eq!(
         links,
         [LinkStatus::Disconnected, LinkStatus::Connected("streaming".into())]
@@ -260,6 +267,43 @@ fn connection_strings_lead_to_nodes_and_keep_no_password() {
 }
 
 #[test]
+fn lost_slot_names_the_standby_that_is_configured_to_use_it() {
+    let mut lab = lab("", ["s1", "s2"]);
+    let mut s1 = following("p", "s1", 100);
+    s1.setup.as_mut().unwrap().source.as_mut().unwrap().slot = Some("mine".into());
+    lab.observe("s1", s1);
+
+    for status in ["reserved", "lost"] {
+        let slots = vec![slot("mine", status, 0), slot("s1", status, 0)];
+        lab.observe(
+            "p",
+            Sample {
+                slots,
+                ..primary("", &[], 0)
+            },
+        );
+    }
+    assert!(lab.logged("the slot mine on p is lost: the standby s1 can't use this slot any more. `rejoin s1`"));
+    assert!(lab.logged("the slot s1 on p is lost: it can't be used any more, and no standby of p streams from it"));
+}
+
+#[test]
+fn passwords_that_contain_quotes_are_hidden_completely() {
+    for (line, shown) in [
+        ("PASSWORD 'a''b' LOGIN", "PASSWORD '(password)' LOGIN"),
+        ("PASSWORD '''a''' LOGIN", "PASSWORD '(password)' LOGIN"),
+        ("'PASSWORD ''a''''b'' LOGIN'", "'PASSWORD ''(password)'' LOGIN'"),
+        ("'password=''a b''';", "'password=''(password)''';"),
+        // After a backslash and a quote the end of the password is uncertain.
+        (r"password='a\'b' port=1", "password='(password)"),
+        (r"'password=''a\''b'' port=1'", "'password=''(password)"),
+        (r"'password=''a\\''b'' port=1'", "'password=''(password)"),
+    ] {
+        assert_eq!(without_passwords(line), shown);
+    }
+}
+
+#[test]
 fn passwords_are_hidden_in_log_lines() {
     for (line, shown) in [
         (
@@ -290,7 +334,7 @@ fn passwords_are_hidden_in_log_lines() {
 fn lesson_cannot_write_a_host_that_is_an_address_in_disguise() {
     let parses = |host: &str| {
         format!("file s1 postgresql.conf primary_conninfo = 'host={host}'")
-            .parse::<replab::model::commands::Command>()
+            .parse::<replab_model::commands::Command>()
             .is_ok()
     };
     assert!(parses("smk"));

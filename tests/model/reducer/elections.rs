@@ -1,15 +1,16 @@
 //! Failovers: when one begins, who is asked, and what is fenced.
 
+use replab_model::basics::ids::OpId;
+use replab_model::commands::action::Action;
+use replab_model::failover::detector::{FailoverCause, Probe};
+use replab_model::failover::handover::HandoverKind;
+use replab_model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
+use replab_model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
+use replab_model::{Lsn, NodeName, Stamp};
+
 use super::slots::slot;
 use super::{BOTH, actions, answer, asked_both, dies, primary, refuses, watched};
 use crate::support::simulated::{Lab, name};
-use replab::model::basics::ids::OpId;
-use replab::model::commands::action::Action;
-use replab::model::failover::detector::{FailoverCause, Probe};
-use replab::model::failover::handover::HandoverKind;
-use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
-use replab::model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
-use replab::model::{Lsn, NodeName, Stamp};
 
 /// The node fenced by the only action, a poll of the standbys.
 fn fenced(effects: &[Effect]) -> Option<NodeName> {
@@ -43,6 +44,7 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
     let Action::PollStandbys { fence, standbys, .. } = actions(&effects)[0] else {
         panic!("{effects:?}")
     };
+
     assert_eq!((fence, standbys.len()), (&Some(name("p")), 2));
     assert!(refuses(&mut lab).is_empty(), "one failover at a time");
     let id = lab.model.shared.next_op - 1;
@@ -51,6 +53,7 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
         Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])),
     );
     assert!(matches!(&effects[0], Effect::Writer(plan) if plan.paused && plan.target == Some(name("s2"))));
+
     let Action::Failover {
         node,
         rule,
@@ -59,12 +62,14 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
     else {
         panic!("{effects:?}")
     };
+
     assert_eq!((node, followers), (&name("s2"), &vec![name("s1")]));
     assert_eq!(
         rule.as_ref().unwrap().to_string(),
         "first 1 (s1)",
         "the rule comes along without its own name"
     );
+
     assert_eq!(
         lab.model.first_group().primary,
         Some(name("p")),
@@ -110,7 +115,8 @@ fn a_paused_writer_is_no_outage() {
         Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])),
     );
     lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
-    let (names, followed) = ("FIRST 1 (s1)".into(), vec![name("s1")]);
+    let names = "FIRST 1 (s1)".into();
+    let followed = vec![name("s1")];
     lab.done(
         id,
         Ok(OpOutput::HandedOver(HandoverResult {
@@ -159,8 +165,8 @@ fn notice(lab: &mut Lab, cause: FailoverCause) {
     }
 }
 
-/// The command from whose moment the failover after this story is timed; None: from when p was last seen healthy. Between two commands
-/// are 5 s. p may also die or run again outside the lab.
+/// The command from whose moment the failover after this story is timed; None: from when p was last seen healthy.
+/// Between two commands are 5 s. p may also die or run again outside the lab.
 fn timed_from(story: &[&str], noticed: FailoverCause) -> Option<usize> {
     let mut lab = watched("", "auto-failover on timeout 3s");
     let mut moments = Vec::new();
@@ -171,13 +177,16 @@ fn timed_from(story: &[&str], noticed: FailoverCause) -> Option<usize> {
             "p runs" => drop(lab.msg(state(NodeState::Running))),
             command => drop(lab.command(command)),
         }
+
         moments.push(Stamp(lab.at));
         let ids: Vec<u64> = lab.model.shared.ops.keys().map(|id| id.0).collect();
         for id in ids {
             lab.done(id, Ok(OpOutput::Plain));
         }
+
         lab.wait_ms(5_000);
     }
+
     notice(&mut lab, noticed);
     let handover = lab.model.groups[0]
         .handovers
@@ -191,6 +200,7 @@ fn timed_from(story: &[&str], noticed: FailoverCause) -> Option<usize> {
         "{story:?}: {:?} {moments:?}",
         handover.started_at
     );
+
     assert!(
         handover.exact || Some(&handover.started_at) > moments.last(),
         "{story:?}: p was seen well after all of this"
@@ -258,11 +268,12 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
         "it asks again"
     );
     assert!(lab.logged("the election waits for s1: only 1 of the 2 required standbys answered"));
-    let waiting: replab::model::lessons::condition::Condition = "handover = waiting".parse().unwrap();
+    let waiting: replab_model::lessons::condition::Condition = "handover = waiting".parse().unwrap();
     assert!(waiting.holds_with_value(lab.model.first_group()).0);
     lab.command("auto-failover off");
     lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(lab.logged("failed: automatic failover was switched off") && lab.model.shared.ops.is_empty());
+
     // By hand it isn't waited for; with a loss allowed it continues, and the guarantee doesn't cover what is lost.
     lab.command("kill p");
     lab.done(id + 1, Ok(OpOutput::Plain));
@@ -311,12 +322,14 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     assert!(
         lab.model.first_group().waiting_election().is_none() && lab.model.first_group().handovers[0].elected.is_none()
     );
+
     // What p wrote until the fence counts.
     let effects = asked_both(&mut lab, id, 120);
     assert!(
         matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s1")),
         "{effects:?}"
     );
+
     // If s1 goes silent just then, the cost is reported.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
@@ -327,6 +340,7 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
         "{}",
         lab.last_message()
     );
+
     // One that is just being killed by order is fenced with the only question.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     lab.command("kill p");
@@ -370,11 +384,13 @@ fn manual_promotion_ends_a_waiting_election() {
         "{}",
         lab.last_message()
     );
+
     assert_eq!(
         fenced(&asked_both(&mut lab, id, 120)),
         None,
         "no second primary is elected"
     );
+
     lab.done(
         id + 1,
         Ok(OpOutput::Promoted {
@@ -387,6 +403,7 @@ fn manual_promotion_ends_a_waiting_election() {
     assert!(actions(&effects).is_empty(), "{effects:?}");
     assert_cancelled(&lab, "s2");
     assert!(lab.model.shared.ops.is_empty() && lab.model.first_group().primary == Some(name("s2")));
+
     // One that failed leaves the election as it was.
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
     lab.command("promote s2");
@@ -411,6 +428,7 @@ fn manual_promotion_is_rejected_during_a_handover() {
         lab.last_message()
     );
     refused(&mut lab, "`switchover s1` is in progress");
+
     // An election that doesn't wait (any more).
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
@@ -453,6 +471,7 @@ fn a_loss_may_be_allowed_while_the_election_waits() {
             "{allowed}: the guarantee doesn't cover what is lost"
         );
     }
+
     // If no standby answers at all, there is no candidate.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
@@ -482,6 +501,7 @@ fn primary_returning_during_the_election_stays_primary() {
     assert_cancelled(&lab, "p");
     lab.done(id + 1, Ok(OpOutput::Plain));
     assert!(lab.model.shared.ops.is_empty() && lab.model.first_group().primary == Some(name("p")));
+
     // A last refusal in flight is nothing new; that it dies again is.
     assert!(actions(&refuses(&mut lab)).is_empty());
     lab.msg(Msg::Probed(
@@ -492,10 +512,12 @@ fn primary_returning_during_the_election_stays_primary() {
             streams: true,
         },
     ));
+
     assert!(matches!(
         actions(&refuses(&mut lab))[..],
         [Action::PollStandbys { after_ms: 0, .. }]
     ));
+
     // One that doesn't come up is fenced after all.
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
     lab.command("start p");
@@ -529,10 +551,12 @@ fn a_cut_off_primary_is_back_when_a_standby_hears_it() {
             ));
         }
     };
+
     for step in 0..10 {
         lab.wait_ms(50);
         probe(&mut lab, 200 + step, 100);
     }
+
     assert!(failed_over_as_cut_off(&lab), "{}", lab.last_message());
     let id = lab.model.shared.next_op - 1;
     let waits = |lab: &mut Lab| {
@@ -570,11 +594,13 @@ fn broken_standbys_are_no_evidence_against_the_primary() {
                 )));
             }
         }
+
         if lost {
             let mut sample = primary("", &[], 0);
             sample.slots = ["s1", "s2"].map(|standby| slot(standby, "lost", 0)).into();
             lab.observe("p", sample);
         }
+
         for step in 0..10 {
             lab.wait_ms(50);
             for (node, role, wal) in [
@@ -592,6 +618,7 @@ fn broken_standbys_are_no_evidence_against_the_primary() {
                 ));
             }
         }
+
         assert_eq!(failed_over_as_cut_off(&lab), fails_over, "{forked} {lost}");
     }
 }

@@ -1,13 +1,14 @@
 //! Faults of links and nodes: what is refused, what adds up, and what `heal` undoes.
 
+use replab_model::Fault;
+use replab_model::commands::action::Action;
+use replab_model::lab::messages::{Effect, Msg, OpOutput, Platform};
+use replab_model::network::links::LinkEnd;
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::replication::status::LinkStatus;
+
 use super::{brought_up, last_faults, primary};
 use crate::support::simulated::{Lab, name};
-use replab::model::Fault;
-use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, Msg, OpOutput, Platform};
-use replab::model::network::links::LinkEnd;
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab::model::replication::status::LinkStatus;
 
 #[test]
 fn lost_engine_disables_actions_that_need_it() {
@@ -135,12 +136,14 @@ fn unsupported_freeze_is_rejected_up_front() {
             ..Platform::default()
         },
     };
+
     for node in ["p", "s1", "s2"] {
         lab.msg(Msg::Observed(Observation::Node(
             name(node),
             NodeObservation::State(NodeState::Running),
         )));
     }
+
     lab.done(0, Ok(up));
     assert!(
         lab.model
@@ -167,6 +170,7 @@ fn direct_links_have_no_faults_and_say_why() {
             lab.last_message()
         );
     }
+
     assert!(!lab.command("cut client p").is_empty(), "clients are on this side");
 }
 
@@ -215,7 +219,9 @@ fn a_fault_may_come_before_its_link() {
         let [Effect::Run(id, Action::Links(links))] = effects.as_slice() else {
             panic!("{text}: {effects:?}")
         };
-        let (s1, s2) = (LinkEnd::Node(name("s1")), LinkEnd::Node(name("s2")));
+
+        let s1 = LinkEnd::Node(name("s1"));
+        let s2 = LinkEnd::Node(name("s2"));
         assert!(links.has_fault(&s1, &s2), "{text}");
         assert!(lab.command(text).is_empty(), "it is so already");
         lab.done(id.0, Ok(OpOutput::Plain));

@@ -1,10 +1,11 @@
 //! What a synchronous rule guarantees, and when a guarantee is violated.
 
+use replab_model::lab::messages::{Msg, OpOutput};
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::work::node_rows::{ClusterReading, NodeReading};
+
 use super::primary;
 use crate::support::simulated::{Lab, name};
-use replab::model::lab::messages::{Msg, OpOutput};
-use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::work::node_rows::{ClusterReading, NodeReading};
 
 /// Writes acked under a rule are guaranteed only between two samples that found it in force.
 #[test]
@@ -24,7 +25,7 @@ fn guarantee_needs_the_rule_before_and_after() {
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         let after = if change_between { "" } else { rule };
         lab.observe("p", primary(after, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
-        replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
+        replab_model::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
     };
     assert_eq!((run(false), run(true)), (10, 0));
 }
@@ -65,11 +66,13 @@ fn losing_a_guaranteed_write_fails_the_verdict() {
             marker: Some("lab".into()),
         }
     };
+
     let nodes = [
         (name("s1"), rows(8)),
         (name("s2"), rows(9)),
         (name("p"), NodeReading::Unreadable("down".into())),
     ];
+
     lab.done(
         4,
         Ok(OpOutput::Verified(ClusterReading {

@@ -1,14 +1,15 @@
 //! What happens to guarantees and rows when another server takes over.
 
+use replab_model::Stamp;
+use replab_model::basics::ids::OpId;
+use replab_model::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::lab::messages::{HandoverResult, Milestone, Msg, OpOutput};
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::work::node_rows::{ClusterReading, NodeReading};
+
 use super::{BOTH, answer, guaranteed, present, primary, taken_over, verdict};
 use crate::support::simulated::{Lab, name, standby};
-use replab::model::Stamp;
-use replab::model::basics::ids::OpId;
-use replab::model::failover::lineage::{Rejoined, RejoinedBy};
-use replab::model::lab::messages::{HandoverResult, Milestone, Msg, OpOutput};
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::work::node_rows::{ClusterReading, NodeReading};
 
 fn writes(lab: &mut Lab, first: u64, last: u64) {
     let range = IdRange { client: 1, first, last };
@@ -16,8 +17,8 @@ fn writes(lab: &mut Lab, first: u64, last: u64) {
     lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
 }
 
-/// Writes acknowledged after the last sample of a dead primary stay unknown, even after its successor is sampled, but only if a rule was in
-/// force.
+/// Writes acknowledged after the last sample of a dead primary stay unknown, even after its successor is sampled, but
+/// only if a rule was in force.
 #[test]
 fn unconfirmed_acks_stay_unknown_after_the_handover() {
     for (rule, wanted) in [("ANY 2 (s1, s2)", "unknown"), ("", "sound")] {
@@ -35,7 +36,8 @@ fn unconfirmed_acks_stay_unknown_after_the_handover() {
     }
 }
 
-/// A second election right after the first asks those that the second rule lists; they need not have what the first guaranteed.
+/// A second election right after the first asks those that the second rule lists; they need not have what the first
+/// guaranteed.
 #[test]
 fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
     let rule = "ANY 1 (s1, s2)";
@@ -46,12 +48,13 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
         writes(&mut lab, 1, 10);
         lab.observe("p", primary(rule, &BOTH, 0));
         assert_eq!(
-            replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed),
+            replab_model::work::ledger::count(&lab.model.first_group().ledger.guaranteed),
             10
         );
         lab.command("kill p");
         lab.done(1, Ok(OpOutput::Plain));
         taken_over(&mut lab, "s1");
+
         if caught_up {
             // Every standby has all there was; p is one of them again.
             for _ in 0..3 {
@@ -61,6 +64,7 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
                 );
             }
         }
+
         taken_over(&mut lab, "s2");
         assert_eq!(verdict(&mut lab, "s2", &[(1, 8)]), wanted, "caught up: {caught_up}");
         let why = if caught_up {
@@ -72,13 +76,15 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
     }
 }
 
-/// Makes s1 primary although the rule guaranteed nothing about it: s2 is ahead, s2 isn't asked, or p, which has the writes, is abandoned.
+/// Makes s1 primary although the rule guaranteed nothing about it: s2 is ahead, s2 isn't asked, or p, which has the
+/// writes, is abandoned.
 fn s1_takes_over_in_doubt(lab: &mut Lab, method: &str) {
     let names = || "ANY 1 (s2)".to_owned();
     if method != "fence p" {
         lab.command("kill p");
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     }
+
     match method {
         "promote s1" => {
             lab.observe("s1", standby(60));
@@ -112,6 +118,7 @@ fn s1_takes_over_in_doubt(lab: &mut Lab, method: &str) {
             lab.done(id, Ok(OpOutput::HandedOver(taken)));
         }
     }
+
     assert_eq!(
         lab.model.first_group().primary,
         Some(name("s1")),
@@ -142,17 +149,19 @@ fn unsafe_election_voids_only_earlier_guarantees() {
         writes(&mut lab, 1, 10);
         lab.observe("p", primary(rule, &BOTH, 0));
         assert_eq!(guaranteed(&lab), 10);
+
         // These are never confirmed, and must not be reported as unknown either.
         writes(&mut lab, 11, 12);
         s1_takes_over_in_doubt(&mut lab, command);
         let sound = format!("the rule didn't guarantee the missing writes, because {why}");
         assert_eq!(verdict(&mut lab, "s1", &[(1, 8)]), "sound", "{command}");
-        let report = replab::report::Report::from_group(lab.model.first_group());
+        let report = replab_report::Report::from_group(lab.model.first_group());
         assert_eq!(
             (report.writes.lost, &report.findings),
             (4, &vec![sound.clone()]),
             "{command}"
         );
+
         assert!(
             lab.last_message().starts_with("4 acknowledged writes are ")
                 && lab
@@ -161,11 +170,13 @@ fn unsafe_election_voids_only_earlier_guarantees() {
             "{}",
             lab.last_message()
         );
+
         assert_eq!(
             verdict(&mut lab, "s1", &[(1, 10)]),
             "sound",
             "{command}: the open ones alone"
         );
+
         // A new rule, new guarantees, and an election that they cover.
         lab.msg(Msg::FirstAck(name("s1")));
         sample_s1(&mut lab);
@@ -194,13 +205,14 @@ fn unsafe_election_voids_only_earlier_guarantees() {
             Some(sound),
             "{command}"
         );
+
         // It stays on record until the next reset.
         assert_eq!(lab.model.first_group().unsafe_election.as_deref(), Some(why));
     }
 }
 
-/// The new primary's rule doesn't cover writes acknowledged by the old one, whether in flight during the handover or because the writer is
-/// pinned there.
+/// The new primary's rule doesn't cover writes acknowledged by the old one, whether in flight during the handover or
+/// because the writer is pinned there.
 #[test]
 fn new_rule_does_not_cover_acks_of_the_old_primary() {
     let mut lab = Lab::with(None);
@@ -242,7 +254,7 @@ fn rewound(lab: &mut Lab, node: &str) {
         source: lab.model.first_group().primary.clone().unwrap(),
         fork: None,
         end: None,
-        only: Err("not counted".into()),
+        discarded_rows: Err("not counted".into()),
     };
     lab.done(id, Ok(OpOutput::Rejoined(how)));
 }
@@ -278,15 +290,17 @@ fn writes_discarded_by_rejoin_are_no_longer_stranded() {
         words(&lab),
         "2 acknowledged writes are lost; 1 is stranded: on s2, not on s1"
     );
-    let report = replab::report::Report::from_group(lab.model.first_group());
+    let report = replab_report::Report::from_group(lab.model.first_group());
     assert_eq!((report.writes.lost, report.writes.stranded), (3, 1));
     lab.command("remove s2");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     assert_eq!(words(&lab), "3 acknowledged writes are lost");
+
     // It may have held them; now it doesn't.
     let mut lab = evaluated(&[s1, ("p", NodeReading::Unreadable("down".into()))]);
     rewound(&mut lab, "p");
     assert_eq!(words(&lab), "3 acknowledged writes are lost");
+
     // Earlier comparisons with the node itself no longer apply.
     let mut lab = Lab::with(None);
     writes(&mut lab, 1, 10);
@@ -306,6 +320,7 @@ fn several_nodes_rejoin_concurrently() {
         lab.command(&format!("kill {node}"));
         lab.done(id, Ok(OpOutput::Plain));
     }
+
     taken_over(&mut lab, "s1");
     lab.observe("s1", primary("", &[], 0));
     lab.command("rejoin p");
@@ -317,11 +332,13 @@ fn several_nodes_rejoin_concurrently() {
         ("failover", "is in progress"),
         ("switchover s2", "is in progress"),
     ];
+
     for (command, why) in refused {
         lab.command(command);
         let last = lab.last_message();
         assert!(last.starts_with(command) && last.contains(why), "{command}: {last}");
     }
+
     // It runs for a while meanwhile, as the standby that it is to be.
     lab.msg(Msg::Observed(Observation::Node(
         name("s2"),
@@ -342,11 +359,13 @@ fn several_nodes_rejoin_concurrently() {
         .entries_since(before)
         .map(|e| e.text.clone())
         .collect();
+
     assert_eq!(
         (lab.model.shared.ops.len(), reported.len()),
         (2, 1),
         "heal leaves them to their return: {reported:?}"
     );
+
     // A start is a return as well.
     let mut lab = Lab::with(None);
     lab.command("kill s2");
@@ -363,7 +382,7 @@ fn several_nodes_rejoin_concurrently() {
 /// What chaos does next to bring a lab back.
 #[test]
 fn chaos_heals_first_then_rejoins_missing_nodes() {
-    use replab::chaos::repair;
+    use replab_chaos::repair;
     let next = |lab: &Lab, still| repair::next_repair_command(lab.model.first_group(), still).map(|c| c.to_string());
     let mut lab = Lab::with(None);
     let whole = |lab: &Lab, since| repair::check_healthy(lab.model.first_group(), Stamp(since));
@@ -380,6 +399,7 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
     lab.command("thaw s1");
     lab.done(2, Ok(OpOutput::Plain));
     assert_eq!(next(&lab, 0), None);
+
     // s2 is away, and doesn't come automatically.
     lab.observe("p", primary("", &[("s1", "async", 100)], 0));
     assert_eq!(
@@ -391,6 +411,7 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
             .unwrap_err()
             .contains("s2 doesn't stream from p: disconnected")
     );
+
     // p is gone, s1 is the primary: p comes back by rejoin alone, and s2 must be repointed.
     lab.command("kill p");
     lab.done(3, Ok(OpOutput::Plain));
@@ -402,6 +423,7 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
     taken_over(&mut lab, "s1");
     lab.observe("s1", primary("", &[], 0));
     assert_eq!(next(&lab, 0).as_deref(), Some("rejoin p"));
+
     // Nor does p wait for a standby that starts.
     let id = lab.model.shared.next_op;
     lab.command("kill s2");

@@ -1,8 +1,9 @@
 //! Which history each node is on, when timeline IDs are ambiguous.
 
+use replab_model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
+use replab_model::work::ledger::WriteIds;
+
 use super::*;
-use replab::model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
-use replab::model::work::ledger::WriteIds;
 
 fn on(timeline: u32, sample: Sample) -> Sample {
     Sample { timeline, ..sample }
@@ -26,7 +27,7 @@ fn rejoined(lab: &mut Lab, node: &str, source: &str, route: RejoinedBy) {
         source: name(source),
         fork: None,
         end: None,
-        only: Ok(WriteIds::new()),
+        discarded_rows: Ok(WriteIds::new()),
     };
     lab.command(&format!("rejoin {node}"));
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Rejoined(how)));
@@ -107,7 +108,7 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
         source: name("s2"),
         fork: None,
         end: None,
-        only: Ok(WriteIds::new()),
+        discarded_rows: Ok(WriteIds::new()),
     };
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Rejoined(how)));
     assert_eq!(
@@ -138,10 +139,12 @@ fn a_cascade_goes_with_its_upstream_and_no_further() {
         "{}",
         lab.last_message()
     );
+
     // It streams well, and yet from the wrong one.
     lab.observe("s1", on(2, primary("", &[("c", "async", 100)], 0)));
     assert!(diverged(&lab, "c"));
     assert!(histories(&lab.command("rejoin c")).divergence(2, 2).is_err());
+
     // Its position in another history's WAL is meaningless.
     assert!(
         lab.model
@@ -189,6 +192,7 @@ fn node_on_another_history_is_not_elected() {
     let Action::PollStandbys { standbys, .. } = actions(&effects)[0] else {
         panic!("{effects:?}")
     };
+
     assert_eq!(standbys, &[name("d")]);
     lab.done(lab.model.shared.next_op - 1, Err("no".into()));
     lab.command("promote c");
@@ -226,6 +230,7 @@ fn a_switchover_right_after_a_failover_is_one_line() {
     lab.msg(Msg::Reached(OpId(3), Milestone::Stopped));
     lab.msg(Msg::Reached(OpId(3), Milestone::Chosen(name("s2"))));
     lab.msg(Msg::Reached(OpId(3), Milestone::Open(name("s2"))));
+
     // A sample that comes before the end.
     lab.observe("s2", on(3, primary("", &[], 0)));
     lab.done(3, Ok(OpOutput::HandedOver(taken(3, "s1"))));
@@ -270,6 +275,7 @@ fn one_node_may_start_two_histories_with_one_id() {
         .history_pair(&name("a"), &name("s1"))
         .describe_timeline_id_clash()
         .unwrap();
+
     assert!(
         why.starts_with("timeline 2 of s1 and timeline 2 of s1 begun later are two histories"),
         "{why}"
@@ -362,6 +368,7 @@ fn promotion_right_after_repointing_continues_that_history() {
         ),
         (Some(2), Some(Lsn(200)))
     );
+
     // One that could not follow stayed where it was, whatever number comes next.
     let mut lab = repointed_to_s1();
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
@@ -393,6 +400,7 @@ fn history_is_known_after_dying_right_after_repointing() {
         )
     );
     assert!(pair.divergence(3, 2).is_err(), "no node started a timeline 3");
+
     // Where two have that number, it is ambiguous.
     let mut lab = Lab::with(None);
     lab.command("add d");
@@ -404,6 +412,7 @@ fn history_is_known_after_dying_right_after_repointing() {
         lab.command(command);
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     }
+
     lab.observe("s2", on(2, primary("", &[], 0)));
     assert!(histories(&lab.command("rejoin d")).divergence(2, 2).is_err());
 }

@@ -1,8 +1,9 @@
 //! Names in a synchronous rule that aren't simply those of standbys.
 
+use replab_model::nodes::sample::{ReceiverRow, SlotRow};
+
 use super::slots::slot;
 use super::*;
-use replab::model::nodes::sample::{ReceiverRow, SlotRow};
 
 /// A lab whose rule names the primary too, as one writes it to keep it over handovers.
 fn with_rule(rule: &str) -> Lab {
@@ -77,6 +78,7 @@ fn an_election_needs_no_answer_of_the_primary_that_is_gone() {
     let Action::Failover { node, rule, .. } = actions(&effects)[0] else {
         panic!("{effects:?}")
     };
+
     assert_eq!(
         (node, rule.as_ref().map(ToString::to_string)),
         (&name("s2"), Some("any 1 (p, s1)".to_owned()))
@@ -96,7 +98,8 @@ fn manual_promotion_is_covered_without_the_primarys_answer() {
     assert_eq!(lab.model.shared.ops[&OpId(2)].unsafe_election, None);
 }
 
-/// p under a rule, with these senders: name, process id, state of the rule, what it has flushed; and the walsenders of the slots.
+/// p under a rule, with these senders: name, process id, state of the rule, what it has flushed; and the walsenders of
+/// the slots.
 fn fed(rule: &str, senders: &[(&str, i32, &str, u64)], slots: &[(&str, Option<i32>, bool)]) -> Sample {
     let row = |(called, pid, sync, at): &(&str, i32, &str, u64)| {
         let one = primary(rule, &[(called, sync, *at)], 0).senders.remove(0);
@@ -108,7 +111,8 @@ fn fed(rule: &str, senders: &[(&str, i32, &str, u64)], slots: &[(&str, Option<i3
         logical: *logical,
         ..slot(name, "reserved", 0)
     };
-    let (senders, slots) = (senders.iter().map(row).collect(), slots.iter().map(slot).collect());
+    let senders = senders.iter().map(row).collect();
+    let slots = slots.iter().map(slot).collect();
     Sample {
         senders,
         slots,
@@ -121,7 +125,7 @@ const SLOTS: &[(&str, Option<i32>, bool)] = &[("s1", Some(11), false), ("s2", So
 /// Acknowledges writes between two samples of this primary. Returns how many are guaranteed.
 fn guaranteed_between(lab: &mut Lab, samples: [Sample; 2], first: u64) -> u64 {
     let [before, after] = samples;
-    let guaranteed = |lab: &Lab| replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed);
+    let guaranteed = |lab: &Lab| replab_model::work::ledger::count(&lab.model.first_group().ledger.guaranteed);
     lab.observe("p", before);
     let had = guaranteed(lab);
     let range = IdRange {
@@ -169,6 +173,7 @@ fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
     assert_eq!(lab.model.shared.journal.entries().filter(|e| e.text == text).count(), 1);
     assert!(lab.logged("only standbys of the lab count for the rule of p again"));
     assert_eq!(guaranteed_between(&mut lab, [both(), both()], 31), 10);
+
     // The metrics of s1 are its own all the while.
     lab.observe("p", three());
     let status = lab
@@ -196,6 +201,7 @@ fn matching_name_alone_does_not_identify_the_standby() {
         &[("s1", Some(99), true)],
         &[("s1", None, false), ("feed", Some(99), true)],
     ];
+
     for slots in slots {
         let sample = || fed(rule, &[("s1", 99, "sync", 100), ("s2", 12, "async", 100)], slots);
         let mut lab = Lab::with(None);
@@ -257,10 +263,12 @@ fn an_asterisk_counts_whatever_connects() {
     let any = || sample("ANY 1 (*)");
     assert_eq!(guaranteed_between(&mut lab, [any(), any()], 1), 0);
     assert!(lab.logged("pg_receivewal is connected to p too, and * counts it: a commit may be on no standby"));
+
     // Listed by its name it is one that an election asks for, and never gets an answer of.
     let listed = || sample("ANY 1 (s1, pg_receivewal)");
     lab.observe("p", listed());
     assert_eq!(guaranteed_between(&mut lab, [listed(), listed()], 11), 10);
+
     // Named like the primary it counts, where the rule names the primary.
     let own = || {
         fed(
@@ -273,13 +281,15 @@ fn an_asterisk_counts_whatever_connects() {
     assert_eq!(guaranteed_between(&mut lab, [own(), own()], 21), 0);
 }
 
-/// Every standby is frozen; these senders are there: name, process id, state of the rule. The nodes' own are those of [`SLOTS`].
+/// Every standby is frozen; these senders are there: name, process id, state of the rule. The nodes' own are those of
+/// [`SLOTS`].
 fn all_frozen(rule: &str, senders: &[(&str, i32, &str)]) -> Lab {
     let mut lab = Lab::with(None);
     for (id, node) in [(1, "s1"), (2, "s2")] {
         lab.command(&format!("freeze {node}"));
         lab.done(id, Ok(OpOutput::Plain));
     }
+
     let senders: Vec<_> = senders
         .iter()
         .map(|(name, pid, sync)| (*name, *pid, *sync, 100))
@@ -302,6 +312,7 @@ fn commits_return_when_a_namesake_confirms() {
     let lead = "A commit returns when any 1 of s1, another s1, s2 has flushed it. If one more standby fails, commits wait. Another";
     assert!(words.starts_with(lead), "{words}");
     assert_eq!((needs.as_str(), held), ("another s1", false));
+
     // Of a FIRST rule's one PostgreSQL says which.
     for (own, other, lead, whom, is_held) in [
         (
@@ -329,6 +340,7 @@ fn commits_return_when_a_namesake_confirms() {
         );
         assert_eq!((needs.as_str(), held), (whom, is_held));
     }
+
     // Two of one name are two.
     let two = || {
         fed(
@@ -363,6 +375,7 @@ fn commits_return_when_an_external_receiver_confirms() {
         words.starts_with("A commit returns when any standby that connects (s1, s2, recv) has flushed it. If one more")
     );
     assert_eq!((needs.as_str(), held), ("recv", false));
+
     // Frozen itself, or without anything to replay where commits wait for that, it confirms nothing.
     let mut lab = all_frozen("FIRST 1 (recv)", &senders("sync"));
     lab.command("commit remote_apply");
@@ -433,6 +446,7 @@ fn inactive_namesake_is_not_reported_but_voids_guarantees() {
         "{}",
         commit_status(&lab).0
     );
+
     lab.observe(
         "p",
         fed(
@@ -441,6 +455,7 @@ fn inactive_namesake_is_not_reported_but_voids_guarantees() {
             SLOTS,
         ),
     );
+
     assert!(
         commit_status(&lab)
             .0
@@ -473,6 +488,7 @@ fn connected_receivers_are_not_reported_as_absent() {
         "{}",
         lab.last_message()
     );
+
     lab.done(
         1,
         Ok(OpOutput::Rule {
@@ -481,6 +497,7 @@ fn connected_receivers_are_not_reported_as_absent() {
     );
     let words = "the rule is in force. A commit returns only after recv has flushed it.";
     assert!(lab.last_message().starts_with(words), "{}", lab.last_message());
+
     // What bears the server's own name counts, too.
     lab.observe("p", fed("FIRST 1 (p)", &[("p", 99, "sync", 100)], SLOTS));
     let (words, needs, held) = commit_status(&lab);
@@ -530,6 +547,7 @@ fn a_standby_that_was_moved_is_no_impostor_on_the_dead_primary() {
             .any(|action| matches!(action, Action::Failover { .. })),
         "{effects:?}"
     );
+
     assert!(
         lab.logged("s1 is elected") && !lab.logged("a connection called"),
         "{}",
@@ -545,6 +563,7 @@ fn stale_connection_behind_a_cut_belongs_to_the_standby() {
         lab.command(command);
         lab.done(id, Ok(OpOutput::Plain));
     }
+
     let below = fed("", &[("s2", 21, "async", 100)], &[("s2", Some(21), false)]);
     lab.observe(
         "s1",
@@ -554,6 +573,7 @@ fn stale_connection_behind_a_cut_belongs_to_the_standby() {
             ..standby(100)
         },
     );
+
     lab.observe(
         "p",
         fed(
@@ -562,6 +582,7 @@ fn stale_connection_behind_a_cut_belongs_to_the_standby() {
             SLOTS,
         ),
     );
+
     assert!(
         !lab.model.first_group().describe_rule().contains("isn't the standby s2"),
         "{}",
@@ -578,6 +599,7 @@ fn report_of_a_frozen_or_cut_off_standby_is_stale() {
         for (row, age) in p.senders.iter_mut().zip(ages_ms) {
             row.reply_age_us = Some(age * 1_000);
         }
+
         lab.observe("p", p);
         let own = standby(100);
         let receiver = own.receiver.clone().map(|r| ReceiverRow {
@@ -589,6 +611,7 @@ fn report_of_a_frozen_or_cut_off_standby_is_stale() {
             lab.command(command);
             lab.done(1, Ok(OpOutput::Plain));
         }
+
         lab.wait_ms(2_000);
         lab.model
             .first_group()
@@ -597,6 +620,7 @@ fn report_of_a_frozen_or_cut_off_standby_is_stale() {
     };
     let streams = LinkStatus::Connected("streaming".into());
     assert_eq!(link("", 10, [10, 9_000]), streams);
+
     for (command, own, ages) in [
         ("freeze s1", 10, [10, 10]),
         ("freeze p", 10, [10, 10]),
@@ -607,6 +631,7 @@ fn report_of_a_frozen_or_cut_off_standby_is_stale() {
         let link = link(command, own, ages);
         assert!(matches!(link, LinkStatus::LastKnown { .. }), "{command}: {link:?}");
     }
+
     // One direction is cut, and traffic in the other shows that it is alive.
     assert_eq!(link("cut p -> s1", 10, [10, 9_000]), streams);
     assert_eq!(link("kill s1", 10, [10, 10]), LinkStatus::Disconnected);

@@ -1,7 +1,8 @@
 //! Who paused replay: the user, or PostgreSQL because a setting is lower than on the primary.
 
+use replab_model::Fault;
+
 use super::*;
-use replab::model::Fault;
 
 const LIMITS: [u64; 5] = [150, 40, 40, 0, 64];
 
@@ -55,6 +56,7 @@ fn pause_without_a_low_setting_is_manual() {
     );
     observe(&mut lab, 150, 150, true);
     assert_eq!(lab.model.first_group().faults(), [Fault::ReplayPaused(name("s1"))]);
+
     // p has more now; what s1 has not replayed pauses nothing.
     observe(&mut lab, 300, 150, true);
     assert_eq!(lab.model.first_group().faults(), [Fault::ReplayPaused(name("s1"))]);
@@ -100,6 +102,7 @@ fn a_standby_that_shuts_down_for_a_setting_is_raised_by_heal() {
         "FATAL",
         "recovery aborted because of insufficient parameter settings",
     );
+
     lab.msg(Msg::Observed(Observation::Node(
         name("s1"),
         NodeObservation::State(NodeState::Exited(Some(1))),
@@ -131,6 +134,7 @@ fn failover_skips_a_standby_that_stopped_replaying() {
             .any(|action| matches!(action, Action::Failover { .. })),
         "{effects:?}"
     );
+
     assert!(
         lab.logged("s1 has the most WAL, but PostgreSQL can't promote it"),
         "{}",
@@ -155,6 +159,7 @@ fn low_setting_is_reported_with_the_server_that_had_more() {
             names: String::new(),
         }),
     );
+
     lab.observe(
         "s2",
         limited(
@@ -173,11 +178,13 @@ fn low_setting_is_reported_with_the_server_that_had_more() {
         "WARNING",
         "hot standby is not possible because of insufficient parameter settings",
     );
+
     assert!(
         lab.logged("s1 has stopped replaying: max_connections 150 < 300 on p."),
         "{}",
         lab.last_message()
     );
+
     lab.observe(
         "s1",
         limited(
@@ -210,6 +217,7 @@ fn low_setting_is_reported_with_the_server_that_had_more() {
             names: String::new(),
         }),
     );
+
     lab.observe(
         "s2",
         limited(
@@ -243,6 +251,7 @@ fn pause_during_primary_startup_is_not_yet_attributed() {
         lab.observe("s1", limited(standby(100), 150, true));
         assert_eq!(lab.model.first_group().faults(), []);
     }
+
     observe(&mut lab, 300, 150, true);
     assert_eq!(lab.model.first_group().faults(), [stopped()]);
 }

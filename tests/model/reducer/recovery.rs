@@ -1,10 +1,11 @@
 //! Delayed standbys and recovery targets: how they are shown, elected and healed.
 
+use replab_model::Fault;
+use replab_model::nodes::recovery::RecoveryTarget;
+use replab_model::nodes::setup::{Peer, Setup, Source};
+
 use super::*;
 use crate::screens::{picture, view};
-use replab::model::Fault;
-use replab::model::nodes::recovery::RecoveryTarget;
-use replab::model::nodes::setup::{Peer, Setup, Source};
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -24,18 +25,18 @@ fn observe_standby(lab: &mut Lab, node: &str, kind: Kind, wal: u64) {
         application_name: node.into(),
         slot: None,
     });
-    let (mut setup, mut sample) = (
-        Setup {
-            source,
-            ..Setup::default()
-        },
-        standby(wal),
-    );
+
+    let mut setup = Setup {
+        source,
+        ..Setup::default()
+    };
+    let mut sample = standby(wal);
     match kind {
         Kind::Plain => {}
         Kind::Delayed => (setup.apply_delay_ms, sample.replayed) = (Some(3_600_000), Some(Lsn(50))),
         Kind::AtTarget => {
-            let (setting, value) = ("recovery_target_name".into(), "here".into());
+            let setting = "recovery_target_name".into();
+            let value = "here".into();
             setup.recovery_target = Some(RecoveryTarget {
                 setting,
                 value,
@@ -44,6 +45,7 @@ fn observe_standby(lab: &mut Lab, node: &str, kind: Kind, wal: u64) {
             (sample.replay_paused, sample.replayed) = (true, Some(Lsn(50)));
         }
     }
+
     lab.observe(
         node,
         Sample {
@@ -163,6 +165,7 @@ fn heal_never_resumes_a_standby_with_a_recovery_target() {
         lab.observe("p", primary("", &[("s1", "async", 50), ("s2", "async", 100)], 0));
         observe_standby(&mut lab, "s1", Kind::AtTarget, 100);
     }
+
     assert_eq!(
         lab.model.first_group().faults(),
         [Fault::ReplayPaused(name("s1"))],
@@ -187,6 +190,7 @@ fn heal_does_not_start_a_standby_that_would_promote_itself() {
     ] {
         lab.command_ok(command);
     }
+
     let effects = lab.command("heal");
     assert!(
         matches!(actions(&effects)[..], [Action::Power(_, node)] if *node == name("s2")),

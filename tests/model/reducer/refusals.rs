@@ -32,6 +32,7 @@ fn refusal_suggests_a_working_command() {
             lab.command(action);
             lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
         }
+
         if before == ["follow s2 s1"] {
             lab.observe(
                 "s1",
@@ -42,6 +43,7 @@ fn refusal_suggests_a_working_command() {
             );
             lab.observe("s2", standby(100));
         }
+
         lab.wait_ms(2_500);
         assert!(lab.command(command).is_empty(), "{before:?}: {command} was let through");
         assert!(lab.last_message().contains(fix), "{before:?}: {}", lab.last_message());

@@ -1,19 +1,20 @@
 //! What is reported before a node rejoins or another one is promoted.
 
+use replab_model::Lsn;
+use replab_model::basics::ids::OpId;
+use replab_model::failover::lineage::{Rejoined, RejoinedBy};
+use replab_model::lab::messages::{Milestone, Msg, OpOutput};
+use replab_model::network::links::{DirectionTraffic, LinkEnd, Traffic};
+use replab_model::nodes::sample::{Observation, Sample};
+use replab_model::work::ledger::{Ack, IdRange, WriteIds};
+use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_report::Report;
+
 use super::{brought_up, primary};
 use crate::support::simulated::{Lab, name, standby};
-use replab::model::Lsn;
-use replab::model::basics::ids::OpId;
-use replab::model::failover::lineage::{Rejoined, RejoinedBy};
-use replab::model::lab::messages::{Milestone, Msg, OpOutput};
-use replab::model::network::links::{DirectionTraffic, LinkEnd, Traffic};
-use replab::model::nodes::sample::{Observation, Sample};
-use replab::model::work::ledger::{Ack, IdRange, WriteIds};
-use replab::model::work::node_rows::{ClusterReading, NodeReading};
-use replab::report::Report;
 
-/// A node that returns with another system identifier is reported once and invalidates the run. This doesn't apply to a server that was always
-/// separate.
+/// A node that returns with another system identifier is reported once and invalidates the run. This doesn't apply to a
+/// server that was always separate.
 #[test]
 fn foreign_system_identifier_aborts_the_run() {
     let mut lab = Lab::with(None);
@@ -45,6 +46,7 @@ fn foreign_system_identifier_aborts_the_run() {
             ..primary("", &[], 0)
         },
     );
+
     assert_eq!(
         (text(&lab), Report::from_group(lab.model.first_group()).error),
         (0, None)
@@ -52,6 +54,7 @@ fn foreign_system_identifier_aborts_the_run() {
     for _ in 0..2 {
         lab.observe("s1", other.clone());
     }
+
     let report = Report::from_group(lab.model.first_group());
     assert_eq!(text(&lab), 1, "{}", lab.last_message());
     assert!(
@@ -59,6 +62,7 @@ fn foreign_system_identifier_aborts_the_run() {
             .error
             .is_some_and(|why| why.starts_with("s1 is another cluster now"))
     );
+
     // With a reset everything is new, and what is still seen of the old nodes says nothing.
     lab.command("reset");
     lab.observe("s2", other);
@@ -69,7 +73,8 @@ fn foreign_system_identifier_aborts_the_run() {
     );
 }
 
-/// Where none of the writer's rows is on its own branch, there may still be others: the sentence doesn't say that nothing was there.
+/// Where none of the writer's rows is on its own branch, there may still be others: the sentence doesn't say that
+/// nothing was there.
 #[test]
 fn wal_without_writer_rows_is_reported() {
     for (end, words) in [
@@ -87,14 +92,17 @@ fn wal_without_writer_rows_is_reported() {
         lab.done(1, Ok(OpOutput::Plain));
         lab.observe("p", primary("", &[("s2", "async", 100)], 0));
         lab.command("rejoin s1");
-        let (route, source, only) = (RejoinedBy::Rewound, name("p"), Ok(WriteIds::new()));
-        let (fork, end) = (Some(Lsn(100)), Some(end));
+        let route = RejoinedBy::Rewound;
+        let source = name("p");
+        let discarded_rows = Ok(WriteIds::new());
+        let fork = Some(Lsn(100));
+        let end = Some(end);
         lab.done(
             2,
             Ok(OpOutput::Rejoined(Rejoined {
                 method: route,
                 source,
-                only,
+                discarded_rows,
                 fallback_reason: None,
                 fork,
                 end,
@@ -104,7 +112,8 @@ fn wal_without_writer_rows_is_reported() {
     }
 }
 
-/// The lab's ledger knows nothing of what other programs wrote. The WAL that the new primary lacks is reported, as far as it is known.
+/// The lab's ledger knows nothing of what other programs wrote. The WAL that the new primary lacks is reported, as far
+/// as it is known.
 #[test]
 fn wal_left_by_failover_is_reported_with_external_writers() {
     let verified = |lab: &mut Lab| {
@@ -120,6 +129,7 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         }));
         lab.last_message()
     };
+
     let wrote = |programs| Traffic {
         from: LinkEnd::Client,
         to: LinkEnd::Node(name("p")),
@@ -130,6 +140,7 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         waiting: 0,
         external: programs,
     };
+
     let fails_over = |at: u64, programs| {
         let mut lab = Lab::with(None);
         lab.msg(Msg::Observed(Observation::Traffic(vec![wrote(programs)])));
@@ -151,6 +162,7 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
     };
     let none = "every acknowledged write of the lab's clients is on s1; ";
     let others = "of the WAL that p wrote, and whatever other programs committed in it";
+
     for (at, programs, text) in [
         (
             100 + 48 * 1024,
@@ -163,14 +175,16 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         let words = verified(&mut fails_over(at, programs));
         assert!(words.contains(&text), "{words}");
     }
+
     // Where p is read, its end is known.
     let mut lab = fails_over(100 + 48 * 1024, true);
-    let (fork, end) = (Some(Lsn(100)), Some(Lsn(100 + 50 * 1024)));
+    let fork = Some(Lsn(100));
+    let end = Some(Lsn(100 + 50 * 1024));
     lab.command("rejoin p");
     let how = Rejoined {
         method: RejoinedBy::Rewound,
         source: name("s1"),
-        only: Ok(WriteIds::new()),
+        discarded_rows: Ok(WriteIds::new()),
         fallback_reason: None,
         fork,
         end,
@@ -194,6 +208,7 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
         first: 1,
         last: 9,
     }]));
+
     lab.msg(Msg::Wrote(vec![(
         IdRange {
             client: 1,
@@ -202,6 +217,7 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
         },
         Ack::Acked,
     )]));
+
     for (id, command) in [(1, "kill p"), (2, "promote s1"), (3, "rejoin p")] {
         lab.command(command);
         let promoted = OpOutput::Promoted {
@@ -213,10 +229,11 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
             lab.done(id, Ok(if id == 1 { OpOutput::Plain } else { promoted }));
         }
     }
+
     lab.msg(Msg::Reached(OpId(3), Milestone::Counted(WriteIds::new())));
     assert!(!lab.logged("stranded"), "{}", lab.last_message());
-    let only = WriteIds::from([(1, [(5, 9)].into_iter().collect())]);
-    lab.msg(Msg::Reached(OpId(3), Milestone::Counted(only)));
+    let discarded_rows = WriteIds::from([(1, [(5, 9)].into_iter().collect())]);
+    lab.msg(Msg::Reached(OpId(3), Milestone::Counted(discarded_rows)));
     assert_eq!(
         lab.last_message(),
         "5 rows of the writer are only on p: stranded (1: 5-9), 4 of them acknowledged"
@@ -226,13 +243,15 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
         "it is still rejoining"
     );
     let one: WriteIds = [(1, [(7, 7)].into_iter().collect())].into();
-    let (route, source, only) = (RejoinedBy::Rewound, name("s1"), Ok(one.clone()));
+    let route = RejoinedBy::Rewound;
+    let source = name("s1");
+    let discarded_rows = Ok(one.clone());
     lab.done(
         3,
         Ok(OpOutput::Rejoined(Rejoined {
             method: route,
             source,
-            only,
+            discarded_rows,
             fallback_reason: None,
             fork: None,
             end: None,
@@ -243,6 +262,7 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
         end.ends_with("; 1 row of the writer that only p had (1: 7) is discarded, 1 of them acknowledged"),
         "{end}"
     );
+
     // A late message from a finished operation is ignored.
     lab.msg(Msg::Reached(OpId(3), Milestone::Counted(one)));
     assert_eq!(lab.last_message(), end);
@@ -264,6 +284,7 @@ fn pointless_handover_is_rejected() {
         assert!(lab.command(text).is_empty(), "{text} was let through");
         assert!(lab.last_message().contains(why), "{text}: {}", lab.last_message());
     }
+
     // Behind an undetected cut it is as silent as a frozen one.
     for (id, fault, fix, other) in [(1, "cut p -> s2", "heal", "s1"), (3, "freeze s1", "thaw s1", "s2")] {
         lab.command(fault);
@@ -279,6 +300,7 @@ fn pointless_handover_is_rejected() {
         lab.done(id + 1, Ok(OpOutput::Plain));
         lab.observe_both("");
     }
+
     // No standby at all.
     let mut lab = Lab::with(None);
     lab.model.groups[0].nodes.truncate(1);
@@ -297,6 +319,7 @@ fn promoting_a_laggard_names_who_is_ahead() {
     lab.observe("s1", standby(60));
     lab.command("promote s1");
     assert!(lab.logged("s2 has 40 bytes more WAL than s1. If s1 is promoted,"));
+
     // Whichever was sampled last.
     let mut lab = Lab::with(None);
     lab.observe("s1", standby(60));
@@ -315,6 +338,7 @@ fn promoting_a_standby_behind_a_running_primary_warns() {
             lab.command("kill p");
             lab.done(1, Ok(OpOutput::Plain));
         }
+
         lab.observe("s2", standby(60));
         lab.observe("s1", standby(60));
         if sampled_last {
@@ -322,6 +346,7 @@ fn promoting_a_standby_behind_a_running_primary_warns() {
             p.wal = Lsn(200);
             lab.observe("p", p);
         }
+
         lab.command("promote s1");
         assert_eq!(lab.logged(text), runs, "{}", lab.last_message());
         assert!(!lab.logged("more WAL than s1"), "s2 is level");

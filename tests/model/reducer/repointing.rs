@@ -1,16 +1,17 @@
 //! Two histories, two primaries, and who follows whom.
 
+use replab_model::basics::ids::OpId;
+use replab_model::commands::action::Action;
+use replab_model::failover::detector::Probe;
+use replab_model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
+use replab_model::replication::status::LinkStatus;
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::{Fault, Lsn};
+
 use super::{actions, answer, asked_both, dies, primary, taken_over, verdict, watched};
 use crate::support::simulated::{Lab, name, standby};
-use replab::model::basics::ids::OpId;
-use replab::model::commands::action::Action;
-use replab::model::failover::detector::Probe;
-use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
-use replab::model::replication::status::LinkStatus;
-use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::work::node_rows::{ClusterReading, NodeReading};
-use replab::model::{Fault, Lsn};
 
 /// p is dead, s1 elected and promoted; `followed` are those that were repointed.
 fn handed_to_s1(lab: &mut Lab, followed: &[&str]) {
@@ -68,6 +69,7 @@ fn standby_absent_at_failover_is_repointed_on_return() {
     assert_eq!(follows(&lab.msg(Msg::Tick)), ["s2 s1"]);
     assert!(lab.logged("s2 is back and still follows p, which is no longer the primary"));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "once");
+
     // A user's command in the meantime takes precedence.
     let mut lab = Lab::with(None);
     lab.command("kill s2");
@@ -102,6 +104,7 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
             },
         );
     }
+
     // A third one follows neither: it continues from the first, whatever its number, and is promoted outside the lab.
     lab.observe("p", standby(100));
     lab.observe(
@@ -111,14 +114,12 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
             ..primary("", &[], 0)
         },
     );
-    let timelines = |t: &replab::model::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
+    let timelines = |t: &replab_model::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
     let all: Vec<_> = lab.model.first_group().timelines.iter().map(timelines).collect();
     let of = |id, parent, fork: Option<u64>, node: &str| (id, parent, fork.map(Lsn), node.to_owned());
-    let (first, s1, s2) = (
-        of(1, None, None, "p"),
-        of(2, Some(1), Some(90), "s1"),
-        of(2, Some(1), Some(100), "s2"),
-    );
+    let first = of(1, None, None, "p");
+    let s1 = of(2, Some(1), Some(90), "s1");
+    let s2 = of(2, Some(1), Some(100), "s2");
     assert_eq!(all, [first, s1, s2, of(3, Some(1), None, "p")]);
 }
 
@@ -161,18 +162,20 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
         "{}",
         lab.last_message()
     );
+
     assert!(
         lab.last_message().contains("to keep p, `fence s1` first"),
         "{}",
         lab.last_message()
     );
+
     // A running one must always be fenced first.
     assert!(lab.command("rejoin p").is_empty());
     assert_eq!(
         lab.last_message(),
         "rejoin p: p runs as a primary alongside s1 and may still acknowledge writes; `fence p` first, then `rejoin p`"
     );
-    let next = replab::chaos::repair::next_repair_command(lab.model.first_group(), 0).map(|c| c.to_string());
+    let next = replab_chaos::repair::next_repair_command(lab.model.first_group(), 0).map(|c| c.to_string());
     assert_eq!(next.as_deref(), Some("fence p"), "chaos does so, too");
     let range = |first, last| IdRange { client: 1, first, last };
     lab.msg(Msg::Tried(vec![range(1, 20)]));
@@ -201,7 +204,7 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
         "{words}"
     );
     for condition in ["only_on(p) = 5", "lost_if_it_loses(s1) = 5", "lost = 5"] {
-        let condition: replab::model::lessons::condition::Condition = condition.parse().unwrap();
+        let condition: replab_model::lessons::condition::Condition = condition.parse().unwrap();
         assert!(condition.holds_with_value(lab.model.first_group()).0, "{condition}");
     }
 }
@@ -232,6 +235,7 @@ fn a_former_primary_is_no_rival_before_it_has_answered() {
         ),
         (1, vec![Fault::Rival(name("p"))])
     );
+
     assert!(
         lab.model
             .first_group()
@@ -261,7 +265,7 @@ fn aborted_failover_reports_no_timings() {
 /// Colours show what happened to the cluster, not whether the command succeeded.
 #[test]
 fn damage_is_never_shown_as_success() {
-    use replab::model::lab::journal::Tone;
+    use replab_model::lab::journal::Tone;
     let mut lab = Lab::with(None);
     for (order, tone) in [
         ("freeze s1", Tone::Warn),
@@ -278,6 +282,7 @@ fn damage_is_never_shown_as_success() {
             .iter()
             .find_map(|e| if let Effect::Run(id, _) = e { Some(id.0) } else { None })
             .unwrap();
+
         let done = match order {
             "sync first 1 (s2)" => OpOutput::Rule {
                 names: "FIRST 1 (s2)".into(),
@@ -293,7 +298,7 @@ fn damage_is_never_shown_as_success() {
 /// A loss that no guarantee covered is reported with what was guaranteed and whether that held.
 #[test]
 fn asynchronous_loss_is_explained_by_guarantees() {
-    use replab::model::lab::journal::Tone;
+    use replab_model::lab::journal::Tone;
     for (rule, why) in [
         ("", "asynchronous commits are not guaranteed"),
         ("FIRST 1 (s1)", "no rule guaranteed the missing writes"),
@@ -303,6 +308,7 @@ fn asynchronous_loss_is_explained_by_guarantees() {
         for rule in [rule, ""] {
             lab.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "async", 100)], 0));
         }
+
         let range = IdRange {
             client: 1,
             first: 1,
@@ -341,7 +347,9 @@ fn replab_stall_is_not_blamed_on_nodes() {
     lab.observe_both("FIRST 1 (s1)");
     lab.wait_ms(50);
     let text = lab.model.shared.journal.total_entries_written();
-    // What p says at the first samples after it: nothing came for 20 s, and a commit waited all that time; then s2 is gone.
+
+    // What p says at the first samples after it: nothing came for 20 s, and a commit waited all that time; then s2 is
+    // gone.
     let silent = |age_us: i64, standbys: &[(&str, &str, u64)]| {
         let mut sample = primary("FIRST 1 (s1)", standbys, 1);
         sample.wal = Lsn(200);
@@ -369,6 +377,7 @@ fn replab_stall_is_not_blamed_on_nodes() {
         probed(&mut lab);
         lab.wait_ms(100);
     }
+
     let reported: Vec<&str> = lab
         .model
         .shared
@@ -381,6 +390,7 @@ fn replab_stall_is_not_blamed_on_nodes() {
     assert!(
         lab.model.first_group().handovers.is_empty() && lab.model.first_group().link_timeout_countdowns().is_empty()
     );
+
     // Problems that persist are reported.
     lab.wait_ms(2_000);
     lab.observe("p", silent(24_300_000, &both[..1]));

@@ -1,14 +1,15 @@
 //! Restores: their targets, the choice of the backup, the counts, and that a restored copy is no member of the cluster.
 
+use replab_model::commands::Command;
+use replab_model::nodes::recovery::RecoveryTarget;
+use replab_model::nodes::setup::{DataCopy, Setup};
+use replab_model::restore::plan::RestoreAction;
+use replab_model::restore::{BackupContents, CopyReading, RestoreOutput};
+use replab_model::work::ledger::WriteIds;
+
 use super::*;
 use crate::screens::{picture, view};
 use crate::support::simulated::sample;
-use replab::model::commands::Command;
-use replab::model::nodes::recovery::RecoveryTarget;
-use replab::model::nodes::setup::{DataCopy, Setup};
-use replab::model::restore::plan::RestoreAction;
-use replab::model::restore::{BackupContents, CopyReading, RestoreOutput};
-use replab::model::work::ledger::WriteIds;
 
 /// The servers' clock at the lab's start: 2001-09-09 01:46:40 GMT.
 const EPOCH_US: i64 = 1_000_000_000_000_000;
@@ -28,6 +29,7 @@ impl Lab {
             xmin: end,
             bytes: 1,
         };
+
         self.complete_last(OpOutput::Restore(Box::new(RestoreOutput::BackedUp {
             contents,
             clock_us: self.clock_us(),
@@ -49,6 +51,7 @@ fn copy(has_target: bool) -> Sample {
         value: "0/32".into(),
         action: "pause".into(),
     };
+
     let copy = Some(DataCopy {
         rewound: false,
         started: "noon 0/31".into(),
@@ -59,11 +62,13 @@ fn copy(has_target: bool) -> Sample {
         recovery_target: has_target.then_some(target),
         ..Setup::default()
     };
+
     let (role, timeline) = if has_target {
         (Role::Standby, 1)
     } else {
         (Role::Primary, 2)
     };
+
     Sample {
         setup: Some(setup),
         replay_paused: has_target,
@@ -77,6 +82,7 @@ fn reading(clock_us: i64, reached_us: i64, rows: &[(u32, u64, u64)]) -> CopyRead
     for (client, first, last) in rows {
         ids.entry(*client).or_default().insert(*first, *last);
     }
+
     CopyReading {
         clock_us,
         reached_us: Some(reached_us),
@@ -153,6 +159,7 @@ fn newest_backup_before_the_target_is_chosen() {
             lab.wait_ms(10_000);
             lab.back_up(end);
         }
+
         lab.wait_ms(10_000);
         let planned = lab
             .command(&format!("restore r {arguments}"))
@@ -231,6 +238,7 @@ fn copy_that_was_restored_by_hand_is_no_member() {
         );
         let screen = picture(&lab.model, &view(), (80, 24));
         assert!(screen.contains("lacks 4 writes"), "{screen}");
+
         for command in [
             "switchover r",
             "follow r p",
@@ -248,6 +256,7 @@ fn copy_that_was_restored_by_hand_is_no_member() {
                 lab.last_message()
             );
         }
+
         lab.command_ok("kill p");
         let polled = lab.command("failover").into_iter().find_map(|effect| match effect {
             Effect::Run(_, Action::PollStandbys { standbys, .. }) => Some(standbys),
@@ -276,6 +285,7 @@ fn failed_restore_is_explained_by_its_log_and_leaves_nothing() {
         lab.model.shared.next_op - 1,
         Err("the server ended during recovery".into()),
     );
+
     for part in [
         "the archived WAL ends before it at 0/64",
         "Archiving is off",
@@ -284,6 +294,7 @@ fn failed_restore_is_explained_by_its_log_and_leaves_nothing() {
     ] {
         assert!(lab.last_message().contains(part), "{}", lab.last_message());
     }
+
     let model = lab.model.first_group();
     assert_eq!((model.nodes.len(), model.recovery.restores.len()), (3, 0));
 }
@@ -315,7 +326,7 @@ fn lesson_check_follows_backups_and_restores() {
             "title = 'x'\nsummary = 'x'\n{}[[step]]\nexpect = 'backups = 1'\n",
             steps.concat()
         );
-        match (replab::scenario::parse("test", &text), refusal) {
+        match (replab_scenario::parse("test", &text), refusal) {
             (Ok(_), None) => {}
             (Err(why), Some(part)) => assert!(format!("{why:?}").contains(part), "{commands}: {why:?}"),
             (found, _) => panic!("{commands}: {:?}", found.err()),

@@ -1,10 +1,11 @@
 //! Slots that keep WAL, and a disk that fills.
 
+use replab_model::Lsn;
+use replab_model::lab::messages::{Effect, Msg};
+use replab_model::nodes::sample::{Observation, Sample, SlotRow};
+
 use super::primary;
 use crate::support::simulated::{Lab, standby};
-use replab::model::Lsn;
-use replab::model::lab::messages::{Effect, Msg};
-use replab::model::nodes::sample::{Observation, Sample, SlotRow};
 
 #[test]
 fn full_disk_pauses_the_writer_until_space_is_freed() {
@@ -47,7 +48,7 @@ fn endangered_slots_are_reported_once() {
     see(&mut lab, slot("unreserved", 5_000));
     assert!(lab.logged("the slot s1 on p is unreserved"));
     let condition = |text: &str, lab: &Lab| {
-        text.parse::<replab::model::lessons::condition::Condition>()
+        text.parse::<replab_model::lessons::condition::Condition>()
             .unwrap()
             .holds_with_value(lab.model.first_group())
             .0
@@ -68,7 +69,8 @@ fn endangered_slots_are_reported_once() {
     assert_eq!(lab.model.shared.journal.total_entries_written(), summary);
 }
 
-/// `rejoin` repairs a standby's own slot. An orphaned slot, or one on a server that the standby left, is dropped by SQL.
+/// `rejoin` repairs a standby's own slot. An orphaned slot, or one on a server that the standby left, is dropped by
+/// SQL.
 #[test]
 fn orphaned_slot_is_dropped_not_rejoined() {
     for (name, on, logical, unowned) in [
@@ -99,6 +101,7 @@ fn orphaned_slot_is_dropped_not_rejoined() {
             "{}",
             lab.last_message()
         );
+
         see(
             &mut lab,
             &SlotRow {

@@ -1,11 +1,12 @@
 //! The reported status of a standby: idle, lagging, silent or disconnected.
 
+use replab_model::Lsn;
+use replab_model::lab::messages::{Msg, OpOutput};
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
+use replab_model::replication::status::LinkStatus;
+
 use super::primary;
 use crate::support::simulated::{Lab, name, sample, standby};
-use replab::model::Lsn;
-use replab::model::lab::messages::{Msg, OpOutput};
-use replab::model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
-use replab::model::replication::status::LinkStatus;
 
 #[test]
 fn idle_is_not_lagging_whatever_replay_lag_says() {
@@ -21,8 +22,8 @@ fn idle_is_not_lagging_whatever_replay_lag_says() {
     assert_eq!(status.link, LinkStatus::Connected("streaming".into()));
 }
 
-/// Writes from psql, the prompt or a lesson session aren't in the writer's pulse, but show in the WAL. A single jump may come from a checkpoint
-/// or autovacuum.
+/// Writes from psql, the prompt or a lesson session aren't in the writer's pulse, but show in the WAL. A single jump
+/// may come from a checkpoint or autovacuum.
 #[test]
 fn external_writes_are_not_idle() {
     let mut lab = Lab::with(None);
@@ -38,11 +39,13 @@ fn external_writes_are_not_idle() {
         assert_eq!(status.behind, Some(0));
         status.idle
     };
+
     assert_eq!(
         [600, 1_000, 68_952, 600, 500].map(&mut after),
         [true; 5],
         "heartbeats, and a checkpoint among them"
     );
+
     assert_eq!(
         [3_000, 3_000, 50_000, 3_000].map(&mut after),
         [true, false, false, false]
@@ -71,6 +74,7 @@ fn upstream_writes_are_not_idle_down_the_cascade() {
         sample.wal = Lsn(wal);
         lab.observe("p", sample);
     }
+
     assert!(!idle(&lab), "s1 stands still, but p doesn't");
 }
 
@@ -161,6 +165,7 @@ fn firewall_is_reported_when_it_appears_and_disappears() {
         )));
         lab.last_message()
     };
+
     assert_eq!(
         observe(Some("a firewall drops what s1 sends")),
         "a firewall drops what s1 sends"
@@ -179,6 +184,7 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
     );
     assert!(lab.model.first_group().describe_rule().contains("p is down"));
     assert!(!lab.logged("has not answered"), "the standbys are well");
+
     // s1 was connected and knows that it isn't any more; s2 still takes itself to be.
     lab.observe("s1", sample(Role::Standby, 100));
     lab.observe("s2", standby(100));
@@ -189,6 +195,7 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
         .into_iter()
         .map(|status| status.link)
         .collect();
+
     assert!(
         matches!(links[..], [LinkStatus::Disconnected, LinkStatus::LastKnown { .. }]),
         "{links:?}"
@@ -197,6 +204,7 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
         !lab.logged("not connected to p any more"),
         "p's death is reported instead"
     );
+
     // Whatever becomes of them later, and whatever s2 had noticed.
     lab.state("s1", NodeState::Frozen);
     assert_eq!(
@@ -212,6 +220,7 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
         .into_iter()
         .map(|status| status.link)
         .collect();
+
     assert_eq!(
         links,
         [LinkStatus::Disconnected, LinkStatus::Disconnected],

@@ -1,11 +1,11 @@
 //! Themes, colours and plain characters.
 
-use super::{all_models, buffer, picture, text, view, windows};
-
 use insta::assert_snapshot;
 use ratatui::buffer::Buffer;
-use replab::ui::view::View;
-use replab::ui::{ColourMode, Glyphs, Shade};
+use replab_ui::view::View;
+use replab_ui::{ColourMode, Glyphs, Shade};
+
+use super::{all_models, buffer, picture, text, view, windows};
 
 #[test]
 fn ascii_means_ascii() {
@@ -16,6 +16,7 @@ fn ascii_means_ascii() {
         crate::support::models::starting(),
         crate::support::models::links(),
     ];
+
     for model in models {
         let view = View {
             glyphs: Glyphs::Ascii,
@@ -25,6 +26,7 @@ fn ascii_means_ascii() {
             assert!(picture(&model, &view, size).is_ascii());
         }
     }
+
     assert_snapshot!(
         "ascii_120x36",
         picture(
@@ -38,7 +40,8 @@ fn ascii_means_ascii() {
     );
 }
 
-/// Each theme in the colours that it has on the screen. At any size its text is that of the others, which has snapshots of its own.
+/// Each theme in the colours that it has on the screen. At any size its text is that of the others, which has snapshots
+/// of its own.
 #[test]
 fn every_theme() {
     let themes = [
@@ -52,7 +55,7 @@ fn every_theme() {
     for (name, colours, shade) in themes {
         let view = View::new(colours, shade);
         let drawn = buffer(&crate::support::models::frozen(), &view, (80, 24));
-        assert_snapshot!(format!("theme_{name}"), replab::ui::render_svg(&drawn, &view.theme));
+        assert_snapshot!(format!("theme_{name}"), replab_ui::render_svg(&drawn, &view.theme));
         for size in crate::readable::SIZES {
             let model = crate::support::models::lesson();
             assert_eq!(
@@ -72,6 +75,7 @@ fn without_colours_nothing_has_one() {
         &View::new(ColourMode::None, Shade::Dark),
         (160, 45),
     );
+
     assert!(
         buffer
             .content
@@ -94,7 +98,8 @@ fn contrast(one: [u8; 3], other: [u8; 3]) -> f64 {
         });
         0.05 + 0.2126 * red + 0.7152 * green + 0.0722 * blue
     };
-    let (one, other) = (light(one), light(other));
+    let one = light(one);
+    let other = light(other);
     one.max(other) / one.min(other)
 }
 
@@ -118,6 +123,7 @@ fn light_theme_is_readable() {
                 },
             )
         });
+
         for (model, view) in plain.chain(windows) {
             for size in [(80, 24), (120, 36), (160, 45)] {
                 let drawn = buffer(&model, &view, size);
@@ -147,7 +153,8 @@ fn style_of(buffer: &Buffer, text: &str) -> ratatui::style::Style {
 #[test]
 fn stale_data_is_grey() {
     use ratatui::style::Modifier;
-    let (fresh, mut gone) = (crate::support::models::loaded(), crate::support::models::loaded());
+    let fresh = crate::support::models::loaded();
+    let mut gone = crate::support::models::loaded();
     gone.shared.engine_down = Some((crate::support::models::at(180.0), "refused".into()));
     let large = [
         "0/5A1BE78",
@@ -160,6 +167,7 @@ fn stale_data_is_grey() {
         "clients 8",
     ];
     let small = ["0/5A1BE78", "9.0 kB", "███", "48,203"];
+
     for (size, values) in [((160, 45), &large[..]), ((80, 24), &small)] {
         let [fresh, gone] = [&fresh, &gone].map(|model| buffer(model, &view(), size));
         for value in values {

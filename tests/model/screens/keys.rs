@@ -1,12 +1,12 @@
 //! Keys and the mouse: which command comes of them.
 
+use insta::assert_snapshot;
+use replab_model::commands::{Command, RuleCommand};
+use replab_ui::keys::{Intent, Key, KeyInput, QuitMode};
+use replab_ui::view::{Panel, View};
+
 use super::{command, keyboard, picture, press, view};
 use crate::support::models::name;
-use replab::keys::{Intent, Key, KeyInput, QuitMode};
-use replab::model::commands::{Command, RuleCommand};
-use replab::ui::view::{Panel, View};
-
-use insta::assert_snapshot;
 
 #[test]
 fn every_key_is_unique_and_documented() {
@@ -15,11 +15,12 @@ fn every_key_is_unique_and_documented() {
     once.sort_by_key(|k| format!("{k:?}"));
     once.dedup();
     assert_eq!(once.len(), keys.len());
-    let table = replab::ui::bindings::markdown_table();
-    for row in replab::ui::bindings::TABLE {
+    let table = replab_ui::bindings::markdown_table();
+    for row in replab_ui::bindings::TABLE {
         assert!(!row.help.is_empty() && table.contains(row.help), "{}", row.label);
         assert!(!row.help.ends_with('.') && row.help.len() < 100, "{}", row.help);
     }
+
     assert_snapshot!("keys_table", table);
 }
 
@@ -50,6 +51,7 @@ fn keys_give_commands() {
     ] {
         assert_eq!(first(node, key), text, "{key}");
     }
+
     let broken = crate::support::models::frozen();
     assert_eq!(command(&broken, "s1", 'f').as_deref(), Some("thaw s1"));
     assert_eq!(command(&broken, "s1", 'B').as_deref(), Some("heal"));
@@ -81,6 +83,7 @@ fn rule_key_cycles() {
             })
             .unwrap();
     }
+
     assert_eq!(
         seen,
         [
@@ -141,6 +144,7 @@ fn windows_take_keys() {
         Key::Char(' '),
         Key::Enter,
     ];
+
     assert_eq!(
         keys(&mut view, &rule),
         [Intent::Command("sync any 2 (s2)".parse().unwrap())]
@@ -165,6 +169,7 @@ fn windows_take_keys() {
         keys(&mut view, &link),
         [Intent::Command("slow s2 p 150ms ±20ms".parse().unwrap())]
     );
+
     // What can't be done now is refused with the reason, and the window is gone.
     assert_eq!(
         keys(
@@ -185,6 +190,7 @@ fn windows_take_keys() {
         ),
         []
     );
+
     assert!(
         view.toast
             .take()

@@ -1,11 +1,11 @@
-//! In a lesson: keys that the step didn't ask for, commands that are typed outside the shell, and what the shell and windows may cover.
+//! In a lesson: keys that the step didn't ask for, commands that are typed outside the shell, and what the shell and
+//! windows may cover.
 
-use replab::keys::{Intent, Key};
-use replab::model::Lab;
-use replab::model::lessons::script::{Step, StepProgress};
-use replab::scenario;
-use replab::ui::shell::ShellScreen;
-use replab::ui::view::View;
+use replab_model::Lab;
+use replab_model::lessons::script::{Step, StepProgress};
+use replab_ui::keys::{Intent, Key};
+use replab_ui::shell::ShellScreen;
+use replab_ui::view::View;
 
 use super::{flatten, picture, press, view};
 use crate::support::models::{self, name};
@@ -42,7 +42,7 @@ const COMMON_COMMANDS: &[&str] = &[
 
 /// A healthy cluster under a lesson that is at the first step of this kind.
 fn at_step(lesson: &str, is_wanted: impl Fn(&Step) -> bool) -> Lab {
-    let script = scenario::load(lesson).unwrap().script;
+    let script = replab_scenario::load(lesson).unwrap().script;
     let at = script.steps.iter().position(is_wanted).unwrap();
     let mut lab = models::loaded();
     lab.shared.script = reads(&script, at).shared.script;
@@ -150,6 +150,7 @@ fn an_idle_shell_gives_way_to_what_the_text_points_at() {
         &view,
         SMALL,
     );
+
     assert!(
         pointing.contains("look here") && !pointing.contains("Shell on"),
         "{pointing}"

@@ -1,33 +1,32 @@
 //! Lists, windows and the start screen.
 
-use super::{both, picture, press, text, view, with};
-use crate::support::models::name;
-use replab::keys::{Intent, Key, KeyInput};
-use replab::model::Lab;
-use replab::model::commands::Command;
-use replab::model::lab::journal::Tone;
-use replab::ui;
-use replab::ui::bindings::TABLE;
-use replab::ui::start_menu::{MenuEntry, MenuTarget, StartIntent, StartMenu};
-use replab::ui::view::{Panel, View};
-use replab::ui::windows::command::CommandWindow;
-use replab::ui::windows::command_list::CommandList;
-use replab::ui::windows::confirm::{ConfirmWindow, Confirmation};
-use replab::ui::windows::contents::ContentsWindow;
-use replab::ui::windows::files::FilesWindow;
-use replab::ui::windows::follow::FollowWindow;
-use replab::ui::windows::help::HelpWindow;
-use replab::ui::windows::input_line::InputLine;
-use replab::ui::windows::link::LinkWindow;
-use replab::ui::windows::logs::LogsWindow;
-use replab::ui::windows::rule::RuleWindow;
-use replab::ui::windows::sql::SqlWindow;
-use replab::ui::windows::steps::StepsWindow;
-use replab::ui::windows::writer::WriterWindow;
-
 use insta::assert_snapshot;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
+use replab_model::Lab;
+use replab_model::commands::Command;
+use replab_model::lab::journal::Tone;
+use replab_ui::bindings::TABLE;
+use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::start_menu::{MenuEntry, MenuTarget, StartIntent, StartMenu};
+use replab_ui::view::{Panel, View};
+use replab_ui::windows::command::CommandWindow;
+use replab_ui::windows::command_list::CommandList;
+use replab_ui::windows::confirm::{ConfirmWindow, Confirmation};
+use replab_ui::windows::contents::ContentsWindow;
+use replab_ui::windows::files::FilesWindow;
+use replab_ui::windows::follow::FollowWindow;
+use replab_ui::windows::help::HelpWindow;
+use replab_ui::windows::input_line::InputLine;
+use replab_ui::windows::link::LinkWindow;
+use replab_ui::windows::logs::LogsWindow;
+use replab_ui::windows::rule::RuleWindow;
+use replab_ui::windows::sql::SqlWindow;
+use replab_ui::windows::steps::StepsWindow;
+use replab_ui::windows::writer::WriterWindow;
+
+use super::{both, picture, press, text, view, with};
+use crate::support::models::name;
 
 /// The step list reveals no answers.
 #[test]
@@ -39,7 +38,7 @@ fn the_list_of_steps_spoils_nothing() {
     assert!(begun.contains("Last."), "{begun}");
     assert!(begun.contains("nothing returns any more"), "{begun}");
     let script = model.shared.script.as_mut().unwrap();
-    (script.at, script.progress) = (0, replab::model::lessons::script::StepProgress::NotStarted);
+    (script.at, script.progress) = (0, replab_model::lessons::script::StepProgress::NotStarted);
     script.results.clear();
     let fresh = at(&model);
     assert!(!fresh.contains("nothing returns any more"), "{fresh}");
@@ -57,7 +56,7 @@ fn the_list_of_steps_spoils_nothing() {
 /// Enter in the list goes to the step under the cursor, but not to the one where the lesson is.
 #[test]
 fn the_list_of_steps_leads_to_each() {
-    use replab::model::lab::messages::Playback;
+    use replab_model::lab::messages::Playback;
     let model = crate::support::models::lesson_asks();
     let go = |keys: &[Key]| {
         let mut view = with(ContentsWindow { selected: None });
@@ -89,6 +88,7 @@ fn windows() {
             ..HelpWindow::new(TABLE)
         }),
     );
+
     both(
         "help_found",
         &model,
@@ -97,6 +97,7 @@ fn windows() {
             ..HelpWindow::new(TABLE)
         }),
     );
+
     both(
         "palette",
         &model,
@@ -115,6 +116,7 @@ fn windows() {
             choice: 1,
         }),
     );
+
     both(
         "laggard",
         &crate::support::models::laggard(),
@@ -129,6 +131,7 @@ fn windows() {
         &crate::support::models::lesson_asks(),
         &View { large: true, ..view() },
     );
+
     both(
         "quit",
         &model,
@@ -147,11 +150,15 @@ fn windows() {
             choice: 1,
         }),
     );
+
     both(
         "link",
         &crate::support::models::links(),
         &with(LinkWindow {
-            list: CommandList { with: 0, line: 4 },
+            list: CommandList {
+                partner_index: 0,
+                line: 4,
+            },
             ..LinkWindow::new(name("s1"))
         }),
     );
@@ -168,11 +175,12 @@ fn windows() {
         &crate::support::models::with_files(model.clone()),
         &with(files),
     );
+
     let logs = LogsWindow {
         node: name("p"),
         filter: InputLine::default(),
         typing: false,
-        up: 0,
+        scrolled_back: 0,
     };
     both("logs", &crate::support::models::with_logs(model.clone()), &with(logs));
     both(
@@ -271,13 +279,14 @@ fn the_start_screen() {
     for size in crate::readable::SIZES {
         let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
         terminal
-            .draw(|frame| ui::start_menu::render(frame, &menu(), &view()))
+            .draw(|frame| replab_ui::start_menu::render(frame, &menu(), &view()))
             .unwrap();
         assert_snapshot!(
             format!("start_{}x{}", size.0, size.1),
             text(terminal.backend().buffer())
         );
     }
+
     let mut menu = menu();
     let press = |menu: &mut StartMenu, key| menu.handle_input((80, 24), &KeyInput::Key(key));
     assert_eq!(press(&mut menu, Key::Home), None);
@@ -290,12 +299,13 @@ fn the_start_screen() {
         assert_eq!(menu.selected, picked, "{keys}");
         press(&mut menu, Key::Other);
     }
+
     assert_eq!(press(&mut menu, Key::Char('q')), Some(StartIntent::Quit));
     assert_eq!(press(&mut menu, Key::Esc), None, "that leaves windows, not the program");
     assert_eq!(press(&mut menu, Key::Char('?')), Some(StartIntent::Help));
     let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
     terminal
-        .draw(|frame| ui::start_menu::render(frame, &menu, &with(HelpWindow::new(TABLE))))
+        .draw(|frame| replab_ui::start_menu::render(frame, &menu, &with(HelpWindow::new(TABLE))))
         .unwrap();
     assert_snapshot!("start_help_80x24", text(terminal.backend().buffer()));
 }
@@ -310,7 +320,7 @@ fn the_picked_entry_is_explained_in_full() {
         (menu.selected, menu.entries[picked].line) = (picked, long.to_owned());
         let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
         terminal
-            .draw(|frame| ui::start_menu::render(frame, &menu, &view()))
+            .draw(|frame| replab_ui::start_menu::render(frame, &menu, &view()))
             .unwrap();
         let shown = text(terminal.backend().buffer());
         let words: Vec<&str> = shown.split_whitespace().collect();

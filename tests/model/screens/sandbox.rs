@@ -1,17 +1,18 @@
 //! The sandbox leads to a failover: the key line, the outlook, lag against the primary, and the windows on the way.
 
+use replab_model::commands::Command;
+use replab_model::lab::messages::Msg;
+use replab_model::lessons::script::{HighlightTarget, ScreenPart, StepProgress};
+use replab_model::nodes::sample::{NodeState, Sample};
+use replab_model::replication::takeover::Takeover;
+use replab_model::work::ledger::{Ack, IdRange};
+use replab_model::{Lab, Lsn};
+use replab_ui::keys::{Intent, Key};
+use replab_ui::view::{Panel, View};
+
 use super::{both, command, flatten, picture, press, view};
 use crate::support::models::{self, name};
 use crate::support::simulated;
-use replab::keys::{Intent, Key};
-use replab::model::commands::Command;
-use replab::model::lab::messages::Msg;
-use replab::model::lessons::script::{HighlightTarget, ScreenPart, StepProgress};
-use replab::model::nodes::sample::{NodeState, Sample};
-use replab::model::replication::takeover::Takeover;
-use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::{Lab, Lsn};
-use replab::ui::view::{Panel, View};
 
 const SIZES: [(u16, u16); 2] = [(80, 24), (160, 45)];
 
@@ -81,6 +82,7 @@ fn key_line_starts_with_the_next_step_and_its_key_does_it() {
         (orphaned(), " F repoint s2  j rejoin p ", "F\n", "follow s2 s1"),
         (models::promoted(), " j rejoin p ", "jy", "rejoin p"),
     ];
+
     for (lab, start, keys, expected) in cases {
         for size in SIZES {
             let line = key_line(&lab, &view(), size);
@@ -90,6 +92,7 @@ fn key_line_starts_with_the_next_step_and_its_key_does_it() {
         assert_eq!(commands(&lab, &mut view, typed(keys)), [expected]);
         assert_eq!(view.node, None, "the selection stays");
     }
+
     both("orphaned", &orphaned(), &view());
 }
 
@@ -176,6 +179,7 @@ fn written(rule: &str, positions: [u64; 2]) -> simulated::Lab {
             lab.msg(Msg::Tried(vec![range]));
             lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         }
+
         let mut p = Sample {
             wal: Lsn(round * 10_000),
             ..simulated::primary_with_rule(rule)
@@ -184,6 +188,7 @@ fn written(rule: &str, positions: [u64; 2]) -> simulated::Lab {
             p.senders.push(simulated::sender(node, "async", at, 1));
             lab.observe(node, simulated::standby(at));
         }
+
         lab.observe("p", p);
     }
     lab
@@ -198,17 +203,20 @@ fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
     assert!(picture(&lab.model, &view(), (60, 18)).contains("If p died now: s2 takes over, lacks ~150 writes"));
     let none = "If p died now: s1 would take over; it lacks no acknowledged write";
     assert_shows(&written("", [40_000, 5_000]).model, &view(), &[none]);
+
     // Writes that the lab hasn't counted are never called none.
     assert_shows(
         &orphaned(),
         &view(),
         &["If s1 died now: s2 would take over; it lacks 3.9 kB of WAL"],
     );
+
     // What a synchronous standby lacks isn't acknowledged yet.
     let mut lab = written("FIRST 1 (s1)", [35_000, 5_000]);
     assert_shows(&lab.model, &view(), &[none]);
     lab.state("s1", NodeState::Exited(None));
     assert_shows(&lab.model, &view(), &["If p died now: a failover would wait for s1"]);
+
     // Without the rule s2 is elected, and lacks what only s1 had confirmed.
     lab.observe(
         "p",
@@ -217,6 +225,7 @@ fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
             ..simulated::primary_with_rule("")
         },
     );
+
     let expected = Takeover::By {
         node: name("s2"),
         missing_writes: 350,
@@ -240,6 +249,7 @@ fn lag_is_shown_against_the_primary_and_conditions_keep_their_meaning() {
         let row = drawn.lines().find(|line| line.contains("s3←")).unwrap();
         assert!(row.contains("streaming") && row.contains("3.9 kB"), "{drawn}");
     }
+
     // In a healthy cascade, what the upstream hasn't received is added.
     let mut lab = models::busy();
     sample_of(&mut lab, 0).senders[1] = models::sender("s2", "quorum", [0, 7_000, 7_000, 45_000]);
@@ -278,7 +288,8 @@ fn rule_key_is_labelled_with_the_next_value() {
 
 #[test]
 fn rule_window_never_applies_off_by_surprise() {
-    let (lab, mut view) = (models::live(2, ""), view());
+    let lab = models::live(2, "");
+    let mut view = view();
     assert_eq!(
         commands(&lab, &mut view, [Key::Char('s'), Key::Right, Key::Enter]),
         ["sync first 1 (s1, s2)"]
@@ -299,7 +310,8 @@ fn rule_window_never_applies_off_by_surprise() {
 
 #[test]
 fn prompt_recalls_earlier_commands() {
-    let (lab, mut view) = (models::loaded(), view());
+    let lab = models::loaded();
+    let mut view = view();
     commands(&lab, &mut view, typed(":freeze s1\n:verify\n"));
     let mut recall = |text: &str, keys: &[Key]| {
         commands(
@@ -323,7 +335,8 @@ fn help_finds_commands_and_keys() {
         ("failover", ["O fail over", ":failover [allow-loss]"]),
         ("lag", ["z create lag", "(creates lag)"]),
     ] {
-        let (lab, mut view) = (models::killed(), view());
+        let lab = models::killed();
+        let mut view = view();
         commands(&lab, &mut view, typed(&format!("?{word}")));
         assert_shows(&lab, &view, &parts);
     }
@@ -331,13 +344,11 @@ fn help_finds_commands_and_keys() {
 
 #[test]
 fn zoom_shows_what_the_lesson_marks_and_space_returns_to_the_text() {
-    let (mut lab, mut view) = (
-        models::lesson(),
-        View {
-            size: (160, 45),
-            ..view()
-        },
-    );
+    let mut lab = models::lesson();
+    let mut view = View {
+        size: (160, 45),
+        ..view()
+    };
     lab.shared.script.as_mut().unwrap().steps[3].highlights = vec![HighlightTarget::Part(ScreenPart::Replication)];
     press(&mut view, &lab, Key::Char('+'));
     assert_shows(&lab, &view, &["▸Replication", "Esc back to the lesson"]);
@@ -348,13 +359,11 @@ fn zoom_shows_what_the_lesson_marks_and_space_returns_to_the_text() {
 
 #[test]
 fn refusal_to_continue_goes_with_its_reason() {
-    let (mut lab, mut view) = (
-        models::lesson_waits(),
-        View {
-            size: (160, 45),
-            ..view()
-        },
-    );
+    let mut lab = models::lesson_waits();
+    let mut view = View {
+        size: (160, 45),
+        ..view()
+    };
     press(&mut view, &lab, Key::Char(' '));
     view.sync_with_lesson(&lab);
     assert!(view.toast.is_some());
@@ -377,6 +386,7 @@ fn latency_labels_are_the_same_factor_apart() {
             .filter_map(label)
             .filter_map(|l| LABELS.iter().position(|x| *x == l))
             .collect();
+
         assert!(
             at.len() > 1 && at.windows(2).all(|pair| pair[1] - pair[0] == at[1] - at[0]),
             "{drawn}"

@@ -4,16 +4,17 @@ use insta::assert_snapshot;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use ratatui::style::Modifier;
-use replab::model::Lab;
-use replab::ui::shell::ShellScreen;
-use replab::ui::view::View;
+use replab_model::Lab;
+use replab_ui::shell::ShellScreen;
+use replab_ui::view::View;
 
 use super::{picture, view};
 use crate::support::models::{self, name};
 
 /// A view whose shell has the keys, and has printed thirty lines and a prompt.
 fn typing(lab: &Lab, size: (u16, u16)) -> View {
-    let (mut view, mut shell) = (View { size, ..view() }, ShellScreen::new(name("s1")));
+    let mut view = View { size, ..view() };
+    let mut shell = ShellScreen::new(name("s1"));
     shell.process_output(((1..=30).map(|n| format!("line {n}\r\n")).collect::<String>() + "s1$ ").as_bytes());
     view.shell.screens.push(shell);
     view.enter_shell(name("s1"));
@@ -88,7 +89,7 @@ fn standout_is_drawn_in_reverse() {
     let lab = models::loaded();
     let mut view = typing(&lab, (80, 24));
     view.shell.screens[0].process_output("\x1b[3m§\x1b[23m".as_bytes());
-    let drawn = replab::ui::render_to_buffer(&lab, &view);
+    let drawn = replab_ui::render_to_buffer(&lab, &view);
     assert_eq!(
         drawn.content.iter().find(|cell| cell.symbol() == "§").unwrap().modifier,
         Modifier::REVERSED

@@ -1,15 +1,16 @@
 //! Messages are shown in full and cover nothing.
 
+use replab_model::commands::Command;
+use replab_model::lab::journal::{Actor, Tone};
+use replab_ui::Glyphs;
+use replab_ui::bindings::TABLE;
+use replab_ui::keys::{Intent, Key, KeyInput};
+use replab_ui::view::{Panel, View};
+use replab_ui::windows::command::CommandWindow;
+use replab_ui::windows::help::HelpWindow;
+
 use super::{buffer, flatten, picture, press, view};
 use crate::support::models::name;
-use replab::keys::{Intent, Key, KeyInput};
-use replab::model::commands::Command;
-use replab::model::lab::journal::{Actor, Tone};
-use replab::ui::Glyphs;
-use replab::ui::bindings::TABLE;
-use replab::ui::view::{Panel, View};
-use replab::ui::windows::command::CommandWindow;
-use replab::ui::windows::help::HelpWindow;
 
 /// `J` and `y` refer to the last action, whatever was logged since; the entry being read stays in place.
 #[test]
@@ -28,6 +29,7 @@ fn details_refer_to_the_last_action() {
     crate::support::models::log(&mut model, 1.9, Actor::Lab, Tone::Warn, "s1 is silent", &[]);
     let mut view = view();
     press(&mut view, &model, Key::Char('J'));
+
     for _ in 0..3 {
         let drawn = picture(&model, &view, (160, 45));
         assert!(
@@ -36,16 +38,19 @@ fn details_refer_to_the_last_action() {
         );
         crate::support::models::log(&mut model, 2.5, Actor::Lab, Tone::Plain, "p is asked", &["SELECT 1"]);
     }
+
     press(&mut view, &model, Key::Esc);
     assert_eq!(
         press(&mut view, &model, Key::Char('y')),
         [Intent::Copy("# SELECT 1\n".into())]
     );
+
     // The cursor in the journal stays on its entry, too.
     view.focus_on(Panel::Journal);
     for _ in 0..5 {
         press(&mut view, &model, Key::Up);
     }
+
     crate::support::models::log(&mut model, 3.0, Actor::Lab, Tone::Plain, "p is asked", &["SELECT 2"]);
     assert_eq!(
         press(&mut view, &model, Key::Char('y')),
@@ -72,6 +77,7 @@ fn refusal_is_shown_in_full() {
             let drawn = flatten(&picture(&model, &view, size));
             assert!(drawn.contains(why), "{size:?}: {drawn}");
         }
+
         // By the journal, or by the second line where there is none.
         let mut model = crate::support::models::busy();
         let now = model.shared.now.0 as f64 / 1e6;
@@ -82,12 +88,14 @@ fn refusal_is_shown_in_full() {
         view.focus_on(Panel::Journal);
         let drawn = flatten(&picture(&model, &view, size));
         assert!(drawn.contains(why), "{size:?}: {drawn}");
+
         // The mouse finds the same entry on each of its lines.
         view.size = size;
         let inside = buffer(&model, &view, size);
         let below = (0..size.1)
             .rev()
             .find(|y| (0..size.0).any(|x| inside[(x, *y)].symbol() == "✖"));
+
         for y in below.into_iter().flat_map(|y| [y, y + 1]) {
             view.handle_input(&model, KeyInput::Click(size.0 / 2, y));
             assert_eq!(
@@ -104,11 +112,12 @@ fn refusal_is_shown_in_full() {
 fn modifiers_matter_and_pasted_text_is_not_keys() {
     use crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers as Mods};
     let model = crate::support::models::live(2, "");
-    let typed = |code, modifiers| replab::keys::from_event(&Event::Key(KeyEvent::new(code, modifiers)));
+    let typed = |code, modifiers| replab_ui::keys::from_event(&Event::Key(KeyEvent::new(code, modifiers)));
     let k = KeyCode::Char('k');
     assert_eq!(typed(k, Mods::NONE), Some(KeyInput::Key(Key::Char('k'))));
     assert_eq!(typed(k, Mods::SHIFT), Some(KeyInput::Key(Key::Char('K'))));
     assert_eq!(typed(k, Mods::CONTROL), Some(KeyInput::Key(Key::Ctrl('k'))));
+
     for (code, modifiers) in [
         (k, Mods::ALT),
         (k, Mods::SUPER),
@@ -126,6 +135,7 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
             "{modifiers:?}-{code:?}"
         );
     }
+
     let mut view = view();
     assert_eq!(press(&mut view, &model, Key::Other), []);
     assert!(view.toast.as_ref().unwrap().text.contains("does nothing here"));
@@ -133,6 +143,7 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
         assert_eq!(view.handle_input(&model, KeyInput::Burst(text.into())), None);
         assert!(view.windows.is_empty() && view.toast.as_ref().unwrap().text.contains("pasted text does nothing"));
     }
+
     press(&mut view, &model, Key::Char(':'));
     assert_eq!(view.handle_input(&model, KeyInput::Burst("kill p\n".into())), None);
     assert_eq!(
@@ -140,6 +151,7 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
             .map(|window: &CommandWindow| window.input.text.as_str()),
         Some("kill p")
     );
+
     assert_eq!(
         press(&mut view, &model, Key::Enter),
         [Intent::Command("kill p".parse().unwrap())]
@@ -173,37 +185,42 @@ fn the_console_gets_what_its_fonts_have() {
 /// What a beginner can't know is in the glossary, in complete sentences.
 #[test]
 fn words_on_the_screen_are_explained() {
-    use replab::ui::glossary::{TEXT, terms};
+    use replab_ui::glossary::{TEXT, terms};
     let entries = TEXT.lines().filter(|line| line.starts_with("- "));
     assert_eq!(
         terms().count(),
         entries.count(),
         "a line of docs/glossary.md is no entry"
     );
+
     for term in terms() {
         let sentences: Vec<&str> = term
             .meaning
             .split(['.', ';', ':'])
             .filter(|s| !s.trim().is_empty())
             .collect();
+
         assert!(
             term.meaning.ends_with('.') && term.meaning.matches(". ").count() < 3,
             "{term:?}"
         );
         assert!(sentences.iter().all(|s| s.split_whitespace().count() <= 20), "{term:?}");
     }
+
     let words: Vec<&str> = terms().flat_map(|term| term.word.split(", ")).collect();
     let of_the_manual = "primary, standby, WAL, LSN, timeline, replication slot, quorum, failover, switchover, fencing";
     let of_panels = "streaming, catchup, disconnected, diverged, behind, idle, sync, potential, async, reserved, extended, \
                      unreserved, last known, heartbeat, synchronous_commit, asynchronous, acked, warned, unknown, lost, stranded";
     let of_columns = "newest, not arrived, missing, errors, no row, origin differs, stale, lacks, oldest, back, 99% see it, p50, p99, max, \
                       tried, failed, pending, present, median, near, expected, trips, 1 down, unseen, per row, abroad, at risk";
+
     for wanted in [of_the_manual, of_panels, of_columns]
         .iter()
         .flat_map(|words| words.split(", "))
     {
         assert!(words.contains(&wanted), "{wanted} is not explained");
     }
+
     // Tab goes there and back; a search looks through keys and words.
     let model = crate::support::models::loaded();
     let mut view = View {
@@ -224,6 +241,7 @@ fn words_on_the_screen_are_explained() {
     for c in "strand".chars() {
         press(&mut view, &model, Key::Char(c));
     }
+
     let found = drawn(&view);
     assert!(
         found.contains("read every node") && found.contains("• stranded: "),
@@ -231,11 +249,11 @@ fn words_on_the_screen_are_explained() {
     );
 }
 
-/// Metrics that grow while two primaries write carry a timestamp. Our explanation of a stall comes first, and no commit waits on a server that
-/// is down.
+/// Metrics that grow while two primaries write carry a timestamp. Our explanation of a stall comes first, and no commit
+/// waits on a server that is down.
 #[test]
 fn write_metrics_name_their_time_and_server() {
-    use replab::model::work::verdict::SplitBrainSide;
+    use replab_model::work::verdict::SplitBrainSide;
     let mut model = crate::support::models::split_brain();
     let v = model.groups[0].verification.as_mut().unwrap();
     v.sides = [
@@ -261,20 +279,22 @@ fn write_metrics_name_their_time_and_server() {
     );
     let drawn = picture(
         &crate::support::models::killed(),
-        &replab::ui::View {
-            focus: replab::ui::Panel::Commits,
+        &replab_ui::View {
+            focus: replab_ui::Panel::Commits,
             zoom: true,
             ..view()
         },
         (160, 45),
     );
+
     assert!(
         drawn.contains("p is down. The commits that waited there got no answer."),
         "{drawn}"
     );
 }
 
-/// The lesson itself explains a refusal of its own action, so the top of the screen is unchanged. Other refusals are shown in full.
+/// The lesson itself explains a refusal of its own action, so the top of the screen is unchanged. Other refusals are
+/// shown in full.
 #[test]
 fn a_lessons_own_refusal_covers_nothing() {
     let why = "s1 refused: cannot execute CREATE TABLE in a read-only transaction (SQLSTATE 25006), and so on to the end of it all, with words enough for another line";
@@ -304,6 +324,7 @@ fn essentials_are_not_truncated_on_small_screens() {
         let drawn = picture(&model, &view(), (80, 24));
         assert!(drawn.contains(legend), "{drawn}");
     }
+
     // On the border of a box what doesn't fit goes whole.
     let mut model = crate::support::models::links();
     model.shared.script = crate::support::models::lesson().shared.script.clone();
@@ -334,12 +355,14 @@ fn essentials_are_not_truncated_on_small_screens() {
     let drawn = picture(&model, &view(), (80, 24));
     assert!(drawn.contains("… (last known)"), "{drawn}");
     let mut model = crate::support::models::split_brain();
+
     for command in ["cut p s1", "slow s1 s2 80ms", "refuse client p"] {
         let command: Command = command.parse().unwrap();
         let (link_fault, which) = command.link_fault().unwrap();
         let pairs = which.directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, link_fault);
     }
+
     let drawn = picture(&model, &view(), (80, 24));
     let status = drawn.lines().nth(1).unwrap();
     assert!(

@@ -1,19 +1,19 @@
 //! The archive on the timeline.
 
 use insta::assert_snapshot;
-use replab::model::archive::listing::{StoreListing, StoredBackup};
-use replab::model::archive::segment::Segment;
-use replab::model::incident::archive::ArchiveLanes;
-use replab::model::incident::lanes::LaneState;
-use replab::model::lab::messages::{Msg, OpOutput};
-use replab::model::nodes::recovery::RecoveryTarget;
-use replab::model::nodes::sample::{Observation, Role, Sample};
-use replab::model::nodes::setup::{DataCopy, Setup};
-use replab::model::restore::{BackupContents, CopyReading, RestoreOutput};
-use replab::model::work::ledger::WriteIds;
-use replab::model::{Lab, Lsn};
-use replab::report::{Report, ReportFormat};
-use replab::ui::view::Panel;
+use replab_model::archive::listing::{StoreListing, StoredBackup};
+use replab_model::archive::segment::Segment;
+use replab_model::incident::archive::ArchiveLanes;
+use replab_model::incident::lanes::LaneState;
+use replab_model::lab::messages::{Msg, OpOutput};
+use replab_model::nodes::recovery::RecoveryTarget;
+use replab_model::nodes::sample::{Observation, Role, Sample};
+use replab_model::nodes::setup::{DataCopy, Setup};
+use replab_model::restore::{BackupContents, CopyReading, RestoreOutput};
+use replab_model::work::ledger::WriteIds;
+use replab_model::{Lab, Lsn};
+use replab_report::{Report, ReportFormat};
+use replab_ui::view::Panel;
 
 use super::story::{Story, failover};
 use super::{at_panel, both, zoomed};
@@ -93,6 +93,7 @@ impl Archived {
             value: "0/32".into(),
             action: "pause".into(),
         };
+
         let copy = Some(DataCopy {
             rewound: false,
             started: "noon 0/100000".into(),
@@ -103,11 +104,13 @@ impl Archived {
             recovery_target: has_target.then_some(target),
             ..Setup::default()
         };
+
         let (role, timeline) = if has_target {
             (Role::Standby, 1)
         } else {
             (Role::Primary, 2)
         };
+
         let seen = Sample {
             setup: Some(setup),
             replay_paused: has_target,
@@ -131,7 +134,8 @@ impl Archived {
 
     /// The states that a diagram of so many columns shows in a lane.
     fn states(&self, lane: &str, columns: usize) -> Vec<LaneState> {
-        let (model, log) = (self.model().first_group(), &self.model().groups[0].incidents);
+        let model = self.model().first_group();
+        let log = &self.model().groups[0].incidents;
         let lanes = ArchiveLanes::new(model, log);
         let diagram = log.diagram_with_archive(&lanes, log.incidents.last(), None, columns, 9);
         let row = diagram.rows.iter().find(|row| row.owner.name() == lane).unwrap();
@@ -172,6 +176,7 @@ fn hole_is_shown_with_the_writes_that_a_restore_lacks() {
             "{columns}"
         );
     }
+
     both("archive_hole", lab.model(), &at_panel(Panel::Timeline));
     let page = ReportFormat::Html.render(&Report::from_lab(lab.model()), lab.model());
     for part in [
@@ -196,10 +201,8 @@ fn report_has_the_archive_the_backups_and_the_restores() {
     assert_snapshot!("archive_report_json", serde_json::to_string_pretty(&fields).unwrap());
     let text = ReportFormat::Markdown.render(&report, lab.model());
     assert!(text.contains("the restored copy r lacked "), "{text}");
-    let (from, to) = (
-        text.find("## The WAL archive").unwrap(),
-        text.find("## What happened").unwrap(),
-    );
+    let from = text.find("## The WAL archive").unwrap();
+    let to = text.find("## What happened").unwrap();
     assert_snapshot!("archive_report_markdown", text[from..to].to_owned());
 }
 

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use fastrand::Rng;
+use replab_model::Stamp;
+use replab_model::basics::time_axis::TimeAxis;
+use replab_model::incident::acks::{AckLog, MAX_BATCHES};
+use replab_model::incident::diagram::Diagram;
+use replab_model::incident::lanes::{LaneState, MAX_SPANS};
+use replab_model::nodes::sample::NodeState;
+use replab_model::work::ledger::{IdRange, WriteIds};
+use replab_ui::Panel;
+
 use super::story::Story;
 use super::zoomed;
-use fastrand::Rng;
-use replab::model::Stamp;
-use replab::model::basics::time_axis::TimeAxis;
-use replab::model::incident::acks::{AckLog, MAX_BATCHES};
-use replab::model::incident::diagram::Diagram;
-use replab::model::incident::lanes::{LaneState, MAX_SPANS};
-use replab::model::nodes::sample::NodeState;
-use replab::model::work::ledger::{IdRange, WriteIds};
-use replab::ui::Panel;
 
 #[test]
 fn axis_covers_its_period_with_evenly_spaced_round_ticks() {
@@ -26,18 +27,21 @@ fn axis_covers_its_period_with_evenly_spaced_round_ticks() {
             rng.usize(8..20),
         );
         let axis = TimeAxis::covering(from, to, columns, apart);
-        let (first, last) = (axis.column(from).expect("from"), axis.column(to).expect("to"));
+        let first = axis.column(from).expect("from");
+        let last = axis.column(to).expect("to");
         assert!(
             length < 1_000_000 || (last - first + 2) * 8 >= columns * 7,
             "seed {seed}: it wastes the width"
         );
         let ticks: Vec<(usize, Stamp)> = axis.ticks().collect();
+
         for (column, at) in &ticks {
             assert!(
                 axis.column(*at) == Some(*column) && at.0.is_multiple_of(1_000_000),
                 "seed {seed}"
             );
         }
+
         let steps: Vec<_> = ticks
             .windows(2)
             .map(|two| (two[1].0 - two[0].0, two[1].1.us_since(two[0].1)))
@@ -49,6 +53,7 @@ fn axis_covers_its_period_with_evenly_spaced_round_ticks() {
         let period = axis.period();
         let ends = [period.start, Stamp(period.end.0 - 1), period.end].map(|at| axis.column(at));
         assert_eq!(ends, [Some(0), Some(columns - 1), None], "seed {seed}");
+
         // Scrolling moves all moments by the same number of columns.
         let by = rng.u64(0..=length);
         let later = TimeAxis::covering(Stamp(from.0 + by), Stamp(to.0 + by), columns, apart);
@@ -68,16 +73,23 @@ fn axis_covers_its_period_with_evenly_spaced_round_ticks() {
 fn ack_log_is_bounded_counts_exactly_and_is_exact_at_events() {
     for seed in 0..20 {
         let mut rng = Rng::with_seed(seed);
-        let (clients, batches) = (rng.u32(1..12), rng.u64(100..6_000));
-        let (first, last) = (rng.u64(0..batches / 2), rng.u64(batches / 2..batches));
+        let clients = rng.u32(1..12);
+        let batches = rng.u64(100..6_000);
+        let first = rng.u64(0..batches / 2);
+        let last = rng.u64(batches / 2..batches);
         let time = |batch: u64| Stamp(batch * 20_000);
+
         // Half of the losses begin and end at an event.
         let events = if seed % 2 == 0 {
             vec![time(first), time(last)]
         } else {
             Vec::new()
         };
-        let (mut log, mut next, mut missing, mut count) = (AckLog::default(), BTreeMap::new(), WriteIds::new(), 0);
+        let mut log = AckLog::default();
+        let mut next = BTreeMap::new();
+        let mut missing = WriteIds::new();
+        let mut count = 0;
+
         for batch in 0..batches {
             let mut ranges = Vec::new();
             for client in rng.u32(0..clients)..clients {
@@ -92,24 +104,26 @@ fn ack_log_is_bounded_counts_exactly_and_is_exact_at_events() {
                     missing.entry(client).or_default().insert(range.first, range.last);
                     count += range.count();
                 }
+
                 ranges.push(range);
             }
+
             log.record(time(batch), ranges, || {
                 events.iter().copied().filter(|at| *at <= time(batch)).collect()
             });
             assert!(log.batch_count() <= MAX_BATCHES, "seed {seed}");
         }
+
         let [period] = log.periods_of(&missing)[..] else {
             panic!("seed {seed}: {:?}", log.periods_of(&missing))
         };
+
         assert!(
             period.writes == count && period.from <= time(first) && period.to >= time(last),
             "seed {seed}"
         );
-        let (excess, whole) = (
-            time(first).us_since(period.from) + period.to.us_since(time(last)),
-            time(batches).0,
-        );
+        let excess = time(first).us_since(period.from) + period.to.us_since(time(last));
+        let whole = time(batches).0;
         assert!(
             excess <= if events.is_empty() { whole / 20 } else { 0 },
             "seed {seed}: {excess} of {whole} µs"
@@ -134,11 +148,20 @@ fn check_diagram(diagram: &Diagram, seed: u64) {
             );
         }
     }
+
     let mut taken = BTreeMap::new();
-    for (n, placed) in diagram.place_brackets(3, 1).iter().enumerate() {
-        for column in placed.bracket.columns.clone().chain(placed.label_columns.clone()) {
-            let owner = *taken.entry((placed.row, column)).or_insert(n);
-            assert!(owner == n && column < diagram.axis.columns(), "seed {seed}: {placed:?}");
+    for (n, positioned) in diagram.lay_out_brackets(3, 1).iter().enumerate() {
+        for column in positioned
+            .bracket
+            .columns
+            .clone()
+            .chain(positioned.label_columns.clone())
+        {
+            let owner = *taken.entry((positioned.row, column)).or_insert(n);
+            assert!(
+                owner == n && column < diagram.axis.columns(),
+                "seed {seed}: {positioned:?}"
+            );
         }
     }
 }
@@ -147,7 +170,8 @@ fn check_diagram(diagram: &Diagram, seed: u64) {
 fn lanes_follow_the_nodes_through_random_faults() {
     let mut losses = 0;
     for seed in 0..25 {
-        let (mut rng, mut story) = (Rng::with_seed(seed), Story::new(3));
+        let mut rng = Rng::with_seed(seed);
+        let mut story = Story::new(3);
         for _ in 0..10 {
             let node = ["p", "s1", "s2", "s3"][rng.usize(0..4)];
             match rng.u8(0..9) {
@@ -159,8 +183,10 @@ fn lanes_follow_the_nodes_through_random_faults() {
                 _ => story.promote(node),
             };
             story.run(1).verify();
-            let (lab, group) = (&story.lab.model, &story.lab.model.groups[0]);
+            let lab = &story.lab.model;
+            let group = &story.lab.model.groups[0];
             let log = &group.incidents;
+
             for (node, lane) in group.nodes.iter().zip(&log.lanes) {
                 let is = [LaneState::Down, LaneState::Frozen, LaneState::Primary].map(|state| lane.state() == state);
                 assert_eq!(
@@ -169,6 +195,7 @@ fn lanes_follow_the_nodes_through_random_faults() {
                     "seed {seed}: {lane:?}"
                 );
             }
+
             assert!(
                 log.lanes
                     .iter()
@@ -181,6 +208,7 @@ fn lanes_follow_the_nodes_through_random_faults() {
             losses += log.losses.len();
         }
     }
+
     assert!(losses > 10, "{losses}");
 }
 
@@ -193,6 +221,7 @@ fn lanes_are_bounded() {
             .set_state("s1", NodeState::Exited(None));
         story.lab.wait_ms(400_000);
     }
+
     let log = &story.lab.model.groups[0].incidents;
     assert_eq!(
         (log.lanes[1].spans.len(), log.lanes[1].state()),

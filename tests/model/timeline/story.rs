@@ -1,13 +1,15 @@
-//! A simulated cluster whose one client writes every 50 ms. A node's WAL position grows by the same amount for each write that it has.
+//! A simulated cluster whose one client writes every 50 ms. A node's WAL position grows by the same amount for each
+//! write that it has.
 
 use std::collections::BTreeMap;
 
+use replab_model::lab::messages::{InFlight, Msg, OpOutput, WriterPulse};
+use replab_model::nodes::sample::{NodeState, Role, Sample, SenderRow};
+use replab_model::work::ledger::{Ack, IdRange, WriteIds};
+use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::{Lsn, Node, NodeName, Stamp};
+
 use crate::support::simulated::{Lab, name, sample, sender, standby};
-use replab::model::lab::messages::{InFlight, Msg, OpOutput, WriterPulse};
-use replab::model::nodes::sample::{NodeState, Role, Sample, SenderRow};
-use replab::model::work::ledger::{Ack, IdRange, WriteIds};
-use replab::model::work::node_rows::{ClusterReading, NodeReading};
-use replab::model::{Lsn, Node, NodeName, Stamp};
 
 pub struct Story {
     pub lab: Lab,
@@ -86,17 +88,20 @@ impl Story {
             first: seq,
             last: seq,
         };
+
         let Some(target) = target else {
             if self.waiting_since.take().is_some() {
                 self.lab.msg(Msg::Wrote(vec![(range(self.sent), Ack::Unknown)]));
             }
             return;
         };
+
         if self.waiting_since.is_none() && !is_paused {
             (self.sent, self.waiting_since) = (self.sent + 1, Some(self.lab.at));
             self.lab.msg(Msg::Tried(vec![range(self.sent)]));
             self.rows.get_mut(&target).unwrap().push(self.sent);
         }
+
         let copies: Vec<Node> = self
             .nodes()
             .into_iter()
@@ -105,6 +110,7 @@ impl Story {
         for node in &copies {
             self.rows.insert(node.name.clone(), self.rows[&target].clone());
         }
+
         if !(self.is_synchronous && copies.is_empty()) && self.waiting_since.take().is_some() {
             self.commits += 1;
             self.lab.msg(Msg::Wrote(vec![(range(self.sent), Ack::Acked)]));
@@ -117,10 +123,14 @@ impl Story {
             seq: self.sent,
             age_us: self.lab.at - since,
         };
-        let (commits, waiting) = (std::mem::take(&mut self.commits), self.waiting_since.map(flight));
+        let commits = std::mem::take(&mut self.commits);
+        let waiting = self.waiting_since.map(flight);
         let latency = |us| (commits > 0).then_some(us);
-        let (p50_us, p99_us, max_us) = (latency(900), latency(4_000), latency(5_000));
-        let (waiting, interval_us) = (waiting.into_iter().collect(), 250_000);
+        let p50_us = latency(900);
+        let p99_us = latency(4_000);
+        let max_us = latency(5_000);
+        let waiting = waiting.into_iter().collect();
+        let interval_us = 250_000;
         let pulse = WriterPulse {
             interval_us,
             commits,
@@ -135,9 +145,8 @@ impl Story {
     }
 
     fn sample_all(&mut self) {
-        let (nodes, wal) = (self.nodes(), |node: &Node| {
-            self.bytes_per_write * (1 + self.rows[&node.name].len() as u64)
-        });
+        let nodes = self.nodes();
+        let wal = |node: &Node| self.bytes_per_write * (1 + self.rows[&node.name].len() as u64);
         let sample_of = |node: &Node| match self.timelines.get(&node.name) {
             Some(&timeline) => {
                 let listed = nodes
@@ -155,6 +164,7 @@ impl Story {
             }
             None => standby(wal(node)),
         };
+
         let samples: Vec<_> = nodes
             .iter()
             .filter(|node| node.is_running())
@@ -194,15 +204,14 @@ impl Story {
     }
 
     pub fn promote(&mut self, node: &str) -> &mut Self {
-        let (timeline, fork) = (
-            self.timelines.len() as u32 + 1,
-            self.bytes_per_write * (1 + self.rows[node].len() as u64),
-        );
+        let timeline = self.timelines.len() as u32 + 1;
+        let fork = self.bytes_per_write * (1 + self.rows[node].len() as u64);
         let output = OpOutput::Promoted {
             timeline,
             fork: Some(Lsn(fork)),
             names: String::new(),
         };
+
         if self.command_with(&format!("promote {node}"), output) {
             self.timelines.insert(name(node), timeline);
             self.is_synchronous = false;
@@ -218,6 +227,7 @@ impl Story {
                 system_identifier: 7,
                 marker: Some("lab".into()),
             };
+
             (
                 node.name.clone(),
                 if node.is_running() {

@@ -1,16 +1,17 @@
 //! A command issued right after another one is validated against a sufficiently recent sample.
 
+use replab_model::basics::ids::OpId;
+use replab_model::commands::action::Action;
+use replab_model::failover::election::PollAnswer;
+use replab_model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutcome, OpOutput};
+use replab_model::nodes::sample::{NodeState, Sample};
+use replab_model::nodes::sql_result::SqlResult;
+use replab_model::work::ledger::WriteIds;
+use replab_model::work::node_rows::{ClusterReading, NodeReading};
+use replab_model::{ExactStep, Lsn};
+
 use super::{row, two_primaries};
 use crate::support::simulated::{Lab, name, primary_with_rule, sender, standby};
-use replab::model::basics::ids::OpId;
-use replab::model::commands::action::Action;
-use replab::model::failover::election::PollAnswer;
-use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutcome, OpOutput};
-use replab::model::nodes::sample::{NodeState, Sample};
-use replab::model::nodes::sql_result::SqlResult;
-use replab::model::work::ledger::WriteIds;
-use replab::model::work::node_rows::{ClusterReading, NodeReading};
-use replab::model::{ExactStep, Lsn};
 
 /// p has switched over to s1 and follows it, according to the operation's result; no sample has arrived since.
 fn handed_over() -> Lab {
@@ -47,6 +48,7 @@ fn immediate_switchback_waits_for_a_sample() {
         "{}",
         lab.last_message()
     );
+
     lab.observe(
         "p",
         Sample {
@@ -122,13 +124,13 @@ fn rejoined_node_is_not_rejoined_twice() {
         },
     );
     lab.command("rejoin p");
-    let back = replab::model::failover::lineage::Rejoined {
-        method: replab::model::failover::lineage::RejoinedBy::Straight,
+    let back = replab_model::failover::lineage::Rejoined {
+        method: replab_model::failover::lineage::RejoinedBy::Straight,
         fallback_reason: None,
         source: name("s1"),
         fork: None,
         end: None,
-        only: Ok(WriteIds::new()),
+        discarded_rows: Ok(WriteIds::new()),
     };
     lab.complete_last(OpOutput::Rejoined(back));
     assert_eq!(lab.command("rejoin p"), []);
@@ -139,6 +141,7 @@ fn rejoined_node_is_not_rejoined_twice() {
             ..standby(100)
         },
     );
+
     let s1 = Sample {
         timeline: 2,
         senders: vec![row("p", "async", 1)],
@@ -240,6 +243,7 @@ fn deferred_command_is_not_in_progress() {
         assert_eq!(lab.model.first_group().active_commands().count(), 0, "{command}");
         lab
     };
+
     // No node is being promoted: what was read is evaluated.
     let mut lab = put_off("promote s1");
     assert!(!lab.model.first_group().is_promoting());
@@ -252,6 +256,7 @@ fn deferred_command_is_not_in_progress() {
         };
         (name(node), read)
     };
+
     lab.complete_last(OpOutput::Verified(ClusterReading {
         nodes: [rows("p"), rows("s1"), rows("s2")].into(),
         ..ClusterReading::default()
@@ -260,16 +265,18 @@ fn deferred_command_is_not_in_progress() {
         lab.model.first_group().verification.as_ref().map(|v| v.verdict.word()),
         Some("sound")
     );
+
     // A node that goes down is treated as having failed on its own.
     let mut lab = put_off("rejoin p");
     assert_eq!(lab.model.first_group().pending_start_of(&name("p")), None);
     assert_eq!(
-        replab::chaos::repair::next_repair_command(lab.model.first_group(), 9_000),
+        replab_chaos::repair::next_repair_command(lab.model.first_group(), 9_000),
         None,
         "and yet it isn't ordered twice"
     );
     lab.state("p", NodeState::Exited(Some(1)));
     assert_eq!(lab.last_message(), "p went down unexpectedly (exit code 1)");
+
     // Others aren't refused for its sake; its own turn comes with the sample.
     let mut lab = put_off("switchover p");
     lab.observe(
@@ -280,6 +287,7 @@ fn deferred_command_is_not_in_progress() {
             ..primary_with_rule("")
         },
     );
+
     lab.observe(
         "s2",
         Sample {
@@ -287,6 +295,7 @@ fn deferred_command_is_not_in_progress() {
             ..standby(100)
         },
     );
+
     assert!(
         runs(&lab.command("switchover s2"), |action| matches!(
             action,
@@ -295,6 +304,7 @@ fn deferred_command_is_not_in_progress() {
         "{}",
         lab.last_message()
     );
+
     lab.observe(
         "p",
         Sample {
@@ -302,6 +312,7 @@ fn deferred_command_is_not_in_progress() {
             ..standby(100)
         },
     );
+
     assert!(
         lab.logged("switchover p: `switchover s2` is in progress"),
         "{}",
@@ -342,6 +353,7 @@ fn reads_move_to_the_freshest_standby() {
     lab.observe("p", seen(90));
     lab.observe("s1", standby(90));
     lab.observe("s2", standby(100));
+
     for (route, nodes) in [("standbys", &["s1", "s2"][..]), ("freshest", &["s2"])] {
         lab.command(&format!("readers 2 at 10/s from {route}"));
         assert_eq!(
@@ -358,7 +370,8 @@ fn command_lists_its_steps() {
     lab.command("kill s1");
     let asked = lab.model.shared.journal.total_entries_written() - 1;
     let killed = ExactStep::Engine("docker kill replab-x-s1".to_owned());
-    let (id, steps) = (OpId(lab.model.shared.next_op - 1), vec![killed.clone()]);
+    let id = OpId(lab.model.shared.next_op - 1);
+    let steps = vec![killed.clone()];
     lab.msg(Msg::Done(
         id,
         OpOutcome {

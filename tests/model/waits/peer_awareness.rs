@@ -1,10 +1,11 @@
 //! What the other side of a link can know.
 
+use replab_model::lab::messages::OpOutput;
+use replab_model::nodes::sample::Sample;
+
 use super::row;
 use super::two_primaries;
 use crate::support::simulated::{Lab, primary_with_rule};
-use replab::model::lab::messages::OpOutput;
-use replab::model::nodes::sample::Sample;
 
 /// A peer is reported to know something only if the information can reach it.
 #[test]
@@ -147,6 +148,7 @@ fn standby_dropped_behind_a_cut_is_unaware() {
             ..primary_with_rule("")
         },
     );
+
     assert_eq!(
         lab.last_message(),
         "p gave up on s1 and closed the connection; behind the cut s1 isn't notified"
@@ -175,6 +177,7 @@ fn a_fenced_primary_leaves_only_those_that_run() {
         for action in actions {
             lab.command_ok(action);
         }
+
         lab.last_message()
     };
     let only = "p is fenced: s1 is the only running primary.";

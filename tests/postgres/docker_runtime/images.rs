@@ -2,21 +2,22 @@
 
 use std::time::{Duration, Instant};
 
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeState;
+use replab_runtime::docker::{self, ImageChoice};
+use replab_runtime::{DataOrigin, NodeFile, NodePath, Power as _, Provision as _, RuntimeEvent};
+use tokio::sync::mpsc;
+
 use super::reconnect::behind_proxy;
 use super::{Lab, assert_confined, name, query};
 use crate::support::images::engine_or_skip;
-use replab::model::NodeName;
-use replab::model::nodes::sample::NodeState;
-use replab::runtime::docker::{self, ImageChoice};
-use replab::runtime::{DataOrigin, NodeFile, NodePath, Power as _, Provision as _, RuntimeEvent};
-
-use tokio::sync::mpsc;
 
 /// The recipe's own check: what the official image guarantees, and that this one is of the present recipe.
 async fn image_keeps_the_contract(major: u32) {
     let Some((engine, image)) = engine_or_skip(major).await else {
         return;
     };
+
     let mut check = tokio::process::Command::new("bash");
     check
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/assets/image/check.sh"))
@@ -30,6 +31,7 @@ async fn image_keeps_the_contract(major: u32) {
         String::from_utf8_lossy(&out.stdout),
         String::from_utf8_lossy(&out.stderr)
     );
+
     assert!(
         out.status.success() && reported.contains(" kept, 0 broken"),
         "{reported}"
@@ -37,31 +39,32 @@ async fn image_keeps_the_contract(major: u32) {
     println!("{}", reported.lines().last().unwrap_or_default());
 }
 
-#[tokio::test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 async fn the_image_of_17_keeps_the_contract() {
     image_keeps_the_contract(17).await;
 }
 
-#[tokio::test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 async fn the_image_of_18_keeps_the_contract() {
     image_keeps_the_contract(18).await;
 }
 
-#[tokio::test]
+#[lab_test]
 #[ignore = "long: the extended suite runs it"]
 async fn the_image_of_19_keeps_the_contract() {
     image_keeps_the_contract(19).await;
 }
 
 /// Its connections stay open, and nothing comes through them: only the pings can detect it.
-#[tokio::test(flavor = "multi_thread")]
+#[lab_test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn hung_engine_is_reported_in_time() {
     let Some((engine, image)) = engine_or_skip(18).await else {
         return;
     };
+
     let (mut lab, mut proxy, p) = behind_proxy(&engine, &image).await;
     let mut first = Duration::MAX;
     for _ in 0..3 {
@@ -75,16 +78,18 @@ async fn hung_engine_is_reported_in_time() {
         lab.until(|event| *event == RuntimeEvent::Engine(None)).await;
         lab.until_state(&p, NodeState::Running).await;
     }
+
     // The screen needs a moment of its two seconds, too. The best of three: other tests start servers meanwhile.
     assert!(first < Duration::from_millis(1_800), "too late: {first:?}");
     lab.runtime.destroy_all().await.expect("all gone");
 }
 
-#[tokio::test]
+#[lab_test]
 async fn unreachable_registry_fails_fast() {
     let Some((engine, _)) = engine_or_skip(17).await else {
         return;
     };
+
     let choice = ImageChoice {
         explicit: Some("127.0.0.1:1/nothing".into()),
         major: 17,
@@ -99,7 +104,7 @@ async fn unreachable_registry_fails_fast() {
     assert_eq!(docker::find_image(&engine, &choice).await.expect("asked"), None);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[lab_test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn template_builder_is_confined() {
     let Some((engine, image)) = engine_or_skip(18).await else {
@@ -113,12 +118,13 @@ async fn template_builder_is_confined() {
 }
 
 /// Killed while it asks an image for its version, replab leaves a container: confined, and there for `clean` to find.
-#[tokio::test(flavor = "multi_thread")]
+#[lab_test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn version_probe_is_confined_and_cleanable() {
     let Some((engine, image)) = engine_or_skip(18).await else {
         return;
     };
+
     let mut lab = Lab::new(&engine, &image, &engine);
     let (id, name) = lab.slow_image(&image.id).await;
     let choice = ImageChoice {
@@ -145,12 +151,13 @@ async fn version_probe_is_confined_and_cleanable() {
 }
 
 /// Another program may take a node's port between its choice and its start; and nodes that are made at once share none.
-#[tokio::test(flavor = "multi_thread")]
+#[lab_test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn taken_port_is_replaced() {
     let Some((engine, image)) = engine_or_skip(17).await else {
         return;
     };
+
     let mut lab = Lab::new(&engine, &image, &engine);
     lab.prepare().await;
     let nodes: Vec<NodeName> = ["p", "s1", "s2", "s3"].map(name).into();

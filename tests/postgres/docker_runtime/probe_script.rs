@@ -17,7 +17,7 @@ fn exit_code(script: &str) -> Option<i32> {
 }
 
 /// A connection to a closed port is detected, however it got there, and nothing is detected without one.
-#[test]
+#[lab_test]
 fn watch_script_detects_refused_connections() {
     if !require(
         exit_code("ip link set lo up") == Some(0),
@@ -25,9 +25,11 @@ fn watch_script_detects_refused_connections() {
     ) {
         return;
     }
+
     let watch = |command: &str| exit_code(&format!("ip link set lo up && {{ {command} & }}\n{WATCH}"));
     let connect = "bash -c ': </dev/tcp/127.0.0.1/5432'";
     assert_eq!(watch(connect), REACHED);
+
     // Simulates a busy machine.
     assert_eq!(watch(&format!("sleep 1.5; {connect}")), REACHED);
     assert_eq!(watch("true"), NOT_REACHED);

@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use replab_model::NodeName;
+use replab_model::nodes::sample::NodeState;
+use replab_runtime::docker::{self, Engine};
+use replab_runtime::{Power as _, Provision as _, RuntimeEvent};
+
 use super::{Lab, name};
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::images::engine_or_skip;
-use replab::model::NodeName;
-use replab::model::nodes::sample::NodeState;
-use replab::runtime::docker::{self, Engine};
-use replab::runtime::{Power as _, Provision as _, RuntimeEvent};
 
 /// A lab with p running, and the proxy to its engine.
 pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab, EngineProxy, NodeName) {
@@ -25,12 +26,13 @@ pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab
     (lab, proxy, p)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[lab_test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn lost_engine_is_reported_and_states_refresh_afterwards() {
     let Some((engine, image)) = engine_or_skip(17).await else {
         return;
     };
+
     let (mut lab, mut proxy, p) = behind_proxy(&engine, &image).await;
     let away = |event: &RuntimeEvent| matches!(event, RuntimeEvent::Engine(Some(_)));
     for answers in [true, false] {
@@ -39,6 +41,7 @@ async fn lost_engine_is_reported_and_states_refresh_afterwards() {
         if !answers {
             proxy.open(false);
         }
+
         lab.until(away).await;
         println!("a lost engine was reported after {:?}", cut.elapsed());
         assert!(cut.elapsed() < Duration::from_secs(2), "too late: {:?}", cut.elapsed());
@@ -49,6 +52,7 @@ async fn lost_engine_is_reported_and_states_refresh_afterwards() {
                 .await
                 .expect("killed meanwhile");
         }
+
         proxy.open(true);
         lab.until(|event| *event == RuntimeEvent::Engine(None)).await;
         let now = if answers {
@@ -58,6 +62,7 @@ async fn lost_engine_is_reported_and_states_refresh_afterwards() {
         };
         lab.until_state(&p, now).await;
     }
+
     lab.runtime.start(&p).await.expect("started");
     lab.until_state(&p, NodeState::Running).await;
     lab.runtime.destroy_all().await.expect("all gone");

@@ -1,10 +1,12 @@
 //! Node states and files in a container lab.
 
+use std::time::Duration;
+
+use replab_model::nodes::sample::NodeState;
+use replab_runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
+
 use super::job;
 use super::{Lab, TIMEOUT, name, query};
-use replab::model::nodes::sample::NodeState;
-use replab::runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
-use std::time::Duration;
 
 pub(super) async fn states_are_reported(lab: &mut Lab) {
     let s1 = name("s1");
@@ -45,6 +47,7 @@ pub(super) async fn states_are_reported(lab: &mut Lab) {
     assert_eq!(again, 1, "old lines came again: {seen:?}");
     lab.runtime.stop(&s1, TIMEOUT).await.expect("stopped");
     lab.until_state(&s1, NodeState::Exited(Some(0))).await;
+
     // A stop straight after the start isn't lost, though the server can't hear yet.
     lab.runtime.start(&s1).await.expect("started");
     lab.runtime.stop(&s1, TIMEOUT).await.expect("stopped");
@@ -61,17 +64,20 @@ pub(super) async fn files_round_trip(lab: &Lab) {
         NodePath::Data("standby.signal".into()),
         NodePath::Data("d/e.conf".into()),
     ];
+
     let files = [
         file(paths[0].clone(), "a:b\n"),
         file(paths[1].clone(), ""),
         file(paths[2].clone(), "x"),
     ];
+
     for node in [&s1, &name("p")] {
         lab.runtime.write_files(node, &files).await.expect("put");
         for NodeFile { path, text } in &files {
             assert_eq!(lab.runtime.read(node, path).await.expect("read").as_ref(), Some(text));
         }
     }
+
     let missing = lab.runtime.read(&s1, &NodePath::Data("none".into())).await;
     assert_eq!(missing.expect("read"), None);
     let summary = job(

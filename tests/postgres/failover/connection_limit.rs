@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use crate::support::harness::{Harness, name};
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::pg::sql::{CONTROL_ROLE, DATABASE};
-use replab::runtime::Runtime;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_pg::sql::{CONTROL_ROLE, DATABASE};
 use tokio_postgres::{Client, NoTls};
 
+use crate::support::harness::{Harness, name};
+
 /// Takes every session that the server has left.
-async fn fill<R: Runtime>(harness: &Harness<R>, node: &str) -> Vec<Client> {
+async fn fill(harness: &Harness, node: &str) -> Vec<Client> {
     let address = harness
         .session
         .context
@@ -26,6 +26,7 @@ async fn fill<R: Runtime>(harness: &Harness<R>, node: &str) -> Vec<Client> {
         .dbname(DATABASE);
     config.password(harness.session.context.passwords.control.reveal());
     let mut clients = Vec::new();
+
     loop {
         match config.connect(NoTls).await {
             Ok((client, connection)) => {
@@ -38,7 +39,7 @@ async fn fill<R: Runtime>(harness: &Harness<R>, node: &str) -> Vec<Client> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_primary_counts_as_alive() {
     let quiet = WriterPlan {
         paused: true,
@@ -50,6 +51,7 @@ async fn a_full_primary_counts_as_alive() {
     for setting in ["max_connections = 20", "superuser_reserved_connections = 0"] {
         harness.command(&format!("file p postgresql.conf {setting}")).await;
     }
+
     harness.command("restart p").await;
     let clients = fill(&harness, "p").await;
     assert!(clients.len() > 5, "{}", clients.len());
@@ -59,10 +61,11 @@ async fn a_full_primary_counts_as_alive() {
             m.shared.journal.entries().any(|e| e.text.starts_with("p is full"))
         })
         .await;
+
     // Twice its timeout.
     harness
         .during(tokio::time::sleep(Duration::from_secs(2)), |m| {
-            assert!(m.handovers.is_empty())
+            assert!(m.handovers.is_empty());
         })
         .await;
     harness.command("kill p").await;

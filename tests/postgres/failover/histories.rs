@@ -1,15 +1,14 @@
 //! Two primaries, and two histories.
 
+use replab_model::Model;
+use replab_model::failover::lineage::RejoinedBy;
+use replab_model::work::ledger::count;
+
 use super::{
     assert_refused, assert_rejoined, assert_standby_of, catch_up, fork_in, last_rejoin, quiesce, steady, until_logged,
     wait_for_writes,
 };
 use crate::support::harness::{Harness, name};
-
-use replab::model::Model;
-use replab::model::failover::lineage::RejoinedBy;
-use replab::model::work::ledger::count;
-use replab::runtime::Runtime;
 
 everywhere! { steady();
     ;
@@ -19,10 +18,11 @@ everywhere! { steady();
 }
 
 /// A program's commit that only the old primary had: how much WAL is missing, by the servers' own positions.
-async fn missing_wal_includes_external_writes<R: Runtime>(mut harness: Harness<R>) {
+async fn missing_wal_includes_external_writes(mut harness: Harness) {
     for command in ["pause", "heartbeat off", "cut p | s1 s2"] {
         harness.command(command).await;
     }
+
     quiesce(&mut harness).await;
     let position = "SELECT pg_current_wal_lsn()";
     let before = harness.psql("p", position).await;
@@ -55,11 +55,13 @@ async fn missing_wal_includes_external_writes<R: Runtime>(mut harness: Harness<R
         missing.bytes >= wrote.parse().unwrap(),
         "{missing:?}, and {wrote} of the program"
     );
+
     // Its end position is read before it rejoins.
     harness.command("heal").await;
     harness.command("rejoin p").await;
     let all = harness.model().missing_wal().unwrap();
     assert!(all.is_exact && all.bytes >= missing.bytes, "{all:?} {missing:?}");
+
     // A standby that has everything takes over, and nothing is missing.
     catch_up(&mut harness, "s1", "p").await;
     harness.command("switchover p").await;
@@ -67,7 +69,7 @@ async fn missing_wal_includes_external_writes<R: Runtime>(mut harness: Harness<R
     harness.close().await;
 }
 
-async fn two_primaries<R: Runtime>(mut harness: Harness<R>) {
+async fn two_primaries(mut harness: Harness) {
     wait_for_writes(&mut harness, 100).await;
     assert_refused(&mut harness, "fence p", "the only primary").await;
     harness.command("target p").await;
@@ -81,44 +83,50 @@ async fn two_primaries<R: Runtime>(mut harness: Harness<R>) {
     quiesce(&mut harness).await;
     harness.command("verify").await;
     let rows = |a: &str| format!("SELECT count(*) FROM replab.writes {a}");
-    let (p, s1): (u64, u64) = (
-        harness.psql("p", &rows("")).await.parse().unwrap(),
-        harness.psql("s1", &rows("")).await.parse().unwrap(),
-    );
+    let p: u64 = harness.psql("p", &rows("")).await.parse().unwrap();
+    let s1: u64 = harness.psql("s1", &rows("")).await.parse().unwrap();
     let sides = harness.model().verification.clone().unwrap().sides;
-    let (ours, theirs) = (&sides[&name("s1")], &sides[&name("p")]);
-    let (only_s1, only_p) = (count(&ours.only), count(&theirs.only));
+    let ours = &sides[&name("s1")];
+    let theirs = &sides[&name("p")];
+    let only_s1 = count(&ours.only);
+    let only_p = count(&theirs.only);
     assert!(only_s1 >= 100 && only_p >= 100, "{only_s1} {only_p}");
     assert_eq!(p - only_p, s1 - only_s1, "what both have is the same");
     assert_eq!(harness.model().verification.as_ref().unwrap().lost, theirs.acked_only);
     harness.command("fence p").await;
     assert!(harness.try_psql("p", "SELECT 1").await.is_err());
     harness.command("rejoin p").await;
-    assert_eq!(last_rejoin(harness.model()).only.as_ref().map(count), Ok(only_p));
+    assert_eq!(
+        last_rejoin(harness.model()).discarded_rows.as_ref().map(count),
+        Ok(only_p)
+    );
     assert_rejoined(&mut harness, "p").await;
     harness.close().await;
 }
 
-/// A frozen primary is dead after the timeout, and so is one that all its standbys have lost; what it holds then is stranded.
-/// s1 and s2 are promoted at the same LSN, each with a standby below it; the clients continue with s2. What is of s1's history is never taken
-/// for a copy of s2, whatever the numbers say, and after a switchover neither.
-async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>) {
+/// A frozen primary is dead after the timeout, and so is one that all its standbys have lost; what it holds then is
+/// stranded. s1 and s2 are promoted at the same LSN, each with a standby below it; the clients continue with s2. What
+/// is of s1's history is never taken for a copy of s2, whatever the numbers say, and after a switchover neither.
+async fn two_histories_with_one_timeline_id(mut harness: Harness) {
     wait_for_writes(&mut harness, 50).await;
     harness.command("add c from s1").await;
     for command in ["pause", "heartbeat off"] {
         harness.command(command).await;
     }
+
     quiesce(&mut harness).await;
     catch_up(&mut harness, "p", "s1").await;
     catch_up(&mut harness, "p", "s2").await;
     for command in ["kill p", "promote s1", "promote s2", "rejoin p", "add d from s2"] {
         harness.command(command).await;
     }
+
     assert_ne!(
         last_rejoin(harness.model()).method,
         RejoinedBy::Rebuilt,
         "no number hides p's history"
     );
+
     for (node, row) in [("s1", "only s1"), ("s2", "only s2")] {
         harness
             .psql(node, &format!("CREATE TABLE own AS SELECT '{row}'::text AS t"))
@@ -130,6 +138,7 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
             "00000002"
         );
     }
+
     let own = "SELECT string_agg(t, ', ') FROM own";
     harness.until_psql("c", own, "only s1").await;
     harness.until_psql("d", own, "only s2").await;
@@ -139,12 +148,14 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
         "c has diverged from s2: their histories have forked",
     )
     .await;
+
     assert_refused(
         &mut harness,
         "rejoin c rewind",
         "timeline 2 of s1 and timeline 2 of s2 are two histories with one number",
     )
     .await;
+
     // Repointed outside the lab, it may stream, and is reported as diverged.
     harness.command("fence s1").await;
     harness.command("rejoin s1").await;
@@ -153,10 +164,11 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
         "s1 has diverged from s2: timeline 2 of s1 and timeline 2 of s2 are two histories with one number",
     )
     .await;
+
     assert_eq!(
         (
             last_rejoin(harness.model()).method,
-            last_rejoin(harness.model()).only.as_ref().map(count)
+            last_rejoin(harness.model()).discarded_rows.as_ref().map(count)
         ),
         (RejoinedBy::Rebuilt, Ok(0))
     );
@@ -167,6 +179,7 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
         "c has diverged from s1: timeline 2 of s1 and timeline 2 of s2",
     )
     .await;
+
     // The number of the next timeline hides it from pg_rewind, which looks for the last that both have.
     harness.command("switchover s1").await;
     harness.command("rejoin c").await;
@@ -178,10 +191,12 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
             .unwrap()
             .contains("two histories with one number")
     );
+
     for standby in ["c", "d", "p", "s2"] {
         harness.until_psql(standby, own, "only s2").await;
         assert_standby_of(&mut harness, standby, "s1").await;
     }
+
     assert!(
         harness
             .model()

@@ -1,11 +1,12 @@
 //! Delayed standbys, recovery targets and unlogged tables across `heal`, switchovers and failovers.
 
+use replab_model::Fault;
+use replab_report::Report;
+
 use super::{
-    Harness, ROWS, Rate, Runtime, WriterPlan, assert_standby_of, count, last_handover, last_rejoin, lost, name,
-    quiesce, wait_for_writes,
+    Harness, ROWS, Rate, WriterPlan, assert_standby_of, count, last_handover, last_rejoin, lost, name, quiesce,
+    wait_for_writes,
 };
-use replab::model::Fault;
-use replab::report::Report;
 
 everywhere! { WriterPlan { clients: 1, rate: Rate::PerSecond(50), ..WriterPlan::default() };
     delayed_standby_survives_handovers
@@ -18,7 +19,7 @@ everywhere! { WriterPlan { clients: 1, rate: Rate::PerSecond(50), ..WriterPlan::
 const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";
 const STARTED: &str = "SELECT pg_postmaster_start_time()";
 
-async fn delay<R: Runtime>(harness: &mut Harness<R>, node: &str) {
+async fn delay(harness: &mut Harness, node: &str) {
     harness
         .command(&format!("set recovery_min_apply_delay 1h on {node}"))
         .await;
@@ -31,7 +32,7 @@ async fn delay<R: Runtime>(harness: &mut Harness<R>, node: &str) {
         .await;
 }
 
-async fn pause_at_target<R: Runtime>(harness: &mut Harness<R>, node: &str) {
+async fn pause_at_target(harness: &mut Harness, node: &str) {
     harness
         .command(&format!("file {node} postgresql.conf recovery_target_name = 'here'"))
         .await;
@@ -42,7 +43,7 @@ async fn pause_at_target<R: Runtime>(harness: &mut Harness<R>, node: &str) {
         .await;
 }
 
-async fn assert_switchover_is_refused<R: Runtime>(harness: &mut Harness<R>, node: &str, why: &str) {
+async fn assert_switchover_is_refused(harness: &mut Harness, node: &str, why: &str) {
     let started = harness.psql("p", STARTED).await;
     let refusal = harness.try_command(&format!("switchover {node}")).await.unwrap_err();
     assert!(refusal.contains(why), "{refusal}");
@@ -50,18 +51,19 @@ async fn assert_switchover_is_refused<R: Runtime>(harness: &mut Harness<R>, node
 }
 
 /// Stops all writes, so that both standbys receive the same WAL.
-async fn equalize<R: Runtime>(harness: &mut Harness<R>) {
+async fn equalize(harness: &mut Harness) {
     quiesce(harness).await;
     harness.command("stop p").await;
 }
 
-async fn delayed_standby_survives_handovers<R: Runtime>(mut harness: Harness<R>) {
+async fn delayed_standby_survives_handovers(mut harness: Harness) {
     harness
         .psql(
             "p",
             "CREATE UNLOGGED TABLE public.basket AS SELECT generate_series(1, 1000) AS id",
         )
         .await;
+
     harness
         .psql_in("postgres", "p", "CREATE UNLOGGED TABLE cache (id int)", |_| ())
         .await
@@ -86,6 +88,7 @@ async fn delayed_standby_survives_handovers<R: Runtime>(mut harness: Harness<R>)
         harness.model().node(&name("s1")).unwrap().follows(&name("s2")),
         "{journal}"
     );
+
     // The advice works.
     harness.command("set recovery_min_apply_delay 0 on s1").await;
     assert_standby_of(&mut harness, "s1", "s2").await;
@@ -102,7 +105,7 @@ async fn delayed_standby_survives_handovers<R: Runtime>(mut harness: Harness<R>)
     harness.close().await;
 }
 
-async fn heal_leaves_a_standby_at_its_recovery_target<R: Runtime>(mut harness: Harness<R>) {
+async fn heal_leaves_a_standby_at_its_recovery_target(mut harness: Harness) {
     pause_at_target(&mut harness, "s1").await;
     harness.command("heal").await;
     assert_eq!(
@@ -122,7 +125,7 @@ async fn heal_leaves_a_standby_at_its_recovery_target<R: Runtime>(mut harness: H
 }
 
 /// Only the standby at its target has confirmed the last commits.
-async fn failover_keeps_wal_beyond_a_recovery_target<R: Runtime>(mut harness: Harness<R>) {
+async fn failover_keeps_wal_beyond_a_recovery_target(mut harness: Harness) {
     pause_at_target(&mut harness, "s1").await;
     harness.command("sync first 1 (s1)").await;
     harness.command("stop s2").await;
@@ -135,13 +138,14 @@ async fn failover_keeps_wal_beyond_a_recovery_target<R: Runtime>(mut harness: Ha
         assert!(refusal.contains(command), "{refusal}");
         harness.command(command).await;
     }
+
     harness.command("failover").await;
     assert_eq!(harness.psql("s1", IN_RECOVERY).await, "f");
     assert_eq!(lost(&mut harness).await, 0);
     harness.close().await;
 }
 
-async fn rejoin_counts_the_unreplayed_rows_of_a_delayed_standby<R: Runtime>(mut harness: Harness<R>) {
+async fn rejoin_counts_the_unreplayed_rows_of_a_delayed_standby(mut harness: Harness) {
     delay(&mut harness, "s2").await;
     harness.command("stop s1").await;
     wait_for_writes(&mut harness, 20).await;
@@ -150,8 +154,12 @@ async fn rejoin_counts_the_unreplayed_rows_of_a_delayed_standby<R: Runtime>(mut 
     for command in ["stop p", "start s1", "promote s1", "rejoin s2"] {
         harness.command(command).await;
     }
+
     let has: u64 = harness.psql("s1", ROWS).await.parse().unwrap();
-    assert_eq!(count(last_rejoin(harness.model()).only.as_ref().unwrap()), had - has);
+    assert_eq!(
+        count(last_rejoin(harness.model()).discarded_rows.as_ref().unwrap()),
+        had - has
+    );
     assert_eq!(harness.psql("s2", "SHOW recovery_min_apply_delay").await, "1h");
     harness.close().await;
 }

@@ -1,12 +1,13 @@
 //! How an old primary rejoins.
 
+use replab_model::Model;
+use replab_model::commands::CommandOrigin;
+use replab_model::failover::lineage::RejoinedBy;
+use replab_model::work::ledger::count;
+use replab_runtime::NodePath;
+
 use super::{ROWS, assert_refused, assert_rejoined, fork_in, last_rejoin, lost, quiesce, steady, wait_for_writes};
 use crate::support::harness::{Harness, name};
-use replab::model::Model;
-use replab::model::commands::CommandOrigin;
-use replab::model::failover::lineage::RejoinedBy;
-use replab::model::work::ledger::count;
-use replab::runtime::{NodePath, Runtime};
 
 everywhere! { steady();
     ;
@@ -15,7 +16,7 @@ everywhere! { steady();
 }
 
 /// p is cut off with writes of its own, dies, and s1 takes over; how many rows only p has.
-async fn diverged<R: Runtime>(harness: &mut Harness<R>) -> u64 {
+async fn diverged(harness: &mut Harness) -> u64 {
     wait_for_writes(harness, 100).await;
     // In this order, so that s1 has all that s2 has.
     harness.command("cut p s2").await;
@@ -34,7 +35,7 @@ async fn diverged<R: Runtime>(harness: &mut Harness<R>) -> u64 {
 }
 
 /// Runs `rejoin p` and checks that stranded writes are reported before pg_rewind has discarded them.
-async fn rejoin_reports_first<R: Runtime>(harness: &mut Harness<R>, only: u64) {
+async fn rejoin_reports_first(harness: &mut Harness, only: u64) {
     let finding = format!("{only} rows of the writer are only on p: stranded (");
     let at = |m: Model, part: &str| m.shared.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
     harness.session.submit("rejoin p".parse().unwrap(), CommandOrigin::User);
@@ -59,7 +60,7 @@ async fn rejoin_reports_first<R: Runtime>(harness: &mut Harness<R>, only: u64) {
     );
 }
 
-async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
+async fn the_old_primary_is_rewound(mut harness: Harness) {
     harness.command("set work_mem 7MB on p").await;
     let only = diverged(&mut harness).await;
     assert_refused(&mut harness, "rejoin p", "`heal p s1` first").await;
@@ -67,11 +68,15 @@ async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
     rejoin_reports_first(&mut harness, only).await;
     let found = last_rejoin(harness.model()).clone();
     assert_eq!(
-        (found.method, found.fallback_reason, found.only.as_ref().map(count)),
+        (
+            found.method,
+            found.fallback_reason,
+            found.discarded_rows.as_ref().map(count)
+        ),
         (RejoinedBy::Rewound, None, Ok(only))
     );
     let acknowledged =
-        replab::model::work::ledger::ids_intersection(&found.only.unwrap(), &harness.model().ledger.acked);
+        replab_model::work::ledger::ids_intersection(&found.discarded_rows.unwrap(), &harness.model().ledger.acked);
     assert_eq!(count(&acknowledged), only, "they were all acknowledged");
     let fork = harness
         .psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')")
@@ -80,33 +85,30 @@ async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
     assert!(found.end > found.fork);
     assert_rejoined(&mut harness, "p").await;
     assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB");
-    assert_eq!(
-        harness
-            .psql(
-                "p",
-                "SELECT count(*) FROM pg_hba_file_rules WHERE database = '{replication}' AND type = 'host'"
-            )
-            .await,
-        "1"
-    );
+    let standby_rules = "SELECT count(*) FROM pg_hba_file_rules \
+        WHERE type = 'host' AND database = '{replication}' AND user_name = '{replab_repl}'";
+    assert_eq!(harness.psql("p", standby_rules).await, "1");
     assert_eq!(lost(&mut harness).await, only, "what was discarded is lost");
+
     // Nothing of its own: then it simply follows.
     harness.command("kill p").await;
     harness.command("rejoin p").await;
     assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Straight);
-    assert_eq!(last_rejoin(harness.model()).only.as_ref().map(count), Ok(0));
+    assert_eq!(last_rejoin(harness.model()).discarded_rows.as_ref().map(count), Ok(0));
     assert_rejoined(&mut harness, "p").await;
     harness.close().await;
 }
 
-async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) {
+async fn node_is_rebuilt_when_rewind_fails(mut harness: Harness) {
     harness.command("set work_mem 7MB on p").await;
     diverged(&mut harness).await;
     harness.command("heal").await;
+
     // pg_rewind may list the source's files, and is refused when it wants to copy them: it fails half-way.
     let function = "pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean)";
     let revoke = format!("REVOKE EXECUTE ON FUNCTION {function} FROM replab_repl");
     harness.psql_in("postgres", "s1", &revoke, |_| ()).await.unwrap();
+
     // Nor may a base backup be made: p is left as pg_rewind left it, and nothing else is reported about it.
     harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;
     assert_refused(
@@ -121,6 +123,7 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     let signal = NodePath::Data("standby.signal".to_owned());
     let there = harness.session.context.runtime.read(&name("p"), &signal).await.unwrap();
     assert!(there.is_some(), "started as it is, it must not be a primary");
+
     // Whatever state is left, it must not start as a second primary.
     harness.session.context.runtime.start(&name("p")).await.unwrap();
     let log = |m: Model| {
@@ -140,38 +143,40 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     harness.command("rejoin p").await;
     let found = last_rejoin(harness.model()).clone();
     assert_eq!(found.method, RejoinedBy::Rebuilt);
-    assert!(found.fallback_reason.unwrap().contains("pg_rewind was interrupted") && found.only.is_err());
+    assert!(found.fallback_reason.unwrap().contains("pg_rewind was interrupted") && found.discarded_rows.is_err());
     assert_rejoined(&mut harness, "p").await;
     assert_eq!(
         harness.psql("p", "SHOW work_mem").await,
         "7MB",
         "a copy of s1, with its own settings"
     );
+
     // A requested rebuild, with no writes of its own.
     harness.command("kill p").await;
     harness.command("rejoin p rebuild").await;
     let found = last_rejoin(harness.model()).clone();
     assert_eq!(
-        (found.method, found.only.as_ref().map(count)),
+        (found.method, found.discarded_rows.as_ref().map(count)),
         (RejoinedBy::Rebuilt, Ok(0))
     );
     assert_rejoined(&mut harness, "p").await;
     assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB");
     assert_ne!(harness.psql("s1", "SHOW work_mem").await, "7MB", "which s1 hasn't");
+
     // A data directory that no server can run in: nothing can be counted, and it is rebuilt.
     harness.command("stop p").await;
     harness.empty_data("p").await;
     assert_refused(&mut harness, "rejoin p rewind", "there is no database in it").await;
     harness.command("rejoin p").await;
     assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Rebuilt);
-    assert!(last_rejoin(harness.model()).only.is_err());
+    assert!(last_rejoin(harness.model()).discarded_rows.is_err());
     assert_rejoined(&mut harness, "p").await;
     failed_base_backup_keeps_settings(&mut harness).await;
     harness.close().await;
 }
 
 /// A base backup that s1 refuses costs p nothing: it has its data and settings, and can be started, as a standby.
-async fn failed_base_backup_keeps_settings<R: Runtime>(harness: &mut Harness<R>) {
+async fn failed_base_backup_keeps_settings(harness: &mut Harness) {
     harness.command("set work_mem 9MB on p").await;
     harness.command("stop p").await;
     harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;

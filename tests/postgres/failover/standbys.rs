@@ -2,18 +2,19 @@
 
 use std::fs;
 
+use replab_model::Model;
+use replab_model::basics::ids::OpId;
+use replab_model::commands::CommandOrigin;
+use replab_model::failover::lineage::RejoinedBy;
+use replab_model::nodes::topology::Topology;
+use replab_model::work::ledger::count;
+use replab_runtime::NodePath;
+
 use super::{
     ROWS, assert_rejoined, assert_standby_of, catch_up, last_rejoin, lost, quiesce, steady, until_logged,
     wait_for_writes,
 };
 use crate::support::harness::{Harness, name};
-use replab::model::Model;
-use replab::model::basics::ids::OpId;
-use replab::model::commands::CommandOrigin;
-use replab::model::failover::lineage::RejoinedBy;
-use replab::model::nodes::topology::Topology;
-use replab::model::work::ledger::count;
-use replab::runtime::{NodePath, Nodes as _, Runtime};
 
 everywhere! { steady();
     promotion_overrides_what_holds_replay_back
@@ -24,7 +25,7 @@ everywhere! { steady();
 }
 
 /// p's WAL before the fork is gone, so pg_rewind fails and p is rebuilt. Its own rows are counted first.
-async fn node_without_wal_for_rewind_is_rebuilt<R: Runtime>(mut harness: Harness<R>) {
+async fn node_without_wal_for_rewind_is_rebuilt(mut harness: Harness) {
     // A sender that is stuck on a cut link holds its slot, and the checkpoint waits for it until its timeout.
     let settings = [
         "wal_keep_size 0",
@@ -36,6 +37,7 @@ async fn node_without_wal_for_rewind_is_rebuilt<R: Runtime>(mut harness: Harness
     for setting in settings {
         harness.command(&format!("set {setting} on p")).await;
     }
+
     wait_for_writes(&mut harness, 100).await;
     harness.command("cut p s2").await;
     harness.command("cut p s1").await;
@@ -47,17 +49,19 @@ async fn node_without_wal_for_rewind_is_rebuilt<R: Runtime>(mut harness: Harness
         harness.psql("p", wal).await;
         harness.psql("p", "CHECKPOINT").await;
     }
+
     let all: u64 = harness.psql("p", ROWS).await.parse().unwrap();
     for command in ["kill p", "promote s1", "follow all s1", "heal"] {
         harness.command(command).await;
     }
+
     let only = all - harness.psql("s1", ROWS).await.parse::<u64>().unwrap();
     assert!(only >= 150, "{only}");
     harness.command("rejoin p").await;
     let found = last_rejoin(harness.model()).clone();
     println!("{:?}", found.fallback_reason);
     assert_eq!(
-        (found.method, found.only.as_ref().map(count)),
+        (found.method, found.discarded_rows.as_ref().map(count)),
         (RejoinedBy::Rebuilt, Ok(only))
     );
     assert!(
@@ -71,12 +75,13 @@ async fn node_without_wal_for_rewind_is_rebuilt<R: Runtime>(mut harness: Harness
 }
 
 /// A node killed while its rows are being counted keeps them: nothing is concluded or discarded.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn node_killed_during_counting_keeps_its_rows() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), steady()).await else {
         return;
     };
+
     let path = |file: &str| {
         harness
             .session
@@ -84,18 +89,21 @@ async fn node_killed_during_counting_keeps_its_rows() {
             .runtime
             .server_side_path(&name("p"), &NodePath::Data(file.to_owned()))
     };
-    let (lock, conf) = (path("postmaster.pid"), path("postgresql.auto.conf"));
+    let lock = path("postmaster.pid");
+    let conf = path("postgresql.auto.conf");
     wait_for_writes(&mut harness, 100).await;
     harness.command("cut p | s1 s2").await;
     wait_for_writes(&mut harness, 100).await;
     quiesce(&mut harness).await;
     let all: u64 = harness.psql("p", ROWS).await.parse().unwrap();
+
     // From its next start, logins are delayed, which leaves a window for the kill.
     harness.psql("p", "ALTER SYSTEM SET pre_auth_delay = 10").await;
     let first = fs::read_to_string(&lock).unwrap();
     for command in ["kill p", "promote s1", "follow all s1", "heal"] {
         harness.command(command).await;
     }
+
     let only = all - harness.psql("s1", ROWS).await.parse::<u64>().unwrap();
     assert!(only > 0);
     let op = OpId(harness.model().shared.next_op);
@@ -117,6 +125,7 @@ async fn node_killed_during_counting_keeps_its_rows() {
         .cloned()
         .flatten()
         .expect("it came to nothing");
+
     assert!(
         why.contains("could not be counted") && why.contains("p stays down with its data intact"),
         "{why}"
@@ -133,14 +142,14 @@ async fn node_killed_during_counting_keeps_its_rows() {
     harness.command("rejoin p").await;
     let found = last_rejoin(harness.model());
     assert_eq!(
-        (found.method, found.only.as_ref().map(count)),
+        (found.method, found.discarded_rows.as_ref().map(count)),
         (RejoinedBy::Rewound, Ok(only))
     );
     harness.close().await;
 }
 
 /// A standby that was frozen or down during a failover is repointed automatically afterwards.
-async fn absent_standby_is_repointed<R: Runtime>(mut harness: Harness<R>) {
+async fn absent_standby_is_repointed(mut harness: Harness) {
     // A heartbeat between catching up and the kill could reach the absent standby but not the elected one.
     harness.command("heartbeat off").await;
     for (old, new, fault, cure, back) in [
@@ -149,8 +158,9 @@ async fn absent_standby_is_repointed<R: Runtime>(mut harness: Harness<R>) {
     ] {
         wait_for_writes(&mut harness, 100).await;
         harness.command(fault).await;
-        // The elected one must have all that the one away has, also what lies in a frozen one's socket: else that one is ahead,
-        // and can't follow (the next test).
+
+        // The elected one must have all that the one away has, also what lies in a frozen one's socket: else that one
+        // is ahead, and can't follow (the next test).
         quiesce(&mut harness).await;
         catch_up(&mut harness, old, new).await;
         harness.command(&format!("kill {old}")).await;
@@ -166,17 +176,20 @@ async fn absent_standby_is_repointed<R: Runtime>(mut harness: Harness<R>) {
                 m.node(&name("s2")).unwrap().upstream == Some(name(new))
             })
             .await;
+
         if back {
             harness.command(&format!("rejoin {old}")).await;
             assert_standby_of(&mut harness, old, new).await;
         }
     }
+
     harness.close().await;
 }
 
-/// A standby that has replayed more than the new primary had: its log says so again and again and it continues answering reads;
-/// started a second time it doesn't come up any more (facts, "Rejoining the old primary"). `rejoin` fixes either.
-async fn a_standby_that_is_ahead_cannot_follow<R: Runtime>(mut harness: Harness<R>) {
+/// A standby that has replayed more than the new primary had: its log says so again and again and it continues
+/// answering reads; started a second time it doesn't come up any more (facts, "Rejoining the old primary"). `rejoin`
+/// fixes either.
+async fn a_standby_that_is_ahead_cannot_follow(mut harness: Harness) {
     harness.command("cut p s1").await;
     wait_for_writes(&mut harness, 100).await;
     quiesce(&mut harness).await;
@@ -184,8 +197,10 @@ async fn a_standby_that_is_ahead_cannot_follow<R: Runtime>(mut harness: Harness<
     for command in ["kill p", "promote s1", "follow s2 s1"] {
         harness.command(command).await;
     }
+
     until_logged(&mut harness, "s2 can't follow s1").await;
-    let (ahead, new) = (harness.psql("s2", ROWS).await, harness.psql("s1", ROWS).await);
+    let ahead = harness.psql("s2", ROWS).await;
+    let new = harness.psql("s1", ROWS).await;
     assert!(
         ahead.parse::<u64>().unwrap() >= new.parse::<u64>().unwrap() + 100,
         "{ahead} on s2, {new} on s1"
@@ -204,15 +219,14 @@ async fn a_standby_that_is_ahead_cannot_follow<R: Runtime>(mut harness: Harness<
 }
 
 /// What was received counts, whatever held its replay back: paused on one, delayed on the other.
-async fn promotion_overrides_what_holds_replay_back<R: Runtime>(mut harness: Harness<R>) {
+async fn promotion_overrides_what_holds_replay_back(mut harness: Harness) {
     harness.command("set recovery_min_apply_delay 10min on s2").await;
     harness.command("replay pause s1").await;
     wait_for_writes(&mut harness, 200).await;
     quiesce(&mut harness).await;
-    let (all, end) = (
-        harness.psql("p", ROWS).await,
-        harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await,
-    );
+    let all = harness.psql("p", ROWS).await;
+    let end = harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await;
+
     for standby in ["s1", "s2"] {
         harness
             .until_psql(standby, &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t")
@@ -223,23 +237,26 @@ async fn promotion_overrides_what_holds_replay_back<R: Runtime>(mut harness: Har
             "{standby} is behind in what it shows"
         );
     }
+
     harness.command("kill p").await;
     // Promoting both creates two primaries, which doesn't matter here.
     for standby in ["s1", "s2"] {
         harness.command(&format!("promote {standby}")).await;
         assert_eq!(harness.psql(standby, ROWS).await, all, "all that was received is there");
     }
+
     harness.close().await;
 }
 
 /// If the old primary can't be fenced, no standby is promoted: it may still acknowledge writes.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn no_promotion_without_fencing() {
-    let topology = replab::model::nodes::topology::Topology::primary_with_standbys(2);
+    let topology = replab_model::nodes::topology::Topology::primary_with_standbys(2);
     let Some((mut harness, mut proxy)) = Harness::in_docker_via_proxy(18, topology, steady()).await else {
         return;
     };
+
     harness.command("auto-failover on timeout 1s").await;
     proxy.cut();
     harness
@@ -247,12 +264,13 @@ async fn no_promotion_without_fencing() {
         .await;
     harness.session.submit(
         "cut p | s1 s2".parse().unwrap(),
-        replab::model::commands::CommandOrigin::User,
+        replab_model::commands::CommandOrigin::User,
     );
     until_logged(&mut harness, "p could not be fenced, so no node is promoted").await;
     for standby in ["s1", "s2"] {
         assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");
     }
+
     assert_eq!(
         harness.psql("p", "SELECT pg_is_in_recovery()").await,
         "f",

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use replab_model::Model;
+use replab_model::commands::admit::check_admission;
+use replab_model::commands::{Command, CommandOrigin};
+use replab_model::failover::lineage::RejoinedBy;
+use replab_model::work::ledger::count;
+
 use super::{
     ROWS, acked, assert_refused, assert_standby_of, check_timings, fork_in, last_handover, last_rejoin, lost, quiesce,
     steady, until_logged, wait_for_writes,
 };
 use crate::support::harness::{Harness, name};
-use replab::model::Model;
-use replab::model::commands::admit::check_admission;
-use replab::model::commands::{Command, CommandOrigin};
-use replab::model::failover::lineage::RejoinedBy;
-use replab::model::work::ledger::count;
-use replab::runtime::Runtime;
 
 everywhere! { steady();
     switchover_loses_nothing
@@ -22,7 +22,7 @@ everywhere! { steady();
     a_laggard_is_promoted_with_a_warning
 }
 
-async fn switchover_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
+async fn switchover_loses_nothing(mut harness: Harness) {
     harness.command("sync first 1 (s1, s2)").await;
     harness.command("set work_mem 7MB on p").await;
     wait_for_writes(&mut harness, 200).await;
@@ -39,11 +39,13 @@ async fn switchover_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
     for standby in ["p", "s2"] {
         assert_standby_of(&mut harness, standby, "s1").await;
     }
+
     assert_eq!(
         harness.psql("p", "SHOW work_mem").await,
         "7MB",
         "it keeps its own settings"
     );
+
     assert_eq!(
         harness.psql("p", "SELECT count(*) FROM pg_replication_slots").await,
         "0",
@@ -64,10 +66,12 @@ async fn switchover_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-/// Nothing is synchronous, and s1 comes to be some hundred kB behind on a link this narrow, up to the moment of its switchover.
-async fn falls_behind<R: Runtime>(harness: &mut Harness<R>, rate: &str) {
+/// Nothing is synchronous, and s1 comes to be some hundred kB behind on a link this narrow, up to the moment of its
+/// switchover.
+async fn falls_behind(harness: &mut Harness, rate: &str) {
     wait_for_writes(harness, 100).await;
     harness.command(&format!("throttle p -> s1 {rate}")).await;
+
     // In small commits: a standby confirms whole messages, and one that is long in flight makes it look silent.
     let message = "PERFORM pg_logical_emit_message(true, 'replab', repeat('x', 4000)); COMMIT";
     harness
@@ -89,7 +93,7 @@ async fn falls_behind<R: Runtime>(harness: &mut Harness<R>, rate: &str) {
     assert!(behind > 200_000, "{behind}");
 }
 
-async fn switchover_waits_for_one_that_is_behind<R: Runtime>(mut harness: Harness<R>) {
+async fn switchover_waits_for_one_that_is_behind(mut harness: Harness) {
     falls_behind(&mut harness, "100kB/s").await;
     let took = harness.command("switchover s1").await;
     assert!(took > Duration::from_secs(2), "400 kB came within {took:?}");
@@ -109,7 +113,7 @@ async fn switchover_waits_for_one_that_is_behind<R: Runtime>(mut harness: Harnes
 }
 
 /// s1 is lost while p stops, and lacks what p has: p is started again, and no node is promoted.
-async fn lossy_switchover_is_aborted<R: Runtime>(mut harness: Harness<R>) {
+async fn lossy_switchover_is_aborted(mut harness: Harness) {
     falls_behind(&mut harness, "50kB/s").await;
     harness
         .session
@@ -129,6 +133,7 @@ async fn lossy_switchover_is_aborted<R: Runtime>(mut harness: Harness<R>) {
     assert!(words.iter().all(|part| why.contains(part)), "{why}");
     until_logged(&mut harness, &why).await;
     assert_eq!(harness.model().primary, Some(name("p")));
+
     for (node, standby) in [("p", "f"), ("s1", "t"), ("s2", "t")] {
         assert_eq!(
             harness.psql(node, "SELECT pg_is_in_recovery()").await,
@@ -136,11 +141,13 @@ async fn lossy_switchover_is_aborted<R: Runtime>(mut harness: Harness<R>) {
             "{node}"
         );
     }
+
     wait_for_writes(&mut harness, 100).await;
     harness.command("heal").await;
     for standby in ["s1", "s2"] {
         assert_standby_of(&mut harness, standby, "p").await;
     }
+
     assert_eq!(lost(&mut harness).await, 0);
     assert_eq!(
         harness
@@ -151,7 +158,7 @@ async fn lossy_switchover_is_aborted<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut harness: Harness<R>) {
+async fn a_laggard_is_promoted_with_a_warning(mut harness: Harness) {
     wait_for_writes(&mut harness, 50).await;
     harness.command("cut p s1").await;
     wait_for_writes(&mut harness, 200).await;
@@ -178,12 +185,13 @@ async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut harness: Harness<R
         "s1 was cut off while 200 writes were made, and lacks only {only}"
     );
     healthy_primary_is_not_replaced(&mut harness).await;
+
     // One that is ahead of the promoted one comes back by a rewind.
     harness.command("rejoin s2").await;
     assert_eq!(
         (
             last_rejoin(harness.model()).method,
-            last_rejoin(harness.model()).only.as_ref().map(count)
+            last_rejoin(harness.model()).discarded_rows.as_ref().map(count)
         ),
         (RejoinedBy::Rewound, Ok(only))
     );
@@ -194,11 +202,12 @@ async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut harness: Harness<R
 }
 
 /// s1's only standby receives nothing for several detector timeouts, through its own fault rather than s1's.
-async fn healthy_primary_is_not_replaced<R: Runtime>(harness: &mut Harness<R>) {
+async fn healthy_primary_is_not_replaced(harness: &mut Harness) {
     harness.command("auto-failover on timeout 1s no-fence").await;
     harness.command("resume").await;
     wait_for_writes(harness, 50).await;
-    let (from, handovers) = (harness.model().shared.now, harness.model().handovers.len());
+    let from = harness.model().shared.now;
+    let handovers = harness.model().handovers.len();
     harness
         .until_true("four timeouts", |m| m.shared.now.ms_since(from) > 4_000)
         .await;

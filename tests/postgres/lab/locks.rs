@@ -1,21 +1,23 @@
 //! A lock that clients wait for is reported with its holder.
 
+use replab_model::Model;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+
 use crate::support::harness::Harness;
-use replab::model::Model;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
 
 fn logged(model: Model, text: &str) -> bool {
     model.shared.journal.entries().any(|entry| entry.text.contains(text))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn blocking_session_is_reported() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(0), WriterPlan::default()).await
     else {
         return;
     };
+
     harness.command("sql p:report BEGIN; LOCK TABLE replab.writes").await;
     harness
         .until_true("a word of the lock", |m| logged(m, "wait for a lock on replab.writes"))

@@ -1,12 +1,13 @@
 //! A query that exceeds a node's memory is reported as out of memory, not only as a crash.
 
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+
 use crate::support::harness::Harness;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
 
 const LARGE: &str = "SELECT length(string_agg(repeat('x', 1000), '')) FROM generate_series(1, 900000)";
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn out_of_memory_query_is_reported() {
     let quiet = WriterPlan {
@@ -16,8 +17,9 @@ async fn out_of_memory_query_is_reported() {
     let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(0), quiet).await else {
         return;
     };
+
     assert!(harness.try_psql("p", LARGE).await.is_err(), "512 MB are too few for it");
-    let text = |m: replab::model::Model| {
+    let text = |m: replab_model::Model| {
         m.shared
             .journal
             .entries()

@@ -2,18 +2,17 @@
 
 use std::time::Instant;
 
+use replab_model::{ExactStep, Model, Stamp};
+
 use super::{ROWS, acked, no_commit_waits, quiesce, steady};
 use crate::support::harness::{DEADLINE, Harness, name};
-
-use replab::model::{ExactStep, Model, Stamp};
-use replab::runtime::Runtime;
 
 everywhere! { steady();
     ;
     writers_and_settings
 }
 
-async fn writers_and_settings<R: Runtime>(mut harness: Harness<R>) {
+async fn writers_and_settings(mut harness: Harness) {
     harness.until_true("writes", |m| acked(m) > 20).await;
     let before = quiesce(&mut harness).await;
     harness.command("write").await;
@@ -36,6 +35,7 @@ async fn writers_and_settings<R: Runtime>(mut harness: Harness<R>) {
     no_commit_waits(&mut harness).await;
     harness.command("clients 0").await;
     harness.until_psql("p", writers, "0").await;
+
     // Their last answers are in flight when their connections are gone.
     harness.sync_ledger().await;
     harness.command("verify").await;
@@ -49,17 +49,21 @@ async fn writers_and_settings<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-async fn heartbeat_runs<R: Runtime>(harness: &mut Harness<R>) {
+async fn heartbeat_runs(harness: &mut Harness) {
     let beat = "SELECT beat FROM replab.heartbeat WHERE id = 1";
     harness.command("heartbeat off").await;
+
     // A beat or two may be in flight; then twenty samples, far longer than a beat, must find the same.
-    let (mut last, mut same, end) = (harness.psql("p", beat).await, 0, Instant::now() + DEADLINE);
+    let mut last = harness.psql("p", beat).await;
+    let mut same = 0;
+    let end = Instant::now() + DEADLINE;
     while same < 20 {
         let now = harness.psql("p", beat).await;
         same = if now == last { same + 1 } else { 0 };
         last = now;
         assert!(Instant::now() < end, "the heartbeat continues");
     }
+
     harness.command("heartbeat on").await;
     let again = format!("SELECT beat <> {last} FROM replab.heartbeat WHERE id = 1");
     harness.until_psql("p", &again, "t").await;
@@ -76,13 +80,13 @@ DO $$ BEGIN
 END $$";
 
 /// The lab's writer is paused while psql writes: a caught-up standby is idle only afterwards.
-async fn idle_means_no_writes<R: Runtime>(harness: &mut Harness<R>) {
+async fn idle_means_no_writes(harness: &mut Harness) {
     let s1 = |m: Model| m.standby_status(m.node(&name("s1")).unwrap());
     harness.until_true("s1 to be idle", |m| s1(m).idle).await;
     harness.psql("p", "CREATE TABLE others (turn int, payload text)").await;
     let mut samples: Vec<(Option<Stamp>, bool, bool)> = Vec::new();
     let on_sample = |m: Model| {
-        let seen = m.node(&name("p")).unwrap().seen;
+        let seen = m.node(&name("p")).unwrap().sampled_at;
         if samples.last().is_none_or(|(last, ..)| *last != seen) {
             samples.push((seen, s1(m).behind == Some(0), s1(m).idle));
         }
@@ -94,6 +98,7 @@ async fn idle_means_no_writes<R: Runtime>(harness: &mut Harness<R>) {
             .filter(|(_, level, idle)| (*level, *idle) == wanted)
             .count()
     };
+
     println!(
         "{} samples: {} level, {} idle",
         samples.len(),
@@ -101,18 +106,21 @@ async fn idle_means_no_writes<R: Runtime>(harness: &mut Harness<R>) {
         counted((true, true))
     );
     assert!(samples.len() >= 6 && counted((true, false)) > 0, "{samples:?}");
+
     // Before the writing, across its beginning, across its end.
     assert!(counted((true, true)) <= 3, "{samples:?}");
     harness.until_true("s1 to be idle again", |m| s1(m).idle).await;
     harness.psql("p", "DROP TABLE others").await;
 }
 
-/// `J` shows the SQL that an action ran: the server's statement log has the same text, and the user can run it verbatim.
-async fn shown_steps_match_executed_sql<R: Runtime>(harness: &mut Harness<R>) {
+/// `J` shows the SQL that an action ran: the server's statement log has the same text, and the user can run it
+/// verbatim.
+async fn shown_steps_match_executed_sql(harness: &mut Harness) {
     harness.command("set log_statement ddl").await;
     for node in ["p", "s1", "s2"] {
         harness.until_psql(node, "SHOW log_statement", "ddl").await;
     }
+
     for command in [
         "set log_filename it's\\.log on s1",
         "sync first 1 (s1)",
@@ -136,12 +144,14 @@ async fn shown_steps_match_executed_sql<R: Runtime>(harness: &mut Harness<R>) {
             .unwrap()
             .steps
             .clone();
+
         let sql = steps.iter().filter_map(|deed| match deed {
             ExactStep::Sql { node, text } => Some((node.as_str(), text.as_str())),
             _ => None,
         });
         let sql: Vec<(&str, &str)> = sql.collect();
         assert!(!sql.is_empty(), "{command}: {steps:?}");
+
         for (node, text) in sql {
             if text.starts_with("ALTER SYSTEM") {
                 let ran = format!("statement: {text}");
@@ -151,10 +161,11 @@ async fn shown_steps_match_executed_sql<R: Runtime>(harness: &mut Harness<R>) {
             harness.psql(node, text).await;
         }
     }
+
     harness.command("set log_statement default").await;
 }
 
-async fn settings_and_sql<R: Runtime>(harness: &mut Harness<R>) {
+async fn settings_and_sql(harness: &mut Harness) {
     let at_first = harness.psql("s2", "SHOW work_mem").await;
     harness.command("set work_mem '9MB' on s1").await;
     harness.until_psql("s1", "SHOW work_mem", "9MB").await;
@@ -163,6 +174,7 @@ async fn settings_and_sql<R: Runtime>(harness: &mut Harness<R>) {
     for node in ["p", "s1", "s2"] {
         harness.until_psql(node, "SHOW work_mem", "7MB").await;
     }
+
     harness.command("set work_mem default").await;
     harness.until_psql("s2", "SHOW work_mem", &at_first).await;
     assert!(

@@ -2,25 +2,26 @@
 
 use std::time::Duration;
 
+use bollard::query_parameters::KillContainerOptionsBuilder;
+use replab_model::Model;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_runtime::docker::RelayMode;
+
 use super::{arrives, blocked};
 use crate::support::env::raw_engine;
 use crate::support::firewall::Firewall;
 use crate::support::harness::{Harness, name};
-use replab::model::Model;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::runtime::docker::RelayMode;
 
-use bollard::query_parameters::KillContainerOptionsBuilder;
-
-/// A firewall drops traffic from containers to this host, so the lab uses sidecar relays and says so. Killing the sidecar cuts all links until
-/// it is replaced.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// A firewall drops traffic from containers to this host, so the lab uses sidecar relays and says so. Killing the
+/// sidecar cuts all links until it is replaced.
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn firewalled_containers_use_sidecar_relays() {
     if !Firewall::is_available() {
         return;
     }
+
     let walled = Harness::in_docker_firewalled(
         18,
         RelayMode::Auto,
@@ -31,6 +32,7 @@ async fn firewalled_containers_use_sidecar_relays() {
     let Some((mut harness, _proxy, _firewall)) = walled else {
         return;
     };
+
     let why = harness
         .model()
         .shared
@@ -38,6 +40,7 @@ async fn firewalled_containers_use_sidecar_relays() {
         .sidecar_reason
         .clone()
         .expect("the relays run as a sidecar");
+
     assert!(
         why.contains("reaches this host at") && harness.model().shared.platform.direct_links.is_none(),
         "{why}"
@@ -53,6 +56,7 @@ async fn firewalled_containers_use_sidecar_relays() {
         .kill_container(&helper, Some(kill))
         .await
         .unwrap();
+
     harness
         .until_true("they are back", |m| {
             m.shared
@@ -68,12 +72,13 @@ async fn firewalled_containers_use_sidecar_relays() {
 }
 
 /// The same where relays must be on the host: the lab comes up with direct links, says why, and refuses their faults.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     if !Firewall::is_available() {
         return;
     }
+
     let walled = Harness::in_docker_firewalled(
         17,
         RelayMode::Host,
@@ -84,6 +89,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     let Some((mut harness, _proxy, firewall)) = walled else {
         return;
     };
+
     let why = harness
         .model()
         .shared
@@ -91,6 +97,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
         .direct_links
         .clone()
         .expect("the links are direct");
+
     assert!(
         why.contains("reaches this host at") && why.contains("Allow TCP from the lab's network"),
         "{why}"
@@ -108,6 +115,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
         let refused = harness.try_command(fault).await.unwrap_err();
         assert!(refused.contains("they are direct: no connection of s"), "{refused}");
     }
+
     // Traffic from the host to containers still passes, so client link faults work.
     harness.command("slow client p 80ms").await;
     harness
@@ -130,16 +138,18 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
 }
 
 /// A firewall that appears later is reported as the reason why a standby can't reach its new upstream.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn late_firewall_is_reported() {
     if !Firewall::is_available() {
         return;
     }
+
     let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), WriterPlan::default()).await
     else {
         return;
     };
+
     let firewall = Firewall::around(&harness.model().shared.lab).await;
     harness.command("kill p").await;
     harness.command("failover").await;
@@ -153,14 +163,16 @@ async fn late_firewall_is_reported() {
     harness.close().await;
 }
 
-/// A standby that has given up on a frozen upstream connects again and gets no answer: it has reached this host all the same.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// A standby that has given up on a frozen upstream connects again and gets no answer: it has reached this host all the
+/// same.
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn frozen_upstream_is_not_a_firewall() {
     let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(1), WriterPlan::default()).await
     else {
         return;
     };
+
     harness.command("set wal_receiver_timeout 2s").await;
     let given_up = |m: Model| {
         let node = m.node(&name("s1"));
@@ -173,6 +185,7 @@ async fn frozen_upstream_is_not_a_firewall() {
     harness.until_psql("s1", "SHOW wal_receiver_timeout", "2s").await;
     harness.command("freeze p").await;
     harness.until_true("s1 to give up", given_up).await;
+
     // It connects again, and is asked what it does some seconds later.
     harness.during(tokio::time::sleep(Duration::from_secs(9)), |_| ()).await;
     let connecting = "SELECT count(*) FROM pg_stat_activity WHERE lower(wait_event) = 'libpqwalreceiverconnect'";

@@ -1,4 +1,5 @@
-//! `ddl`, `diff`, `resolve` and `conflict-policy` in the cases where they once reported success on servers that differed.
+//! `ddl`, `diff`, `resolve` and `conflict-policy` in the cases where they once reported success on servers that
+//! differed.
 
 use std::time::Duration;
 
@@ -19,12 +20,13 @@ async fn assert_refused(servers: &mut Servers, command: &str, reason: &str) {
     assert!(why.contains(reason), "{command}: {why}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
     };
+
     servers
         .must(
             "ddl CREATE TABLE doc (id int PRIMARY KEY, v text); CREATE TABLE memo (note text, PRIMARY KEY (id)) INHERITS (doc); \
@@ -32,6 +34,7 @@ async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
              CREATE TABLE line (id int PRIMARY KEY, head int REFERENCES head ON DELETE CASCADE)",
         )
         .await;
+
     servers
         .lab
         .psql(
@@ -75,6 +78,7 @@ async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
             ["1", "2"]
         );
     }
+
     servers.must("diff a b all").await;
     let found = servers.lab.model().shared.copies.clone().unwrap().1;
     assert_eq!(
@@ -92,12 +96,13 @@ async fn resolve_keeps_rows_in_their_tables_and_checks_constraints() {
     servers.lab.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn ddl_creates_and_truncates_over_a_slow_link() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
     };
+
     for (delay, text) in [
         ("200ms", "CREATE TABLE t (id int PRIMARY KEY, v text)"),
         ("30ms", "TRUNCATE t"),
@@ -112,15 +117,17 @@ async fn ddl_creates_and_truncates_over_a_slow_link() {
         servers.lab.command("heal").await;
         servers.assert_identical(text).await;
     }
+
     servers.lab.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn ddl_keeps_filters_and_reads_replica_identities() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
     };
+
     servers
         .must("ddl CREATE TABLE t (id int PRIMARY KEY, v text, secret text)")
         .await;
@@ -144,6 +151,7 @@ async fn ddl_keeps_filters_and_reads_replica_identities() {
         "row filter or column list",
     )
     .await;
+
     assert_refused(
         &mut servers,
         "ddl ALTER TABLE t ADD COLUMN r float DEFAULT random()",
@@ -167,6 +175,7 @@ async fn ddl_keeps_filters_and_reads_replica_identities() {
         .psql("a", "INSERT INTO whole VALUES (1, 'x'); UPDATE whole SET v = 'y'")
         .await;
     servers.lab.until_psql("b", "SELECT v FROM whole", "y").await;
+
     for text in [
         "CREATE TABLE u (id int PRIMARY KEY DEFERRABLE)",
         "CREATE TABLE u (j json); ALTER TABLE u REPLICA IDENTITY FULL",
@@ -175,15 +184,17 @@ async fn ddl_keeps_filters_and_reads_replica_identities() {
         assert_refused(&mut servers, &format!("ddl {text}"), "public.u can't be replicated").await;
         assert_eq!(servers.on_both("SELECT to_regclass('u') IS NULL").await, ["t", "t"]);
     }
+
     servers.lab.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn diff_says_when_row_security_hides_rows() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
     };
+
     servers
         .must("ddl CREATE TABLE t (id int PRIMARY KEY, v text); ALTER TABLE t OWNER TO replab_lesson")
         .await;
@@ -197,18 +208,20 @@ async fn diff_says_when_row_security_hides_rows() {
     for command in ["diff a b t", "diff a b all", "resolve a b keep a t"] {
         assert_refused(&mut servers, command, "not all rows of public.t can be read").await;
     }
+
     servers.on_both("ALTER TABLE t OWNER TO replab").await;
     servers.must("diff a b t").await;
     assert_eq!(servers.copies(), "diverged");
     servers.lab.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn last_writer_converges_for_large_values() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
     };
+
     servers.must("conflict-policy last-writer").await;
     servers.must("ddl ALTER TABLE replab.items ADD COLUMN note text").await;
     let insert =
@@ -231,12 +244,13 @@ async fn last_writer_converges_for_large_values() {
     servers.lab.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn waiting_statements_name_their_lock_and_sampling_continues() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
     };
+
     let holder = servers.client("a").await;
     let pid: i32 = holder.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
     let named = format!("a lock of process {pid} (test client)");
@@ -245,17 +259,19 @@ async fn waiting_statements_name_their_lock_and_sampling_continues() {
         servers
             .lab
             .session
-            .submit(command.parse().unwrap(), replab::model::commands::CommandOrigin::User);
+            .submit(command.parse().unwrap(), replab_model::commands::CommandOrigin::User);
         servers
             .lab
             .until_true("the wait", |m| {
                 m.nodes[0].phase.as_ref().is_some_and(|text| text.contains(&named))
             })
             .await;
+
         // Longer than a call on the control connection may take.
         let sampler =
             "SELECT pid FROM pg_stat_activity WHERE application_name = 'replab control' ORDER BY backend_start LIMIT 1";
-        let (before, since) = (servers.lab.psql("a", sampler).await, servers.lab.model().shared.now);
+        let before = servers.lab.psql("a", sampler).await;
+        let since = servers.lab.model().shared.now;
         servers
             .lab
             .until_true("three seconds", |m| m.shared.now.ms_since(since) > 3_000)
@@ -274,6 +290,7 @@ async fn waiting_statements_name_their_lock_and_sampling_continues() {
             servers.lab.journal()
         );
     }
+
     let before = servers.assert_identical("the policy").await.schema;
     holder
         .batch_execute("BEGIN; INSERT INTO replab.items (id, value) VALUES (1, 'open')")
@@ -302,12 +319,13 @@ async fn follow_advice(servers: &mut Servers, error: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn ddl_that_fails_halfway_says_how_to_finish() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
     };
+
     // A cursor WITH HOLD runs at the commit.
     servers
         .on_both("CREATE UNLOGGED TABLE divisor AS SELECT (current_setting('cluster_name') = 'a')::int AS n")

@@ -1,5 +1,5 @@
-//! A differential test of `ddl`, `diff` and `resolve`: generated schemas and operations, while clients write to both servers. What the lab reports
-//! must agree with `pg_dump`.
+//! A differential test of `ddl`, `diff` and `resolve`: generated schemas and operations, while clients write to both
+//! servers. What the lab reports must agree with `pg_dump`.
 
 use super::servers::{Dump, LARGE_VALUE, NODES, Servers};
 
@@ -105,8 +105,10 @@ struct Run {
 
 impl Run {
     async fn start(major: u32, seed: u64) -> Option<Self> {
-        let (mut servers, rng) = (Servers::start(major).await?, fastrand::Rng::with_seed(seed));
-        let (mut roots, mut tables) = (vec![FILTERED.to_owned()], vec![FILTERED.to_owned()]);
+        let mut servers = Servers::start(major).await?;
+        let rng = fastrand::Rng::with_seed(seed);
+        let mut roots = vec![FILTERED.to_owned()];
+        let mut tables = vec![FILTERED.to_owned()];
         let mut create = vec![SHAPES[0].create.replace('@', FILTERED)];
         for (number, shape) in SHAPES.iter().enumerate() {
             let name = format!("t{number}");
@@ -114,6 +116,7 @@ impl Run {
             tables.extend(shape.tables.iter().map(|table| table.replace('@', &name)));
             roots.push(name);
         }
+
         servers.must(&format!("ddl {}", create.join("; "))).await;
         let filter = format!(
             "ALTER PUBLICATION replab DROP TABLE {FILTERED}; ALTER PUBLICATION replab ADD TABLE {FILTERED} WHERE (id > 0)"
@@ -166,6 +169,7 @@ impl Run {
             a.differences(&b),
             self.servers.lab.journal()
         );
+
         self.servers
             .lab
             .psql("a", &format!("DELETE FROM {FILTERED} WHERE id = 0"))
@@ -180,6 +184,7 @@ impl Run {
             .iter()
             .chain(new_table)
             .filter(|table| command.contains(table.as_str()));
+
         let tables = self
             .tables
             .iter()
@@ -210,6 +215,7 @@ impl Run {
             assert!(!is_safe, "{text}: {why}");
             assert!(schema == self.schema, "{text} failed, and changed the schema: {why}");
         }
+
         self.schema = schema;
     }
 
@@ -234,6 +240,7 @@ impl Run {
                 1 => format!("UPDATE {table} SET v = {LARGE_VALUE} WHERE id = {id}"),
                 _ => format!("UPDATE {table} SET v = 'of {node}' WHERE id <= {id}"),
             };
+
             // Without the cascade, which would delete rows of the load.
             let keep_lines = format!("UPDATE {root}_line SET parent = NULL WHERE parent = {id} AND id < 100;");
             let is_referenced = *table == root && self.tables.contains(&format!("{root}_line"));
@@ -246,6 +253,7 @@ impl Run {
             };
             self.servers.write_unreplicated(node, &change).await;
         }
+
         let before = self.servers.dumps().await;
         self.servers.must("diff a b all").await;
         let truth = if before[0] == before[1] {
@@ -260,6 +268,7 @@ impl Run {
             .await;
         result.unwrap_or_else(|why| panic!("{why}\n{}", self.servers.lab.journal()));
         let after = self.check_identical("resolve").await;
+
         // The load touches only the rows that it inserts itself.
         let lost: Vec<_> = before[keep]
             .rows
@@ -276,6 +285,7 @@ async fn run(major: u32, seed: u64, operations: u32) {
     let Some(mut run) = Run::start(major, seed).await else {
         return;
     };
+
     for number in 1..=operations {
         match number % 4 {
             0 => run.diverge_and_resolve().await,
@@ -283,6 +293,7 @@ async fn run(major: u32, seed: u64, operations: u32) {
             _ => run.change_schema(number, false).await,
         }
     }
+
     assert!(run.written > operations, "the clients wrote only {} times", run.written);
     let errors = run
         .servers
@@ -292,12 +303,12 @@ async fn run(major: u32, seed: u64, operations: u32) {
     run.servers.lab.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn dumps_agree_with_what_is_reported() {
     run(18, 1, 4).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn dumps_agree_with_what_is_reported_with_more_seeds() {
     for seed in 2..5 {

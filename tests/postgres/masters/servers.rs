@@ -5,10 +5,8 @@ use std::time::Duration;
 use bollard::container::LogOutput;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use futures_util::StreamExt as _;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::runtime::Nodes as _;
-use replab::runtime::docker::DockerRuntime;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls};
 use tokio_util::sync::CancellationToken;
@@ -49,7 +47,7 @@ pub struct Load {
 }
 
 pub struct Servers {
-    pub lab: Harness<DockerRuntime>,
+    pub lab: Harness,
     next_key: u32,
 }
 
@@ -66,14 +64,13 @@ impl Servers {
         })
     }
 
-    /// Runs a command, and returns the journal since then, or its error. The harness would take a refusal at admission for a success.
+    /// Runs a command, and returns the journal since then, or its error. The harness would take a refusal at admission
+    /// for a success.
     pub async fn run(&mut self, command: &str) -> Result<String, String> {
-        let is_healthy = |m: replab::model::Model| m.shared.subscription_status.iter().all(|s| s.state.is_healthy());
+        let is_healthy = |m: replab_model::Model| m.shared.subscription_status.iter().all(|s| s.state.is_healthy());
         self.lab.until_true("both subscriptions", is_healthy).await;
-        let (id, since) = (
-            replab::model::OpId(self.lab.model().shared.next_op),
-            self.lab.model().shared.now,
-        );
+        let id = replab_model::OpId(self.lab.model().shared.next_op);
+        let since = self.lab.model().shared.now;
         self.lab.try_command(command).await?;
         let shared = self.lab.model().shared;
         assert!(
@@ -81,6 +78,7 @@ impl Servers {
             "{command} didn't start\n{}",
             self.lab.journal()
         );
+
         Ok(shared
             .journal
             .entries()
@@ -121,6 +119,7 @@ impl Servers {
                 .await
                 .unwrap_or_else(|why| panic!("{text}: {why:?}"));
         }
+
         client
             .batch_execute("SELECT pg_replication_origin_session_reset()")
             .await
@@ -139,6 +138,7 @@ impl Servers {
                     .await
                     .unwrap();
             }
+
             let both = format!("SELECT FROM replab.orders WHERE id >= {key} HAVING count(*) = 2");
             for client in &clients {
                 while client.query(&both, &[]).await.unwrap().is_empty() {
@@ -146,6 +146,7 @@ impl Servers {
                 }
             }
         };
+
         let arrived = self
             .lab
             .during(tokio::time::timeout(Duration::from_secs(30), arrived), |_| ())
@@ -189,11 +190,15 @@ impl Servers {
         client
     }
 
-    /// Starts writing to these tables, which have the columns `id` and `v`. They need not exist yet: errors are ignored.
+    /// Starts writing to these tables, which have the columns `id` and `v`. They need not exist yet: errors are
+    /// ignored.
     pub async fn start_load(&mut self, tables: Vec<String>, seed: u64) -> Load {
-        let (stop, mut clients) = (CancellationToken::new(), Vec::new());
+        let stop = CancellationToken::new();
+        let mut clients = Vec::new();
         for node in NODES {
-            let (client, tables, stop) = (self.client(node).await, tables.clone(), stop.clone());
+            let client = self.client(node).await;
+            let tables = tables.clone();
+            let stop = stop.clone();
             let first = self.next_key;
             self.next_key += 100_000;
             let mut rng = fastrand::Rng::with_seed(seed ^ u64::from(first));
@@ -214,6 +219,7 @@ impl Servers {
                 written
             }));
         }
+
         Load { stop, clients }
     }
 
@@ -244,6 +250,7 @@ async fn dump(container: String) -> Dump {
     let StartExecResults::Attached { output, .. } = engine.start_exec(&exec.id, None).await.unwrap() else {
         panic!("pg_dump is detached")
     };
+
     let chunks: Vec<_> = output
         .map(|chunk| LogOutput::into_bytes(chunk.unwrap()))
         .collect()
@@ -255,6 +262,7 @@ async fn dump(container: String) -> Dump {
             .iter()
             .any(|start| line.starts_with(start))
     };
+
     let lines = text
         .lines()
         .filter(|line| !line.is_empty() && !is_own(line))

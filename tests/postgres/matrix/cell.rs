@@ -7,17 +7,16 @@ use std::time::{Duration, Instant};
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
 use crate::support::harness::Harness;
-use replab::model::basics::terms::SyncState;
-use replab::model::commands::{CommandOrigin, Rate};
-use replab::model::lab::journal::{Actor, Tone};
-use replab::model::lab::messages::WriterPlan;
-use replab::model::lessons::condition::Condition;
-use replab::model::nodes::sample::Role;
-use replab::model::nodes::topology::Topology;
-use replab::model::replication::status::LinkStatus;
-use replab::model::work::ledger::{WriteIds, ids_union};
-use replab::model::{Model, Stamp};
-use replab::runtime::Runtime;
+use replab_model::basics::terms::SyncState;
+use replab_model::commands::{CommandOrigin, Rate};
+use replab_model::lab::journal::{Actor, Tone};
+use replab_model::lab::messages::WriterPlan;
+use replab_model::lessons::condition::Condition;
+use replab_model::nodes::sample::Role;
+use replab_model::nodes::topology::Topology;
+use replab_model::replication::status::LinkStatus;
+use replab_model::work::ledger::{WriteIds, ids_union};
+use replab_model::{Model, Stamp};
 use serde::{Deserialize, Serialize};
 
 use super::faults::{HEAL, Indication, Injection, MatrixFault, Mode, Symptom, fault, mode};
@@ -32,7 +31,8 @@ const WINDOW: Duration = Duration::from_millis(1_500);
 const MAX_WINDOW: Duration = Duration::from_secs(8);
 /// A gap in acknowledgements that machine load doesn't explain.
 const GAP_MS: u64 = 1_200;
-/// Recovery deadline on a busy machine, including a new base backup. The extended suite runs alone and allows [`RECOVERY_LIMIT_MS`].
+/// Recovery deadline on a busy machine, including a new base backup. The extended suite runs alone and allows
+/// [`RECOVERY_LIMIT_MS`].
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// What the extended suite allows.
 pub const RECOVERY_LIMIT_MS: u64 = 10_000;
@@ -59,8 +59,6 @@ pub struct Cell {
     /// The lab's messages before recovery, with numbers removed.
     #[serde(rename = "said")]
     pub messages: Vec<String>,
-    /// From the fault to its being shown.
-    pub shown_ms: u64,
     /// From the first recovery command to streaming standbys and acknowledged writes.
     #[serde(rename = "mended_ms")]
     pub recovery_ms: u64,
@@ -144,11 +142,11 @@ const SESSIONS: &str =
     "SELECT string_agg(pid::text, ' ' ORDER BY pid) FROM pg_stat_activity WHERE application_name LIKE 'replab writer%'";
 
 impl CellRun {
-    async fn run<R: Runtime>(&mut self, mut harness: Harness<R>) -> Cell {
+    async fn run(&mut self, mut harness: Harness) -> Cell {
         let mode = self.mode;
         self.apply_mode(&mut harness, mode).await;
         let began = harness.model().shared.now;
-        let shown_ms = self.inject(&mut harness).await;
+        self.inject(&mut harness).await;
         let symptom = self.watch(&mut harness).await;
         let client = self.client.take();
 
@@ -170,7 +168,6 @@ impl CellRun {
             unknown: counts.unknown,
             lost,
             messages,
-            shown_ms,
             recovery_ms,
         };
         println!("{cell:?}");
@@ -224,7 +221,7 @@ impl CellRun {
     }
 
     /// Applies the mode and waits until the lab is healthy.
-    async fn apply_mode<R: Runtime>(&self, harness: &mut Harness<R>, mode: &Mode) {
+    async fn apply_mode(&self, harness: &mut Harness, mode: &Mode) {
         for command in mode.commands {
             harness.command(command).await;
         }
@@ -247,7 +244,7 @@ impl CellRun {
         }
     }
 
-    async fn until_healthy<R: Runtime>(&self, harness: &mut Harness<R>, counts: bool) {
+    async fn until_healthy(&self, harness: &mut Harness, counts: bool) {
         if self.mode.has_masters() {
             let all_streaming = |m: Model| {
                 m.shared.subscription_status.len() == 6
@@ -265,8 +262,8 @@ impl CellRun {
             .await;
     }
 
-    /// Injects the fault. Returns the time from its last action until it is shown.
-    async fn inject<R: Runtime>(&mut self, harness: &mut Harness<R>) -> u64 {
+    /// Injects the fault, and waits until the lab shows it.
+    async fn inject(&mut self, harness: &mut Harness) {
         if matches!(self.row.injection, Injection::Slot) {
             self.fill_up(harness).await;
         }
@@ -274,7 +271,6 @@ impl CellRun {
             self.sessions = Some(harness.psql(self.nodes()[0], SESSIONS).await);
         }
         self.client = RefCell::new(ClientObserver::new(harness.model()));
-        let began = Instant::now();
         match &self.row.injection {
             Injection::Commands(commands) => {
                 for command in *commands {
@@ -312,15 +308,13 @@ impl CellRun {
             is_shown(m)
         };
         harness.until_true("the fault to be shown", on_sample).await;
-        let took = began.elapsed();
         harness
             .until_true("the action to end", |m| m.shared.ops.is_empty())
             .await;
-        took.as_millis() as u64
     }
 
     /// Observes the clients for a while.
-    async fn watch<R: Runtime>(&self, harness: &mut Harness<R>) -> Symptom {
+    async fn watch(&self, harness: &mut Harness) -> Symptom {
         let on_sample = |m: Model| self.client.borrow_mut().observe(m);
         harness.during(tokio::time::sleep(WINDOW), on_sample).await;
         // Where the primary itself is healthy and a standby is left, PostgreSQL gives up on the silent one in the end.
@@ -342,7 +336,7 @@ impl CellRun {
         symptom
     }
 
-    async fn recover<R: Runtime>(&mut self, harness: &mut Harness<R>) -> u64 {
+    async fn recover(&mut self, harness: &mut Harness) -> u64 {
         let began = Instant::now();
         if let Some(proxy) = &mut self.proxy {
             proxy.open(true);
@@ -366,7 +360,7 @@ impl CellRun {
     }
 
     /// Verifies the rows: the verdict is sound, and the lab's count matches the independent reader's.
-    async fn verify<R: Runtime>(&self, harness: &mut Harness<R>, mode: &Mode) -> u64 {
+    async fn verify(&self, harness: &mut Harness, mode: &Mode) -> u64 {
         harness.quiesce_writer().await;
         harness.command("verify").await;
         let evaluated = harness.model().verification.clone().unwrap();
@@ -401,9 +395,9 @@ impl CellRun {
         evaluated.lost
     }
 
-    /// Each primary has the writes acknowledged to a's clients, by the lab's count and by `psql`. Only a lost slot loses writes; returns the
-    /// largest number missing on a primary.
-    async fn verify_copies<R: Runtime>(&self, harness: &mut Harness<R>) -> u64 {
+    /// Each primary has the writes acknowledged to a's clients, by the lab's count and by `psql`. Only a lost slot
+    /// loses writes; returns the largest number missing on a primary.
+    async fn verify_copies(&self, harness: &mut Harness) -> u64 {
         for name in ["a", "b", "c"] {
             harness.command(&format!("pause by {name}")).await;
         }
@@ -459,7 +453,7 @@ impl CellRun {
     }
 
     /// WAL beyond the limit is written while a slot has no reader: at the next checkpoint it is lost.
-    async fn fill_up<R: Runtime>(&self, harness: &mut Harness<R>) {
+    async fn fill_up(&self, harness: &mut Harness) {
         let [primary, reader] = self.nodes();
         harness.command(&format!("stop {reader}")).await;
         let wal =
@@ -480,7 +474,7 @@ fn id(line: &str) -> (u32, u64) {
 }
 
 fn flat(ids: &WriteIds) -> Vec<(u32, u64)> {
-    let one = |(client, set): (&u32, &replab::model::basics::ranges::Ranges)| {
+    let one = |(client, set): (&u32, &replab_model::basics::ranges::Ranges)| {
         let client = *client;
         set.as_slice()
             .iter()
@@ -491,11 +485,11 @@ fn flat(ids: &WriteIds) -> Vec<(u32, u64)> {
 }
 
 /// Every standby streams from the primary (and counts, where a rule is to be in force), and the primary answers.
-async fn all_stream<R: Runtime>(harness: &mut Harness<R>, counts: bool) {
+async fn all_stream(harness: &mut Harness, counts: bool) {
     let streams = move |m: Model| {
         let primary = m.primary.clone();
         let standbys = m.replication_status();
-        let one = |r: &replab::model::replication::status::StandbyStatus| {
+        let one = |r: &replab_model::replication::status::StandbyStatus| {
             r.upstream == primary
                 && r.link == LinkStatus::Connected("streaming".into())
                 && (!counts || r.sync_state != Some(SyncState::Async))
@@ -512,7 +506,7 @@ async fn all_stream<R: Runtime>(harness: &mut Harness<R>, counts: bool) {
 
 /// The lab's warnings since then, with numbers removed so that runs are comparable.
 fn warnings_since(model: Model, since: Stamp) -> Vec<String> {
-    let amiss = |e: &&replab::model::lab::journal::JournalEntry| {
+    let amiss = |e: &&replab_model::lab::journal::JournalEntry| {
         e.at >= since && e.actor == Actor::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
     };
     let mut messages: Vec<String> = Vec::new();
@@ -553,14 +547,15 @@ struct ClientObserver {
 
 impl Default for ClientObserver {
     fn default() -> Self {
-        Self::new(replab::model::Lab::default().first_group())
+        Self::new(replab_model::Lab::default().first_group())
     }
 }
 
 impl ClientObserver {
     fn new(model: Model) -> Self {
         let counts = model.ledger.counts();
-        let (unknown_before, acked) = (counts.unknown, counts.acked);
+        let unknown_before = counts.unknown;
+        let acked = counts.acked;
         Self {
             unknown_before,
             acked,

@@ -1,4 +1,5 @@
-//! The fault matrix: how each fault is injected and healed, the commit modes, and what a client must observe in each pair.
+//! The fault matrix: how each fault is injected and healed, the commit modes, and what a client must observe in each
+//! pair.
 
 /// How commits are acknowledged.
 pub struct Mode {
@@ -90,13 +91,14 @@ pub enum Symptom {
 }
 
 impl Symptom {
+    /// The word for the tables of docs/faults.md, whose head explains it.
     pub fn description(self) -> &'static str {
         match self {
-            Self::Continues => "commits continue",
-            Self::Pauses => "commits wait, then resume automatically",
-            Self::Waits => "commits wait",
-            Self::Ends => "connections end, new ones are refused",
-            Self::Reconnects => "connections end; the clients reconnect",
+            Self::Continues => "continue",
+            Self::Pauses => "pause",
+            Self::Waits => "block",
+            Self::Ends => "fail",
+            Self::Reconnects => "reconnect",
         }
     }
 }
@@ -113,9 +115,11 @@ pub struct MatrixFault {
     pub says: &'static [&'static str],
     /// The commands that recover from it.
     pub recovery: &'static [&'static str],
-    /// What the clients see under async, FIRST, ANY and local, in the order of [`MODES`]; between primaries all are the same.
+    /// What the clients see under async, FIRST, ANY and local, in the order of [`MODES`]; between primaries all are the
+    /// same.
     pub symptoms: [Symptom; 4],
-    /// Whether the clients get acknowledgements of writes that no standby has: then async and local lose some at the failover.
+    /// Whether the clients get acknowledgements of writes that no standby has: then async and local lose some at the
+    /// failover.
     pub loses: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Compares the lab's reports on an application and on its own clients with the application's results and plain `psql`. The application writes
-//! through the lab's primary endpoint and reads through its standby endpoint.
+//! Compares the lab's reports on an application and on its own clients with the application's results and plain `psql`.
+//! The application writes through the lab's primary endpoint and reads through its standby endpoint.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt as _;
@@ -7,12 +7,11 @@ use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use ratatui::buffer::Cell;
-use replab::model::Model;
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::runtime::Runtime;
-use replab::ui::{self, ColourMode, Panel, Shade, View};
+use replab_model::Model;
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_ui::{ColourMode, Panel, Shade, View};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use tempfile::NamedTempFile;
@@ -59,7 +58,7 @@ pub struct Application {
 }
 
 impl Application {
-    pub fn start<R: Runtime>(harness: &mut Harness<R>) -> Self {
+    pub fn start(harness: &mut Harness) -> Self {
         harness.listen();
         let out = NamedTempFile::new().unwrap();
         let mut command = harness.run(SCRIPT);
@@ -84,7 +83,7 @@ impl Application {
     }
 
     /// Waits for more results of both kinds.
-    async fn wait_for_progress<R: Runtime>(&self, harness: &mut Harness<R>) {
+    async fn wait_for_progress(&self, harness: &mut Harness) {
         let before = self.results();
         let more =
             |now: &AppResults| now.rows.len() >= before.rows.len() + 5 && now.reads.len() >= before.reads.len() + 5;
@@ -134,14 +133,14 @@ pub struct AppCapture {
 }
 
 /// The application metrics as shown on the screen.
-fn programs<R: Runtime>(harness: &Harness<R>) -> Option<[u64; 3]> {
+fn programs(harness: &Harness) -> Option<[u64; 3]> {
     let mut view = View {
         size: (160, 45),
         zoom: true,
         ..View::new(ColourMode::None, Shade::Dark)
     };
     view.focus_on(Panel::Writes);
-    let picture = ui::render_to_buffer(&harness.session.lab, &view);
+    let picture = replab_ui::render_to_buffer(&harness.session.lab, &view);
     let text: String = picture.content.iter().map(Cell::symbol).collect();
     let (_, summary) = text.split_once("your apps: ")?;
     let number = |part: &str| part.split(' ').next()?.replace(',', "").parse().ok();
@@ -154,18 +153,21 @@ fn programs<R: Runtime>(harness: &Harness<R>) -> Option<[u64; 3]> {
 }
 
 /// Pauses the lab's clients while the application continues, verifies, and queries the servers before and after.
-pub async fn capture<R: Runtime>(harness: &mut Harness<R>, program: &Application) -> AppCapture {
+pub async fn capture(harness: &mut Harness, program: &Application) -> AppCapture {
     program.wait_for_progress(harness).await;
     harness.quiesce_writer().await;
     let before = snapshot_with(harness, QUERY).await;
     harness.command("verify").await;
+
     // The next report may have been counted earlier.
     for _ in 0..2 {
-        let (last, end) = (harness.model().shared.traffic.clone(), Instant::now() + REPORT_TIMEOUT);
+        let last = harness.model().shared.traffic.clone();
+        let end = Instant::now() + REPORT_TIMEOUT;
         harness
             .until_true("new counts", |m| m.shared.traffic != last || Instant::now() > end)
             .await;
     }
+
     let got = program.results();
     let model: Model = harness.model();
     let verification = model.verification.as_ref().expect("it was asked for");
@@ -181,7 +183,8 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, program: &Application
     };
     let after = snapshot_with(harness, QUERY).await;
     let last = |answers: &[(String, String)]| answers.last().expect("an answer").1.clone();
-    let (wrote_to, read_from) = (last(&got.rows), last(&got.reads));
+    let wrote_to = last(&got.rows);
+    let read_from = last(&got.reads);
     AppCapture {
         before,
         claims,
@@ -201,7 +204,9 @@ impl AppCapture {
                 all.push(Finding { kind, text });
             }
         };
-        let (claims, wrote_to, read_from) = (&self.claims, &self.wrote_to, &self.read_from);
+        let claims = &self.claims;
+        let wrote_to = &self.wrote_to;
+        let read_from = &self.read_from;
         let text = format!(
             "{:?} is reported to be the primary, and the program writes to {wrote_to}",
             claims.primary
@@ -215,6 +220,7 @@ impl AppCapture {
             "address",
             format!("{wrote_to} is not a primary"),
         );
+
         find(
             role(read_from) == Some(false),
             "address",
@@ -226,6 +232,7 @@ impl AppCapture {
             "verify",
             format!("{} rows are reported as written by no client", claims.strays),
         );
+
         for (node, reported) in &claims.rows {
             let rows = [&self.before, &self.after].map(|answers| answers.get(node).map(|s| s.rows));
             let is_untrue = rows[0] == rows[1] && rows[0].is_some_and(|rows| rows != *reported);
@@ -240,7 +247,8 @@ impl AppCapture {
         let sessions = |answers: &BTreeMap<String, AppSnapshot>| {
             answers.values().flat_map(|s| s.sessions.clone()).collect::<Vec<_>>()
         };
-        let (before, after) = (sessions(&self.before), sessions(&self.after));
+        let before = sessions(&self.before);
+        let after = sessions(&self.after);
         if before == after && !before.is_empty() {
             let [open, waiting, trips] = claims.programs.unwrap_or_default();
             let text = format!(
@@ -252,6 +260,7 @@ impl AppCapture {
                 "connections",
                 text.clone(),
             );
+
             // Some were acknowledged since they were counted.
             find(trips + 20 < self.written, "round trips", text);
         }
@@ -276,6 +285,7 @@ pub async fn injected_mismatches_are_detected() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else {
         return;
     };
+
     harness.command("sync first 1 (s1, s2)").await;
     let program = Application::start(&mut harness);
     for is_first in [true, false] {
@@ -292,13 +302,13 @@ pub async fn injected_mismatches_are_detected() {
         assert!(planted.findings().iter().any(|f| f.kind == "address"), "{planted:?}");
         assert_detected(&captured, "connections", |s| s.programs = None);
         assert_detected(&captured, "connections", |s| {
-            s.programs.as_mut().expect("they are shown")[0] += 1
+            s.programs.as_mut().expect("they are shown")[0] += 1;
         });
         assert_detected(&captured, "round trips", |s| {
-            s.programs.as_mut().expect("they are shown")[2] = 0
+            s.programs.as_mut().expect("they are shown")[2] = 0;
         });
         assert_detected(&captured, "verify", |s| {
-            *s.rows.get_mut("s1").expect("it was read") += captured.written
+            *s.rows.get_mut("s1").expect("it was read") += captured.written;
         });
         assert_detected(&captured, "verify", |s| s.strays = captured.written);
         if is_first {
@@ -307,6 +317,7 @@ pub async fn injected_mismatches_are_detected() {
             harness.command("failover").await;
         }
     }
+
     // A standby had each of them before it was acknowledged.
     let primary = harness.model().primary.clone().expect("a new one");
     let text = program.results().rows;

@@ -1,18 +1,17 @@
-//! Seeded chaos without the lab's own commands: promotions, repointing, rules and restarts are done in the nodes' shells. After each, the lab must
-//! show what `psql` shows within a few samples.
+//! Seeded chaos without the lab's own commands: promotions, repointing, rules and restarts are done in the nodes'
+//! shells. After each, the lab must show what `psql` shows within a few samples.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
-use replab::model::work::verdict::Verdict;
-use replab::runtime::Runtime;
+use replab_model::work::verdict::Verdict;
 
 use super::play::capture;
 use crate::support::harness::{Harness, name};
 
 /// Plays this many steps on a lab with one primary and its standbys, and closes it. Every fourth step is a promotion.
-pub async fn assert_lab_follows<R: Runtime>(harness: Harness<R>, seed: u64, steps: u32) {
+pub async fn assert_lab_follows(harness: Harness, seed: u64, steps: u32) {
     let upstreams = harness
         .model()
         .group
@@ -27,6 +26,7 @@ pub async fn assert_lab_follows<R: Runtime>(harness: Harness<R>, seed: u64, step
         renamed: BTreeSet::new(),
         seed,
     };
+
     for step in 0..steps {
         match (step % 4, run.below(3)) {
             (1, kind) => run.promote(kind == 0).await,
@@ -36,6 +36,7 @@ pub async fn assert_lab_follows<R: Runtime>(harness: Harness<R>, seed: u64, step
         }
         run.check().await;
     }
+
     let mut harness = run.harness;
     harness.quiesce_writer().await;
     harness.command("verify").await;
@@ -49,8 +50,8 @@ pub async fn assert_lab_follows<R: Runtime>(harness: Harness<R>, seed: u64, step
     harness.close().await;
 }
 
-struct Run<R: Runtime> {
-    harness: Harness<R>,
+struct Run {
+    harness: Harness,
     rng: XorShiftRng,
     /// The configured upstream of each node; None for the primary. The test keeps this itself, and never asks the lab.
     upstreams: BTreeMap<String, Option<String>>,
@@ -63,7 +64,7 @@ fn address(node: &str) -> String {
     format!("host=${0}_HOST port=${0}_PORT", node.to_uppercase())
 }
 
-impl<R: Runtime> Run<R> {
+impl Run {
     fn below(&mut self, limit: usize) -> usize {
         self.rng.next_u32() as usize % limit
     }
@@ -106,7 +107,8 @@ impl<R: Runtime> Run<R> {
     }
 
     async fn restart(&mut self) {
-        let (node, mode) = (self.pick(|_, _| true), ["fast", "immediate"][self.below(2)]);
+        let node = self.pick(|_, _| true);
+        let mode = ["fast", "immediate"][self.below(2)];
         self.shell(&node, &format!("pg_ctl restart -m {mode}")).await;
     }
 
@@ -129,6 +131,7 @@ impl<R: Runtime> Run<R> {
         if self.below(2) == 0 {
             self.renamed.insert(standby.to_owned());
         }
+
         format!(
             "{} user=replab_repl application_name={}",
             address(upstream),
@@ -153,10 +156,12 @@ impl<R: Runtime> Run<R> {
         if !split {
             self.shell(&old, "pg_ctl stop").await;
         }
+
         self.shell(&new, "pg_ctl promote && psql -c CHECKPOINT").await;
         self.upstreams.insert(new.clone(), None);
         self.await_samples(&self.nodes(|_, node| split || node != old)).await;
-        let (model, journal) = (self.harness.model(), self.harness.journal());
+        let model = self.harness.model();
+        let journal = self.harness.journal();
         assert_eq!(model.primary, Some(name(&new)), "seed {}\n{journal}", self.seed);
         assert_eq!(
             model.split_brain_primaries().is_some(),
@@ -167,6 +172,7 @@ impl<R: Runtime> Run<R> {
         if split {
             self.shell(&old, "pg_ctl stop").await;
         }
+
         for node in self.nodes(|run, node| node != old && run.is_below(node, &old)) {
             if split {
                 let copy =
@@ -176,6 +182,7 @@ impl<R: Runtime> Run<R> {
                 self.repoint(&node, &new).await;
             }
         }
+
         self.copy_and_start(&old, &new, "pg_rewind -D $PGDATA --source-server")
             .await;
     }
@@ -197,7 +204,7 @@ impl<R: Runtime> Run<R> {
             let since = Some(self.harness.session.now());
             self.harness
                 .until_true("samples", |m| {
-                    nodes.iter().all(|n| m.node(&name(n)).unwrap().seen > since)
+                    nodes.iter().all(|n| m.node(&name(n)).unwrap().sampled_at > since)
                 })
                 .await;
         }
@@ -220,6 +227,7 @@ impl<R: Runtime> Run<R> {
                 .until_psql(&node, "SELECT received_tli FROM pg_stat_wal_receiver", &timeline)
                 .await;
         }
+
         self.await_samples(&self.nodes(|_, _| true)).await;
         let mut seen = capture(&mut self.harness, &BTreeSet::new()).await;
         for sender in seen
@@ -230,6 +238,7 @@ impl<R: Runtime> Run<R> {
         {
             sender.name = sender.name.trim_start_matches("as_").to_owned();
         }
+
         let context = format!("seed {}\n{:#?}\n{}", self.seed, seen.screen, self.harness.journal());
         assert!(seen.findings().is_empty(), "{:?}\n{context}", seen.findings());
         for node in &seen.screen.nodes {
@@ -238,7 +247,9 @@ impl<R: Runtime> Run<R> {
             let is_linked = matches!(node.link.as_deref(), Some("streaming" | "last-known"));
             assert!(node.upstream.is_none() || is_linked, "{}: {context}", node.name);
         }
-        let (model, primary) = (self.harness.model(), name(&self.primary()));
+
+        let model = self.harness.model();
+        let primary = name(&self.primary());
         assert_eq!(
             (model.primary.as_ref(), model.write_target_name()),
             (Some(&primary), Some(&primary)),

@@ -1,5 +1,5 @@
-//! Finds statements on the screen that contradict the server snapshots both before and after. A statement that only one contradicts may have
-//! been true in between; servers that didn't answer aren't evaluated.
+//! Finds statements on the screen that contradict the server snapshots both before and after. A statement that only one
+//! contradicts may have been true in between; servers that didn't answer aren't evaluated.
 
 use std::collections::BTreeSet;
 
@@ -31,8 +31,9 @@ struct SnapshotPair<'a> {
     after: &'a ServerSnapshot,
 }
 
-/// Everything that both snapshots contradict. `since`: when the first snapshot was complete, in microseconds of lab time; older samples aren't
-/// evaluated. `window_ms`: from then to the screen. `ordered`: nodes whose replay was paused by command.
+/// Everything that both snapshots contradict. `since`: when the first snapshot was complete, in microseconds of lab
+/// time; older samples aren't evaluated. `window_ms`: from then to the screen. `ordered`: nodes whose replay was paused
+/// by command.
 pub fn contradictions(
     before: &Snapshots,
     screen: &Screen,
@@ -49,11 +50,13 @@ pub fn contradictions(
         window_ms,
         ordered,
     };
+
     let of_nodes = screen
         .nodes
         .iter()
         .filter(|n| n.sampled_us >= since)
         .flat_map(|n| net.node(n));
+
     let of_waits = screen
         .waits
         .iter()
@@ -79,7 +82,8 @@ struct Checker<'a> {
 impl<'a> Checker<'a> {
     /// Both snapshots of a node, from the same server start.
     fn pair(&self, name: &str) -> Option<SnapshotPair<'a>> {
-        let (before, after) = (self.before.get(name)?, self.after.get(name)?);
+        let before = self.before.get(name)?;
+        let after = self.after.get(name)?;
         #[expect(clippy::float_cmp, reason = "the same server says the same number")]
         let same = before.started == after.started && before.recovery == after.recovery;
         same.then_some(SnapshotPair { before, after })
@@ -97,6 +101,7 @@ impl<'a> Checker<'a> {
         let Some(pair) = self.pair(&node.name).filter(|_| node.answers) else {
             return Vec::new();
         };
+
         let mut all = vec![role(node, pair), timeline(node, pair), self.paused(node, pair)];
         all.extend(slots(node, pair));
         let upstream = node.upstream.as_ref().filter(|up| self.sampled_between(up));
@@ -123,6 +128,7 @@ impl<'a> Checker<'a> {
                 .any(|(name, limit)| up.after.limits.get(name).is_some_and(|upper| upper > limit))
         });
         let text = |truth: &str| format!("replay on {}: reported to be paused by {reported}; {truth}", node.name);
+
         match (reported, pauses) {
             ("nobody", [true, true]) => Some(finding("pause", text("it is paused"))),
             ("person" | "postgresql", [false, false]) => Some(finding("pause", text("it isn't"))),
@@ -169,11 +175,13 @@ impl<'a> Checker<'a> {
     fn wait_is_for(&self, wait: &WaitClaims) -> Option<Finding> {
         let pair = self.pair(&wait.server).filter(|_| self.sampled_between(&wait.server))?;
         let (a, b) = pair.before.waits.get(&wait.pid).zip(pair.after.waits.get(&wait.pid))?;
+
         // The same commit, not the next one of that backend.
         #[expect(clippy::float_cmp, reason = "the same statement has the same beginning")]
         if a.began != b.began {
             return None;
         }
+
         let rule = pair.before.rule.to_ascii_lowercase();
         let text = |name: &str, truth: &str| {
             Some(finding(
@@ -184,10 +192,12 @@ impl<'a> Checker<'a> {
                 ),
             ))
         };
+
         wait.on.iter().find_map(|name| {
             if rule == pair.after.rule.to_ascii_lowercase() && !rule.contains('*') && !lists(&rule, name) {
                 return text(name, &format!("and the rule is `{rule}`"));
             }
+
             // One whose history has forked from the server's may be further, and doesn't stream.
             let now = same(pair, name).map(|(_, b)| b).filter(|b| b.state == "streaming");
             let confirmed = now.and_then(|b| b.replay).is_some_and(|at| at >= pair.before.end);
@@ -226,7 +236,8 @@ impl<'a> Checker<'a> {
     }
 
     fn session(&self, session: &SessionClaims) -> Option<Finding> {
-        let (pair, pid) = (self.pair(&session.node)?, session.pid?);
+        let pair = self.pair(&session.node)?;
+        let pid = session.pid?;
         let its = |answer: &'a ServerSnapshot| {
             let backend = answer
                 .backends
@@ -263,14 +274,16 @@ fn role(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
 }
 
 fn timeline(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
-    let (reported, name) = (node.timeline?, &node.name);
+    let reported = node.timeline?;
+    let name = &node.name;
     let truth: Vec<u32> = [&pair.before.timelines[..], &pair.after.timelines[..]].concat();
     (!truth.contains(&reported))
         .then(|| finding("timeline", format!("{name}: timeline {reported}, and it has {truth:?}")))
 }
 
 fn stream(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Finding> {
-    let (name, reported) = (&node.name, node.link.as_deref()?);
+    let name = &node.name;
+    let reported = node.link.as_deref()?;
     let rows = [row(upper.before, name), row(upper.after, name)];
     let text = |truth: String| {
         format!(
@@ -278,6 +291,7 @@ fn stream(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<
             node.upstream.as_ref().unwrap()
         )
     };
+
     match (reported, rows) {
         ("streaming" | "catchup", [None, None]) if pair.before.receiver.is_none() && pair.after.receiver.is_none() => {
             Some(finding("stream", text("no sender serves it".to_owned())))
@@ -323,10 +337,8 @@ fn behind(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<
         }
         None => return None,
     };
-    let (least, most) = (
-        upper.before.end.saturating_sub(replays.1),
-        upper.after.end.saturating_sub(replays.0),
-    );
+    let least = upper.before.end.saturating_sub(replays.1);
+    let most = upper.after.end.saturating_sub(replays.0);
     (!(least..=most).contains(&reported)).then(|| {
         finding(
             "behind",
@@ -335,15 +347,16 @@ fn behind(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<
     })
 }
 
-/// A standby that streams and has replayed what its upstream had, when no client wrote, is a copy. A row whose commit waits for a
-/// standby is seen there before it is seen on the primary.
+/// A standby that streams and has replayed what its upstream had, when no client wrote, is a copy. A row whose commit
+/// waits for a standby is seen there before it is seen on the primary.
 fn rows(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Finding> {
     let waits = [upper.before, upper.after].iter().any(|a| !a.waits.is_empty());
     let still = !waits && upper.before.rows == upper.after.rows && pair.before.rows == pair.after.rows;
     let replayed = pair.before.replayed? >= upper.before.end;
     let differ = still && replayed && pair.after.rows != upper.after.rows;
     (node.link.as_deref() == Some("streaming") && differ).then(|| {
-        let (here, there) = (&pair.after.rows, &upper.after.rows);
+        let here = &pair.after.rows;
+        let there = &upper.after.rows;
         finding(
             "rows",
             format!(
@@ -387,6 +400,7 @@ fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
     let one = |truth: &super::servers::Slot| {
         let steady = pair.after.slots.contains(truth);
         let reported = node.slots.iter().find(|s| s.name == truth.name);
+
         // One that lies idle may be taken for a moment by a standby that can't stream.
         let agrees = reported.is_some_and(|s| s.status == truth.status && (s.active || !truth.active));
         (steady && !agrees).then(|| {
@@ -399,11 +413,13 @@ fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
             )
         })
     };
+
     let known = |name: &str| {
         [pair.before, pair.after]
             .iter()
             .any(|a| a.slots.iter().any(|s| s.name == name))
     };
+
     let invented = node.slots.iter().filter(|s| !known(&s.name)).map(|reported| {
         Some(finding(
             "slot",

@@ -1,24 +1,24 @@
-//! Mismatches injected into the screen values of a real lab: each must be detected, and none before injection. Those seen in practice come
-//! first: a false copy, waits on the wrong server, a wait for no standby, a rule wrongly reported to block commits, a misattributed pause.
+//! Mismatches injected into the screen values of a real lab: each must be detected, and none before injection. Those
+//! seen in practice come first: a false copy, waits on the wrong server, a wait for no standby, a rule wrongly reported
+//! to block commits, a misattributed pause.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::support::harness::Harness;
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::runtime::Runtime;
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
 
 use super::play::{Capture, capture};
 use super::screen::{BACKEND_QUERY, Screen, SlotClaims, WaitClaims};
+use crate::support::harness::Harness;
 
 const SYNC_WAITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 const SILENT: &str =
     "SELECT bool_and(clock_timestamp() - reply_time > '1.6 s' AND sent_lsn > write_lsn) FROM pg_stat_replication";
 
 /// A capture without mismatches; moments at which a node couldn't be evaluated are skipped.
-async fn clean_capture<R: Runtime>(harness: &mut Harness<R>) -> Capture {
+async fn clean_capture(harness: &mut Harness) -> Capture {
     for _ in 0..20 {
         let captured = capture(harness, &BTreeSet::new()).await;
         assert!(
@@ -27,6 +27,7 @@ async fn clean_capture<R: Runtime>(harness: &mut Harness<R>) -> Capture {
             captured.findings(),
             harness.journal()
         );
+
         if captured
             .screen
             .nodes
@@ -56,6 +57,7 @@ pub async fn injected_mismatches_are_detected() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else {
         return;
     };
+
     harness.command("sync any 1 (p, s1, s2)").await;
     harness.command(&format!("sql p:open BEGIN; {BACKEND_QUERY}")).await;
     without_faults(&mut harness).await;
@@ -64,7 +66,7 @@ pub async fn injected_mismatches_are_detected() {
     harness.close().await;
 }
 
-async fn without_faults<R: Runtime>(harness: &mut Harness<R>) {
+async fn without_faults(harness: &mut Harness) {
     let captured = clean_capture(harness).await;
     let pid = captured.screen.sessions[0].pid.expect("its backend");
     let wait = |on: &str| WaitClaims {
@@ -75,24 +77,24 @@ async fn without_faults<R: Runtime>(harness: &mut Harness<R>) {
     };
     assert_detected(&captured, "wait", |s| s.waits.push(wait("s2")));
     assert_detected(&captured, "stuck", |s| {
-        "Commits wait for a standby that never connects.".clone_into(&mut s.words)
+        "Commits wait for a standby that never connects.".clone_into(&mut s.words);
     });
     assert_detected(&captured, "pause", |s| s.node("s1").paused = Some("person".to_owned()));
     assert_detected(&captured, "pause", |s| {
-        s.node("s1").paused = Some("postgresql".to_owned())
+        s.node("s1").paused = Some("postgresql".to_owned());
     });
     assert_detected(&captured, "role", |s| s.node("s1").role = Some("primary".to_owned()));
     assert_detected(&captured, "rule", |s| s.rule = Some(("p".to_owned(), String::new())));
     assert_detected(&captured, "timeline", |s| s.node("s2").timeline = Some(2));
     assert_detected(&captured, "behind", |s| s.node("s1").behind = Some(1 << 30));
     assert_detected(&captured, "stream", |s| {
-        s.node("s1").link = Some("disconnected".to_owned())
+        s.node("s1").link = Some("disconnected".to_owned());
     });
     assert_detected(&captured, "sync_state", |s| {
-        s.node("s2").sync_state = Some("async".to_owned())
+        s.node("s2").sync_state = Some("async".to_owned());
     });
     assert_detected(&captured, "slot", |s| {
-        s.node("p").slots[0].status = Some("lost".to_owned())
+        s.node("p").slots[0].status = Some("lost".to_owned());
     });
     assert_detected(&captured, "slot", |s| s.node("p").slots.clear());
     let invented = SlotClaims {
@@ -103,6 +105,7 @@ async fn without_faults<R: Runtime>(harness: &mut Harness<R>) {
     assert_detected(&captured, "slot", |s| s.node("p").slots.push(invented));
     assert_detected(&captured, "session", |s| "idle".clone_into(&mut s.sessions[0].word));
     false_copy(harness).await;
+
     // Ended by the server, outside the lab.
     harness.psql("p", &format!("SELECT pg_terminate_backend({pid})")).await;
     harness
@@ -112,6 +115,7 @@ async fn without_faults<R: Runtime>(harness: &mut Harness<R>) {
             "0",
         )
         .await;
+
     harness
         .until_true("the session's end", |m| {
             m.shared.sessions.values().all(|s| s.state_label() == "closed")
@@ -119,12 +123,12 @@ async fn without_faults<R: Runtime>(harness: &mut Harness<R>) {
         .await;
     let captured = clean_capture(harness).await;
     assert_detected(&captured, "session", |s| {
-        "in_transaction".clone_into(&mut s.sessions[0].word)
+        "in_transaction".clone_into(&mut s.sessions[0].word);
     });
 }
 
 /// A real standby can't be made to differ, so the server's answers are altered instead.
-async fn false_copy<R: Runtime>(harness: &mut Harness<R>) {
+async fn false_copy(harness: &mut Harness) {
     harness.command("pause").await;
     harness.command("heartbeat off").await;
     let level = "SELECT bool_and(replay_lsn = pg_current_wal_lsn()) FROM pg_stat_replication";
@@ -135,6 +139,7 @@ async fn false_copy<R: Runtime>(harness: &mut Harness<R>) {
         let copy = answers.get_mut("s1").expect("s1");
         copy.rows.1.push('1');
     }
+
     assert!(
         planted.findings().iter().any(|f| f.kind == "rows"),
         "{:?}",
@@ -144,7 +149,7 @@ async fn false_copy<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("resume").await;
 }
 
-async fn behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
+async fn behind_a_cut(harness: &mut Harness) {
     harness.command("cut p | s1 s2").await;
     harness.until_psql("p", SYNC_WAITS, "2").await;
     harness.until_psql("p", SILENT, "t").await;
@@ -159,16 +164,17 @@ async fn behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
         .await;
     let captured = clean_capture(harness).await;
     assert_eq!(captured.screen.waits.len(), 2, "{:?}", captured.screen);
+
     // Attributed to another server; waiting for an unlisted standby.
     assert_detected(&captured, "wait", |s| {
-        s.waits.iter_mut().for_each(|w| "s1".clone_into(&mut w.server))
+        s.waits.iter_mut().for_each(|w| "s1".clone_into(&mut w.server));
     });
     assert_detected(&captured, "wait", |s| s.waits[0].on = vec!["s3".to_owned()]);
     assert_detected(&captured, "rule", |s| {
-        s.rule = Some(("s1".to_owned(), "ANY 1 (p, s1, s2)".to_owned()))
+        s.rule = Some(("s1".to_owned(), "ANY 1 (p, s1, s2)".to_owned()));
     });
     assert_detected(&captured, "stream", |s| {
-        s.node("s2").link = Some("streaming".to_owned())
+        s.node("s2").link = Some("streaming".to_owned());
     });
     harness.command("heal").await;
     let timeout = Duration::from_secs(30);
@@ -181,7 +187,7 @@ async fn behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
 }
 
 /// Raising a setting on the primary first makes PostgreSQL itself pause replay.
-async fn paused_by_postgresql<R: Runtime>(harness: &mut Harness<R>) {
+async fn paused_by_postgresql(harness: &mut Harness) {
     let old: u64 = harness
         .psql("p", "SHOW max_connections")
         .await
@@ -200,6 +206,7 @@ async fn paused_by_postgresql<R: Runtime>(harness: &mut Harness<R>) {
             .iter()
             .any(|n| n.name == "s1" && n.paused.as_deref() == Some("postgresql"))
     };
+
     harness
         .until_true("PostgreSQL's own pause on the screen", |m| {
             by_postgresql(&Screen::of(m))
@@ -209,6 +216,7 @@ async fn paused_by_postgresql<R: Runtime>(harness: &mut Harness<R>) {
     assert!(by_postgresql(&captured.screen), "{:?}", captured.screen);
     assert_detected(&captured, "pause", |s| s.node("s1").paused = Some("nobody".to_owned()));
     assert_detected(&captured, "pause", |s| s.node("s1").paused = Some("person".to_owned()));
+
     // If it was already paused manually, both causes may apply.
     captured.screen.node("s1").paused = Some("person".to_owned());
     captured.ordered.insert("s1".to_owned());

@@ -1,16 +1,15 @@
-//! Compares the lab's reports on multi-primary groups with plain `psql`: copies, DDL, repaired rows, and whether writes arrive. There are no
-//! writes during a check, so every difference is a mismatch.
+//! Compares the lab's reports on multi-primary groups with plain `psql`: copies, DDL, repaired rows, and whether writes
+//! arrive. There are no writes during a check, so every difference is a mismatch.
 
 use std::collections::BTreeMap;
 
-use crate::support::harness::Harness;
-use replab::model::commands::Rate;
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::runtime::docker::DockerRuntime;
+use replab_model::commands::Rate;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
 use serde::Deserialize;
 
 use super::compare::Finding;
+use crate::support::harness::Harness;
 
 /// What a server has. `TABLE` is the table that is compared.
 const QUERY: &str = "
@@ -80,6 +79,7 @@ impl MeshCapture {
         if self.copies != truth {
             find("copies", format!("reported {:?}, and it is {truth:?}", self.copies));
         }
+
         match &self.done {
             LastAction::Compared => {}
             LastAction::Changed => {
@@ -93,12 +93,14 @@ impl MeshCapture {
                 }
             }
         }
+
         for (name, (on, reported, conflicts)) in &self.subscriptions {
             let truth = self.servers[*on].subscriptions.get(name);
             let is_healthy = truth.is_some_and(|subscription| subscription.enabled && subscription.runs);
             if ["streaming", "connected"].contains(reported) != is_healthy {
                 find("flow", format!("{name} is reported to be {reported}, and is {truth:?}"));
             }
+
             if truth.is_some_and(|subscription| *conflicts > subscription.conflicts) {
                 find(
                     "conflicts",
@@ -112,7 +114,7 @@ impl MeshCapture {
 
 /// A lab with a table of twenty rows on both servers.
 struct Mesh {
-    harness: Harness<DockerRuntime>,
+    harness: Harness,
     rng: fastrand::Rng,
     table: &'static str,
     columns: u32,
@@ -142,14 +144,15 @@ impl Mesh {
 
     /// Runs a comparison and queries every server.
     async fn capture(&mut self, done: LastAction) -> MeshCapture {
-        let well = |m: replab::model::Model| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy());
+        let well = |m: replab_model::Model| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy());
         self.harness.until_true("both to get each other's writes", well).await;
-        let word = |m: replab::model::Model| {
+        let word = |m: replab_model::Model| {
             m.shared
                 .copies
                 .as_ref()
                 .map_or("unknown", |(_, copies)| copies.convergence_label())
         };
+
         for _ in 0..5 {
             self.harness.command(&format!("diff a b {}", self.table)).await;
             // Subscriptions come back some seconds after a cut.
@@ -157,10 +160,11 @@ impl Mesh {
                 break;
             }
         }
+
         let servers = [self.server("a").await, self.server("b").await];
         let model = self.harness.model();
         let copies = &model.shared.copies.as_ref().expect("a comparison").1;
-        let flow = |flow: &replab::model::primaries::subscriptions::SubscriptionStatus| {
+        let flow = |flow: &replab_model::primaries::subscriptions::SubscriptionStatus| {
             (
                 flow.name(),
                 (
@@ -187,7 +191,8 @@ impl Mesh {
     /// Everything is reported to arrive afterwards, so a row must.
     async fn ddl(&mut self, text: &str) -> MeshCapture {
         self.harness.command(&format!("ddl {text}")).await;
-        let (id, table) = (self.rng.u32(100..1_000_000), self.table);
+        let id = self.rng.u32(100..1_000_000);
+        let table = self.table;
         self.harness
             .psql("b", &format!("INSERT INTO {table} (id, v) VALUES ({id}, 'after')"))
             .await;
@@ -207,6 +212,7 @@ impl Mesh {
                 )
                 .await;
         }
+
         self.harness.command("heal").await;
     }
 
@@ -262,6 +268,7 @@ pub async fn assert_no_mismatch(seed: u64, actions: u32) {
             mesh.harness.journal()
         );
     }
+
     mesh.harness.close().await;
 }
 
@@ -282,22 +289,23 @@ pub async fn injected_mismatches_are_detected() {
     assert_detected(&captured, "copies", |h| h.copies.1 += 1);
     assert_detected(&captured, "copies", |h| h.servers[1].rows.clear());
     assert_detected(&captured, "columns", |h| {
-        drop(h.servers[1].columns.get_mut("tea").and_then(Vec::pop))
+        drop(h.servers[1].columns.get_mut("tea").and_then(Vec::pop));
     });
     assert_detected(&captured, "flow", |h| {
-        h.servers[1].subscriptions.get_mut(subscription).expect("it").runs = false
+        h.servers[1].subscriptions.get_mut(subscription).expect("it").runs = false;
     });
     assert_detected(&captured, "flow", |h| {
-        h.subscriptions.get_mut(subscription).expect("it").1 = "disabled"
+        h.subscriptions.get_mut(subscription).expect("it").1 = "disabled";
     });
     mesh.diverge().await;
     let captured = mesh.capture(LastAction::Compared).await;
     assert_detected(&captured, "copies", |h| h.copies.0 = "converged");
     assert_detected(&captured, "copies", |h| h.copies.2 -= 1);
     assert_detected(&captured, "conflicts", |h| {
-        h.subscriptions.get_mut(subscription).expect("it").2 += 1_000
+        h.subscriptions.get_mut(subscription).expect("it").2 += 1_000;
     });
     let captured = mesh.resolve().await;
+
     // A column of the row that was kept is emptied.
     assert_detected(&captured, "kept", |h| {
         for server in &mut h.servers {

@@ -1,28 +1,27 @@
-//! Runs a chaos seed on a real lab and consults the oracle at seeded moments: between faults, during them, and during recovery. The invariants
-//! of a round are checked by `chaos` itself, not here.
+//! Runs a chaos seed on a real lab and consults the oracle at seeded moments: between faults, during them, and during
+//! recovery. The invariants of a round are checked by `chaos` itself, not here.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-use crate::support::env::Backend;
-use crate::support::harness::Harness;
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
-use replab::chaos::{Chaos, NodeRoles, repair};
-use replab::model::commands::admit::check_admission;
-use replab::model::commands::{
+use replab_chaos::{Chaos, NodeRoles, repair};
+use replab_model::commands::admit::check_admission;
+use replab_model::commands::{
     Command, CommandOrigin, HandoverCommand, NodeCommand, PowerAction, RuleCommand, WorkloadCommand,
 };
-use replab::model::replication::sync_rule::SyncRule;
-use replab::model::{Model, Stamp};
-use replab::runtime::Runtime;
+use replab_model::replication::sync_rule::SyncRule;
+use replab_model::{Model, Stamp};
 
 use super::applications::{self, Application};
 use super::compare::{self, Finding};
 use super::readers::{self, ROUTES};
 use super::screen::{BACKEND_QUERY, Screen};
 use super::servers::{self, Snapshots};
+use crate::support::env::Backend;
+use crate::support::harness::Harness;
 
 const STANDBYS: u32 = 3;
 /// Samples arrive at least twice a second; a busy machine may need longer.
@@ -59,7 +58,7 @@ pub async fn play(backend: Backend, seed: u64, rounds: u32) -> Option<OracleStat
     })
 }
 
-async fn on<R: Runtime>(mut harness: Harness<R>, seed: u64, rounds: u32) -> OracleStats {
+async fn on(mut harness: Harness, seed: u64, rounds: u32) -> OracleStats {
     let rng = XorShiftRng::seed_from_u64(seed ^ 0x6e65_7421);
     let program = Application::start(&mut harness);
     let mut net = OracleRun {
@@ -74,6 +73,7 @@ async fn on<R: Runtime>(mut harness: Harness<R>, seed: u64, rounds: u32) -> Orac
     for number in 1..=rounds {
         net.round(&chaos, number).await;
     }
+
     drop(net.program);
     net.harness.close().await;
     net.tally
@@ -106,7 +106,7 @@ impl Capture {
 }
 
 /// Queries the servers, reads the screen once all responding nodes have been sampled again, then queries them again.
-pub async fn capture<R: Runtime>(harness: &mut Harness<R>, ordered: &BTreeSet<String>) -> Capture {
+pub async fn capture(harness: &mut Harness, ordered: &BTreeSet<String>) -> Capture {
     let began = Instant::now();
     let before = servers::snapshot(harness).await;
     let since = harness.session.now();
@@ -134,12 +134,12 @@ fn sampled(model: Model, name: &str, since: Stamp) -> bool {
     // A node that was removed meanwhile isn't waited for.
     node.is_none_or(|n| {
         let took = n.sample.as_ref().map_or(0, |s| s.took_us);
-        n.is_responding() && n.seen.is_some_and(|seen| seen.0.saturating_sub(took) >= since.0)
+        n.is_responding() && n.sampled_at.is_some_and(|seen| seen.0.saturating_sub(took) >= since.0)
     })
 }
 
-struct OracleRun<R: Runtime> {
-    harness: Harness<R>,
+struct OracleRun {
+    harness: Harness,
     /// Writes rows of its own all the while.
     program: Application,
     rng: XorShiftRng,
@@ -149,7 +149,7 @@ struct OracleRun<R: Runtime> {
     ordered: BTreeSet<String>,
 }
 
-impl<R: Runtime> OracleRun<R> {
+impl OracleRun {
     async fn round(&mut self, chaos: &Chaos, number: u32) {
         let cast = NodeRoles::from_model(self.harness.model()).expect("a primary");
         let round = chaos.generate_round(number, &cast);
@@ -163,6 +163,7 @@ impl<R: Runtime> OracleRun<R> {
             self.send(&command);
             self.until_idle().await;
         }
+
         self.check().await;
         for action in round.actions {
             self.pass(action.after_ms).await;
@@ -178,6 +179,7 @@ impl<R: Runtime> OracleRun<R> {
             self.until_idle().await;
             self.reads().await;
         }
+
         self.extra_faults(&cast).await;
         self.pass_some(round.hold_ms).await;
         self.check().await;
@@ -217,8 +219,8 @@ impl<R: Runtime> OracleRun<R> {
         }
     }
 
-    /// What chaos never does: a second primary while the clients stay on the first; a session that the server ends; a setting that is
-    /// raised on the primary first.
+    /// What chaos never does: a second primary while the clients stay on the first; a session that the server ends; a
+    /// setting that is raised on the primary first.
     async fn extra_faults(&mut self, cast: &NodeRoles) {
         if self.chance(30) {
             self.send(&WorkloadCommand::Target(Some(cast.primary.clone())).into());
@@ -226,12 +228,14 @@ impl<R: Runtime> OracleRun<R> {
             self.until_idle().await;
             self.check().await;
         }
+
         if self.chance(50) {
             let end =
                 "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE state = 'idle in transaction'";
             drop(self.harness.try_psql(cast.primary.as_str(), end).await);
             self.check().await;
         }
+
         if self.chance(50) {
             let setting = if self.chance(50) {
                 "max_connections"
@@ -247,11 +251,13 @@ impl<R: Runtime> OracleRun<R> {
         let Some(NodeRoles { primary, .. }) = NodeRoles::from_model(self.harness.model()) else {
             return;
         };
+
         let show = format!("SHOW {setting}");
         let old = self.harness.psql_within(PSQL_WITHIN, primary.as_str(), &show).await;
         let Some(old) = old.and_then(|text| text.trim().parse::<u64>().ok()) else {
             return;
         };
+
         let alter = format!("ALTER SYSTEM SET {setting} = {}", old + 5);
         drop(self.harness.psql_within(PSQL_WITHIN, primary.as_str(), &alter).await);
         for command in [
@@ -261,6 +267,7 @@ impl<R: Runtime> OracleRun<R> {
             self.send(&command);
             self.until_idle().await;
         }
+
         self.check().await;
         self.pass_some(1_000).await;
         self.check().await;

@@ -1,16 +1,15 @@
-//! Compares the lab's read metrics with the rows that plain `psql` sees before the first read and after the last: which servers answer, in
-//! which role, and what their reads miss.
+//! Compares the lab's read metrics with the rows that plain `psql` sees before the first read and after the last: which
+//! servers answer, in which role, and what their reads miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use replab::model::Model;
-use replab::model::basics::terms::CommitLevel;
-use replab::model::commands::{CommandOrigin, Rate};
-use replab::model::lab::messages::WriterPlan;
-use replab::model::nodes::topology::Topology;
-use replab::model::work::readers::ReadStats;
-use replab::runtime::Runtime;
+use replab_model::Model;
+use replab_model::basics::terms::CommitLevel;
+use replab_model::commands::{CommandOrigin, Rate};
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::topology::Topology;
+use replab_model::work::readers::ReadStats;
 use serde::Deserialize;
 
 use super::compare::Finding;
@@ -107,9 +106,10 @@ fn answering(model: Model) -> BTreeSet<String> {
 }
 
 /// Asks the servers, lets clients read by this route, and asks the servers again.
-pub async fn capture<R: Runtime>(harness: &mut Harness<R>, route: &str) -> ReadCapture {
+pub async fn capture(harness: &mut Harness, route: &str) -> ReadCapture {
     let before = snapshot_with(harness, QUERY).await;
     let answered = answering(harness.model());
+
     // Earlier counts belong to another check.
     let readers = format!("readers 4 at 400/s from {route}").parse().expect("a command");
     harness.session.submit(readers, CommandOrigin::User);
@@ -168,7 +168,8 @@ impl ReadCapture {
     }
 
     fn pair(&self, name: &str) -> Option<ReadSnapshotPair<'_>> {
-        let (before, after) = (self.before.get(name)?, self.after.get(name)?);
+        let before = self.before.get(name)?;
+        let after = self.after.get(name)?;
         #[expect(clippy::float_cmp, reason = "the same server says the same number")]
         let same = before.started == after.started && before.recovery == after.recovery;
         same.then_some(ReadSnapshotPair { before, after })
@@ -179,6 +180,7 @@ impl ReadCapture {
         if !self.before.contains_key(name) && !self.after.contains_key(name) {
             return vec![("server", "it doesn't respond".to_owned())];
         }
+
         let Some(pair) = self.pair(name) else { return Vec::new() };
         let is_standby = |other: &String| self.pair(other).is_some_and(|p| p.before.recovery);
         let fits = match self.claims.route.as_str() {
@@ -193,8 +195,8 @@ impl ReadCapture {
         role.into_iter().chain(session).collect()
     }
 
-    /// The only server that takes writes. Every client has written there since it was promoted: before that, reads lack what was lost with
-    /// the old primary.
+    /// The only server that takes writes. Every client has written there since it was promoted: before that, reads lack
+    /// what was lost with the old primary.
     fn primary(&self) -> Option<(&String, ReadSnapshotPair<'_>)> {
         let mut all = self
             .before
@@ -217,27 +219,32 @@ impl ReadCapture {
                 wrong.push((kind, what.to_owned()));
             }
         };
+
         find(
-            reported.back > 0 && self.claims.nodes.len() == 1,
+            reported.went_back_in_time > 0 && self.claims.nodes.len() == 1,
             "back",
             "the only server shows nothing less than before",
         );
         let Some((serving, primary)) = self.primary() else {
             return wrong;
         };
+
         let had = |client: &u32| server.before.writers.get(client).copied().unwrap_or_default();
         let has = |client: &u32| server.after.writers.get(client).copied().unwrap_or_default();
 
-        let (mut lacks, mut age) = (0, 0.0_f64);
+        let mut lacks = 0;
+        let mut age = 0.0_f64;
         for (client, rows) in &primary.after.writers {
             lacks = lacks.max(rows.newest.saturating_sub(had(client).newest));
             age = age.max(primary.after.clock - had(client).at);
         }
+
         find(
-            reported.most > lacks,
+            reported.max_missing_writes > lacks,
             "lacks",
             &format!("at most {lacks} rows were newer"),
         );
+
         find(
             reported.oldest_us as f64 > age * 1e6,
             "age",
@@ -252,8 +259,9 @@ impl ReadCapture {
             "stale",
             "it had every acknowledged write",
         );
+
         find(
-            reported.own > 0 && self.claims.route == "token",
+            reported.missing_own_write > 0 && self.claims.route == "token",
             "own",
             "its clients waited for their own writes",
         );
@@ -267,7 +275,7 @@ impl ReadCapture {
             );
             // Half of the reads ask for the client's own write.
             find(
-                reported.own * 4 < reported.reads,
+                reported.missing_own_write * 4 < reported.reads,
                 "own",
                 "it lacked writes of every client all the time",
             );
@@ -280,7 +288,7 @@ impl ReadCapture {
 type MismatchCase = (&'static str, fn(&mut ReadClaims));
 
 /// Takes clean captures until all these injected mismatches are detected.
-async fn assert_detected<R: Runtime>(harness: &mut Harness<R>, route: &str, cases: &[MismatchCase]) {
+async fn assert_detected(harness: &mut Harness, route: &str, cases: &[MismatchCase]) {
     let mut missed = Vec::new();
     for _ in 0..20 {
         let captured = capture(harness, route).await;
@@ -290,11 +298,13 @@ async fn assert_detected<R: Runtime>(harness: &mut Harness<R>, route: &str, case
             captured.findings(),
             harness.journal()
         );
+
         let is_caught = |(kind, plant): &MismatchCase| {
             let mut planted = captured.clone();
             plant(&mut planted.claims);
             planted.findings().iter().any(|finding| finding.kind == *kind)
         };
+
         missed = cases
             .iter()
             .filter(|plant| !is_caught(plant))
@@ -304,6 +314,7 @@ async fn assert_detected<R: Runtime>(harness: &mut Harness<R>, route: &str, case
             return;
         }
     }
+
     panic!("from {route}: {missed:?} was not caught\n{}", harness.journal());
 }
 
@@ -317,15 +328,20 @@ pub async fn injected_mismatches_are_detected() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else {
         return;
     };
+
     harness.command("sync first 1 (s1, s2)").await;
     harness.command("commit remote_apply").await;
     harness.until_true("writes", |m| m.ledger.counts().acked >= 50).await;
     assert_detected(
         &mut harness,
         "s1",
-        &[("stale", |s| s.of("s1").stale = 1), ("back", |s| s.of("s1").back = 1)],
+        &[
+            ("stale", |s| s.of("s1").stale = 1),
+            ("back", |s| s.of("s1").went_back_in_time = 1),
+        ],
     )
     .await;
+
     assert_detected(
         &mut harness,
         "primary",
@@ -335,14 +351,19 @@ pub async fn injected_mismatches_are_detected() {
         ],
     )
     .await;
+
     // Such a commit is acknowledged before its WAL is written, and its client waits for it all the same.
     harness.command("commit off").await;
     assert_detected(
         &mut harness,
         "token",
-        &[("own", |s| s.of("s1").own = 1), ("role", |s| s.of("p").reads = 1)],
+        &[
+            ("own", |s| s.of("s1").missing_own_write = 1),
+            ("role", |s| s.of("p").reads = 1),
+        ],
     )
     .await;
+
     // A commit that still waits for replay would never return.
     harness.quiesce_writer().await;
     harness.command("commit on").await;
@@ -350,8 +371,8 @@ pub async fn injected_mismatches_are_detected() {
     harness.command("resume").await;
     let late: [MismatchCase; 4] = [
         ("stale", |s| s.of("s1").stale = 0),
-        ("own", |s| s.of("s1").own = 0),
-        ("lacks", |s| s.of("s1").most += 1_000),
+        ("own", |s| s.of("s1").missing_own_write = 0),
+        ("lacks", |s| s.of("s1").max_missing_writes += 1_000),
         ("age", |s| s.of("s1").oldest_us += 60_000_000),
     ];
     assert_detected(&mut harness, "s1", &late).await;

@@ -1,9 +1,10 @@
-//! What the screen says, as values: taken from the same derivations that panels, badges and conditions show. Evaluates nothing.
+//! What the screen says, as values: taken from the same derivations that panels, badges and conditions show. Evaluates
+//! nothing.
 
-use replab::model::lessons::condition::{QUANTITIES, QuantityValue};
-use replab::model::network::links::LinkFaultKind;
-use replab::model::nodes::sample::WaitingCommit;
-use replab::model::{Fault, Model, Node, NodeName};
+use replab_model::lessons::condition::{QUANTITIES, QuantityValue};
+use replab_model::network::links::LinkFaultKind;
+use replab_model::nodes::sample::WaitingCommit;
+use replab_model::{Fault, Model, Node, NodeName};
 
 /// Everything that is shown at one moment.
 #[derive(Clone, Debug)]
@@ -109,10 +110,11 @@ fn node(model: Model, node: &Node) -> NodeClaims {
         }
         _ => false,
     };
+
     NodeClaims {
         name: node.name.to_string(),
         answers: node.is_responding(),
-        sampled_us: node.seen.map_or(0, |seen| seen.0.saturating_sub(took)),
+        sampled_us: node.sampled_at.map_or(0, |seen| seen.0.saturating_sub(took)),
         role: ask("role"),
         timeline: ask("timeline").and_then(|t| t.parse().ok()),
         upstream: node.upstream.as_ref().map(ToString::to_string),
@@ -139,6 +141,7 @@ fn waits(model: Model, server: &str) -> Vec<WaitClaims> {
         .into_iter()
         .chain(needs.any.into_iter().flat_map(|(_, names)| names))
         .collect();
+
     let who = |w: &WaitingCommit| match w.application.strip_prefix("replab writer ") {
         Some(client) => format!("client {client}"),
         None => format!("pid {}", w.pid),
@@ -158,7 +161,7 @@ fn waits(model: Model, server: &str) -> Vec<WaitClaims> {
     model.commits_awaiting_standby().iter().filter_map(reported).collect()
 }
 
-fn session(name: &NodeName, session: &replab::model::nodes::sql_sessions::SqlSessionStatus) -> SessionClaims {
+fn session(name: &NodeName, session: &replab_model::nodes::sql_sessions::SqlSessionStatus) -> SessionClaims {
     let value = |at: usize| session.result.as_ref().and_then(|r| r.rows.first()?.get(at)?.clone());
     SessionClaims {
         name: name.to_string(),

@@ -1,10 +1,10 @@
-//! What the servers answer to plain `psql`: a query or two that share no code with the lab, and their answers as values. The five
-//! settings that a standby must not have lower than its primary are named as in the manual ("Hot Standby", "Administrator's Overview").
+//! What the servers answer to plain `psql`: a query or two that share no code with the lab, and their answers as
+//! values. The five settings that a standby must not have lower than its primary are named as in the manual ("Hot
+//! Standby", "Administrator's Overview").
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use replab::runtime::Runtime;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -115,15 +115,12 @@ SELECT json_build_object(
 FROM (SELECT pg_is_in_recovery() AS r) here";
 
 /// Asks all nodes at once, while the lab continues.
-pub async fn snapshot<R: Runtime>(harness: &mut Harness<R>) -> Snapshots {
+pub async fn snapshot(harness: &mut Harness) -> Snapshots {
     snapshot_with(harness, QUERY).await
 }
 
 /// The same with another query, which answers with one JSON value.
-pub async fn snapshot_with<R: Runtime, T: DeserializeOwned>(
-    harness: &mut Harness<R>,
-    query: &str,
-) -> BTreeMap<String, T> {
+pub async fn snapshot_with<T: DeserializeOwned>(harness: &mut Harness, query: &str) -> BTreeMap<String, T> {
     let names: Vec<String> = harness.model().nodes.iter().map(|n| n.name.to_string()).collect();
     let reported = harness.psql_of_all(&names, query, TIMEOUT).await;
     let read = |(name, text): (String, String)| {

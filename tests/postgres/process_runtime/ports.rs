@@ -4,15 +4,15 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use super::{POLL, lab, lab_of, name, next, programs, session, text};
-
-use replab::model::nodes::sample::NodeState;
-use replab::runtime::process::Programs;
-use replab::runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent, owner};
+use replab_model::nodes::sample::NodeState;
+use replab_runtime::process::Programs;
+use replab_runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent, owner};
 use tokio::time::sleep;
 
+use super::{POLL, lab, lab_of, name, next, programs, session, text};
+
 /// If another program takes a stopped node's port, the node restarts on a new one and reports it.
-#[tokio::test]
+#[lab_test]
 async fn taken_port_is_replaced_and_reported() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
@@ -32,6 +32,7 @@ async fn taken_port_is_replaced_and_reported() {
         }
     };
     assert_eq!(summary, (node.clone(), old.port(), new.port()));
+
     // It stays there, also when the old one is free again.
     drop(squatter);
     lab.runtime.kill(&node).await.expect("killed");
@@ -40,7 +41,7 @@ async fn taken_port_is_replaced_and_reported() {
     lab.assert_destroyed().await;
 }
 
-#[tokio::test]
+#[lab_test]
 async fn unexpected_exit_is_detected_and_explained() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
@@ -52,7 +53,9 @@ async fn unexpected_exit_is_detected_and_explained() {
     };
     lab.runtime.write_files(&node, &[wrong]).await.expect("written");
     lab.runtime.start(&node).await.expect("the process is there");
-    let (mut reported, mut states) = (String::new(), Vec::new());
+    let mut reported = String::new();
+    let mut states = Vec::new();
+
     while states.len() < 2 || !reported.contains("no_such") {
         match next(&mut events).await {
             RuntimeEvent::Log(_, lines) => reported.extend(lines.into_iter().map(|line| line.severity + &line.text)),
@@ -60,12 +63,13 @@ async fn unexpected_exit_is_detected_and_explained() {
             other => panic!("{other:?}"),
         }
     }
+
     assert_eq!(states, [NodeState::Running, NodeState::Exited(Some(1))]);
     lab.assert_destroyed().await;
 }
 
 /// Another program may take the port between the check and the server's bind. A mock `postgres` does that once.
-#[tokio::test]
+#[lab_test]
 async fn port_taken_during_startup_is_replaced() {
     let Some(real) = programs() else { return };
     let dir = tempfile::tempdir().expect("a directory");
@@ -77,6 +81,7 @@ async fn port_taken_during_startup_is_replaced() {
             std::os::unix::fs::symlink(program.path(), bin.join(program.file_name())).expect("linked");
         }
     }
+
     let [real, text, taken] = [
         real.path("postgres"),
         dir.path().join("trigger"),
@@ -90,6 +95,7 @@ async fn port_taken_during_startup_is_replaced() {
     fs::write(bin.join("postgres"), script).expect("written");
     fs::set_permissions(bin.join("postgres"), fs::Permissions::from_mode(0o755)).expect("a program");
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).expect("open");
+
     // A child that another test made while the script was being written holds it open until it becomes another program.
     let busy = |e: std::io::Error| e.kind() == std::io::ErrorKind::ExecutableFileBusy;
     while std::process::Command::new(bin.join("postgres"))
@@ -97,6 +103,7 @@ async fn port_taken_during_startup_is_replaced() {
         .output()
         .is_err_and(busy)
     {}
+
     let lab = lab_of(
         owner::this_process_as_owner(owner::new_lab_id()),
         Programs::find(Some(&bin), None).expect("programs"),

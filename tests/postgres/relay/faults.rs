@@ -2,20 +2,20 @@
 
 use std::time::{Duration, Instant};
 
-use super::{ANY, QUIET, TIMEOUT, bytes, connection, receives, relay_to, send, slow};
-
-use replab::model::network::links::DirectionFaults;
-use replab::relay::RelayFaults;
+use replab_model::network::links::DirectionFaults;
+use replab_relay::RelayFaults;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
+
+use super::{ANY, QUIET, TIMEOUT, bytes, connection, receives, relay_to, send, slow};
 
 fn is_reset(read: &std::io::Result<usize>) -> bool {
     read.as_ref()
         .is_err_and(|e| e.kind() == std::io::ErrorKind::ConnectionReset)
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_cut_is_silence_both_ways_with_no_reset() {
     let (relay, mut near, mut far) = connection().await;
     near.write_all(b"before").await.unwrap();
@@ -44,7 +44,7 @@ async fn a_cut_is_silence_both_ways_with_no_reset() {
     assert_eq!(near.read(&mut buffer).await.unwrap(), 4);
 }
 
-#[tokio::test]
+#[lab_test]
 async fn close_during_a_cut_is_delivered_after_the_heal() {
     let (relay, mut near, far) = connection().await;
     relay.set_faults(RelayFaults::cut());
@@ -60,7 +60,7 @@ async fn close_during_a_cut_is_delivered_after_the_heal() {
 }
 
 /// Behind a throttle or a cut, a server that was killed would continue sending from the relay.
-#[tokio::test]
+#[lab_test]
 async fn data_in_flight_is_lost_on_hang_up() {
     for lane in [
         DirectionFaults {
@@ -80,6 +80,7 @@ async fn data_in_flight_is_lost_on_hang_up() {
         far.write_all(&bytes(1, 60_000)).await.unwrap();
         drop(far);
         relay.close_all_connections();
+
         if lane.cut {
             assert!(
                 timeout(QUIET, near.read(&mut [0])).await.is_err(),
@@ -87,6 +88,7 @@ async fn data_in_flight_is_lost_on_hang_up() {
             );
             relay.set_faults(RelayFaults::default());
         }
+
         let mut got = Vec::new();
         // A reset says the same as an end.
         drop(
@@ -98,7 +100,7 @@ async fn data_in_flight_is_lost_on_hang_up() {
     }
 }
 
-#[tokio::test]
+#[lab_test]
 async fn one_way_is_cut_and_the_other_carries() {
     for (up, down) in [(true, false), (false, true)] {
         let (relay, mut near, mut far) = connection().await;
@@ -119,6 +121,7 @@ async fn one_way_is_cut_and_the_other_carries() {
             ),
             (!up, !down)
         );
+
         // A connection needs both directions.
         let mut more = TcpStream::connect(relay.address()).await.unwrap();
         assert!(
@@ -138,7 +141,7 @@ async fn one_way_is_cut_and_the_other_carries() {
 }
 
 /// A close is only noticed in a direction that isn't cut.
-#[tokio::test]
+#[lab_test]
 async fn close_propagates_only_in_the_open_direction() {
     let (relay, mut near, far) = connection().await;
     relay.set_faults(RelayFaults {
@@ -171,7 +174,7 @@ async fn close_propagates_only_in_the_open_direction() {
     );
 }
 
-#[tokio::test]
+#[lab_test]
 async fn refused_connections_are_reset() {
     let (relay, mut near, mut far) = connection().await;
     let refuse = DirectionFaults {
@@ -192,6 +195,7 @@ async fn refused_connections_are_reset() {
         late.read(&mut buffer).await
     };
     assert!(is_reset(&late.await), "a new one");
+
     // Behind a cut it isn't noticed.
     relay.set_faults(RelayFaults {
         up: DirectionFaults { cut: true, ..refuse },
@@ -204,6 +208,7 @@ async fn refused_connections_are_reset() {
         down: DirectionFaults::default(),
     });
     assert!(is_reset(&silent.read(&mut buffer).await));
+
     // The reset comes before the relay has counted it.
     let counted = async {
         while relay.stats().open > 0 {
@@ -214,7 +219,7 @@ async fn refused_connections_are_reset() {
     assert_eq!(timeout(TIMEOUT, counted).await, Ok(3));
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_connection_expires_so_long_after_it_was_opened() {
     const LIFE: Duration = Duration::from_millis(400);
     let listener = TcpListener::bind(ANY).await.unwrap();
@@ -229,6 +234,7 @@ async fn a_connection_expires_so_long_after_it_was_opened() {
         expires_us: Some(LIFE.as_micros() as u64),
         ..DirectionFaults::default()
     };
+
     // The reverse direction belongs to connections that the other side opens.
     relay.set_faults(RelayFaults {
         up: DirectionFaults::default(),
@@ -264,19 +270,22 @@ async fn latency(from: &mut TcpStream, to: &mut TcpStream) -> u128 {
     began.elapsed().as_millis()
 }
 
-#[tokio::test]
+#[lab_test]
 async fn a_delay_adds_latency_and_no_more() {
     let (relay, mut near, mut far) = connection().await;
     relay.set_faults(RelayFaults {
         up: slow(60, 0),
         down: slow(120, 20),
     });
+
     // Never less than the delay; a moment in which the machine had other things to do may come on top.
-    let (mut ups, mut downs) = (Vec::new(), Vec::new());
+    let mut ups = Vec::new();
+    let mut downs = Vec::new();
     for _ in 0..5 {
         ups.push(latency(&mut near, &mut far).await);
         downs.push(latency(&mut far, &mut near).await);
     }
+
     assert!(
         ups.iter().all(|ms| *ms >= 60) && ups.iter().min() < Some(&90),
         "{ups:?} ms up"
@@ -285,7 +294,9 @@ async fn a_delay_adds_latency_and_no_more() {
         downs.iter().all(|ms| *ms >= 100) && downs.iter().min() < Some(&170),
         "{downs:?} ms down"
     );
-    // Three megabytes in hundreds of pieces wait for the delay once, not once a piece: that would be more than five seconds.
+
+    // Three megabytes in hundreds of pieces wait for the delay once, not once a piece: that would be more than five
+    // seconds.
     let data = bytes(1, 3_000_000);
     let began = Instant::now();
     let (near_in, near_out) = near.into_split();
@@ -297,9 +308,11 @@ async fn a_delay_adds_latency_and_no_more() {
         "{:?}",
         began.elapsed()
     );
+
     // The end comes last, and no earlier than the delay.
     assert_eq!(far.read(&mut [0]).await.unwrap(), 0);
     sending.await.unwrap();
+
     // A new connection takes a round trip more, as TCP's handshake would.
     let mut late = TcpStream::connect(relay.address()).await.unwrap();
     let began = Instant::now();
@@ -312,7 +325,7 @@ async fn a_delay_adds_latency_and_no_more() {
     drop(near_in);
 }
 
-#[tokio::test]
+#[lab_test]
 async fn heal_flushes_delayed_data() {
     let (relay, mut near, mut far) = connection().await;
     relay.set_faults(RelayFaults {
@@ -330,7 +343,7 @@ async fn heal_flushes_delayed_data() {
     assert_eq!(&got, b"abc");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[lab_test(flavor = "multi_thread", worker_threads = 2)]
 async fn throttle_is_shared_by_all_connections() {
     const RATE: u64 = 1_000_000;
     let listener = TcpListener::bind(ANY).await.unwrap();
@@ -344,9 +357,11 @@ async fn throttle_is_shared_by_all_connections() {
     });
     let mut work = tokio::task::JoinSet::new();
     let began = Instant::now();
+
     for seed in 0..2 {
         let (near, far) = tokio::join!(TcpStream::connect(relay.address()), listener.accept());
-        let (near, mut far) = (near.unwrap(), far.unwrap().0);
+        let near = near.unwrap();
+        let mut far = far.unwrap().0;
         let (_, out) = near.into_split();
         work.spawn(send(out, bytes(seed, 400_000), seed));
         work.spawn(async move {
@@ -355,9 +370,11 @@ async fn throttle_is_shared_by_all_connections() {
             assert_eq!(got.len(), 400_000);
         });
     }
+
     while let Some(done) = work.join_next().await {
         done.unwrap();
     }
+
     let rate = 800_000.0 / began.elapsed().as_secs_f64();
     assert!((0.7..=1.1).contains(&(rate / RATE as f64)), "{rate} bytes/s");
 }

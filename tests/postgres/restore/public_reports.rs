@@ -1,6 +1,6 @@
 //! Accidents from public bug reports; docs/archive.md has their links.
 
-use super::{Harness, Rate, Runtime, WriterPlan, assert_logged, assert_refused, counts, start_archiving, write};
+use super::{Harness, Rate, WriterPlan, assert_logged, assert_refused, counts, start_archiving, write};
 
 everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(50), paused: true, ..WriterPlan::default() };
     ;
@@ -10,7 +10,7 @@ everywhere! { WriterPlan { clients: 2, rate: Rate::PerSecond(50), paused: true, 
     truncated_segment_does_not_count_as_archived
 }
 
-async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness<impl Runtime>) {
+async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     harness.command("backup").await;
     write(&mut harness, 10).await;
@@ -35,7 +35,7 @@ async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness<impl Run
     harness.close().await;
 }
 
-async fn hole_of_a_failover_is_filled_from_the_new_primary(mut harness: Harness<impl Runtime>) {
+async fn hole_of_a_failover_is_filled_from_the_new_primary(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     harness.command("sync first 1 (s1)").await;
     harness.command("backup").await;
@@ -43,6 +43,7 @@ async fn hole_of_a_failover_is_filled_from_the_new_primary(mut harness: Harness<
     write(&mut harness, 10).await;
     harness.command("archive switch").await;
     write(&mut harness, 5).await;
+
     for command in [
         "sync off",
         "kill p",
@@ -52,15 +53,17 @@ async fn hole_of_a_failover_is_filled_from_the_new_primary(mut harness: Harness<
     ] {
         harness.command(command).await;
     }
+
     assert_eq!(counts(&mut harness, "before_repair").await, [0, 0, 15]);
     for hole in harness.model().archive.store.holes() {
         for number in hole.first.number..hole.first.number + hole.count {
-            let segment = replab::model::archive::segment::Segment { number, ..hole.first };
+            let segment = replab_model::archive::segment::Segment { number, ..hole.first };
             harness
                 .command(&format!("shell s1 cp $PGDATA/pg_wal/{segment} $ARCHIVE"))
                 .await;
         }
     }
+
     harness
         .until_true("the repair", |m| m.archive.store.holes().is_empty())
         .await;
@@ -69,7 +72,7 @@ async fn hole_of_a_failover_is_filled_from_the_new_primary(mut harness: Harness<
     harness.close().await;
 }
 
-async fn time_without_a_later_commit_or_an_offset_is_explained(mut harness: Harness<impl Runtime>) {
+async fn time_without_a_later_commit_or_an_offset_is_explained(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     harness.command("heartbeat off").await;
     harness.command("backup").await;
@@ -85,6 +88,7 @@ async fn time_without_a_later_commit_or_an_offset_is_explained(mut harness: Harn
         "without an offset is in GMT",
     )
     .await;
+
     assert_refused(
         &mut harness,
         &format!("restore r to {local}+02"),
@@ -98,7 +102,7 @@ async fn time_without_a_later_commit_or_an_offset_is_explained(mut harness: Harn
     harness.close().await;
 }
 
-async fn truncated_segment_does_not_count_as_archived(mut harness: Harness<impl Runtime>) {
+async fn truncated_segment_does_not_count_as_archived(mut harness: Harness) {
     start_archiving(&mut harness, "on").await;
     harness.command("backup").await;
     write(&mut harness, 10).await;

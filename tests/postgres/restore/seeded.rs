@@ -1,11 +1,13 @@
-//! Seeded runs of writes, failovers, archive faults and restores. The lab's counts for each restored node must equal counts by plain SQL.
+//! Seeded runs of writes, failovers, archive faults and restores. The lab's counts for each restored node must equal
+//! counts by plain SQL.
 //!
-//! The expected counts use neither the ledger nor the lab's clock. Writes come in bursts without a fault in between, so after each burst the
-//! primary's rows are acknowledged writes. Targets are read from the primary between two bursts. `REPLAB_SEED` replaces a test's seed.
+//! The expected counts use neither the ledger nor the lab's clock. Writes come in bursts without a fault in between, so
+//! after each burst the primary's rows are acknowledged writes. Targets are read from the primary between two bursts.
+//! `REPLAB_SEED` replaces a test's seed.
 
 use std::collections::BTreeSet;
 
-use super::{Harness, Rate, Runtime, WriterPlan, counts, name, start_archiving, write};
+use super::{Harness, Rate, WriterPlan, counts, name, start_archiving, write};
 
 everywhere! { WriterPlan { clients: 3, rate: Rate::PerSecond(200), paused: true, ..WriterPlan::default() };
     ;
@@ -14,22 +16,22 @@ everywhere! { WriterPlan { clients: 3, rate: Rate::PerSecond(200), paused: true,
     seed_3
 }
 
-async fn seed_1(harness: Harness<impl Runtime>) {
+async fn seed_1(harness: Harness) {
     run(harness, 1).await;
 }
 
-async fn seed_2(harness: Harness<impl Runtime>) {
+async fn seed_2(harness: Harness) {
     run(harness, 2).await;
 }
 
-async fn seed_3(harness: Harness<impl Runtime>) {
+async fn seed_3(harness: Harness) {
     run(harness, 3).await;
 }
 
 type Rows = BTreeSet<String>;
 
-struct Run<R: Runtime> {
-    harness: Harness<R>,
+struct Run {
+    harness: Harness,
     random: fastrand::Rng,
     /// Every row that a primary had after a burst.
     acked: Rows,
@@ -38,7 +40,7 @@ struct Run<R: Runtime> {
     compared: usize,
 }
 
-async fn run(mut harness: Harness<impl Runtime>, seed: u64) {
+async fn run(mut harness: Harness, seed: u64) {
     let seed = std::env::var("REPLAB_SEED").map_or(seed, |text| text.parse().unwrap());
     let mut random = fastrand::Rng::with_seed(seed);
     start_archiving(&mut harness, if random.bool() { "on" } else { "always" }).await;
@@ -50,6 +52,7 @@ async fn run(mut harness: Harness<impl Runtime>, seed: u64) {
         marks: Vec::new(),
         compared: 0,
     };
+
     for round in 0..6 {
         run.burst().await;
         run.mark(round).await;
@@ -73,20 +76,23 @@ async fn run(mut harness: Harness<impl Runtime>, seed: u64) {
             4 => _ = run.harness.command("backup").await,
             _ => _ = run.harness.command("heal").await,
         }
+
         run.mark(round + 10).await;
         run.burst().await;
         if run.random.u8(..4) > 0 {
             run.switch().await;
         }
+
         run.restore(None).await;
         let mark = run.random.usize(run.marks.len().saturating_sub(3)..run.marks.len());
         run.restore(Some(mark)).await;
     }
+
     assert!(run.compared >= 6, "only {} restores succeeded", run.compared);
     run.harness.close().await;
 }
 
-impl<R: Runtime> Run<R> {
+impl Run {
     fn primary(&self) -> String {
         self.harness.model().primary.as_ref().unwrap().to_string()
     }
@@ -136,12 +142,14 @@ impl<R: Runtime> Run<R> {
             }
             self.burst().await;
         }
+
         self.harness.command(&format!("kill {old}")).await;
         for other in &others {
             if self.harness.model().node(&name(other)).unwrap().is_down() {
                 self.harness.command(&format!("start {other}")).await;
             }
         }
+
         self.harness.command("failover allow-loss").await;
         self.harness.command(&format!("rejoin {old} rebuild")).await;
     }
@@ -163,6 +171,7 @@ impl<R: Runtime> Run<R> {
             );
             return;
         }
+
         let rows = self.rows("r").await;
         let missing = due.difference(&rows).count();
         let left_out = self.acked.difference(&rows).count() - missing;

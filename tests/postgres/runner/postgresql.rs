@@ -4,15 +4,17 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use replab::runtime::Dirs;
-use replab::runtime::process::fetch;
-use replab::runtime::versions::VersionRequirement;
+use replab_pg::versions::VersionRequirement;
+use replab_runtime::Dirs;
+use replab_runtime::process::fetch;
 
-/// On a machine without PostgreSQL, lets replab fetch it into the target directory, once. Returns the variables by which tests find it.
+/// On a machine without PostgreSQL, lets replab fetch it into the target directory, once. Returns the variables by
+/// which tests find it.
 pub fn fetch_if_missing() -> Vec<(&'static str, OsString)> {
     if crate::support::pgserver::programs().is_some() {
         return Vec::new();
     }
+
     // Not the tests' cache, which some of them clean.
     let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("postgresql");
     let dirs = Dirs {
@@ -34,6 +36,7 @@ pub fn fetch_if_missing() -> Vec<(&'static str, OsString)> {
                 "true",
             ])
             .stdin(Stdio::null());
+
         // If it fails, it prints why.
         replab
             .env("XDG_CACHE_HOME", home.join("cache"))

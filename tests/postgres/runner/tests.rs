@@ -1,17 +1,24 @@
 //! The runner, tested by running this binary on the samples below.
 
+use std::fs;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use rustix::process::{Signal, getppid, kill_process};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use crate::extended::runs_alone;
+use crate::support::env::{Backend, TestEnv};
 use crate::support::skip::{SUMMARY, skip};
 
 /// Makes `sample` behave as it says.
 const BEHAVIOUR: &str = "SAMPLE_TEST";
 const SAMPLE: &str = "runner::tests::sample";
+/// Precedes a path in the output of `sample` that the runner must remove.
+const LEFTOVER: &str = "leftover: ";
 
-#[test]
+#[lab_test]
 #[ignore = "the runner's tests run it"]
 fn sample() {
     println!("the sample's output");
@@ -19,7 +26,23 @@ fn sample() {
     if behaviour.contains("skips") {
         std::thread::spawn(|| skip("no teapot")).join().unwrap();
     }
+    if behaviour.contains("hangs") {
+        hang(behaviour.contains("signals"));
+    }
     assert!(!behaviour.contains("fails"), "as it was told");
+}
+
+/// Waits for a program in another process group, and prints the paths that exist until both are cleaned up.
+fn hang(signals_runner: bool) {
+    let env = TestEnv::prepared(Backend::Process);
+    let mut sleep = Command::new("sleep").arg("100").process_group(0).spawn().unwrap();
+    println!("{LEFTOVER}{}", env.path().display());
+    println!("{LEFTOVER}/proc/{}/cwd", sleep.id());
+
+    if signals_runner {
+        kill_process(getppid().unwrap(), Signal::TERM).unwrap();
+    }
+    sleep.wait().unwrap();
 }
 
 /// Whether this binary succeeds with these arguments, and its output.
@@ -30,15 +53,17 @@ fn run(behaviour: &str, ci: &str, words: &[&str]) -> (bool, String) {
         .args(words)
         .env(BEHAVIOUR, behaviour)
         .env("CI", ci)
+        .env_remove("REPLAB_BLESS")
         .output()
         .unwrap();
+
     (
         output.status.success(),
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
     )
 }
 
-#[test]
+#[lab_test]
 fn skipped_test_is_counted_with_its_reason_and_never_passes() {
     let summary = format!("{SUMMARY}: 1 of the ignored tests\n    1  no teapot");
     for (behaviour, ci, succeeds, texts) in [
@@ -70,7 +95,7 @@ fn skipped_test_is_counted_with_its_reason_and_never_passes() {
     }
 }
 
-#[test]
+#[lab_test]
 fn options_of_libtest_work() {
     let listed = |words: &[&str]| run("", "", &[&["--list"], words].concat()).1;
     assert_eq!(listed(&["--ignored", "runner::"]), format!("{SAMPLE}: test\n"));
@@ -87,54 +112,142 @@ fn options_of_libtest_work() {
         "",
         &[SAMPLE, "--include-ignored", "--nocapture", "--test-threads", "1"],
     );
+
     assert!(
         output.contains("the sample's output") && output.contains("1 passed"),
         "{output}"
     );
 }
 
-#[tokio::test]
+#[track_caller]
+fn assert_cleaned_up(output: &str) {
+    let lines = output.lines();
+    let leftovers: Vec<_> = lines.filter_map(|line| line.split_once(LEFTOVER)).collect();
+    assert_eq!(leftovers.len(), 2, "{output}");
+    for (_, path) in leftovers {
+        assert!(!Path::new(path).exists(), "{path} still exists");
+    }
+}
+
+#[lab_test]
+fn timeout_fails_a_test_and_ends_what_it_started() {
+    let (succeeded, output) = run("hangs", "", &["--ignored", SAMPLE, "--timeout", "3"]);
+    assert!(!succeeded && output.contains("timed out after 3 s"), "{output}");
+    assert_cleaned_up(&output);
+}
+
+#[lab_test]
+fn sigterm_ends_the_running_test_and_what_it_started() {
+    let (succeeded, output) = run("signals, and hangs", "", &["--ignored", SAMPLE, "--nocapture"]);
+    assert!(!succeeded && output.contains("ignored (interrupted)"), "{output}");
+    assert_cleaned_up(&output);
+}
+
+/// The tests that the extended suite would run with these arguments, in order.
+fn list_extended(words: &[&str]) -> Vec<String> {
+    let (succeeded, output) = run("", "", &[&["--extended", "--list"], words].concat());
+    assert!(succeeded, "{output}");
+    let names = output.lines().filter_map(|line| line.strip_suffix(": test"));
+    names.map(str::to_owned).collect()
+}
+
+#[lab_test]
+fn extended_suite_has_the_long_tests_and_ends_with_those_that_run_alone() {
+    let names = list_extended(&[]);
+    let has = |prefix, suffix| {
+        names
+            .iter()
+            .any(|name| name.starts_with(prefix) && name.ends_with(suffix))
+    };
+    assert!(has("lesson/processes/01", ""));
+    assert!(has("links::", "in_docker_18"));
+    assert!(has("slots::", "in_docker_17"));
+    assert!(!has("links::", "in_docker_17"));
+    assert!(!has("runner::", ""));
+
+    assert!(names.is_sorted_by_key(|name| runs_alone(name)));
+    assert!(runs_alone(names.last().unwrap()));
+}
+
+#[lab_test]
+fn shards_partition_the_extended_suite() {
+    let mut sharded = ["1/3", "2/3", "3/3"]
+        .map(|shard| list_extended(&["--shard", shard]))
+        .concat();
+    let mut all = list_extended(&[]);
+    sharded.sort();
+    all.sort();
+    assert_eq!(sharded, all);
+
+    for invalid in ["0/3", "4/3", "3"] {
+        let (succeeded, output) = run("", "", &["--extended", "--list", "--shard", invalid]);
+        assert!(!succeeded && output.contains("expected I/N"), "{output}");
+    }
+}
+
+#[lab_test]
+fn tests_after_the_time_limit_are_counted_as_not_run() {
+    let (succeeded, output) = run("", "", &["--extended", "--minutes", "0", "oracle/processes/"]);
+    assert!(succeeded && output.contains("no time left for 3 tests"), "{output}");
+    assert!(
+        output.ends_with(": 0 passed (0 resumed), 0 failed, 0 skipped, 3 not run\n"),
+        "{output}"
+    );
+}
+
+#[lab_test]
 async fn async_test_has_one_thread() {
     assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::CurrentThread);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+#[lab_test(flavor = "multi_thread", worker_threads = 3)]
 async fn async_test_may_be_multi_threaded() {
     assert_eq!(Handle::current().metrics().num_workers(), 3);
 }
 
-/// The compiler silently drops a function with any other test attribute, and a skip without `support::skip` would count as passed.
-#[test]
-fn no_test_bypasses_the_runner() {
+/// The lines of Rust below these directories for which `is_wrong` holds, each with its file.
+fn find_lines(dirs: &[&str], is_wrong: impl Fn(&str) -> bool) -> Vec<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut paths = ["src", "tests/postgres", "tests/e2e", "tests/support"]
-        .map(|dir| root.join(dir))
-        .to_vec();
+    let mut paths: Vec<_> = dirs.iter().map(|dir| root.join(dir)).collect();
+    let mut found = Vec::new();
     while let Some(path) = paths.pop() {
-        paths.extend(
-            std::fs::read_dir(&path)
-                .into_iter()
-                .flatten()
-                .map(|entry| entry.unwrap().path()),
-        );
-        if path.extension().is_none_or(|end| end != "rs")
-            || path.ends_with(file!())
-            || path.ends_with("support/skip.rs")
-        {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
             continue;
         }
-        for line in std::fs::read_to_string(&path).unwrap().lines().map(str::trim) {
-            let attribute = line
-                .strip_prefix("#[")
-                .and_then(|rest| rest.split(['(', ']', ' ']).next())
-                .unwrap_or("");
-            assert!(
-                !attribute.contains("test") || ["test", "tokio::test"].contains(&attribute),
-                "{}: {line}",
-                path.display()
-            );
-            let skips = line.contains(r#"var("CI")"#) || line.to_lowercase().contains(r#"println!("skipped"#);
-            assert!(!skips, "{}: use support::skip instead of {line}", path.display());
+
+        let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+        if !is_rust || path.ends_with(file!()) || path.ends_with("support/skip.rs") {
+            continue;
+        }
+
+        for line in fs::read_to_string(&path).unwrap().lines() {
+            if is_wrong(line.trim()) {
+                found.push(format!("{}: {line}", path.display()));
+            }
         }
     }
+    found
+}
+
+/// This binary has no libtest, so the compiler silently drops a function with `#[test]` or `#[tokio::test]`.
+#[lab_test]
+fn every_test_is_a_lab_test() {
+    let found = find_lines(&["tests/postgres", "tests/e2e", "tests/support"], |line| {
+        let Some(attribute) = line.strip_prefix("#[") else {
+            return false;
+        };
+        let name = attribute.split(['(', ']', ' ']).next().unwrap_or_default();
+        name.contains("test") && name != "lab_test"
+    });
+    assert!(found.is_empty(), "these would never run; use #[lab_test]: {found:#?}");
+}
+
+/// A test that skips itself without `support::skip` would count as passed.
+#[lab_test]
+fn no_skip_bypasses_the_runner() {
+    let found = find_lines(&["src", "tests/postgres", "tests/e2e", "tests/support"], |line| {
+        line.contains(r#"var("CI")"#) || line.to_lowercase().contains(r#"println!("skipped"#)
+    });
+    assert!(found.is_empty(), "use support::skip instead: {found:#?}");
 }

@@ -10,7 +10,7 @@ pub fn frozen() -> Lab {
     let s1 = node(&mut model, "s1");
     (s1.state, s1.state_since) = (NodeState::Frozen, at(188.3));
     unreachable(s1, 188.8, "no answer within 500 ms");
-    s1.seen = Some(at(188.2));
+    s1.sampled_at = Some(at(188.2));
     set_position(last_sample(&mut model, "s1"), WAL - 8_704);
     let p = last_sample(&mut model, "p");
     let silent = SenderRow {
@@ -27,6 +27,7 @@ pub fn frozen() -> Lab {
         "freeze s1: its connections stay open, but it is silent",
         &["docker: POST /containers/replab-1f2e3d4c-s1/pause"],
     );
+
     log(
         &mut model,
         188.8,
@@ -35,6 +36,7 @@ pub fn frozen() -> Lab {
         "s1 has not answered for 0.5 s; PostgreSQL still calls it streaming",
         &[],
     );
+
     log(
         &mut model,
         189.3,
@@ -56,6 +58,7 @@ fn commits_wait(model: &mut Lab) {
             query: "INSERT INTO replab.writes VALUES ($1, $2)".into(),
         })
         .collect();
+
     model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         waiting: (1..=8)
@@ -91,8 +94,13 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
         let timeline = sample.timeline;
         // The previous sample had the same position: no more WAL is arriving.
         let node = node(&mut model, name);
-        node.before = node.seen.map(|at| (Stamp(at.0 - 250_000), timeline, Lsn(wal)));
+        node.previous_position = node.sampled_at.map(|at| replab_model::SampledPosition {
+            sampled_at: Stamp(at.0 - 250_000),
+            timeline,
+            wal: Lsn(wal),
+        });
     }
+
     model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         last_error: Some("connection to p refused".into()),
@@ -108,6 +116,7 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
         "kill p: SIGKILL, as a crash would",
         &["docker: POST /containers/replab-1f2e3d4c-p/kill"],
     );
+
     log(
         &mut model,
         190.1,
@@ -135,7 +144,8 @@ pub fn waiting_election() -> Lab {
     let mut model = after_a_kill(model, WAL - 600, WAL - (40 << 20));
     model.groups[0].heartbeat = false;
     model.groups[0].detector.auto = Some(AutoFailover::default());
-    let (id, kind) = (OpId(8), HandoverKind::Failover(FailoverCause::Refused));
+    let id = OpId(8);
+    let kind = HandoverKind::Failover(FailoverCause::Refused);
     let mut handover = Handover {
         op: id,
         kind,
@@ -157,6 +167,7 @@ pub fn waiting_election() -> Lab {
 fn s1_promoted() -> Lab {
     let mut model = loaded();
     asynchronous(&mut model);
+
     // p was ahead.
     let p = last_sample(&mut model, "p");
     (p.wal, p.flushed) = (Lsn(WAL + 1_400), Some(Lsn(WAL + 1_400)));
@@ -172,11 +183,13 @@ fn s1_promoted() -> Lab {
         replay: all,
         ..sender("s2", "async", [0; 4])
     };
+
     *last_sample(&mut model, "s1") = Sample {
         timeline: 2,
         senders: vec![row],
         ..sample(Role::Primary, wal)
     };
+
     *last_sample(&mut model, "s2") = Sample {
         timeline: 2,
         receiver: Some(receiver(2)),
@@ -189,6 +202,7 @@ fn s1_promoted() -> Lab {
         rate: Rate::PerSecond(20),
         ..model.groups[0].writer.plan
     };
+
     model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         commits: 5,
@@ -227,6 +241,7 @@ pub fn promoted() -> Lab {
         missing: 7,
         ..NodeTally::default()
     };
+
     let unreadable = NodeTally {
         unreadable: Some("p is down".into()),
         ..NodeTally::default()
@@ -264,7 +279,8 @@ fn not_on_s1() -> WriteIds {
 pub fn split_brain() -> Lab {
     let mut model = promoted();
     let p = node(&mut model, "p");
-    (p.state, p.state_since, p.unreachable, p.seen) = (NodeState::Running, at(191.5), None, Some(at(192.3)));
+    (p.state, p.state_since, p.unreachable, p.sampled_at) = (NodeState::Running, at(191.5), None, Some(at(192.3)));
+
     // Its recovery has ended with a checkpoint.
     p.sample = Some(Sample {
         start_epoch_us: 191_500_000,
@@ -320,7 +336,8 @@ pub fn duplicate_timeline_ids() -> Lab {
     model
 }
 
-/// The clients stay on the old primary, whose rule no standby can satisfy across the cut; another one was promoted over there.
+/// The clients stay on the old primary, whose rule no standby can satisfy across the cut; another one was promoted over
+/// there.
 pub fn left_on_the_old_primary() -> Lab {
     let mut model = loaded();
     let p = last_sample(&mut model, "p");
@@ -336,6 +353,7 @@ pub fn left_on_the_old_primary() -> Lab {
         .directed_pairs(model.groups[0].node_names());
     model.shared.links.inject(pairs, LinkFaultKind::Cut);
     commits_wait(&mut model);
+
     // Nothing has been written on timeline 2 but its beginning.
     let had = WAL - 8_704;
     *last_sample(&mut model, "s1") = Sample {
@@ -358,6 +376,7 @@ pub fn left_on_the_old_primary() -> Lab {
         "sync any 1 (s1, s2): a commit now waits until one of them has flushed it",
         &[],
     );
+
     log(
         &mut model,
         37.0,
@@ -366,6 +385,7 @@ pub fn left_on_the_old_primary() -> Lab {
         "target p: the writer stays on p",
         &[],
     );
+
     log(
         &mut model,
         188.3,
@@ -406,11 +426,13 @@ pub fn counting(cut_off: bool) -> Lab {
     for (node, role) in [("p", Role::Primary)].into_iter().chain(standbys) {
         probe(190.9, node, role, WAL);
     }
+
     if cut_off {
         probe(192.4, "p", Role::Primary, WAL + 8_192);
         for (node, role) in standbys {
             probe(192.4, node, role, WAL);
         }
+
         let pairs = "p | s1 s2"
             .parse::<LinkSelector>()
             .unwrap()
@@ -426,7 +448,7 @@ pub fn counting(cut_off: bool) -> Lab {
         let p = node(&mut model, "p");
         (p.state, p.state_since) = (NodeState::Frozen, at(190.9));
         unreachable(p, 191.1, "no answer");
-        p.seen = Some(at(190.9));
+        p.sampled_at = Some(at(190.9));
         for standby in ["s1", "s2"] {
             set_silent_since(last_sample(&mut model, standby), 1_400_000);
         }

@@ -14,6 +14,7 @@ pub fn many() -> Lab {
             .senders
             .push(sender(below, "async", [0; 4]));
     }
+
     history(&mut model, 0.0, false);
     model
 }
@@ -26,6 +27,7 @@ pub fn with_logs(mut model: Lab) -> Lab {
             text: text.into(),
         },
     };
+
     model.groups[0].nodes[0].logs = [
         line(1.0, "LOG", "database system is ready to accept connections"),
         line(21.1, "LOG", "parameter \"synchronous_standby_names\" changed to \"FIRST 1 (s1, s2)\""),
@@ -67,14 +69,16 @@ pub fn with_files(mut model: Lab) -> Lab {
             "in force after a restart",
         ]),
     ];
+
     let s1 = model.groups[0]
         .nodes
         .iter_mut()
         .find(|node| node.name.as_str() == "s1")
         .unwrap();
+
     s1.files = Some((
         at(190.0),
-        replab::model::nodes::sql_result::SqlResult {
+        replab_model::nodes::sql_result::SqlResult {
             rows,
             ..Default::default()
         },

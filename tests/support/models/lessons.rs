@@ -102,6 +102,7 @@ pub fn lesson_asks() -> Lab {
         answer: 1,
         why: "# Connected, but silent\n\np hears nothing, and nothing tells it otherwise.".into(),
     };
+
     script.steps[3] = Step {
         chapter: Some("A freeze".into()),
         hints: vec!["What does p know of s1?".into(), "Look at the countdown.".into()],

@@ -2,24 +2,24 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use replab::model::basics::ids::OpId;
-use replab::model::basics::terms::{CommitLevel, SyncState};
-use replab::model::commands::{CommandOrigin, Rate};
-use replab::model::failover::detector::{AutoFailover, FailoverCause, Probe};
-use replab::model::failover::handover::{Handover, HandoverKind, Timeline};
-use replab::model::lab::journal::{Actor, JournalEntry, Tone};
-use replab::model::lab::messages::{InFlight, WriterPlan, WriterPulse};
-use replab::model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
-use replab::model::network::links::{DirectionTraffic, LinkDelay, LinkEnd, LinkFaultKind, LinkSelector, Traffic};
-use replab::model::nodes::sample::{
+use replab_model::basics::ids::OpId;
+use replab_model::basics::terms::{CommitLevel, SyncState};
+use replab_model::commands::{CommandOrigin, Rate};
+use replab_model::failover::detector::{AutoFailover, FailoverCause, Probe};
+use replab_model::failover::handover::{Handover, HandoverKind, Timeline};
+use replab_model::lab::journal::{Actor, JournalEntry, Tone};
+use replab_model::lab::messages::{InFlight, WriterPlan, WriterPulse};
+use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
+use replab_model::network::links::{DirectionTraffic, LinkDelay, LinkEnd, LinkFaultKind, LinkSelector, Traffic};
+use replab_model::nodes::sample::{
     LogLine, NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
 };
-use replab::model::nodes::topology::Topology;
-use replab::model::replication::sync_rule::SyncRule;
-use replab::model::work::history::{ChartHistory, ChartPoint, StandbyLag};
-use replab::model::work::ledger::{Ack, IdRange, Ledger, WriteIds};
-use replab::model::work::verdict::{NodeTally, SplitBrainSide, Verification};
-use replab::model::{ExactStep, Group, Lab, LabStage, LogEntry, Lsn, Node, NodeName, Op, Stamp};
+use replab_model::nodes::topology::Topology;
+use replab_model::replication::sync_rule::SyncRule;
+use replab_model::work::history::{ChartHistory, ChartPoint, StandbyLag};
+use replab_model::work::ledger::{Ack, IdRange, Ledger, WriteIds};
+use replab_model::work::verdict::{NodeTally, SplitBrainSide, Verification};
+use replab_model::{ExactStep, Group, Lab, LabStage, LogEntry, Lsn, Node, NodeName, Op, Stamp};
 
 mod failures;
 mod files;
@@ -168,6 +168,7 @@ pub fn live(standbys: u32, rule: &str) -> Lab {
     model.groups[0].system_identifier = Some(SYSTEM);
     model.groups[0].timelines = vec![timeline(1, None, "p", 2.9)];
     model.shared.bring_up_ms = Some(2_900);
+
     for node in &mut model.groups[0].nodes {
         let part = if node.upstream.is_none() {
             Role::Primary
@@ -175,10 +176,11 @@ pub fn live(standbys: u32, rule: &str) -> Lab {
             Role::Standby
         };
         node.state = NodeState::Running;
-        node.seen = Some(at(192.3));
+        node.sampled_at = Some(at(192.3));
         node.history = Some(0);
         node.sample = Some(sample(part, WAL));
     }
+
     let names = (1..=standbys).map(|i| format!("s{i}"));
     let p = last_sample(&mut model, "p");
     rule.clone_into(&mut p.settings.synchronous_standby_names);
@@ -233,7 +235,7 @@ fn timeline(id: u32, fork: Option<u64>, by: &str, when: f64) -> Timeline {
 
 /// Marks a node unreachable since the given time.
 fn unreachable(node: &mut Node, since: f64, why: &str) {
-    node.seen = Some(at(since - 0.1));
+    node.sampled_at = Some(at(since - 0.1));
     node.unreachable = Some((at(since), why.into()));
 }
 
@@ -334,6 +336,7 @@ pub fn loaded() -> Lab {
         paused: false,
         ..model.groups[0].writer.plan.clone()
     };
+
     model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         commits: 301,
@@ -357,6 +360,7 @@ pub fn loaded() -> Lab {
             "p: SELECT pg_reload_conf()",
         ],
     );
+
     log(
         &mut model,
         31.5,
@@ -435,7 +439,7 @@ pub fn busy() -> Lab {
     model
 }
 
-fn op(command: Option<replab::model::commands::Command>, origin: CommandOrigin, since: f64) -> Op {
+fn op(command: Option<replab_model::commands::Command>, origin: CommandOrigin, since: f64) -> Op {
     Op {
         command,
         origin,
@@ -453,6 +457,7 @@ pub fn links() -> Lab {
         ("p -> s2", LinkFaultKind::Cut),
         ("client p", LinkFaultKind::Slow(LinkDelay::new(40_000, 0).unwrap())),
     ];
+
     for (which, link_fault) in faults {
         let pairs = which
             .parse::<LinkSelector>()
@@ -460,6 +465,7 @@ pub fn links() -> Lab {
             .directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, link_fault);
     }
+
     model.shared.traffic = vec![Traffic {
         from: end("s1"),
         to: end("p"),
@@ -493,8 +499,8 @@ pub fn isolated() -> Lab {
     model
 }
 
-/// Three standbys of an asynchronous primary are down. s1 is away for long: its slot is beyond the limit; s2's is lost; s3 has just gone;
-/// and the disk is nearly full.
+/// Three standbys of an asynchronous primary are down. s1 is away for long: its slot is beyond the limit; s2's is lost;
+/// s3 has just gone; and the disk is nearly full.
 pub fn slots() -> Lab {
     let mut model = loaded();
     asynchronous(&mut model);
@@ -516,6 +522,7 @@ pub fn slots() -> Lab {
         pid: None,
         logical: false,
     };
+
     // The position of a lost slot is not reported.
     let lost = SlotRow {
         restart: None,
@@ -524,10 +531,12 @@ pub fn slots() -> Lab {
         invalidated: Some("wal_removed".into()),
         ..slot("s2", "lost", 0, 0)
     };
+
     for (name, since, code, kept) in [("s1", 90.0, 0, 70), ("s2", 40.0, 137, 86), ("s3", 120.0, 0, 20)] {
         goes_down(node(&mut model, name), since, code);
         set_position(last_sample(&mut model, name), WAL - (kept << 20));
     }
+
     let p = last_sample(&mut model, "p");
     p.senders.clear();
     p.slots = vec![slot("s1", "unreserved", 70, -6), lost, slot("s3", "reserved", 20, 44)];

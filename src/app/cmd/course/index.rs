@@ -1,11 +1,12 @@
 //! The first page of a course: the core path, and the lessons by part.
 
+use replab_model::basics::text::{capitalize, shell_quote_if_needed};
+use replab_report::markup::{Markup, text_direction};
+use replab_scenario::Scenario;
+use replab_scenario::course::{Course, CourseLesson};
+use replab_ui::start_menu::CORE_MARK;
+
 use crate::app::page::html;
-use crate::model::basics::text::{capitalize, quote_shell_word};
-use crate::report::markup::{Markup, text_direction};
-use crate::scenario::Scenario;
-use crate::scenario::course::{Course, CourseLesson};
-use crate::ui::start_menu::CORE_MARK;
 
 /// A lesson that has a page.
 pub(super) struct IndexEntry<'a> {
@@ -37,9 +38,9 @@ impl IndexEntry<'_> {
             (Some(lesson), Some(dir)) => {
                 let folder = dir.canonicalize().unwrap_or_default();
                 let folder = folder.file_name().and_then(|name| name.to_str()).unwrap_or("FOLDER");
-                format!("{:02} --course {}", lesson.number, quote_shell_word(folder))
+                format!("{:02} --course {}", lesson.number, shell_quote_if_needed(folder))
             }
-            (None, _) => quote_shell_word(&format!("{}.toml", script.file_stem())),
+            (None, _) => shell_quote_if_needed(&format!("{}.toml", script.file_stem())),
         };
         page.text("Play it on real servers: ")
             .text_element("code", &[], &format!("replab play {arguments}"));
@@ -56,6 +57,7 @@ impl IndexEntry<'_> {
         if let Some(lesson) = self.lesson {
             page.text_element("bdi", &[("class", &"number")], &format!("{:02}", lesson.number));
         }
+
         page.text(&script.title).close();
     }
 }
@@ -82,6 +84,7 @@ pub(super) fn render(course: &Course, entries: &[IndexEntry<'_>]) -> String {
         }
         body.close();
     }
+
     for part in entries.chunk_by(|a, b| a.part() == b.part()) {
         let title = part[0].part();
         body.text_element("h2", &[("dir", &text_direction(&title))], &title)
@@ -92,17 +95,18 @@ pub(super) fn render(course: &Course, entries: &[IndexEntry<'_>]) -> String {
             if entry.is_core() {
                 body.text_element("span", &[("class", &"core")], &format!("{CORE_MARK} Core path."));
             }
-            body.text(
-                &entry
-                    .file
-                    .minutes
-                    .map_or(String::new(), |minutes| format!("{minutes} minutes. ")),
-            );
+
+            let minutes = entry
+                .file
+                .minutes
+                .map_or(String::new(), |minutes| format!("{minutes} minutes. "));
+            body.text(&minutes);
             entry.write_play_instructions(&mut body, course);
             body.close().close();
         }
         body.close();
     }
+
     body.text_element("small", &[], "Each lesson was recorded on real servers by replab.");
     html::page_in_language(&course.language, &course.title, &course.summary, body)
 }

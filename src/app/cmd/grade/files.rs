@@ -6,11 +6,12 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use replab_homework::{MAX_FILE_BYTES, SkippedFile};
+use replab_scenario::regular_file;
+
 use super::zip_file::ZipFile;
 use crate::app::recorder::EXTENSION;
 use crate::cli::UsageError;
-use crate::homework::{MAX_FILE_BYTES, SkippedFile};
-use crate::scenario::regular_file;
 
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 /// What operating systems add to folders and archives.
@@ -19,7 +20,7 @@ const ARCHIVE_EXTENSIONS: [&str; 8] = ["zip", "tar", "gz", "tgz", "bz2", "xz", "
 
 /// A file on disk, or an entry of a zip file.
 pub(super) struct FoundFile {
-    /// That of an entry is its zip file's path, followed by its name.
+    /// For an entry of a zip file, the zip file's path followed by the entry's name.
     pub path: PathBuf,
     /// The zip file, and the entry's index.
     entry: Option<(Arc<ZipFile>, usize)>,
@@ -47,6 +48,7 @@ pub(super) fn find_files(folders: &[PathBuf]) -> Result<(Vec<FoundFile>, Vec<Ski
             Err(why) => skipped.push(skip(&path, true, why)),
         }
     }
+
     Ok((files, skipped))
 }
 
@@ -80,16 +82,19 @@ fn search_folders(folders: &[PathBuf]) -> Result<(BTreeSet<PathBuf>, Vec<Skipped
     }
 
     while let Some(folder) = pending.pop() {
-        let entries = fs::read_dir(&folder)
-            .and_then(Iterator::collect::<io::Result<Vec<_>>>)
-            .unwrap_or_else(|why| {
+        let entries = match fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+            Ok(entries) => entries,
+            Err(why) => {
                 skipped.push(skip(&folder, true, format!("can't be read: {why}")));
-                Vec::new()
-            });
+                continue;
+            }
+        };
+
         for entry in entries {
             if is_metadata(&entry.file_name().to_string_lossy()) {
                 continue;
             }
+
             let path = entry.path();
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 pending.push(path);
@@ -104,6 +109,7 @@ fn search_folders(folders: &[PathBuf]) -> Result<(BTreeSet<PathBuf>, Vec<Skipped
             }
         }
     }
+
     Ok((files, skipped))
 }
 
@@ -128,7 +134,7 @@ impl FoundFile {
         read_start_or_recording(&mut file, size)
     }
 
-    /// Says what a file is that begins with these bytes, and is no recording.
+    /// Says why this file, which begins with `start` and is no recording, is skipped.
     pub fn describe_other_file(&self, start: &[u8]) -> SkippedFile {
         let path = &self.path;
         let extension = extension_of(path);

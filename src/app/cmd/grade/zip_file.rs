@@ -6,13 +6,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use replab_model::lock_ignoring_poison;
+use replab_scenario::regular_file;
 use zip::ZipArchive;
 
-use crate::model::lock_ignoring_poison;
-use crate::scenario::regular_file;
-
 const MAX_ENTRIES: usize = 10_000;
-/// Of all entries together, unpacked.
+/// The limit for all entries together, unpacked.
 const MAX_BYTES: u64 = 4 << 30;
 /// The list of entries is held in memory, so no more than this is read to find it.
 const MAX_DIRECTORY_BYTES: u64 = 16 << 20;
@@ -21,7 +20,7 @@ const MAX_DIRECTORY_BYTES: u64 = 16 << 20;
 pub(super) struct ZipFile(Mutex<ZipArchive<LimitedReader>>);
 
 impl ZipFile {
-    /// Opens it, and lists its entries but folders: the index and the name of each. The error says why it isn't read.
+    /// Opens it, and lists the index and the name of each entry that is not a folder. The error says why it isn't read.
     pub fn open(path: &Path) -> Result<(Self, Vec<(usize, String)>), String> {
         let file = regular_file::open(path).map_err(|why| format!("can't be read: {why}"))?;
         let bytes_left = Arc::new(AtomicU64::new(MAX_DIRECTORY_BYTES));
@@ -56,12 +55,14 @@ impl ZipFile {
                 entries.push((index, entry.name().map_err(damaged)?.into_owned()));
             }
         }
+
         if bytes > MAX_BYTES {
             return Err(format!(
                 "a zip file with more than {} GB in it: unpack it, and grade again",
                 MAX_BYTES >> 30
             ));
         }
+
         Ok((Self(Mutex::new(archive)), entries))
     }
 

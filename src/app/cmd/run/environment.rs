@@ -1,4 +1,5 @@
-//! The part of a program's environment that comes from this machine: the user's own variables, and the path to PostgreSQL's client programs.
+//! The part of a program's environment that comes from this machine: the user's own variables, and the path to
+//! PostgreSQL's client programs.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -36,21 +37,25 @@ pub(super) fn conflicting_variables() -> Vec<&'static str> {
 
 /// Builds a command with these variables, and with PostgreSQL's client programs on its `PATH`.
 ///
-/// The programs in `server_bin_dir` take precedence over the user's: pg_dump refuses a server that is newer than itself.
+/// The programs in `server_bin_dir` take precedence over the user's: pg_dump refuses a server that is newer than
+/// itself.
 pub fn command(argv: &[String], variables: &[(String, String)], server_bin_dir: Option<&Path>) -> Command {
     let mut command = Command::new(&argv[0]);
     for name in conflicting_variables() {
         command.env_remove(name);
     }
+
     command
         .args(&argv[1..])
         .envs(variables.iter().cloned())
         .kill_on_drop(true);
+
     let mut path: Vec<PathBuf> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
-    if let Some(dir) = server_bin_dir
-        .map(Path::to_owned)
-        .or_else(|| Some(setup::client_programs()?.dir().to_owned()))
-    {
+    let clients_dir = match server_bin_dir {
+        Some(dir) => Some(dir.to_owned()),
+        None => setup::client_programs().map(|programs| programs.dir().to_owned()),
+    };
+    if let Some(dir) = clients_dir {
         let is_client = !argv[0].contains('/') && dir.join(&argv[0]).is_file();
         // Any other program may be a script that calls psql.
         let client = if is_client { &argv[0] } else { "psql" };
@@ -59,10 +64,14 @@ pub fn command(argv: &[String], variables: &[(String, String)], server_bin_dir: 
         if found.is_none() || replaced.is_some() {
             command.envs(setup::client_environment(&dir, is_client));
         }
+
         // Not at the front: the directory may have other programs too, such as a python.
         path.insert(replaced.unwrap_or(path.len()), dir);
     }
-    command.envs(env::join_paths(path).map(|path| ("PATH", path)));
+
+    if let Ok(path) = env::join_paths(path) {
+        command.env("PATH", path);
+    }
     command
 }
 
@@ -71,19 +80,34 @@ pub fn append_replab_to_path(command: &mut Command) {
     let path = command
         .as_std()
         .get_envs()
-        .find_map(|(name, value)| value.filter(|_| name == "PATH"));
-    let own_dir = env::current_exe()
-        .ok()
-        .and_then(|replab| Some(replab.parent()?.to_owned()));
-    let path = env::join_paths(env::split_paths(path.unwrap_or_default()).chain(own_dir));
-    command.envs(path.map(|path| ("PATH", path)));
+        .find(|(name, _)| *name == "PATH")
+        .and_then(|(_, value)| value);
+    let mut dirs: Vec<PathBuf> = env::split_paths(path.unwrap_or_default()).collect();
+    if let Ok(replab) = env::current_exe()
+        && let Some(replab_dir) = replab.parent()
+    {
+        dirs.push(replab_dir.to_owned());
+    }
+
+    if let Ok(path) = env::join_paths(dirs) {
+        command.env("PATH", path);
+    }
 }
 
 /// Whether a program is Debian's wrapper, and no installed package has the real one.
 fn is_empty_wrapper(dir: &Path, program: &str) -> bool {
-    let mut versions = std::fs::read_dir(DEBIAN_VERSIONS_DIR).into_iter().flatten().flatten();
-    dir.join(program)
+    let is_wrapper = dir
+        .join(program)
         .canonicalize()
-        .is_ok_and(|real| real.ends_with("pg_wrapper"))
-        && !versions.any(|version| version.path().join("bin").join(program).is_file())
+        .is_ok_and(|real| real.ends_with("pg_wrapper"));
+    if !is_wrapper {
+        return false;
+    }
+
+    let Ok(versions) = std::fs::read_dir(DEBIAN_VERSIONS_DIR) else {
+        return true;
+    };
+    !versions
+        .flatten()
+        .any(|version| version.path().join("bin").join(program).is_file())
 }

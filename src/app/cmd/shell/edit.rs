@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr as _, bail};
+use replab_model::{NodeName, escape_control_chars};
+use replab_runtime::install::find_in_path;
+use replab_runtime::{ShellInput, ShellOutput};
 use tokio::process::Command;
 
 use crate::app::socket::ShellRequest;
 use crate::app::socket_client::open_shell;
 use crate::cli::UsageError;
-use crate::model::{NodeName, escape_control_chars};
-use crate::runtime::install::find_in_path;
-use crate::runtime::{ShellInput, ShellOutput};
 
 /// Prints file `$1`; nothing if it can be created. A relative path starts at the data directory.
 const READ: &str = r#"case $1 in /*) ;; *) cd "$PGDATA" || exit ;; esac
@@ -23,7 +23,8 @@ cat >"$new" && [ $(wc -c <"$new") = "$2" ] && cat "$new" >"$1""#;
 pub(super) struct Editor {
     pub lab: Option<String>,
     node: NodeName,
-    /// Marks the requests of the shell's command `edit`. It is random, so that no file or query result in the output is taken for one.
+    /// Marks the requests of the shell's command `edit`. It is random, so that no file or query result in the output is
+    /// taken for one.
     token: String,
 }
 
@@ -56,25 +57,31 @@ impl Editor {
         std::fs::set_permissions(dir.path(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
         let copy = dir.path().join(Path::new(file).file_name().unwrap_or("file".as_ref()));
         std::fs::write(&copy, &before)?;
-        // As git does: the variable may have arguments.
+
+        // The editor runs through a shell, as in git, because the variable may have arguments.
         let editor = choose_editor()?;
         let status = Command::new("sh")
             .args(["-c", &format!("{editor} \"$1\""), "sh"])
             .arg(&copy)
             .status()
             .await?;
+
         if !status.success() {
             bail!(UsageError(format!(
                 "{} failed ({status}); the file is unchanged",
                 escape_control_chars(&editor)
             )));
         }
+
         let after = std::fs::read(&copy)?;
         if after == before {
             return Ok(());
         }
-        let written = self.run_on_node(WRITE, file, after).await.map(drop);
-        written.wrap_err_with(|| format!("your version is kept in {}", dir.keep().display()))
+
+        self.run_on_node(WRITE, file, after)
+            .await
+            .wrap_err_with(|| format!("your version is kept in {}", dir.keep().display()))?;
+        Ok(())
     }
 
     /// Runs a script with the file and the length of its input as arguments. Returns its output.
@@ -90,9 +97,11 @@ impl Editor {
         };
         let mut shell = open_shell(self.lab.as_deref(), request).await?;
         for input in [ShellInput::Stdin(stdin), ShellInput::End] {
-            drop(shell.input.send(input).await);
+            let _ = shell.input.send(input).await;
         }
-        let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+
+        let mut stdout = Vec::new();
+        let mut stderr = Vec::new();
         loop {
             match shell.next_output().await {
                 ShellOutput::Stdout(bytes) => stdout.extend(bytes),

@@ -1,13 +1,13 @@
-//! Evaluates an uncommitted schema change by what each server had before and after it. A difference between servers that the change would cause
-//! is an error. One that was there before is reported.
+//! Evaluates an uncommitted schema change by what each server had before and after it. A difference between servers
+//! that the change would cause is an error. One that was there before is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::NodeName;
-use crate::model::primaries::schema_change::SchemaChange;
-use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::pg::sql::ddl::{Checksums, Definition, Definitions};
-use crate::pg::sql::tables::{Column, Table, Tables};
+use replab_model::NodeName;
+use replab_model::primaries::schema_change::SchemaChange;
+use replab_model::primaries::subscriptions::ResolvedSubscription;
+use replab_pg::sql::ddl::{Checksums, Definition, Definitions};
+use replab_pg::sql::tables::{Column, Table, Tables};
 
 /// The most characters of a definition in a message.
 const MAX_DEFINITION_CHARS: usize = 100;
@@ -16,7 +16,7 @@ const MAX_DEFINITION_CHARS: usize = 100;
 pub struct Snapshot {
     pub tables: Tables,
     pub definitions: Definitions,
-    /// Of the published tables that the change touches, by their oids.
+    /// The checksums of the published tables that the change touches, by their oids.
     pub checksums: BTreeMap<u32, Checksums>,
 }
 
@@ -43,41 +43,49 @@ pub struct ServerChange {
 }
 
 impl ServerChange {
-    /// The definitions that are new or different after the change, and the former ones.
-    fn changed_definitions(&self) -> [Vec<&Definition>; 2] {
-        let (before, after) = (&self.before.definitions, &self.after.definitions);
-        [(after, before), (before, after)].map(|(own, other)| {
-            own.iter()
-                .filter(|(id, one)| other.get(*id) != Some(one))
-                .map(|(_, one)| one)
-                .collect()
-        })
+    /// The definitions that are new or different after the change.
+    fn new_definitions(&self) -> Vec<&Definition> {
+        definitions_only_in(&self.after.definitions, &self.before.definitions)
+    }
+
+    /// The definitions that the change has replaced or dropped.
+    fn former_definitions(&self) -> Vec<&Definition> {
+        definitions_only_in(&self.before.definitions, &self.after.definitions)
     }
 
     /// The oids of the tables that were created, altered or dropped.
     pub fn altered_tables(&self) -> BTreeSet<u32> {
-        self.changed_definitions()
+        self.new_definitions()
             .into_iter()
-            .flatten()
+            .chain(self.former_definitions())
             .filter_map(|definition| definition.table)
             .collect()
     }
 
-    /// Also those that were only read. Altering a type locks no table, though rows in transit may contain it: then all published ones count.
+    /// The oids of the tables that the change altered or locked, including those that it only read.
     fn touched_tables(&self) -> BTreeSet<u32> {
-        let [_, former] = self.changed_definitions();
-        let alters_type = former.iter().any(|definition| definition.table.is_none());
-        let users = self
-            .before
-            .published_tables()
-            .filter(|_| alters_type)
-            .map(|table| table.oid);
-        self.altered_tables()
-            .into_iter()
-            .chain(self.locked.keys().copied())
-            .chain(users)
-            .collect()
+        let mut oids = self.altered_tables();
+        oids.extend(self.locked.keys());
+
+        // Altering a type locks no table, though rows in transit may contain it. So all published tables count.
+        let alters_type = self
+            .former_definitions()
+            .iter()
+            .any(|definition| definition.table.is_none());
+        if alters_type {
+            oids.extend(self.before.published_tables().map(|table| table.oid));
+        }
+        oids
     }
+}
+
+/// Those of `definitions` that `others` lacks, or has in a different form.
+fn definitions_only_in<'a>(definitions: &'a Definitions, others: &Definitions) -> Vec<&'a Definition> {
+    definitions
+        .iter()
+        .filter(|(id, definition)| others.get(*id) != Some(definition))
+        .map(|(_, definition)| definition)
+        .collect()
 }
 
 /// A published table on one server.
@@ -123,10 +131,11 @@ impl Attempt {
                         "the statement changes rows of {name}, and these are replicated anyway. Run it on one server: `sql {node} ...`"
                     ));
                 }
-                if after
+
+                let loses_filter = after
                     .table_by_oid(*oid)
-                    .is_some_and(|now| !filters.is_subset(&now.filters))
-                {
+                    .is_some_and(|changed| !filters.is_subset(&changed.filters));
+                if loses_filter {
                     return Err(format!(
                         "the statement would change the row filter or column list of {name} on {node}. Change the publication first: `sql {node} ALTER PUBLICATION replab ...`"
                     ));
@@ -150,7 +159,8 @@ impl Attempt {
         names
     }
 
-    /// The names that the touched tables have before the change. One server may already have a table that the others get.
+    /// The names that the touched tables have before the change. One server may already have a table that the others
+    /// get.
     pub fn tables_to_hold(&self) -> BTreeSet<String> {
         let mut names = self.touched_names(|server| &server.before);
         let exists = |name: &String| {
@@ -162,7 +172,7 @@ impl Attempt {
         names
     }
 
-    /// The names that they have after it.
+    /// The names that the touched tables have after the change.
     pub fn touched_tables(&self) -> BTreeSet<String> {
         self.touched_names(|server| &server.after)
     }
@@ -182,14 +192,16 @@ impl Attempt {
 
     /// Whether a subscription lacks one of these tables, which its publisher sends.
     pub fn is_outdated(&self, subscription: &ResolvedSubscription, tables: &BTreeSet<String>) -> bool {
-        let on = |node: &NodeName, name: &String| {
+        let table_on = |node: &NodeName, name: &String| {
             let server = self.servers.iter().find(|server| server.node == *node)?;
             server.after.tables.get(name).filter(|table| table.holds_rows)
         };
+
         tables.iter().any(|name| {
-            on(&subscription.publisher, name).is_some_and(|table| table.is_published)
-                && on(&subscription.subscriber, name)
-                    .is_some_and(|table| !table.subscriptions.contains(&subscription.plan.name()))
+            let is_sent = table_on(&subscription.publisher, name).is_some_and(|table| table.is_published);
+            let is_unsubscribed = table_on(&subscription.subscriber, name)
+                .is_some_and(|table| !table.subscriptions.contains(&subscription.plan.name()));
+            is_sent && is_unsubscribed
         })
     }
 
@@ -198,32 +210,38 @@ impl Attempt {
         let mut report = SchemaChange::default();
         for name in touched {
             self.compare_rows(name, &mut report)?;
+
             let copies = self.servers.iter().filter_map(|server| server.after.tables.get(name));
             for table in copies.filter(|table| table.holds_rows) {
                 let unsent = table.columns.iter().filter(|column| !column.is_sent);
                 report
                     .unreplicated
                     .extend(unsent.map(|column| format!("{name}.{} (not in the column list)", column.name)));
-                let why = if table.is_logged { "not published" } else { "unlogged" };
-                report
-                    .unreplicated
-                    .extend((!table.is_published).then(|| format!("{name} ({why})")));
+                if !table.is_published {
+                    let why = if table.is_logged { "not published" } else { "unlogged" };
+                    report.unreplicated.push(format!("{name} ({why})"));
+                }
             }
         }
+
         report.unreplicated.sort();
         report.unreplicated.dedup();
         report.differences.extend(self.compare_definitions(touched)?);
         Ok(report)
     }
 
+    /// Compares the copies of one table, and adds the result to `report`. Fails if the change would make them differ,
+    /// or if that can't be ruled out.
     fn compare_rows(&self, name: &str, report: &mut SchemaChange) -> Result<(), String> {
         let copies: Vec<TableCopy> = self.servers.iter().filter_map(|server| copy_on(server, name)).collect();
         let Some(first) = copies.first() else { return Ok(()) };
-        let is_same = |a: &Checksums, b: &Checksums| (a.rows, &a.sum) == (b.rows, &b.sum);
+
+        let is_same = |a: &Checksums, b: &Checksums| a.rows == b.rows && a.sum == b.sum;
         let differing = copies.iter().find(|copy| !is_same(copy.after, first.after));
-        let differed = copies
+        let differed_before = copies
             .iter()
             .any(|copy| copy.before.zip(first.before).is_some_and(|(a, b)| !is_same(a, b)));
+
         let node = first.node;
         let refusal = |column: &Column| {
             let advice = if first.before.is_some() {
@@ -236,6 +254,7 @@ impl Attempt {
                 column.name
             )
         };
+
         let mut filled = copies.iter().flat_map(|copy| {
             copy.table
                 .columns
@@ -243,6 +262,7 @@ impl Attempt {
                 .filter(|column| copy.is_filled(column))
                 .map(move |column| (copy, column))
         });
+
         // A sequence numbers rows in the order in which they lie on disk: equal values would be a coincidence.
         if let Some((_, column)) = filled
             .clone()
@@ -250,15 +270,21 @@ impl Attempt {
         {
             return Err(refusal(column));
         }
+
         let Some(other) = differing else {
             report.compared.push(name.to_owned());
             report.rows += first.after.rows;
             return Ok(());
         };
+
         let values = |column: &Column| {
             let on = |copy: &TableCopy| {
-                let own = copy.table.columns.iter().find(|own| own.name == column.name)?;
-                copy.after.columns.get(&own.number).cloned()
+                let same_column = copy
+                    .table
+                    .columns
+                    .iter()
+                    .find(|candidate| candidate.name == column.name)?;
+                copy.after.columns.get(&same_column.number).cloned()
             };
             copies
                 .iter()
@@ -267,14 +293,18 @@ impl Attempt {
                 .collect::<Vec<_>>()
         };
         let sums_differ = |column: &Column| values(column).windows(2).any(|pair| pair[0] != pair[1]);
-        if !differed {
+
+        if !differed_before {
             let culprit = filled
                 .clone()
                 .find(|(_, column)| sums_differ(column))
                 .or_else(|| filled.next());
-            let unexplained = || format!("the rows of {name} would differ between {node} and {}", other.node);
-            return Err(culprit.map_or_else(unexplained, |(_, column)| refusal(column)));
+            return Err(match culprit {
+                Some((_, column)) => refusal(column),
+                None => format!("the rows of {name} would differ between {node} and {}", other.node),
+            });
         }
+
         // Where the rows differ anyway, only a column with one value throughout is known to be filled identically.
         let is_constant = |column: &Column| {
             let only: Vec<Option<String>> = values(column).into_iter().map(|one| one?.only_value).collect();
@@ -286,41 +316,45 @@ impl Attempt {
                 "{differs}, so the values that each would put into {column} can't be compared. `diff` shows the rows, and `resolve` repairs them"
             ));
         }
+
         report.differences.push(differs);
         Ok(())
     }
 
-    /// The differences that were there before, in what the change touches. An error for any other.
+    /// Describes the differences that the touched objects had before the change, and still have. Any new difference is
+    /// an error.
     fn compare_definitions(&self, touched: &BTreeSet<String>) -> Result<Vec<String>, String> {
         let old = self.differing_definitions(|server| &server.before);
-        let (mut known, mut relevant): (BTreeSet<&str>, BTreeSet<&str>) =
-            (old.keys().copied().collect(), BTreeSet::new());
+        let mut known: BTreeSet<&str> = old.keys().copied().collect();
+        let mut relevant: BTreeSet<&str> = BTreeSet::new();
         for server in &self.servers {
             let tables = touched.iter().filter_map(|name| server.after.tables.get(name));
             let oids: BTreeSet<u32> = tables.map(|table| table.oid).collect();
-            for (id, now) in &server.after.definitions {
+            for (id, after) in &server.after.definitions {
                 let before = server.before.definitions.get(id);
                 // It may have been renamed.
                 if before.is_some_and(|before| old.contains_key(before.name.as_str())) {
-                    known.insert(&now.name);
+                    known.insert(&after.name);
                 }
-                if before != Some(now) || now.table.is_some_and(|oid| oids.contains(&oid)) {
-                    relevant.insert(&now.name);
+                if before != Some(after) || after.table.is_some_and(|oid| oids.contains(&oid)) {
+                    relevant.insert(&after.name);
                 }
             }
         }
-        let now = self.differing_definitions(|server| &server.after);
-        if let Some((_, difference)) = now.iter().find(|(name, _)| !known.contains(*name)) {
+
+        let differences = self.differing_definitions(|server| &server.after);
+        if let Some((_, difference)) = differences.iter().find(|(name, _)| !known.contains(*name)) {
             return Err(format!("the servers would differ afterwards: {difference}"));
         }
-        Ok(now
+
+        Ok(differences
             .into_iter()
             .filter(|(name, _)| relevant.contains(name))
             .map(|(_, difference)| difference)
             .collect())
     }
 
-    /// By the name of each object that isn't the same on all servers: how it differs.
+    /// Describes how each object differs that isn't the same on all servers, by the object's name.
     fn differing_definitions(&self, snapshot: fn(&ServerChange) -> &Snapshot) -> BTreeMap<&str, String> {
         let mut texts: BTreeMap<&str, Vec<Option<&str>>> = BTreeMap::new();
         for (n, server) in self.servers.iter().enumerate() {
@@ -328,17 +362,22 @@ impl Attempt {
                 texts.entry(name).or_insert_with(|| vec![None; self.servers.len()])[n] = Some(text);
             }
         }
+
         let mut differing = BTreeMap::new();
         for (name, texts) in texts {
             let Some(other) = texts.iter().position(|text| *text != texts[0]) else {
                 continue;
             };
-            let [here, there] = [0, other].map(|n| {
+
+            let describe_on = |n: usize| {
                 let shown =
                     texts[n].map(|text| format!("`{}`", text.chars().take(MAX_DEFINITION_CHARS).collect::<String>()));
                 format!("{} on {}", shown.as_deref().unwrap_or("missing"), self.servers[n].node)
-            });
-            differing.insert(name, format!("{name} is {here}, but {there}"));
+            };
+            differing.insert(
+                name,
+                format!("{name} is {}, but {}", describe_on(0), describe_on(other)),
+            );
         }
         differing
     }
@@ -346,10 +385,8 @@ impl Attempt {
 
 fn copy_on<'a>(server: &'a ServerChange, name: &str) -> Option<TableCopy<'a>> {
     let table = server.after.tables.get(name)?;
-    let (after, before) = (
-        server.after.checksums.get(&table.oid)?,
-        server.before.checksums.get(&table.oid),
-    );
+    let after = server.after.checksums.get(&table.oid)?;
+    let before = server.before.checksums.get(&table.oid);
     Some(TableCopy {
         node: &server.node,
         table,

@@ -1,7 +1,7 @@
 //! Describes a condition as a goal, with its current value.
 
-use crate::model::lessons::condition::{Comparison, Condition, QuantityValue};
-use crate::model::{Model, Stamp};
+use crate::lessons::condition::{Comparison, Condition, QuantityValue};
+use crate::{Model, Stamp};
 
 impl Condition {
     /// What is to be reached, and until then the present value if it is known: "a rule is set (now: off)".
@@ -14,21 +14,31 @@ impl Condition {
         let wanted = self.metric.prefix_with_group_name(self.describe_target());
         let read_at = self.metric.last_measured_at(model).map(Stamp::format_elapsed);
         if holds {
-            // It may be out of date by now.
-            return read_at.map_or(wanted.clone(), |clock| format!("{wanted}, at {clock}"));
+            // A value that isn't live may be out of date by now, so its time is shown.
+            return match read_at {
+                Some(clock) => format!("{wanted}, at {clock}"),
+                None => wanted,
+            };
         }
+
         if value == QuantityValue::Unknown {
             return wanted;
         }
+
         let when = read_at.map_or_else(|| "now".to_owned(), |clock| format!("at {clock}"));
         format!("{wanted} ({when}: {})", self.metric.quantity.format_rounded(&value))
     }
 
     /// The current value, and apart from it the target: "acknowledged writes that are lost: 80; goal: 0".
     pub fn describe_progress(&self, model: Model) -> String {
-        let (metric, phrase) = (&self.metric, self.target_phrase());
+        let metric = &self.metric;
+        let phrase = self.target_phrase();
         let (holds, value) = self.holds_with_value(model);
-        let command = metric.reading_command().filter(|_| metric.needs_new_reading(model));
+        let command = if metric.needs_new_reading(model) {
+            metric.reading_command()
+        } else {
+            None
+        };
         let current = match (command, &phrase) {
             (Some(command), Some(phrase)) => return metric.prefix_with_group_name(format!("{phrase}: run {command}")),
             (Some(command), None) => metric
@@ -39,14 +49,13 @@ impl Condition {
             (None, _) if holds && self.cmp == Comparison::Eq => return metric.describe(&value),
             (None, _) => metric.quantity.describe(metric.of.as_ref(), &value),
         };
-        metric.prefix_with_group_name(format!(
-            "{current}; goal: {}",
-            phrase.unwrap_or_else(|| self.target_value())
-        ))
+
+        let target = phrase.unwrap_or_else(|| self.target_value());
+        metric.prefix_with_group_name(format!("{current}; goal: {target}"))
     }
 
     /// The condition in words.
-    pub(in crate::model) fn describe_target(&self) -> String {
+    pub(crate) fn describe_target(&self) -> String {
         self.target_phrase().unwrap_or_else(|| {
             self.metric
                 .quantity
@@ -54,7 +63,7 @@ impl Condition {
         })
     }
 
-    /// The words of a condition that its quantity's sentence would describe badly.
+    /// A special phrase for a condition that its quantity's template would describe badly; None for all others.
     fn target_phrase(&self) -> Option<String> {
         let value = self.metric.quantity.format_rounded(&self.value);
         Some(match (self.quantity_name(), self.cmp, value.as_str()) {
@@ -67,6 +76,7 @@ impl Condition {
         })
     }
 
+    /// The comparison and its value in words, such as "at most 20".
     fn target_value(&self) -> String {
         let value = self.metric.quantity.format_rounded(&self.value);
         match (self.cmp, value.as_str()) {
@@ -85,8 +95,8 @@ impl Condition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::work::verdict::Verification;
-    use crate::model::{Group, Lab, Node};
+    use crate::work::verdict::Verification;
+    use crate::{Group, Lab, Node};
 
     #[test]
     fn goal_shows_target_and_current_value() {
@@ -100,6 +110,7 @@ mod tests {
             lost: 81,
             ..Verification::default()
         });
+
         for (condition, expected) in [
             ("primary != p", "a primary other than p (now: p)"),
             ("primary = p", "primary: p"),

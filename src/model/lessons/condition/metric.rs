@@ -5,12 +5,12 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::aliases::{resolve_alias, spelling_for_recordings};
-use crate::model::commands::closest_spelling;
-use crate::model::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
-use crate::model::lessons::condition::{ConditionError, words};
-use crate::model::nodes::topology::GroupName;
-use crate::model::{Model, NodeName, Stamp};
+use crate::basics::aliases::{resolve_alias, spelling_for_recordings};
+use crate::commands::closest_spelling;
+use crate::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
+use crate::lessons::condition::{ConditionError, words};
+use crate::nodes::topology::GroupName;
+use crate::{Model, NodeName, Stamp};
 
 /// A quantity of a certain node, session, case or group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,7 +29,8 @@ impl Metric {
         self.quantity.current_value(model, self.of.as_ref())
     }
 
-    /// Whether it counts writes that are lost or missing, and there are some. Such a number matters more than any other.
+    /// Whether it counts writes that are lost or missing, and there are some. Such a number matters more than any
+    /// other.
     pub fn reports_loss(&self, model: Model) -> bool {
         const LOSSES: [&str; 7] = [
             "restore_missing",
@@ -59,13 +60,16 @@ impl Metric {
         }
     }
 
-    /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the metrics of another one.
+    /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the metrics of another
+    /// one.
     pub fn describe_current(&self, model: Model) -> String {
-        let words = self.describe(&if self.belongs_to_group(model) {
+        let value = if self.belongs_to_group(model) {
             self.current_value(model)
         } else {
             QuantityValue::Unknown
-        });
+        };
+
+        let words = self.describe(&value);
         match self.last_measured_at(model) {
             Some(at) => format!("{words}, at {}", at.format_elapsed()),
             None => words,
@@ -74,15 +78,13 @@ impl Metric {
 
     /// When its value was read, if it isn't live: by the last `verify`, or by the last comparison of two copies.
     pub fn last_measured_at(&self, model: Model) -> Option<Stamp> {
-        let verified = model
-            .verification
-            .as_ref()
-            .filter(|_| self.belongs_to_group(model))
-            .map(|read| read.at);
-        match self.reading_command()? {
-            "diff" => model.shared.copies.as_ref().map(|_| model.shared.compared_at),
-            _ => verified,
+        if self.reading_command()? == "diff" {
+            return model.shared.copies.is_some().then_some(model.shared.compared_at);
         }
+        if !self.belongs_to_group(model) {
+            return None;
+        }
+        model.verification.as_ref().map(|verification| verification.at)
     }
 
     /// The command that reads it, if it isn't live.
@@ -96,8 +98,8 @@ impl Metric {
         }
     }
 
-    /// Whether it isn't live, and its last reading says nothing about the present: there is none, a node has been promoted or has
-    /// rejoined since, or it counts losses on a primary that couldn't be read.
+    /// Whether it isn't live, and its last reading says nothing about the present: there is none, a node has been
+    /// promoted or has rejoined since, or it counts losses on a primary that couldn't be read.
     pub fn needs_new_reading(&self, model: Model) -> bool {
         let Some(command) = self.reading_command() else {
             return false;
@@ -105,36 +107,50 @@ impl Metric {
         let Some(at) = self.last_measured_at(model) else {
             return true;
         };
+
         let has_changed = model.timelines.iter().any(|timeline| timeline.at > at)
             || model.rejoins.iter().any(|(rejoined, ..)| *rejoined > at);
+        if has_changed {
+            return true;
+        }
+
         let counts_losses = ["lost", "acked_lost", "stranded"].contains(&self.quantity.name);
-        let verified = model.verification.as_ref().filter(|_| command == "verify");
-        has_changed || verified.is_some_and(|read| read.primary != model.primary || (counts_losses && !read.evaluated))
+        match &model.verification {
+            Some(verification) if command == "verify" => {
+                verification.primary != model.primary || (counts_losses && !verification.evaluated)
+            }
+            _ => false,
+        }
     }
 
     /// Whether it is a metric of this group.
     pub fn belongs_to_group(&self, model: Model) -> bool {
-        let of_another = self.group.is_some() && self.group != model.group_name;
-        let not_here = model.group_name.is_some() && self.node().is_some_and(|name| model.node(name).is_none());
-        !of_another && !not_here
+        let names_other_group = self.group.is_some() && self.group != model.group_name;
+        let names_other_node = model.group_name.is_some() && self.node().is_some_and(|name| model.node(name).is_none());
+        !names_other_group && !names_other_node
     }
 
     pub fn quantity_name(&self) -> &'static str {
         self.quantity.name
     }
 
+    /// Its argument, if that is a node.
     pub fn node(&self) -> Option<&NodeName> {
-        self.of.as_ref().filter(|_| self.quantity.of == ArgumentKind::Node)
+        if self.quantity.of == ArgumentKind::Node {
+            self.of.as_ref()
+        } else {
+            None
+        }
     }
 }
 
 impl fmt::Display for Metric {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.quantity.name)?;
-        self.of
-            .as_ref()
-            .or(self.group.as_ref())
-            .map_or(Ok(()), |of| write!(f, "({of})"))
+        if let Some(argument) = self.of.as_ref().or(self.group.as_ref()) {
+            write!(f, "({argument})")?;
+        }
+        Ok(())
     }
 }
 
@@ -156,23 +172,28 @@ impl FromStr for Metric {
     type Err = ConditionError;
 
     fn from_str(text: &str) -> Result<Self, ConditionError> {
-        let (name, of) = match text.trim().split_once('(') {
-            Some((name, rest)) => (
-                name.trim(),
-                Some(rest.strip_suffix(')').ok_or_else(syntax_error)?.trim()),
-            ),
+        let (name, argument) = match text.trim().split_once('(') {
+            Some((name, rest)) => {
+                let argument = rest.strip_suffix(')').ok_or_else(syntax_error)?;
+                (name.trim(), Some(argument.trim()))
+            }
             None => (text.trim(), None),
         };
+
         let quantity = QUANTITIES
             .iter()
             .find(|q| q.name == resolve_alias(name))
             .ok_or_else(|| unknown_quantity(name))?;
-        let named = |of: &str| of.parse::<NodeName>().map_err(|e| ConditionError(e.to_string()));
-        let group = of.filter(|_| quantity.of == ArgumentKind::Lab).map(named).transpose()?;
-        let of = match (quantity.of, of) {
+
+        let parse_name = |text: &str| text.parse::<NodeName>().map_err(|e| ConditionError(e.to_string()));
+        let group = match argument {
+            Some(group) if quantity.of == ArgumentKind::Lab => Some(parse_name(group)?),
+            _ => None,
+        };
+        let of = match (quantity.of, argument) {
             (ArgumentKind::Lab, _) => None,
-            (ArgumentKind::Node, Some(node)) => Some(named(node)?),
-            (ArgumentKind::Case, Some(case)) => Some(named(case)?),
+            (ArgumentKind::Node, Some(node)) => Some(parse_name(node)?),
+            (ArgumentKind::Case, Some(case)) => Some(parse_name(case)?),
             (ArgumentKind::Session, Some(session)) => Some(words::parse_session_name(session).map_err(ConditionError)?),
             (ArgumentKind::Node, None) => return Err(ConditionError(format!("`{name}` needs a node: {name}(s1)"))),
             (ArgumentKind::Case, None) => {

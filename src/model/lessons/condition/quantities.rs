@@ -2,27 +2,27 @@
 
 use std::fmt;
 
-use crate::model::archive::archiver::{ArchiverState, WalSource};
-use crate::model::basics::terms::{Stream, SyncState, WalStatus};
-use crate::model::basics::text::format_bytes;
-use crate::model::basics::units::Dimension;
-use crate::model::failover::handover::PhaseTimes;
-use crate::model::failover::lineage::Rejoined;
-use crate::model::lessons::condition::words;
-use crate::model::network::links::{LinkEnd, Traffic};
-use crate::model::nodes::sample::{NodeState, Role, Sample};
-use crate::model::nodes::slots::Slot;
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::sql_sessions::SqlSessionStatus;
-use crate::model::nodes::standby_settings::PauseReason;
-use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
-use crate::model::replication::status::{LinkStatus, StandbyStatus};
-use crate::model::work::comparison::{ComparisonColumn, find_value};
-use crate::model::work::ledger;
-use crate::model::work::readers::ReadStats;
-use crate::model::work::trace::CommitTrace;
-use crate::model::work::verdict::{NodeTally, SplitBrainSide};
-use crate::model::{Model, Node, NodeName};
+use crate::archive::archiver::{ArchiverState, WalSource};
+use crate::basics::terms::{Stream, SyncState, WalStatus};
+use crate::basics::text::format_bytes;
+use crate::basics::units::Dimension;
+use crate::failover::handover::PhaseTimes;
+use crate::failover::lineage::Rejoined;
+use crate::lessons::condition::words;
+use crate::network::links::{LinkEnd, Traffic};
+use crate::nodes::sample::{NodeState, Role, Sample};
+use crate::nodes::slots::Slot;
+use crate::nodes::sql_result::SqlResult;
+use crate::nodes::sql_sessions::SqlSessionStatus;
+use crate::nodes::standby_settings::PauseReason;
+use crate::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
+use crate::replication::status::{LinkStatus, StandbyStatus};
+use crate::work::comparison::{ComparisonColumn, find_value};
+use crate::work::ledger;
+use crate::work::readers::ReadStats;
+use crate::work::trace::CommitTrace;
+use crate::work::verdict::{NodeTally, SplitBrainSide};
+use crate::{Model, Node, NodeName};
 
 /// The value of a quantity.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,6 +87,7 @@ enum ValueReader {
 #[derive(Debug)]
 pub struct Quantity {
     pub name: &'static str,
+    /// The kind of argument that it takes.
     pub of: ArgumentKind,
     /// What it is measured in.
     pub dimension: Dimension,
@@ -96,7 +97,7 @@ pub struct Quantity {
     read: ValueReader,
 }
 
-/// Names are unique.
+/// Compares only the names, which are unique.
 impl PartialEq for Quantity {
     fn eq(&self, other: &Self) -> bool {
         self.name == other.name
@@ -115,8 +116,13 @@ impl Quantity {
 
     /// A value in a sentence for the screen.
     pub fn describe(&self, argument: Option<&NodeName>, value: &QuantityValue) -> String {
-        if let (QuantityValue::Unknown, Some(of), false) = (value, argument, self.template.contains(": #")) {
-            return format!("{} of {of}: unknown", self.name.replace('_', " "));
+        // A template such as "@ is # behind" makes no sentence with "unknown" in it.
+        let can_show_unknown = self.template.contains(": #");
+        if *value == QuantityValue::Unknown
+            && !can_show_unknown
+            && let Some(argument) = argument
+        {
+            return format!("{} of {argument}: unknown", self.name.replace('_', " "));
         }
         self.fill_template(argument, &self.format_rounded(value))
     }
@@ -140,17 +146,18 @@ impl Quantity {
             ("copies", "diverged") => return "diverged: the two copies have different rows".to_owned(),
             _ => {}
         }
-        let of = argument.map_or("", |name| name.as_str());
+
+        let subject = argument.map_or("", |name| name.as_str());
         // A case is named by words, with `_` between them.
-        let of = if self.of == ArgumentKind::Case {
-            of.replace('_', " ")
+        let subject = if self.of == ArgumentKind::Case {
+            subject.replace('_', " ")
         } else {
-            of.to_owned()
+            subject.to_owned()
         };
-        self.template.replace('@', &of).replace('#', value)
+        self.template.replace('@', &subject).replace('#', value)
     }
 
-    /// Its value now; `of` is the node, session or case argument.
+    /// Its value now; `argument` is the node, session or case.
     pub fn current_value(&self, model: Model, argument: Option<&NodeName>) -> QuantityValue {
         match self.read {
             ValueReader::Lab(read) => read(model),
@@ -170,7 +177,8 @@ impl Quantity {
     }
 }
 
-/// A row has the name, [`ArgumentKind`], the dimension, the sentence for the screen, the help, and how the value is read.
+/// A row has the name, [`ArgumentKind`], the dimension, the sentence for the screen, the help, and how the value is
+/// read.
 macro_rules! quantities {
     ($($name:literal $of:ident $dim:ident $sentence:literal $help:literal => $read:expr;)*) => {
         pub const QUANTITIES: &[Quantity] = &[$(Quantity { name: $name, of: ArgumentKind::$of, dimension: Dimension::$dim, template: $sentence, help: $help, read: ValueReader::$of($read) }),*];
@@ -246,7 +254,7 @@ quantities! {
     "handover" Lab Text "last handover: #" "none, waiting (for standbys), running, done or failed: the last failover or switchover" => |m| text_or_unknown(handover_status_name(m));
     "waits_for" Lab Text "the election waits for: #" "the standbys that the election waits for" => |m| text_or_unknown(m.active_handover().map(|h| h.waits_for.join(" ")).as_deref());
     "primaries" Lab Count "running primaries: #" "running nodes of the cluster that call themselves primary" => |m| count_or_unknown(count_running_primaries(m) as u64);
-    "discarded" Node Count "rows discarded when @ rejoined: #" "the clients' rows that this node's last rejoin discarded" => |m, n| count_or_unknown(last_rejoin_of(m, n).and_then(|r| r.only.as_ref().ok()).map(ledger::count));
+    "discarded" Node Count "rows discarded when @ rejoined: #" "the clients' rows that this node's last rejoin discarded" => |m, n| count_or_unknown(last_rejoin_of(m, n).and_then(|r| r.discarded_rows.as_ref().ok()).map(ledger::count));
     "rejoin_method" Node Text "@ rejoined: #" "straight, rewound or rebuilt: how it last rejoined" => |m, n| text_or_unknown(last_rejoin_of(m, n).map(|r| r.method.word()));
     "sql_value" Lab Text "the query returns: #" "the first column of the first row that the last `sql` gave" => |m| text_or_unknown(last_sql(m).and_then(first_value));
     "sql_rows" Lab Count "rows that the query returns: #" "how many rows the last `sql` gave" => |m| count_or_unknown(last_sql(m).map(row_count));
@@ -286,8 +294,8 @@ quantities! {
     "origin_differs" Lab Count "applied changes to rows of another origin: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m| sum_incoming_subscriptions(m, |subscription| subscription.origin_differs);
     "reads" Lab Count "reads: #" "reads since the readers were asked last" => |m| read_stats_value(m, |t| t.reads);
     "stale_reads" Lab Count "stale reads: #" "reads that lacked an acknowledged write that the primary has, since the readers were asked last" => |m| read_stats_value(m, |t| t.stale);
-    "own_missing" Lab Count "reads that lacked the client's own write: #" "stale reads whose client had made the missing write itself" => |m| read_stats_value(m, |t| t.own);
-    "reads_back" Lab Count "reads that went back in time: #" "reads that showed less than the same client had seen before" => |m| read_stats_value(m, |t| t.back);
+    "own_missing" Lab Count "reads that lacked the client's own write: #" "stale reads whose client had made the missing write itself" => |m| read_stats_value(m, |t| t.missing_own_write);
+    "reads_back" Lab Count "reads that went back in time: #" "reads that showed less than the same client had seen before" => |m| read_stats_value(m, |t| t.went_back_in_time);
     "stale_age" Lab Time "age of the oldest missing write: #" "age of the oldest acknowledged write that a read lacked" => |m| read_stats_value(m, |t| t.oldest_us.div_ceil(1_000));
     "reads_of" Node Count "reads of @: #" "reads that the node answered, since the readers were asked last" => |m, n| count_or_unknown(m.readers.nodes.get(&n.name).map(|t| t.reads));
     "stale_of" Node Count "stale reads of @: #" "those of them that lacked an acknowledged write" => |m, n| count_or_unknown(m.readers.nodes.get(&n.name).map(|t| t.stale));
@@ -333,21 +341,19 @@ fn yes_no_value(flag: bool) -> QuantityValue {
     text_or_unknown(if flag { "yes" } else { "no" })
 }
 
+/// One counter, summed over all reads; unknown while no readers run.
 fn read_stats_value(model: Model, select_counter: fn(&ReadStats) -> u64) -> QuantityValue {
-    count_or_unknown(
-        model
-            .readers
-            .plan
-            .as_ref()
-            .map(|_| select_counter(&model.readers.total_stats())),
-    )
+    if model.readers.plan.is_none() {
+        return QuantityValue::Unknown;
+    }
+    count_or_unknown(select_counter(&model.readers.total_stats()))
 }
 
 fn sum_incoming_subscriptions(model: Model, select_counter: fn(&SubscriptionStatus) -> Option<u64>) -> QuantityValue {
     count_or_unknown(model.incoming_subscriptions().map(select_counter).sum::<Option<u64>>())
 }
 
-/// None if the last `verify` could not read the node.
+/// What the last `verify` counted on this node; None if it could not read the node.
 fn last_verify_tally<'a>(model: Model<'a>, node: &Node) -> Option<&'a NodeTally> {
     model
         .group
@@ -358,7 +364,8 @@ fn last_verify_tally<'a>(model: Model<'a>, node: &Node) -> Option<&'a NodeTally>
         .filter(|tally| tally.unreadable.is_none())
 }
 
-/// None if a node could not be read.
+/// The rows that differ from the primary's at the last `verify`, summed over all nodes; None if a node could not be
+/// read.
 fn differing_row_count(model: Model) -> Option<u64> {
     let nodes = &model.verification.as_ref().filter(|v| v.evaluated)?.nodes;
     nodes
@@ -376,10 +383,12 @@ fn split_brain_side<'a>(model: Model<'a>, node: &Node) -> Option<&'a SplitBrainS
     model.group.verification.as_ref()?.sides.get(&node.name)
 }
 
-/// None for a node that has never answered: it may become a restored copy.
+/// How far the node's restore is, or "none" if it is no restored copy. None for a node that has never answered: it may
+/// yet become one.
 fn restore_stage(model: Model, node: &Node) -> Option<&'static str> {
     Some(match model.restore_of(node) {
-        None => node.sample.as_ref().map(|_| "none")?,
+        None if node.sample.is_none() => return None,
+        None => "none",
         Some(restore) if restore.promoted_to.is_some() => "promoted",
         Some(restore) if restore.finished.is_some() => "paused",
         Some(_) => "recovering",
@@ -409,12 +418,16 @@ fn last_rejoin_of<'a>(model: Model<'a>, node: &Node) -> Option<&'a Rejoined> {
         .iter()
         .rev()
         .find(|(_, name, _)| *name == node.name)
-        .map(|(_, _, how)| how)
+        .map(|(_, _, rejoined)| rejoined)
 }
 
-/// The node's last sample, if that is fresh.
+/// The node's last sample, if the node still responds.
 fn fresh_sample_of(node: &Node) -> Option<&Sample> {
-    node.sample.as_ref().filter(|_| node.is_responding())
+    if node.is_responding() {
+        node.sample.as_ref()
+    } else {
+        None
+    }
 }
 
 /// The server that the clients write to, if it answers.
@@ -425,12 +438,12 @@ fn responsive_write_target(model: Model<'_>) -> Option<&Node> {
         .filter(|node| node.is_responding())
 }
 
+/// The position that a standby has replayed, or that a primary has written.
 fn format_wal_position(sample: &Sample) -> String {
-    sample
-        .replayed
-        .filter(|_| sample.role != Role::Primary)
-        .unwrap_or(sample.wal)
-        .to_string()
+    match sample.replayed {
+        Some(replayed) if sample.role != Role::Primary => replayed.to_string(),
+        _ => sample.wal.to_string(),
+    }
 }
 
 fn who_paused_replay(model: Model, node: &Node) -> Option<&'static str> {
@@ -480,13 +493,13 @@ fn count_standbys_where(model: Model, predicate: fn(&StandbyStatus) -> bool) -> 
     let Some(server) = responsive_write_target(model) else {
         return QuantityValue::Unknown;
     };
-    count_or_unknown(
-        model
-            .replication_status()
-            .iter()
-            .filter(|r| r.upstream.as_ref() == Some(&server.name) && predicate(r))
-            .count() as u64,
-    )
+
+    let count = model
+        .replication_status()
+        .iter()
+        .filter(|status| status.upstream.as_ref() == Some(&server.name) && predicate(status))
+        .count();
+    count_or_unknown(count as u64)
 }
 
 fn fresh_slot_of(model: Model, node: &Node) -> Option<Slot> {

@@ -1,11 +1,11 @@
 //! Text values in conditions: the allowed words of each quantity, and substring search.
 
-use crate::model::archive::ArchiveMode;
-use crate::model::archive::archiver::{ArchiverState, WalSource};
-use crate::model::basics::terms::{CommitLevel, SyncState, WalStatus};
-use crate::model::commands::closest_spelling;
-use crate::model::lessons::condition::{Comparison, Dimension, Quantity, QuantityValue};
-use crate::model::{LogEntry, Model, Node, NodeName};
+use crate::archive::ArchiveMode;
+use crate::archive::archiver::{ArchiverState, WalSource};
+use crate::basics::terms::{CommitLevel, SyncState, WalStatus};
+use crate::commands::closest_spelling;
+use crate::lessons::condition::{Comparison, Dimension, Quantity, QuantityValue};
+use crate::{LogEntry, Model, Node, NodeName};
 
 const WORDS: &[(&str, &[&str])] = &[
     ("state", &["created", "running", "frozen", "down", "gone", "unknown"]),
@@ -62,7 +62,7 @@ pub(super) fn allowed_values_of(quantity: &str) -> Option<&'static [&'static str
         .map(|(_, words)| *words)
 }
 
-/// Whether a quantity can ever have this word; the error says what it can have.
+/// Checks that a quantity can ever have this word; the error says what it can have.
 pub(super) fn require_allowed_value(quantity: &str, word: &str) -> Result<(), String> {
     let Some(words) = allowed_values_of(quantity) else {
         return Ok(());
@@ -70,6 +70,7 @@ pub(super) fn require_allowed_value(quantity: &str, word: &str) -> Result<(), St
     if words.iter().any(|w| w.eq_ignore_ascii_case(word)) {
         return Ok(());
     }
+
     Err(match closest_spelling(word, words.iter().copied()) {
         Some(near) => format!("`{quantity}` is never `{word:.30}`; did you mean `{near}`?"),
         None => format!(
@@ -79,7 +80,7 @@ pub(super) fn require_allowed_value(quantity: &str, word: &str) -> Result<(), St
     })
 }
 
-/// Whether a quantity supports this comparison.
+/// Checks that a quantity supports this comparison.
 pub(super) fn check_comparison(quantity: &Quantity, cmp: Comparison) -> Result<(), String> {
     match quantity.dimension {
         Dimension::Lines if !cmp.is_substring_match() => Err(format!(
@@ -103,7 +104,8 @@ pub(super) fn parse_session_name(text: &str) -> Result<NodeName, String> {
         .map_err(|_| format!("`{text:.40}` is not valid: {SESSION_NAME_RULE}"))
 }
 
-/// Whether the text or a line contains `part` (or none does), and the value that shows it.
+/// Whether a `~` condition holds (`should_contain`), or a `!~` condition: the text or one of the lines contains
+/// `needle`, or none does. The value is the line that contains it, or else `actual`.
 pub(super) fn match_substring(actual: QuantityValue, should_contain: bool, needle: &str) -> (bool, QuantityValue) {
     let found = match &actual {
         QuantityValue::Text(text) => text.contains(needle).then(|| actual.clone()),
@@ -128,13 +130,8 @@ pub(super) fn log_since_last_action(model: Model, node: &Node) -> QuantityValue 
         .as_ref()
         .map(|s| s.action_started_at)
         .unwrap_or_default();
-    QuantityValue::Lines(
-        node.logs
-            .iter()
-            .filter(|logged| logged.at >= since)
-            .map(format_log_line)
-            .collect(),
-    )
+    let recent = node.logs.iter().filter(|logged| logged.at >= since);
+    QuantityValue::Lines(recent.map(format_log_line).collect())
 }
 
 /// A line of a log with its severity, as conditions see it.

@@ -1,11 +1,11 @@
 //! Steps that run commands, and what happens when a command fails, is refused or hangs.
 
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::routing;
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::StepProgress;
-use crate::model::{Op, OpId};
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::journal::Tone;
+use crate::lab::routing;
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::script::StepProgress;
+use crate::{Op, OpId};
 
 /// Default time limit of a command. The slowest legitimate one is a statement in an open session: 10 minutes.
 const COMMAND_TIMEOUT_MS: u64 = 15 * 60 * 1_000;
@@ -15,7 +15,8 @@ impl LessonRunner<'_> {
     pub(super) fn mark_action_start(&mut self) {
         let now = self.now();
         let script = self.script_mut();
-        (script.action_started_at, script.interfering_command) = (now, None);
+        script.action_started_at = now;
+        script.interfering_command = None;
     }
 
     /// Submits a lesson command, and returns its operations; the error says why it is refused.
@@ -38,12 +39,15 @@ impl LessonRunner<'_> {
         let Some(ops) = self.script().progress.submitted_ops() else {
             return self.start_commands(commands);
         };
+
         if self.is_in_progress(ops) {
-            // Even if the step may fail: a hung command has unknown effects on later steps.
-            return self
-                .command_timeout_error(ops)
-                .is_some_and(|why| self.fail_step_and_end_lesson(why));
+            // A timeout ends the lesson even if the step may fail: a hung command has unknown effects on later steps.
+            return match self.command_timeout_error(ops) {
+                Some(why) => self.fail_step_and_end_lesson(why),
+                None => false,
+            };
         }
+
         if let Some(why) = self.first_error(ops).or_else(|| self.sql_error(ops)) {
             let commands = commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             if !self.tolerates_command_failure() {
@@ -51,6 +55,7 @@ impl LessonRunner<'_> {
             }
             self.log_skipped_command(&commands, &why);
         }
+
         self.move_to_command_index(self.script().progress.command_or_attempt_index() + 1, None)
     }
 
@@ -60,15 +65,17 @@ impl LessonRunner<'_> {
             self.mark_action_start();
             self.script_mut().goal.is_learners_attempt = false;
         }
-        let mut all = Vec::new();
+
+        let mut all_ops = Vec::new();
         for command in commands {
             match self.submit_command(command) {
-                Ok(ops) => all.extend(ops),
+                Ok(ops) => all_ops.extend(ops),
                 Err(why) if self.tolerates_command_failure() => self.log_skipped_command(&command.to_string(), &why),
                 Err(why) => return self.on_action_failed(format!("{command}: {why}")),
             }
         }
-        self.move_to_command_index(index, Some(all))
+
+        self.move_to_command_index(index, Some(all_ops))
     }
 
     fn command_timeout_error(&self, ops: &[OpId]) -> Option<String> {
@@ -91,7 +98,8 @@ impl LessonRunner<'_> {
             .find_map(|id| self.lab.shared.finished_ops.get(id).cloned().flatten())
     }
 
-    /// PostgreSQL's error. Where a later step checks the statement's result, the error is an answer like any other.
+    /// PostgreSQL's error for one of these statements. None if a later step checks the result: then the error is an
+    /// answer like any other.
     fn sql_error(&self, ops: &[OpId]) -> Option<String> {
         let (state, text) = ops
             .iter()
@@ -100,12 +108,14 @@ impl LessonRunner<'_> {
         (!is_answer).then(|| format!("{text} (SQLSTATE {state})"))
     }
 
-    /// Whether the lesson continues when a command fails or is refused. The learner may have done already what the lab's solution does.
+    /// Whether the lesson continues when a command fails or is refused. The learner may have done already what the
+    /// lab's solution does.
     fn tolerates_command_failure(&self) -> bool {
         self.is_step_in_shown_solution() || self.current_step().may_fail
     }
 
-    /// This is no alarm: a real failure has its own journal entry.
+    /// Logs that the lesson continues without a command. The tone is plain, because a real failure has its own journal
+    /// entry.
     pub(super) fn log_skipped_command(&mut self, command: &str, why: &str) {
         self.log_to_journal(Tone::Plain, format!("the lesson continues without `{command}`: {why}"));
     }
@@ -128,17 +138,20 @@ impl LessonRunner<'_> {
         }
     }
 
-    /// A command failed or was refused. That ends the lesson, unless the step expects it or the learner may be the cause.
+    /// A command failed or was refused. That ends the lesson, unless the step expects it or the learner may be the
+    /// cause.
     pub(super) fn on_action_failed(&mut self, why: String) -> bool {
         if self.is_step_in_shown_solution() {
             self.log_to_journal(Tone::Warn, &why);
             return self.finish_step(true, why);
         }
+
         let script = self.script();
         let is_learners_turn = self.current_step().by_learner && script.is_interactive();
         match self.current_step().refused.clone() {
             Some(part) if why.contains(&part) => self.finish_step(true, format!("refused, as expected: {why}")),
             Some(part) => self.fail_step_and_end_lesson(format!("{why}; \"{part}\" was the expected reason")),
+            // `by_effect` is false only in older recordings.
             None if is_learners_turn && (script.goal.is_learners_attempt || !script.by_effect) => {
                 self.log_to_journal(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
                 self.script_mut().last_error = Some(why);
@@ -147,7 +160,7 @@ impl LessonRunner<'_> {
             None if !is_learners_turn && self.suspend_if_learner_deviated() => {
                 self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
             }
-            None if self.rebuild_if_learner_acted(&why) => false,
+            None if self.rebuild_and_retry_if_learner_acted(&why) => false,
             None => self.fail_step_and_end_lesson(why),
         }
     }

@@ -1,16 +1,19 @@
 //! Steps that wait for conditions, and the evidence that they report.
 
-use crate::model::lessons::condition::{Condition, QuantityValue, format_log_line};
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{StepKind, StepProgress};
-use crate::model::work::verdict::Verification;
-use crate::model::{Node, NodeName, Stamp};
+use crate::lessons::condition::{Condition, QuantityValue, format_log_line};
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::script::{StepKind, StepProgress};
+use crate::work::verdict::Verification;
+use crate::{Node, NodeName, Stamp};
 
 /// How many log lines of a node are shown when a wait times out.
 const LAST_LINES: usize = 3;
 
+/// The result of polling a step's conditions.
 pub(super) enum WatchResult {
+    /// They have held for long enough.
     Held(CheckEvidence),
+    /// The time is up, and they don't hold.
     Missed(CheckEvidence),
     Pending,
 }
@@ -25,24 +28,30 @@ impl LessonRunner<'_> {
     pub(super) fn poll_check_step(&mut self, condition: Condition, within_ms: u64, hold_for_ms: u64) -> bool {
         match self.poll_conditions(&[condition], within_ms, hold_for_ms) {
             WatchResult::Pending => false,
-            WatchResult::Held(seen) => self.finish_with_summary(true, seen.detail, seen.wording),
-            WatchResult::Missed(seen) => self.on_check_failed(seen),
+            WatchResult::Held(evidence) => self.finish_with_summary(true, evidence.detail, evidence.wording),
+            WatchResult::Missed(evidence) => self.on_check_failed(evidence),
         }
     }
 
-    /// An interactive lesson stops, as its next texts would be wrong. A headless one stops only at a failed `wait`: other checks are still useful.
-    pub(super) fn on_check_failed(&mut self, seen: CheckEvidence) -> bool {
-        if self.suspend_if_learner_deviated() || self.rebuild_if_learner_acted(&seen.wording) {
+    /// Handles a failed check. An interactive lesson stops, as its next texts would be wrong. A headless one stops only
+    /// at a failed `wait`: other checks are still useful.
+    pub(super) fn on_check_failed(&mut self, evidence: CheckEvidence) -> bool {
+        if self.suspend_if_learner_deviated() || self.rebuild_and_retry_if_learner_acted(&evidence.wording) {
             return false;
         }
+
         let stops = self.script().interactive || matches!(self.current_step().kind, StepKind::Wait { .. });
         let continues = self.is_step_in_shown_solution() || !stops;
         let interference = self.script().interfering_command.as_ref();
         let cause = interference.map_or(String::new(), |command| {
             format!("; `{command}` was not part of the lesson")
         });
-        self.finish_with_summary(false, seen.detail + &cause, seen.wording + &cause);
-        continues || self.end_lesson_early()
+        self.finish_with_summary(false, evidence.detail + &cause, evidence.wording + &cause);
+
+        if continues {
+            return true;
+        }
+        self.end_lesson_early()
     }
 
     /// Waits until all conditions hold at once, `within_ms` at most, and then until they have held for `hold_for_ms`.
@@ -52,11 +61,13 @@ impl LessonRunner<'_> {
         within_ms: u64,
         hold_for_ms: u64,
     ) -> WatchResult {
-        let (now, since) = (self.now(), self.step_started_at());
+        let now = self.now();
+        let since = self.step_started_at();
         if !self.all_sampled_since(since) {
             self.keep_step_waiting(StepProgress::Watching { since, held: None });
             return WatchResult::Pending;
         }
+
         let checked: Vec<_> = conditions
             .iter()
             .map(|condition| (condition, self.check(condition)))
@@ -66,21 +77,24 @@ impl LessonRunner<'_> {
                 .script()
                 .current_goal_queries()
                 .all(|(query, reading)| query.is_met(reading));
+
         // If some don't hold, only these are shown.
         let shown: Vec<_> = checked
             .into_iter()
             .filter(|(_, (met, _))| *met == holds)
             .map(|(c, (_, value))| (c, value))
             .collect();
-        let held = if let StepProgress::Watching { held: Some(held), .. } = self.script().progress {
+
+        let held_since = if let StepProgress::Watching { held: Some(held), .. } = self.script().progress {
             held
         } else {
             now
         };
         let waited = now.ms_since(since);
-        if holds && now.ms_since(held) >= hold_for_ms {
+        if holds && now.ms_since(held_since) >= hold_for_ms {
             return WatchResult::Held(self.collect_evidence(&shown, true, waited, ""));
         }
+
         if !holds && waited >= within_ms {
             // A check without a time limit says enough by its value. After a timeout the log may have the reason.
             let node = shown.first().and_then(|(condition, _)| condition.node());
@@ -91,9 +105,10 @@ impl LessonRunner<'_> {
             };
             return WatchResult::Missed(self.collect_evidence(&shown, false, waited, &logged));
         }
+
         self.keep_step_waiting(StepProgress::Watching {
             since,
-            held: holds.then_some(held),
+            held: holds.then_some(held_since),
         });
         WatchResult::Pending
     }
@@ -108,7 +123,7 @@ impl LessonRunner<'_> {
         self.lab.check(condition)
     }
 
-    /// These values, and the step's queries that are `met` or those that are not.
+    /// Describes these values, and the step's queries that are met (with `met`) or those that are not.
     fn collect_evidence(
         &self,
         values: &[(&Condition, QuantityValue)],
@@ -116,25 +131,32 @@ impl LessonRunner<'_> {
         waited_ms: u64,
         recent_log_text: &str,
     ) -> CheckEvidence {
-        let both =
-            |(condition, value): &(&Condition, QuantityValue)| match self.describe_sql_or_verdict(condition, value) {
-                Some(evidence) => (evidence.clone(), evidence),
-                None => (
-                    format!("{condition}: it is {}", condition.format_value(value)),
-                    condition.metric().describe(value),
-                ),
-            };
-        let queries = self
-            .script()
-            .current_goal_queries()
-            .filter(|(query, reading)| query.is_met(*reading) == met);
-        let answers = queries.map(|(query, reading)| (query.describe(reading), query.describe(reading)));
-        let (details, wording): (Vec<_>, Vec<_>) = values.iter().map(both).chain(answers).unzip();
+        let mut details = Vec::new();
+        let mut wording = Vec::new();
+        for (condition, value) in values {
+            if let Some(evidence) = self.describe_sql_or_verdict(condition, value) {
+                details.push(evidence.clone());
+                wording.push(evidence);
+            } else {
+                details.push(format!("{condition}: it is {}", condition.format_value(value)));
+                wording.push(condition.metric().describe(value));
+            }
+        }
+
+        for (query, reading) in self.script().current_goal_queries() {
+            if query.is_met(reading) == met {
+                let answer = query.describe(reading);
+                details.push(answer.clone());
+                wording.push(answer);
+            }
+        }
+
         let waited = if waited_ms < 10_000 {
             format!("{waited_ms} ms")
         } else {
             format!("{} s", waited_ms / 1_000)
         };
+
         CheckEvidence {
             detail: format!("{} (after {waited_ms} ms){recent_log_text}", details.join("; ")),
             wording: format!("{}, after {waited}", wording.join("; ")),
@@ -144,11 +166,10 @@ impl LessonRunner<'_> {
     /// For SQL, the node that answered and the value; for a verdict, its words; None for other conditions.
     fn describe_sql_or_verdict(&self, condition: &Condition, value: &QuantityValue) -> Option<String> {
         match condition.quantity_name() {
-            "sql_value" => Some(format!(
-                "{} shows {}",
-                self.lab.shared.sql.as_ref()?.0,
-                condition.format_value(value)
-            )),
+            "sql_value" => {
+                let (node, _) = self.lab.shared.sql.as_ref()?;
+                Some(format!("{node} shows {}", condition.format_value(value)))
+            }
             "verdict" => self.lab.first_group().verification.as_ref().map(Verification::headline),
             _ => None,
         }
@@ -156,23 +177,24 @@ impl LessonRunner<'_> {
 
     /// The last lines that this node has logged since the lesson's last action; without a node, the last line of each.
     pub(super) fn recent_log_excerpt(&self, name: Option<&NodeName>) -> String {
-        let most = if name.is_some() { LAST_LINES } else { 1 };
-        let of_node = |node: &Node| {
-            let last = node.logs.iter().skip(node.logs.len().saturating_sub(most));
+        let max_lines = if name.is_some() { LAST_LINES } else { 1 };
+        let excerpt_of = |node: &Node| {
+            let last = node.logs.iter().skip(node.logs.len().saturating_sub(max_lines));
             let lines: Vec<String> = last
                 .filter(|logged| logged.at >= self.script().action_started_at)
                 .map(format_log_line)
                 .collect();
             (!lines.is_empty()).then(|| format!("; {} logged last: {}", node.name, lines.join(" | ")))
         };
+
         self.nodes()
             .filter(|node| name.is_none_or(|name| node.name == *name))
-            .filter_map(of_node)
+            .filter_map(excerpt_of)
             .collect()
     }
 
-    /// Whether every node that answers was sampled after `since`: what was seen before an action must not meet an expectation after it.
-    /// A node that stops answering is waited for two seconds at most.
+    /// Whether every node that answers was sampled after `since`: what was seen before an action must not meet an
+    /// expectation after it. A node that stops answering is waited for two seconds at most.
     pub(super) fn all_sampled_since(&self, since: Stamp) -> bool {
         let is_sampled = |node: &Node| node.sample_started_at().is_some_and(|began| began >= since);
         self.now().ms_since(since) > 2_000 || self.nodes().filter(|node| node.is_responding()).all(is_sampled)

@@ -1,10 +1,10 @@
 //! Polls the queries of a goal and of its feedback. They are no commands: the journal doesn't report them.
 
-use crate::model::basics::text::{clip_chars, escape_control_chars};
-use crate::model::lab::messages::Effect;
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{FeedbackSource, GoalProgress, GoalQuery, QueryReading, QueryRun};
-use crate::model::{Lab, Stamp};
+use crate::basics::text::{clip_chars, escape_control_chars};
+use crate::lab::messages::Effect;
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::script::{FeedbackSource, GoalProgress, GoalQuery, QueryReading, QueryRun};
+use crate::{Lab, Stamp};
 
 /// The time between an answer and the next run of its query.
 const POLL_INTERVAL_MS: u64 = 700;
@@ -16,12 +16,14 @@ pub fn on_goal_answer(lab: &mut Lab, run: QueryRun, answer: Result<String, Strin
     let Some(script) = &mut lab.shared.script else {
         return Vec::new();
     };
+
     let GoalProgress {
         readings,
         feedback_readings,
         config_readings,
         ..
     } = &mut script.goal;
+
     let mut readings = readings
         .iter_mut()
         .chain(feedback_readings)
@@ -36,7 +38,7 @@ pub fn on_goal_answer(lab: &mut Lab, run: QueryRun, answer: Result<String, Strin
 }
 
 impl QueryReading {
-    /// Returns whether to start this run: not while the query is running or its answer is recent.
+    /// Records this run as started and returns true, unless the query is running or its answer is recent.
     fn start_if_due(&mut self, run: QueryRun) -> bool {
         let is_recent = |at: Stamp| run.asked.ms_since(at) < POLL_INTERVAL_MS;
         let is_due = self.running.is_none() && !self.answer.as_ref().is_some_and(|(at, _)| is_recent(*at));
@@ -46,10 +48,12 @@ impl QueryReading {
         is_due
     }
 
+    /// The effect that runs the query, if it is due.
     fn poll(&mut self, query: &GoalQuery, run: QueryRun) -> Option<Effect> {
         self.start_if_due(run).then(|| Effect::Query(run, query.clone()))
     }
 
+    /// The first line of the answer as a sentence of feedback. NULL, an empty answer and an error give none.
     fn sentence(&self) -> Option<String> {
         let (_, Ok(text)) = self.answer.as_ref()? else {
             return None;
@@ -66,17 +70,18 @@ impl LessonRunner<'_> {
         let Some(script) = &mut self.lab.shared.script else {
             return;
         };
+
         let queries = &script.steps[script.at].queries;
         script.goal.readings.resize_with(queries.len(), QueryReading::default);
         for (index, (query, reading)) in queries.iter().zip(&mut script.goal.readings).enumerate() {
-            self.effects.extend(reading.poll(
-                query,
-                QueryRun {
-                    step: script.at,
-                    index,
-                    asked,
-                },
-            ));
+            let run = QueryRun {
+                step: script.at,
+                index,
+                asked,
+            };
+            if let Some(effect) = reading.poll(query, run) {
+                self.effects.push(effect);
+            }
         }
 
         let met = self
@@ -86,14 +91,18 @@ impl LessonRunner<'_> {
             .map(|condition| self.check(condition).0)
             .collect();
         self.script_mut().met = met;
+
         let script = self.script();
         if script.is_interactive() && (script.has_open_task() || script.learner_acted) {
-            let config_problem = self.poll_config_files();
-            self.script_mut().goal.feedback = config_problem.or_else(|| self.poll_feedback());
+            self.script_mut().goal.feedback = match self.poll_config_files() {
+                Some(problem) => Some(problem),
+                None => self.poll_feedback(),
+            };
         }
     }
 
-    /// A syntax error or a forgotten reload, on a node whose shell the step needs.
+    /// Checks the configuration files of the nodes whose shells the step needs. Returns the first syntax error or
+    /// forgotten reload that is known.
     fn poll_config_files(&mut self) -> Option<String> {
         let asked = self.now();
         let script = self.script();
@@ -105,6 +114,7 @@ impl LessonRunner<'_> {
         if script.learner.shells == 0 || !(needs_reload || script.has_open_task()) {
             return None;
         }
+
         let mut nodes = script.shells_of_step(model);
         nodes.retain(|name| self.nodes().any(|node| node.name == *name && node.is_responding()));
 
@@ -112,6 +122,7 @@ impl LessonRunner<'_> {
         let step = &script.steps[script.at];
         let first_index = step.queries.len() + step.feedback.len();
         script.goal.config_readings.retain(|node, _| nodes.contains(node));
+
         let mut problem = None;
         for (index, node) in (first_index..).zip(nodes) {
             let run = QueryRun {
@@ -120,7 +131,11 @@ impl LessonRunner<'_> {
                 asked,
             };
             let reading = script.goal.config_readings.entry(node.clone()).or_default();
-            problem = problem.or_else(|| Some(format!("on {node}, {}", reading.sentence()?)));
+            if problem.is_none()
+                && let Some(sentence) = reading.sentence()
+            {
+                problem = Some(format!("on {node}, {sentence}"));
+            }
             if reading.start_if_due(run) {
                 self.effects.push(Effect::CheckConfigFiles(run, node));
             }
@@ -128,7 +143,8 @@ impl LessonRunner<'_> {
         problem
     }
 
-    /// The sentence of the first entry that has one. The queries of later entries aren't run.
+    /// Polls the step's feedback, and returns the sentence of the first entry that has one. The queries of later
+    /// entries aren't run.
     fn poll_feedback(&mut self) -> Option<String> {
         let asked = self.now();
         let entries = self.current_step().feedback.iter();
@@ -143,6 +159,7 @@ impl LessonRunner<'_> {
             .feedback_readings
             .resize_with(step.feedback.len(), QueryReading::default);
         let mut sentence = None;
+
         for (number, (entry, reading)) in step.feedback.iter().zip(&mut script.goal.feedback_readings).enumerate() {
             if sentence.is_some() || !applies[number] {
                 reading.answer = None;
@@ -156,7 +173,9 @@ impl LessonRunner<'_> {
                         index: step.queries.len() + number,
                         asked,
                     };
-                    self.effects.extend(reading.poll(query, run));
+                    if let Some(effect) = reading.poll(query, run) {
+                        self.effects.push(effect);
+                    }
                     reading.sentence()
                 }
             };

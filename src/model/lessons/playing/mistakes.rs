@@ -1,25 +1,30 @@
-//! Notices when the learner stops or promotes a server that the step didn't ask for, and has the cost of a mistake measured.
+//! Notices when the learner stops or promotes a server that the step didn't ask for, and has the cost of a mistake
+//! measured.
 //!
-//! Nothing here moves the lesson, so older recordings replay as they were played. The screen shows the mistake instead of the text.
+//! Nothing here moves the lesson, so older recordings replay as they were played. The screen shows the mistake instead
+//! of the text.
 
 use std::collections::BTreeMap;
 
-use crate::model::commands::{Command, CommandOrigin};
-use crate::model::lab::messages::Effect;
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{ExpectedRole, Mistake, MistakeKind, Step, StepProgress};
-use crate::model::{Model, Node, NodeName};
+use crate::commands::{Command, CommandOrigin};
+use crate::lab::messages::Effect;
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::script::{ExpectedRole, Mistake, MistakeKind, Step, StepProgress};
+use crate::{Model, Node, NodeName};
 
 impl LessonRunner<'_> {
-    /// Called whenever the lesson has to wait.
+    /// Records a new mistake, or follows up the recorded one. Called whenever the lesson has to wait.
     pub(super) fn track_mistakes(&mut self) {
         if !self.script().is_interactive() || !self.script().by_effect {
             return;
         }
+
         if self.script().mistake.is_some() {
             self.forget_undone_mistake();
-            return self.count_lost_writes();
+            self.count_lost_writes();
+            return;
         }
+
         if !self.is_only_learner_acting() {
             self.script_mut().expected_roles = None;
             return;
@@ -71,20 +76,26 @@ impl LessonRunner<'_> {
         if !script.learner_acted && script.learner.shells == 0 {
             return None;
         }
+
         let expected = script.expected_roles.as_ref()?;
-        self.nodes().find_map(|node| {
-            let role = *expected.get(&node.name)?;
-            let is_promoted = role == ExpectedRole::Standby && node.is_primary_now();
-            if !(is_promoted || node.is_down()) || self.is_planned(&node.name) || self.only_texts_remain() {
-                return None;
+        for node in self.nodes() {
+            let Some(role) = expected.get(&node.name) else {
+                continue;
+            };
+            let is_promoted = *role == ExpectedRole::Standby && node.is_primary_now();
+            let has_changed = is_promoted || node.is_down();
+            if !has_changed || self.is_planned(&node.name) || self.only_texts_remain() {
+                continue;
             }
+
             let name = node.name.clone();
-            Some(if is_promoted {
+            return Some(if is_promoted {
                 MistakeKind::Promoted(name)
             } else {
                 MistakeKind::Stopped(name)
-            })
-        })
+            });
+        }
+        None
     }
 
     /// Whether the learner's turn may stop or promote this node.
@@ -108,7 +119,7 @@ impl LessonRunner<'_> {
         self.script().is_learners_turn() && self.current_step().commands().iter().any(changes_node)
     }
 
-    /// The closing texts of a lesson say nothing about the cluster.
+    /// Whether only the lesson's closing texts remain, which say nothing about the cluster.
     fn only_texts_remain(&self) -> bool {
         let is_general = |step: &Step| step.kind_name() == "say" && step.highlights.is_empty() && step.show.is_empty();
         self.script().steps[self.script().at..].iter().all(is_general)
@@ -119,6 +130,7 @@ impl LessonRunner<'_> {
         let Some(node) = self.nodes().find(|node| Some(&node.name) == mistake.node()) else {
             return;
         };
+
         let is_undone = match mistake.kind {
             MistakeKind::Stopped(_) => node.is_responding(),
             MistakeKind::Promoted(_) => node.is_responding() && node.is_standby(),
@@ -129,16 +141,16 @@ impl LessonRunner<'_> {
         }
     }
 
-    /// After a promotion, or with two primaries, only reading the nodes shows what a mistake has cost.
+    /// Requests one `verify` if the mistake may have lost writes. After a promotion, or with two primaries, only
+    /// reading the nodes shows what it has cost.
     fn count_lost_writes(&mut self) {
-        let Some(mistake) = self
-            .script()
-            .mistake
-            .as_ref()
-            .filter(|mistake| mistake.counted_at.is_none())
-        else {
+        let Some(mistake) = &self.script().mistake else {
             return;
         };
+        if mistake.counted_at.is_some() {
+            return;
+        }
+
         let may_have_lost_writes = |model: Model| {
             let has_promoted = model
                 .timelines
@@ -148,6 +160,7 @@ impl LessonRunner<'_> {
             is_settled && (has_promoted || model.split_brain_primaries().is_some())
         };
         let is_learner_busy = self.lab.shared.ops.values().any(|op| op.origin == CommandOrigin::User);
+
         if !is_learner_busy && self.lab.iter().any(may_have_lost_writes) {
             let now = self.now();
             if let Some(mistake) = &mut self.script_mut().mistake {

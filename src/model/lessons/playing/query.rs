@@ -1,7 +1,7 @@
 //! A step that runs SQL: once, or repeatedly until it returns the expected result.
 
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{LessonQuery, summarize_result};
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::script::{LessonQuery, summarize_result};
 
 /// The time between two attempts.
 const RETRY_INTERVAL_MS: u64 = 250;
@@ -13,47 +13,64 @@ impl LessonRunner<'_> {
         let waited = self.now().ms_since(self.step_started_at());
         let tries = self.script().progress.command_or_attempt_index();
         let Some(ops) = self.script().progress.submitted_ops() else {
-            return waited >= tries as u64 * RETRY_INTERVAL_MS && self.start_query(query, tries);
+            let is_due = waited >= tries as u64 * RETRY_INTERVAL_MS;
+            if !is_due {
+                return false;
+            }
+            return self.start_query(query, tries);
         };
+
         let is_overdue = query.within_ms.is_some_and(|ms| waited >= ms);
         let logged = if is_overdue {
             self.recent_log_excerpt(Some(&sql.node))
         } else {
             String::new()
         };
+
         if self.is_in_progress(ops) {
+            // A statement without a time limit of its own has the console's.
+            if !is_overdue {
+                return false;
+            }
             return match &self.script().last_mismatch {
-                // A statement without a limit of its own has the console's.
-                _ if !is_overdue => false,
                 // An earlier attempt had an answer: what was wrong with that is reported. Only this last one is late.
                 Some(why) => self.finish_step(false, format!("{why} after {waited} ms{logged}")),
                 None => self.fail_step_and_end_lesson(format!("{sql}: no answer after {waited} ms{logged}")),
             };
         }
+
         if let Some(why) = self.first_error(ops) {
             return self.on_query_failed(query, &why);
         }
-        let Some(got) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)) else {
+        let Some(result) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)) else {
             return self.finish_step(false, format!("{sql}: no answer"));
         };
-        let Some(why) = query.expected.describe_mismatch(got) else {
-            return self.on_action_succeeded(summarize_result(got));
+        let Some(why) = query.expected.describe_mismatch(result) else {
+            return self.on_action_succeeded(summarize_result(result));
         };
-        // Without a reader a wrong result doesn't stop the lesson. An unexpected error does: it has changed the lesson's course.
-        let is_only_wrong = got.error.is_none() || query.expected.error.is_some();
+
+        // In a headless run a wrong result doesn't stop the lesson. An unexpected error does: it has changed the
+        // lesson's course.
+        let is_only_wrong = result.error.is_none() || query.expected.error.is_some();
         if query.within_ms.is_some() && !is_overdue {
             self.script_mut().last_mismatch = is_only_wrong.then_some(why);
             return self.move_to_command_index(tries + 1, None);
         }
+
         if !is_only_wrong && self.current_step().may_fail {
             return self.on_query_failed(query, &why);
         }
-        if self.rebuild_if_learner_acted(&why) {
+        if self.rebuild_and_retry_if_learner_acted(&why) {
             return false;
         }
+
         let continues = self.is_step_in_shown_solution() || (is_only_wrong && !self.script().interactive);
         self.finish_step(false, format!("{why} after {waited} ms{logged}"));
-        continues || self.end_lesson_early()
+
+        if continues {
+            return true;
+        }
+        self.end_lesson_early()
     }
 
     fn start_query(&mut self, query: &LessonQuery, previous_attempts: usize) -> bool {

@@ -1,16 +1,16 @@
 //! The user's lesson controls: next and previous text, answers, hints, and jumps to a chapter.
 
-use crate::model::Lab;
-use crate::model::commands::Command;
-use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lab::messages::{Effect, Playback};
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{Jump, Step, StepProgress};
+use crate::Lab;
+use crate::commands::Command;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, Playback};
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::script::{Jump, Step, StepProgress};
 
 /// Handles a playback key.
 pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
     match LessonRunner::for_active_lesson(lab) {
-        Some(playing) => playing.apply_playback_key(key),
+        Some(runner) => runner.apply_playback_key(key),
         None if key == Playback::Return => resume_lesson(lab),
         None if key == Playback::Leave => leave_lesson(lab),
         None => {}
@@ -18,7 +18,7 @@ pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
     Vec::new()
 }
 
-/// The lesson's sessions stay open, so that it can be resumed.
+/// Suspends the lesson. Its sessions stay open, so that it can be resumed.
 fn leave_lesson(lab: &mut Lab) {
     lab.shared.suspended_script = lab.shared.script.take();
     if let Some(script) = &lab.shared.suspended_script {
@@ -32,12 +32,16 @@ fn resume_lesson(lab: &mut Lab) {
     let Some(mut script) = lab.shared.suspended_script.take() else {
         return;
     };
+
     let now = lab.shared.now;
     let is_sql = script.current_step().and_then(Step::query).is_some();
     match &mut script.progress {
         // Repeated SQL restarts.
         StepProgress::Running { ops: None, .. } if is_sql => script.progress = StepProgress::NotStarted,
-        StepProgress::Watching { since, held } => (*since, *held) = (now, None),
+        StepProgress::Watching { since, held } => {
+            *since = now;
+            *held = None;
+        }
         StepProgress::Running { since, .. }
         | StepProgress::Reading(since)
         | StepProgress::Asking(since)
@@ -46,14 +50,19 @@ fn resume_lesson(lab: &mut Lab) {
         }
         StepProgress::NotStarted => {}
     }
+
     script.goal.readings.clear();
     script.goal.feedback_readings.clear();
-    script.autoplay_since = script.autoplay_since.map(|_| now);
+    if let Some(since) = &mut script.autoplay_since {
+        *since = now;
+    }
+
     let caveat = if script.is_over() {
         ""
     } else {
         "; it expects the cluster as it left it: [ rebuilds it"
     };
+
     lab.log(
         Actor::User,
         Tone::Plain,
@@ -75,11 +84,18 @@ impl LessonRunner<'_> {
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),
             Playback::Restart => self.restart(),
-            Playback::Auto => {
-                self.script_mut().autoplay_since = self.script().autoplay_since.is_none().then_some(self.now());
-            }
+            Playback::Auto => self.toggle_autoplay(),
             Playback::Pace { faster } => self.script_mut().change_pace(faster),
         }
+    }
+
+    fn toggle_autoplay(&mut self) {
+        let now = self.now();
+        let script = self.script_mut();
+        script.autoplay_since = match script.autoplay_since {
+            Some(_) => None,
+            None => Some(now),
+        };
     }
 
     fn go_to_next_text(&mut self) {
@@ -88,9 +104,11 @@ impl LessonRunner<'_> {
         let is_learners_turn = matches!(script.progress, StepProgress::AwaitingLearner(_));
         if let Some(at) = script.reread {
             let next = (at + 1..script.current_index()).find(|i| script.steps[*i].is_text());
-            script.reread = next.filter(|_| next != script.latest_text_index());
+            script.reread = if next == script.latest_text_index() { None } else { next };
             // The reading time restarts: the user comes from an earlier text.
-            script.autoplay_since = script.autoplay_since.map(|_| now);
+            if let Some(since) = &mut script.autoplay_since {
+                *since = now;
+            }
         } else if is_learners_turn && script.goal.is_already_reached {
             self.finish_step(true, "done already".to_owned());
         } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspending_command(now).is_some()
@@ -103,11 +121,13 @@ impl LessonRunner<'_> {
                 ops: None,
                 since: now,
             };
-        } else if let (StepProgress::Reading(_), Some(step)) = (&script.progress, script.current_step()) {
-            let detail = step
-                .revealed_question_index()
-                .map(|of| script.revealed(of))
-                .unwrap_or_default();
+        } else if let StepProgress::Reading(_) = script.progress
+            && let Some(step) = script.current_step()
+        {
+            let detail = match step.revealed_question_index() {
+                Some(question_step) => script.describe_answer(question_step),
+                None => String::new(),
+            };
             self.finish_step(true, detail);
         }
     }
@@ -115,17 +135,21 @@ impl LessonRunner<'_> {
     fn go_to_previous_text(&mut self) {
         let script = self.script_mut();
         let from = script.displayed_text_index().unwrap_or(0);
-        script.reread = (0..from).rev().find(|i| script.steps[*i].is_text()).or(script.reread);
+        if let Some(previous) = (0..from).rev().find(|i| script.steps[*i].is_text()) {
+            script.reread = Some(previous);
+        }
     }
 
     fn answer_question(&mut self, choice: usize) {
         let script = self.script_mut();
-        let question = script
-            .question_at_step(script.at)
-            .filter(|_| script.is_awaiting_answer());
+        if !script.is_awaiting_answer() {
+            return;
+        }
+        let question = script.question_at_step(script.at);
         let Some(answer) = question.and_then(|question| question.choices.get(choice)) else {
             return;
         };
+
         let detail = format!("answered: {answer}");
         script.record_answer(choice);
         self.finish_step(true, detail);
@@ -144,8 +168,10 @@ impl LessonRunner<'_> {
 
     fn restart(&mut self) {
         let script = self.script_mut();
-        (script.started_at, script.hints_taken) = (None, 0);
-        (script.skipped, script.furthest) = (false, 0);
+        script.started_at = None;
+        script.hints_taken = 0;
+        script.skipped = false;
+        script.furthest = 0;
         script.answers.clear();
         self.jump_to_step(0);
     }
@@ -157,16 +183,16 @@ impl LessonRunner<'_> {
         }
     }
 
-    /// A forward jump that a student's copy can't make would only lose the learner's cluster, so it is refused.
+    /// Jumps to a step. A forward jump that a student's copy can't make would only lose the learner's cluster, so it is
+    /// refused.
     fn jump_unless_blocked(&mut self, target_step: usize) {
         let script = self.script();
-        let here = script.navigation_step_index();
-        match script
-            .jump_limit()
-            .filter(|(limit, _)| *limit <= here && here < target_step)
-        {
-            Some((_, what)) => self.log_to_journal(Tone::Warn, format!("in a student's copy a jump can't pass {what}")),
-            None => self.jump_to_step(target_step),
+        let current = script.navigation_step_index();
+        match script.jump_limit() {
+            Some((limit, obstacle)) if limit <= current && current < target_step => {
+                self.log_to_journal(Tone::Warn, format!("in a student's copy a jump can't pass {obstacle}"));
+            }
+            _ => self.jump_to_step(target_step),
         }
     }
 
@@ -174,16 +200,18 @@ impl LessonRunner<'_> {
     fn jump_to_step(&mut self, target_step: usize) {
         let limit = self.script().jump_limit().filter(|(limit, _)| *limit < target_step);
         let target_step = limit.map_or(target_step, |(limit, _)| limit);
-        let before = self.script().jump.clone();
-        let what = if before.is_some() {
+        let earlier_jump = self.script().jump.clone();
+        let what = if earlier_jump.is_some() {
             "going instead"
         } else {
             "rebuilding the cluster and going"
         };
+
         // `poll_reset_before_jump` waits for a reset that isn't this lesson's own, and resets again.
-        let reset = before
+        let reset = earlier_jump
             .and_then(|jump| jump.reset)
             .filter(|ops| self.is_in_progress(ops));
+
         let script = self.script_mut();
         script.skipped |= target_step > script.navigation_step_index().max(script.furthest);
         script.jump = Some(Jump { to: target_step, reset });
@@ -192,36 +220,39 @@ impl LessonRunner<'_> {
         script.statements.clear();
         script.mistake = None;
         script.last_error = None;
-        (
-            script.interfering_command,
-            script.deviating_command,
-            script.showing_solution,
-        ) = (None, None, false);
+        script.interfering_command = None;
+        script.deviating_command = None;
+        script.showing_solution = false;
         script.learner_acted = false;
         script.has_given_up = false;
+
         let name = match script.steps.get(target_step).and_then(|step| step.chapter.as_ref()) {
             _ if target_step == 0 => "the beginning".to_owned(),
             Some(chapter) => format!("\"{chapter}\""),
             None => format!("step {}", target_step + 1),
         };
-        let why = limit.map_or(String::new(), |(_, step)| {
-            format!(": a student's copy can't pass {step}; your results are kept")
+        let why = limit.map_or(String::new(), |(_, obstacle)| {
+            format!(": a student's copy can't pass {obstacle}; your results are kept")
         });
         self.log_to_journal(Tone::Plain, format!("{what} to {name}{why}"));
     }
 
-    /// A step of the lab has failed. If the learner may be the cause, the cluster is rebuilt and the step runs again; a second failure
-    /// stands. Returns whether it is rebuilt.
-    pub(super) fn rebuild_if_learner_acted(&mut self, why: &str) -> bool {
+    /// A step of the lab has failed. If the learner may be the cause, the cluster is rebuilt and the step runs again; a
+    /// second failure stands. Returns whether it is rebuilt.
+    pub(super) fn rebuild_and_retry_if_learner_acted(&mut self, why: &str) -> bool {
         let script = self.script();
-        if !(script.by_effect && script.learner_acted && script.is_interactive())
-            || script.showing_solution
-            || script.has_given_up
-        {
+        let may_be_learners_fault = script.by_effect && script.learner_acted && script.is_interactive();
+        if !may_be_learners_fault || script.showing_solution || script.has_given_up {
             return false;
         }
-        // The learner has already left this action to the lab.
-        let (target, skipped) = (script.at + usize::from(self.current_step().by_learner), script.skipped);
+
+        // If the step is the learner's, they have already left it to the lab, so the jump runs it too.
+        let target = if self.current_step().by_learner {
+            script.at + 1
+        } else {
+            script.at
+        };
+        let skipped = script.skipped;
         self.log_to_journal(
             Tone::Warn,
             format!("{why}; your own changes may be the cause, so the lab tries once more"),
@@ -237,6 +268,7 @@ impl LessonRunner<'_> {
         let Some(Jump { to, reset }) = self.script().jump.clone() else {
             return true;
         };
+
         match reset {
             // Another reset is in progress: this lesson waits for its end, and then resets once more.
             None if self.lab.shared.is_resetting() => {}
@@ -261,7 +293,8 @@ impl LessonRunner<'_> {
 
     fn abort_jump(&mut self, why: &str) {
         let script = self.script_mut();
-        (script.at, script.jump) = (script.at.max(script.steps.len()), None);
+        script.at = script.at.max(script.steps.len());
+        script.jump = None;
         self.log_to_journal(Tone::Bad, format!("the lesson can't jump there: {why}"));
     }
 }

@@ -1,24 +1,29 @@
 //! Recognises a "Your turn" by its effect: it is done when the cluster reaches its target state, by whatever means.
 
-use crate::model::commands::CommandOrigin;
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::playing::checks::WatchResult;
+use crate::commands::CommandOrigin;
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::playing::checks::WatchResult;
 
 /// The target state must show within this time after the step's commands, unless the step has its own limit.
 const TARGET_TIMEOUT_MS: u64 = 30_000;
 
 impl LessonRunner<'_> {
-    /// Ends the step if the learner has reached its target state. A state that has held all along is left to `Space`: the step's text
-    /// would never be seen.
+    /// Ends the step if the learner has reached its target state. A state that has held all along is left to `Space`:
+    /// the step's text would never be seen.
     pub(super) fn finish_if_target_is_reached(&mut self) -> bool {
         let since = self.step_started_at();
         if !self.script().by_effect || !self.script().is_learners_turn() {
             return false;
         }
+
         self.refresh_goal();
-        let Some(holds) = self.target_state_holds().filter(|_| self.all_sampled_since(since)) else {
+        let Some(holds) = self.target_state_holds() else {
             return false;
         };
+        if !self.all_sampled_since(since) {
+            return false;
+        }
+
         let is_explicit = self.current_step().has_target_state();
         let script = self.script_mut();
         script.goal.was_missed |= !holds;
@@ -27,22 +32,23 @@ impl LessonRunner<'_> {
         if !holds || !script.goal.was_missed || self.is_learners_command_running() {
             return false;
         }
+
         let script = self.script_mut();
-        (
-            script.action_started_at,
-            script.interfering_command,
-            script.learner_acted,
-        ) = (since, None, true);
+        script.action_started_at = since;
+        script.interfering_command = None;
+        script.learner_acted = true;
         self.finish_step(true, "done by the learner".to_owned())
     }
 
-    /// None if the step has no target state, or if a query has no answer yet.
+    /// Whether the step's target state holds, or without one, whether its command is in effect. None if samples can't
+    /// show that, or if a query has no answer yet.
     fn target_state_holds(&self) -> Option<bool> {
         let script = self.script();
         if !self.current_step().has_target_state() {
             let wanted = script.expected_command()?;
             return wanted.is_in_effect(self.lab, self.step_started_at(), script.interfering_command.as_deref());
         }
+
         let is_answered = script.goal.readings.iter().all(|reading| reading.answer.is_some());
         let queries_hold = script
             .current_goal_queries()
@@ -50,7 +56,8 @@ impl LessonRunner<'_> {
         is_answered.then(|| queries_hold && script.met.iter().all(|met| *met))
     }
 
-    /// Such a command may pass through the target state. SQL doesn't count: a commit may wait for ever.
+    /// Whether a command of the learner is in progress: it may only be passing through the target state. SQL doesn't
+    /// count, because a commit may wait for ever.
     fn is_learners_command_running(&self) -> bool {
         self.lab.shared.ops.values().any(|op| {
             matches!(op.origin, CommandOrigin::User | CommandOrigin::External(_))
@@ -62,11 +69,12 @@ impl LessonRunner<'_> {
     pub(super) fn poll_target_state(&mut self) -> bool {
         self.refresh_goal();
         let step = self.current_step();
-        let (conditions, within_ms) = (step.done.clone(), step.within_ms.unwrap_or(TARGET_TIMEOUT_MS));
+        let conditions = step.done.clone();
+        let within_ms = step.within_ms.unwrap_or(TARGET_TIMEOUT_MS);
         match self.poll_conditions(&conditions, within_ms, 0) {
             WatchResult::Pending => false,
-            WatchResult::Held(seen) => self.finish_step(true, seen.detail),
-            WatchResult::Missed(seen) => self.on_action_failed(seen.detail),
+            WatchResult::Held(evidence) => self.finish_step(true, evidence.detail),
+            WatchResult::Missed(evidence) => self.on_action_failed(evidence.detail),
         }
     }
 }

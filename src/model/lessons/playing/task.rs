@@ -1,12 +1,24 @@
-//! Tasks: learners reach the goal with their own solution. Without a reader, or if the learner asks for it, the lab runs its own solution.
+//! Tasks: learners reach the goal with their own solution. In a headless run, or if the learner asks for it, the lab
+//! runs its own solution.
 
-use crate::model::lab::journal::Tone;
-use crate::model::lessons::condition::Condition;
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::playing::checks::WatchResult;
-use crate::model::lessons::script::{FeedbackSource, GoalProgress, MistakeKind, StepProgress};
+use crate::lab::journal::Tone;
+use crate::lessons::condition::Condition;
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::playing::checks::WatchResult;
+use crate::lessons::script::{FeedbackSource, GoalProgress, MistakeKind, StepProgress};
 
-const WRITES_ARE_LOST: &str = "acknowledged writes are lost, and they can't be recovered from here";
+/// Why the goal of a task can't be reached any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum UnreachableGoal {
+    /// `verify` has found the loss.
+    #[error("acknowledged writes are lost, and they can't be recovered from here")]
+    WritesAreLost,
+    /// An unsafe election has happened, and no `verify` has counted the writes since the task began.
+    #[error(
+        "the new primary may lack acknowledged writes (`verify` counts them), and they can't be recovered from here"
+    )]
+    WritesMayBeLost,
+}
 
 impl LessonRunner<'_> {
     /// Whether the current step belongs to the lab's solution, and is left to the learner.
@@ -14,7 +26,8 @@ impl LessonRunner<'_> {
         self.current_step().is_solution && self.script().is_interactive() && !self.script().showing_solution
     }
 
-    /// Whether the current step belongs to a solution that the learner is shown. If it fails, the goal may still be reached.
+    /// Whether the current step belongs to a solution that the learner is shown. If it fails, the goal may still be
+    /// reached.
     pub(super) fn is_step_in_shown_solution(&self) -> bool {
         self.current_step().is_solution && self.script().showing_solution
     }
@@ -35,24 +48,26 @@ impl LessonRunner<'_> {
             if !self.script().has_given_up {
                 self.record_mistake(MistakeKind::Forbidden(explanation.unwrap_or_else(|| why.clone())));
             }
+
             return self.fail_step_and_end_lesson(why);
         }
-        self.script_mut().goal.dead_end = self.loss_since_task_began().map(str::to_owned);
-        let is_learners = self.script().is_interactive() && !self.script().showing_solution;
-        let moved = match self.poll_conditions(conditions, if is_learners { u64::MAX } else { within_ms }, hold_for_ms)
-        {
+
+        self.script_mut().goal.dead_end = self.loss_since_task_began().map(|loss| loss.to_string());
+        let is_learners_attempt = self.script().is_interactive() && !self.script().showing_solution;
+        let time_limit_ms = if is_learners_attempt { u64::MAX } else { within_ms };
+        let moved = match self.poll_conditions(conditions, time_limit_ms, hold_for_ms) {
             WatchResult::Pending => {
                 if self.script().has_given_up && self.is_goal_seen_unmet() {
                     self.script_mut().goal.was_missed = true;
                 }
                 return false;
             }
-            WatchResult::Held(seen) => {
+            WatchResult::Held(evidence) => {
                 // After a task was given up, the steps that should have broken this goal may have failed.
                 if !self.script().has_given_up || self.script().goal.was_missed {
                     self.script_mut().record_goal_reached();
                 }
-                self.finish_with_summary(true, seen.detail, seen.wording)
+                self.finish_with_summary(true, evidence.detail, evidence.wording)
             }
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
             WatchResult::Missed(_) if self.script().is_interactive() => {
@@ -66,15 +81,14 @@ impl LessonRunner<'_> {
                     held: None,
                 });
             }
-            WatchResult::Missed(seen) => self.on_check_failed(seen),
+            WatchResult::Missed(evidence) => self.on_check_failed(evidence),
         };
+
         // What the learner did for the goal is part of the lesson.
         let script = self.script_mut();
-        (
-            script.showing_solution,
-            script.interfering_command,
-            script.deviating_command,
-        ) = (false, None, None);
+        script.showing_solution = false;
+        script.interfering_command = None;
+        script.deviating_command = None;
         script.learner_acted = false;
         moved
     }
@@ -97,21 +111,18 @@ impl LessonRunner<'_> {
     }
 
     /// The loss that makes the goal unreachable, if `verify` has found one.
-    fn loss_since_task_began(&self) -> Option<&'static str> {
+    fn loss_since_task_began(&self) -> Option<UnreachableGoal> {
         let task_step = self.script().latest_text_index()?;
         self.why_goal_is_unreachable(task_step)
-            .filter(|why| *why == WRITES_ARE_LOST)
+            .filter(|why| *why == UnreachableGoal::WritesAreLost)
     }
 
     /// Why the goal is unreachable from here, if so: writes were lost since the task began, and the goal counts them.
-    fn why_goal_is_unreachable(&self, task_step: usize) -> Option<&'static str> {
-        let began = self
-            .lab
-            .shared
-            .journal
-            .nearest_kept_entry(self.script().results.get(task_step)?.after)?
-            .1
-            .at;
+    fn why_goal_is_unreachable(&self, task_step: usize) -> Option<UnreachableGoal> {
+        let task_result = self.script().results.get(task_step)?;
+        let (_, first_entry) = self.lab.shared.journal.nearest_kept_entry(task_result.after)?;
+        let began = first_entry.at;
+
         let losses = self
             .script()
             .current_goal_conditions()
@@ -119,12 +130,13 @@ impl LessonRunner<'_> {
             .find(|goal| ["lost", "acked_lost"].contains(&goal.quantity_name()))?;
         let group = self.lab.first_group();
         let promoted = group.timelines.iter().any(|timeline| timeline.at > began);
+
         match group.verification.as_ref().filter(|read| read.at > began) {
             // What another server still has can be recovered, unless clients have written to a new primary meanwhile.
-            Some(read) if (promoted || read.lost > read.stranded) && !self.lab.check(losses).0 => Some(WRITES_ARE_LOST),
-            None if promoted && group.unsafe_election.is_some() => Some(
-                "the new primary may lack acknowledged writes (`verify` counts them), and they can't be recovered from here",
-            ),
+            Some(read) if (promoted || read.lost > read.stranded) && !self.lab.check(losses).0 => {
+                Some(UnreachableGoal::WritesAreLost)
+            }
+            None if promoted && group.unsafe_election.is_some() => Some(UnreachableGoal::WritesMayBeLost),
             _ => None,
         }
     }
@@ -139,16 +151,20 @@ impl LessonRunner<'_> {
 
     /// Shows the lab's solution for the current goal.
     pub(super) fn show_solution(&mut self) {
-        let Some(begins) = self.script().first_solution_step() else {
+        let Some(first_step) = self.script().first_solution_step() else {
             return;
         };
-        if let Some(why) = self.why_goal_is_unreachable(begins.saturating_sub(1)) {
-            return self.log_to_journal(Tone::Warn, format!("{why}: `[` restarts the chapter"));
+        if let Some(why) = self.why_goal_is_unreachable(first_step.saturating_sub(1)) {
+            self.log_to_journal(Tone::Warn, format!("{why}: `[` restarts the chapter"));
+            return;
         }
+
         let script = self.script_mut();
-        script.results.truncate(begins);
-        script.statements.retain(|one| one.step < begins);
-        (script.at, script.progress, script.showing_solution) = (begins, StepProgress::NotStarted, true);
+        script.results.truncate(first_step);
+        script.statements.retain(|statement| statement.step < first_step);
+        script.at = first_step;
+        script.progress = StepProgress::NotStarted;
+        script.showing_solution = true;
         script.goal = GoalProgress::default();
         script.hints_taken += 1;
         self.log_to_journal(Tone::Plain, "the lab shows one solution");

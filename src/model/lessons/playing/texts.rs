@@ -1,42 +1,54 @@
-//! Texts and questions. A text appears when its condition holds, stays until it is read, and says so when the condition has ended.
+//! Texts and questions. A text appears when its condition holds, stays until it is read, and says so when the condition
+//! has ended.
 
-use crate::model::lessons::condition::Condition;
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::playing::checks::WatchResult;
-use crate::model::lessons::script::{QuizQuestion, StepProgress};
+use crate::lessons::condition::Condition;
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::playing::checks::WatchResult;
+use crate::lessons::script::{QuizQuestion, StepProgress};
 
 /// The effect of an action must show within this time.
 const EFFECT_TIMEOUT_MS: u64 = 10_000;
 
 impl LessonRunner<'_> {
-    /// Shows a text, once its condition holds if it has one; `detail` is for reports.
+    /// Shows a text, once its condition holds if it has one. `report_detail` is the step's result in reports; if it is
+    /// empty, the condition's value is reported.
     pub(super) fn poll_text_step(&mut self, report_detail: String) -> bool {
         let condition = self.current_step().holds.clone();
         if let StepProgress::Reading(_) = self.script().progress {
-            let suspended = condition.is_some_and(|condition| self.suspend_while_broken(&condition));
-            return !suspended && self.is_reading_time_over() && self.finish_step(true, report_detail);
+            if let Some(condition) = &condition
+                && self.suspend_while_broken(condition)
+            {
+                return false;
+            }
+            if !self.is_reading_time_over() {
+                return false;
+            }
+            return self.finish_step(true, report_detail);
         }
-        let (detail, wording) =
-            match condition.map(|condition| self.poll_conditions(&[condition], EFFECT_TIMEOUT_MS, 0)) {
-                Some(WatchResult::Pending) => return false,
-                Some(WatchResult::Missed(seen)) => return self.on_check_failed(seen),
-                Some(WatchResult::Held(seen)) => (
-                    if report_detail.is_empty() {
-                        seen.detail
-                    } else {
-                        report_detail
-                    },
-                    seen.wording,
-                ),
-                None => (report_detail, String::new()),
+
+        let mut detail = report_detail;
+        let mut wording = String::new();
+        if let Some(condition) = condition {
+            let evidence = match self.poll_conditions(&[condition], EFFECT_TIMEOUT_MS, 0) {
+                WatchResult::Pending => return false,
+                WatchResult::Missed(evidence) => return self.on_check_failed(evidence),
+                WatchResult::Held(evidence) => evidence,
             };
+            if detail.is_empty() {
+                detail = evidence.detail;
+            }
+            wording = evidence.wording;
+        }
+
         if self.script().is_interactive() {
             return self.keep_step_waiting(StepProgress::Reading(self.now()));
         }
+
         self.finish_with_summary(true, detail, wording)
     }
 
-    /// Tracks the condition while its text is shown. If a user's command broke it, the lesson is suspended until it holds again.
+    /// Tracks the condition while its text is shown. If a user's command broke it, the lesson is suspended until it
+    /// holds again. Returns whether the lesson is suspended.
     fn suspend_while_broken(&mut self, condition: &Condition) -> bool {
         let (holds, _) = self.lab.check(condition);
         let now = self.now();

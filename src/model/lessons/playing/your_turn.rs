@@ -1,36 +1,33 @@
-//! Actions left to the learner: the lesson continues once the learner runs the command or reaches its `target_state`, or `Space` lets the lab run it.
-//! If the learner does something else, the lesson is suspended until the cluster matches it again.
+//! Actions left to the learner: the lesson continues once the learner runs the command or reaches the step's target
+//! state, or `Space` lets the lab run it. If the learner does something else, the lesson is suspended until the cluster
+//! matches it again.
 
-use crate::model::commands::{Command, Sql};
-use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::Effect;
-use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{Step, StepProgress};
-use crate::model::{Group, Lab, OpId};
+use crate::commands::{Command, Sql};
+use crate::lab::journal::Tone;
+use crate::lab::messages::Effect;
+use crate::lessons::playing::LessonRunner;
+use crate::lessons::script::{Step, StepProgress};
+use crate::{Group, Lab, OpId};
 
-/// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's action. Otherwise
-/// the cluster may no longer match the lesson, and the journal says what was expected and how to undo the command.
+/// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's
+/// action. Otherwise the cluster may no longer match the lesson, and the journal says what was expected and how to undo
+/// the command.
 pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
-    let Some(mut playing) = LessonRunner::for_active_lesson(lab).filter(|playing| !playing.script().is_over()) else {
+    let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
         return;
     };
-    let names = playing.lab.groups.iter().flat_map(Group::node_names);
-    let script = playing.script();
+    let script = runner.script();
+    if script.is_over() {
+        return;
+    }
+
+    let names = runner.lab.groups.iter().flat_map(Group::node_names);
     // Older recordings compared SQL word by word.
-    let words = |command: &Command| {
-        command.sql().map(|sql| {
-            sql.text
-                .trim()
-                .trim_end_matches(';')
-                .split_whitespace()
-                .collect::<Vec<_>>()
-                .join(" ")
-        })
-    };
     let is_wanted = |wanted: &Command| {
-        wanted.is_equivalent(command, names) && (script.by_effect || words(wanted) == words(command))
+        wanted.is_equivalent(command, names) && (script.by_effect || sql_words(wanted) == sql_words(command))
     };
     let is_watch = |command: &Command| command.facts().changes_watch;
+
     // The lesson's texts and conditions are about its own query.
     let replaces_watch = is_watch(command)
         && script
@@ -43,26 +40,33 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     let wrong_node = script
         .expected_command()
         .and_then(|wanted| describe_wrong_node(wanted, command));
-    playing.script_mut().last_error = wrong_node;
+    runner.script_mut().last_error = wrong_node;
+
     if is_expected {
-        playing.mark_action_start();
-        playing.script_mut().goal.is_learners_attempt = true;
-        playing.script_mut().record_sql(command, ops);
-        playing.script_mut().progress = StepProgress::Running {
+        runner.mark_action_start();
+        runner.script_mut().goal.is_learners_attempt = true;
+        runner.script_mut().record_sql(command, ops);
+        runner.script_mut().progress = StepProgress::Running {
             index: 0,
             ops: Some(ops.to_vec()),
-            since: playing.now(),
+            since: runner.now(),
         };
     } else if replaces_watch || !command.facts().read_only {
-        playing.script_mut().learner_acted = true;
-        // What the others do is unknown: they may only look.
+        runner.script_mut().learner_acted = true;
+        // SQL and shell commands are no deviation: their effect is unknown, and they may only read.
         if !command.is_by_hand() {
-            playing.record_deviation(command, undo);
+            runner.record_deviation(command, undo);
         }
     }
 }
 
-/// For the lesson's statement on another node than the lesson's.
+/// The words of a command's SQL, without the last semicolon; None if it runs no SQL.
+fn sql_words(command: &Command) -> Option<Vec<&str>> {
+    let text = command.sql()?.text.trim().trim_end_matches(';');
+    Some(text.split_whitespace().collect())
+}
+
+/// The message for a learner who has run the step's statement on the wrong node; None for any other command.
 fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
     let wanted_node = &wanted.sql()?.node;
     let given = given.sql()?;
@@ -71,8 +75,8 @@ fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
         ..given.clone()
     }
     .into();
-    let is_misplaced = given.node != *wanted_node && wanted.is_equivalent(&moved, [].iter());
-    is_misplaced.then(|| {
+    let is_on_wrong_node = given.node != *wanted_node && wanted.is_equivalent(&moved, [].iter());
+    is_on_wrong_node.then(|| {
         format!(
             "that statement went to {}, but this step is for {wanted_node}",
             given.node
@@ -80,7 +84,7 @@ fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
     })
 }
 
-/// From now on the learner may change the cluster unseen.
+/// Records that a shell was opened: from now on the learner may change the cluster unseen.
 pub fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
     if let Some(script) = &mut lab.shared.script {
         script.learner_acted = true;
@@ -94,18 +98,20 @@ pub fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
 impl LessonRunner<'_> {
     fn record_deviation(&mut self, command: &Command, undo: Option<Command>) {
         let script = self.script_mut();
-        if undo
-            .as_ref()
-            .is_some_and(|undo| script.deviating_command == Some(undo.to_string()))
+        if let Some(undo) = &undo
+            && script.deviating_command == Some(undo.to_string())
         {
             // The learner undid the deviating command.
-            (script.deviating_command, script.interfering_command) = (None, None);
+            script.deviating_command = None;
+            script.interfering_command = None;
             return;
         }
+
         script.deviating_command = Some(command.to_string());
         if script.condition_broken_at.is_none() {
             script.interfering_command.clone_from(&script.deviating_command);
         }
+
         if let Some(wanted) = script.expected_command() {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
             let text = format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
@@ -135,18 +141,21 @@ impl LessonRunner<'_> {
         matches!(self.script().progress, StepProgress::AwaitingLearner(_)) && !self.is_reading_time_over()
     }
 
-    /// A check or an action failed. If the learner has deviated from the lesson, it is suspended instead of ending.
-    /// Returns whether it does.
+    /// Handles a failed check or action: if the learner has deviated from the lesson, the lesson is suspended instead
+    /// of ending. Returns whether it is suspended.
     pub(super) fn suspend_if_learner_deviated(&mut self) -> bool {
-        let is_learners =
-            self.script().is_interactive() && !self.is_step_in_shown_solution() && !self.script().has_given_up;
-        let Some(command) = self.script().deviating_command.clone().filter(|_| is_learners) else {
+        if !self.script().is_interactive() || self.is_step_in_shown_solution() || self.script().has_given_up {
+            return false;
+        }
+        let Some(command) = self.script().deviating_command.clone() else {
             return false;
         };
+
         if self.script().condition_broken_at.is_none() {
             let text = "was not part of the lesson. The lesson is paused: Space resets the cluster and resumes it.";
             self.log_to_journal(Tone::Plain, format!("`{command}` {text}"));
         }
+
         self.script_mut().condition_broken_at = Some(self.now());
         self.script_mut().interfering_command = Some(command);
         true

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::lessons::condition::Condition;
-use crate::model::lessons::script::GoalQuery;
+use crate::lessons::condition::Condition;
+use crate::lessons::script::GoalQuery;
 
 /// One entry of a step's `feedback`. The first entry that has a sentence is shown.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,12 +1,13 @@
-//! What the learner is to reach: the goal of a task, or the target state of a "Your turn". Both may have queries that the lab polls.
+//! What the learner is to reach: the goal of a task, or the target state of a "Your turn". Both may have queries that
+//! the lab polls.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::lessons::condition::Condition;
-use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
-use crate::model::{NodeName, Stamp};
+use crate::lessons::condition::Condition;
+use crate::lessons::script::{Script, Step, StepKind, StepProgress};
+use crate::{NodeName, Stamp};
 
 /// How many characters of an answer are shown.
 const ANSWER_CHARS: usize = 80;
@@ -24,7 +25,7 @@ pub struct GoalQuery {
     /// Whether it is a line of `sh`. Its value is "yes" if it exits with 0, else "no".
     #[serde(default)]
     pub in_shell: bool,
-    /// Whether its value is a sentence of feedback instead. That of a line of `sh` is what it prints.
+    /// Whether its value is a sentence of feedback instead. A line of `sh` then has what it prints as its value.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gives_sentence: bool,
     /// The one value that it must give, as text.
@@ -35,7 +36,8 @@ pub struct GoalQuery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryRun {
     pub step: usize,
-    /// Its index among the step's queries. The entries of the step's feedback are numbered after those, and then its nodes.
+    /// Its index among the step's queries. The entries of the step's feedback are numbered after those, and then its
+    /// nodes.
     pub index: usize,
     /// When it was started.
     pub asked: Stamp,
@@ -84,23 +86,28 @@ impl GoalQuery {
     pub fn describe(&self, reading: Option<&QueryReading>) -> String {
         let clip = |text: &str| {
             let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-            line.char_indices()
-                .nth(ANSWER_CHARS)
-                .map_or(line.clone(), |(at, _)| format!("{}…", &line[..at]))
+            match line.char_indices().nth(ANSWER_CHARS) {
+                Some((end, _)) => format!("{}…", &line[..end]),
+                None => line,
+            }
         };
+
         let name = self
             .name
             .clone()
             .unwrap_or_else(|| format!("{} on {}", clip(&self.text), self.node));
-        // "f; goal: t" says less than the name and its tick.
+
+        // For a yes-or-no query, "f; goal: t" would add nothing to the name and its tick.
         if self.name.is_some() && (self.in_shell || self.value == "t") {
             return name;
         }
+
         let current = match reading.and_then(|r| r.answer.as_ref()) {
             None => "unknown".to_owned(),
             Some((_, Ok(value))) => clip(value),
             Some((_, Err(why))) => format!("unknown ({})", clip(why)),
         };
+
         if self.is_met(reading) {
             format!("{name}: {current}")
         } else {
@@ -130,10 +137,10 @@ impl Script {
 
     /// The conditions that the learner is to make true now: a task's goal, or the target state of a "Your turn".
     pub fn current_goal_conditions(&self) -> &[Condition] {
-        let step = self
-            .current_step()
-            .filter(|step| self.has_open_task() || step.has_target_state());
-        step.map_or(&[], Step::conditions)
+        match self.current_step() {
+            Some(step) if self.has_open_task() || step.has_target_state() => step.conditions(),
+            _ => &[],
+        }
     }
 
     /// The queries of the current step, each with what is known of it.

@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, closest_spelling};
-use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
-use crate::model::{NodeName, Stamp};
+use crate::commands::{Command, closest_spelling};
+use crate::lessons::script::{Script, Step, StepKind, StepProgress};
+use crate::{NodeName, Stamp};
 
 /// A condition counts as ended only after this time: metrics flicker.
 const DEBOUNCE_MS: u64 = 1_000;
@@ -52,20 +52,24 @@ pub const SCREEN_PARTS: [(&str, ScreenPart); 15] = [
 ];
 
 impl ScreenPart {
-    /// Whether a node that has its keyword as a name is meant instead. That is so for keywords that lessons once could use for nodes.
+    /// Whether this part's keyword means the node in a lab that has a node of that name. That is so for all keywords
+    /// that came later than the first ones, since older lessons may use them for nodes.
     pub fn yields_to_node(self) -> bool {
-        use ScreenPart as P;
-        let tables = [
-            P::Replication,
-            P::Waiting,
-            P::Rule,
-            P::Writes,
-            P::Reads,
-            P::Compared,
-            P::Slots,
-            P::Journal,
-        ];
-        !tables.contains(&self) && ![P::Cluster, P::Latency, P::Rate].contains(&self)
+        let is_reserved = matches!(
+            self,
+            Self::Cluster
+                | Self::Replication
+                | Self::Waiting
+                | Self::Rule
+                | Self::Writes
+                | Self::Reads
+                | Self::Compared
+                | Self::Latency
+                | Self::Rate
+                | Self::Slots
+                | Self::Journal
+        );
+        !is_reserved
     }
 }
 
@@ -85,16 +89,20 @@ impl FromStr for HighlightTarget {
         if let Some((_, part)) = SCREEN_PARTS.iter().find(|(word, _)| *word == text) {
             return Ok(Self::Part(*part));
         }
-        let words = || SCREEN_PARTS.iter().map(|(word, _)| *word);
-        let near = || closest_spelling(text, words()).map_or(String::new(), |near| format!("; did you mean `{near}`?"));
-        let wrong = |_| {
-            format!(
-                "expected a node name or one of {}{}",
-                words().collect::<Vec<_>>().join(", "),
-                near()
-            )
+
+        if let Ok(node) = text.parse() {
+            return Ok(Self::Node(node));
+        }
+
+        let keywords = SCREEN_PARTS.map(|(keyword, _)| keyword);
+        let suggestion = match closest_spelling(text, keywords.into_iter()) {
+            Some(near) => format!("; did you mean `{near}`?"),
+            None => String::new(),
         };
-        text.parse().map(Self::Node).map_err(wrong)
+        Err(format!(
+            "expected a node name or one of {}{suggestion}",
+            keywords.join(", ")
+        ))
     }
 }
 
@@ -113,8 +121,8 @@ impl fmt::Display for HighlightTarget {
 }
 
 impl From<HighlightTarget> for String {
-    fn from(spot: HighlightTarget) -> Self {
-        spot.to_string()
+    fn from(target: HighlightTarget) -> Self {
+        target.to_string()
     }
 }
 
@@ -134,13 +142,13 @@ impl Script {
 
     /// The highlights of the current text.
     pub fn highlights(&self) -> &[HighlightTarget] {
-        let step = self
-            .displayed_text_step()
-            .filter(|_| self.reread.is_none() && !self.hides_highlights());
-        step.map_or(&[], |step| &step.highlights)
+        if self.reread.is_some() || self.hides_highlights() {
+            return &[];
+        }
+        self.displayed_text_step().map_or(&[], |step| &step.highlights)
     }
 
-    /// Before a task's first hint, a mark would give away the cause of an incident.
+    /// Whether a task is open and has shown no hint yet: a highlight would give away the cause of an incident.
     fn hides_highlights(&self) -> bool {
         let is_task = self
             .current_step()
@@ -148,9 +156,14 @@ impl Script {
         (is_task || self.has_open_task()) && self.hints == 0
     }
 
-    /// The highlights of each text up to the displayed one that has any, the latest first. Those of a task count from its first hint on.
+    /// The highlights of each text up to the displayed one that has any, the latest first. Those of a task count from
+    /// its first hint on.
     pub fn highlights_so_far(&self) -> impl Iterator<Item = &[HighlightTarget]> {
-        let hidden = self.latest_text_index().filter(|_| self.hides_highlights());
+        let hidden = if self.hides_highlights() {
+            self.latest_text_index()
+        } else {
+            None
+        };
         let texts = (0..self.displayed_text_index().map_or(0, |at| at + 1))
             .rev()
             .filter(move |at| Some(*at) != hidden);
@@ -174,7 +187,9 @@ impl Script {
 
     /// The command that the lesson now leaves to the learner.
     pub fn expected_command(&self) -> Option<&Command> {
-        if let (StepProgress::AwaitingLearner(_), [wanted]) = (&self.progress, self.current_step()?.commands()) {
+        if let StepProgress::AwaitingLearner(_) = self.progress
+            && let [wanted] = self.current_step()?.commands()
+        {
             Some(wanted)
         } else {
             None
@@ -183,8 +198,8 @@ impl Script {
 
     /// Whether the condition of the current text has ended while it is read.
     pub fn is_text_stale(&self, now: Stamp) -> bool {
-        let reads = matches!(self.progress, StepProgress::Reading(_));
-        reads
+        let is_reading = matches!(self.progress, StepProgress::Reading(_));
+        is_reading
             && self
                 .condition_broken_at
                 .is_some_and(|since| now.ms_since(since) >= DEBOUNCE_MS)
@@ -192,13 +207,17 @@ impl Script {
 
     /// The user's command that broke the lesson's condition, while the lesson is suspended for it.
     pub fn suspending_command(&self, now: Stamp) -> Option<&str> {
-        let reads = matches!(self.progress, StepProgress::Reading(_));
-        let is_away = if reads {
+        let is_reading = matches!(self.progress, StepProgress::Reading(_));
+        let is_broken = if is_reading {
             self.is_text_stale(now)
         } else {
             self.condition_broken_at.is_some()
         };
-        self.interfering_command.as_deref().filter(|_| is_away)
+        if is_broken {
+            self.interfering_command.as_deref()
+        } else {
+            None
+        }
     }
 }
 

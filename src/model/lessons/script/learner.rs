@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Stamp;
-use crate::model::basics::text::clip_chars;
-use crate::model::commands::Command;
-use crate::model::lessons::script::{Script, StepKind};
+use crate::Stamp;
+use crate::basics::text::clip_chars;
+use crate::commands::Command;
+use crate::lessons::script::{Script, StepKind};
 
-/// Later commands are only counted.
+/// How many commands are recorded. Later ones are only counted.
 const COMMANDS_MAX: usize = 1_000;
+/// A recorded command is cut after so many characters.
 const COMMAND_CHARS: usize = 500;
 
 /// Whose homework a lesson is.
@@ -46,7 +47,8 @@ pub struct StepRecord {
     pub solved_by: Option<Solver>,
     /// Whether the lab ran its solution, or a jump passed the question, before the learner had a result.
     pub is_given_away: bool,
-    /// Whether the learner gave up before reaching the goal. The texts after a task explain it, so a later solution doesn't count.
+    /// Whether the learner gave up before reaching the goal. The texts after a task explain it, so a later solution
+    /// doesn't count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_given_up: bool,
 }
@@ -81,10 +83,10 @@ impl LearnerRecord {
     /// The record of a step, with the time of an attempt that is still in progress.
     pub fn of_step(&self, step: usize, now: Stamp) -> StepRecord {
         let record = self.steps.get(&step).copied().unwrap_or_default();
-        let open_ms = self
-            .attempt
-            .filter(|(at, _)| *at == step)
-            .map_or(0, |(_, since)| now.ms_since(since));
+        let open_ms = match self.attempt {
+            Some((attempt_step, since)) if attempt_step == step => now.ms_since(since),
+            _ => 0,
+        };
         StepRecord {
             ms: record.ms + open_ms,
             ..record
@@ -100,21 +102,21 @@ impl Script {
     }
 
     /// Records the hints that the current step shows.
-    pub(in crate::model) fn record_hints(&mut self) {
+    pub(crate) fn record_hints(&mut self) {
         let shown = self.hints;
         self.update_record(self.at, |record| record.hints = record.hints.max(shown));
     }
 
     /// Records an answer to the current question.
-    pub(in crate::model) fn record_answer(&mut self, choice: usize) {
+    pub(crate) fn record_answer(&mut self, choice: usize) {
         self.answers.insert(self.at, choice);
         self.update_record(self.at, |record| {
-            record.first_answer = record.first_answer.or(Some(choice))
+            record.first_answer.get_or_insert(choice);
         });
     }
 
     /// Records that the lab passes the current question, or runs the current step of a solution.
-    pub(in crate::model) fn record_given_away(&mut self) {
+    pub(crate) fn record_given_away(&mut self) {
         let is_question = self.question_at_step(self.at).is_some();
         let step = if is_question {
             self.at
@@ -127,33 +129,36 @@ impl Script {
     }
 
     /// Records that the current goal is reached.
-    pub(in crate::model) fn record_goal_reached(&mut self) {
-        let is_learners = self.is_interactive() && !self.showing_solution;
+    pub(crate) fn record_goal_reached(&mut self) {
+        let is_learners_attempt = self.is_interactive() && !self.showing_solution;
         self.update_record(self.at, |record| {
-            let solver = if is_learners && !record.is_given_away {
+            let solver = if is_learners_attempt && !record.is_given_away {
                 Solver::Learner
             } else {
                 Solver::Lab
             };
             if !record.is_given_up {
-                record.solved_by = record.solved_by.or(Some(solver));
+                record.solved_by.get_or_insert(solver);
             }
         });
     }
 
-    /// Records that the learner gives up the current task. A goal that was reached in an earlier attempt keeps its points.
-    pub(in crate::model) fn record_given_up(&mut self) {
+    /// Records that the learner gives up the current task. A goal that was reached in an earlier attempt keeps its
+    /// points.
+    pub(crate) fn record_given_up(&mut self) {
         self.has_given_up = true;
         self.update_record(self.at, |record| record.is_given_up = record.solved_by.is_none());
     }
 
     /// Begins and ends attempts, and notes the lesson's end. Called whenever the lesson has to wait.
-    pub(in crate::model) fn record_attempts(&mut self, now: Stamp) {
+    pub(crate) fn record_attempts(&mut self, now: Stamp) {
         if !self.interactive {
             return;
         }
-        let is_learners = self.jump.is_none() && !self.showing_solution;
-        let open = (is_learners && (self.is_awaiting_answer() || self.has_open_task())).then_some(self.at);
+
+        let is_learners_attempt = self.jump.is_none() && !self.showing_solution;
+        let is_open = is_learners_attempt && (self.is_awaiting_answer() || self.has_open_task());
+        let open = is_open.then_some(self.at);
         if open != self.learner.attempt.map(|(step, _)| step) {
             if let Some((step, since)) = self.learner.attempt {
                 self.update_record(step, |record| record.ms += now.ms_since(since));
@@ -163,20 +168,23 @@ impl Script {
             }
             self.learner.attempt = open.map(|step| (step, now));
         }
+
         if self.is_over() && self.results.len() == self.steps.len() {
             self.learner.finished_at.get_or_insert(now);
         }
     }
 
     /// Records a command that the learner gave before the lesson's end.
-    pub(in crate::model) fn record_command(&mut self, now: Stamp, command: &Command, refused: bool) {
+    pub(crate) fn record_command(&mut self, now: Stamp, command: &Command, refused: bool) {
         if !self.interactive || self.learner.finished_at.is_some() {
             return;
         }
+
         if self.learner.commands.len() == COMMANDS_MAX {
             self.learner.commands_omitted += 1;
             return;
         }
+
         let command = clip_chars(&command.to_string(), COMMAND_CHARS);
         self.learner.commands.push(LearnerCommand {
             at_ms: now.0 / 1_000,
@@ -185,21 +193,28 @@ impl Script {
         });
     }
 
-    /// The first step that a jump can't pass in a student's copy, and what it is. Even a solved task is one: a jump rebuilds the cluster,
-    /// and the copy has no solution to run.
-    pub(in crate::model) fn jump_limit(&self) -> Option<(usize, &'static str)> {
+    /// The first step that a jump can't pass in a student's copy, and what it is. Even a solved task is one: a jump
+    /// rebuilds the cluster, and the copy has no solution to run.
+    pub(crate) fn jump_limit(&self) -> Option<(usize, &'static str)> {
+        if !self.is_student_copy {
+            return None;
+        }
+
         let is_answered = |at: usize| {
             self.learner
                 .steps
                 .get(&at)
                 .is_some_and(|record| record.first_answer.is_some())
         };
-        let limit = self.steps.iter().enumerate().find_map(|(at, step)| {
+
+        for (at, step) in self.steps.iter().enumerate() {
             if matches!(step.kind, StepKind::Task(_)) {
                 return Some((at, "a task"));
             }
-            (matches!(step.kind, StepKind::Ask(_)) && !is_answered(at)).then_some((at, "an unanswered question"))
-        });
-        limit.filter(|_| self.is_student_copy)
+            if matches!(step.kind, StepKind::Ask(_)) && !is_answered(at) {
+                return Some((at, "an unanswered question"));
+            }
+        }
+        None
     }
 }

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{count_with_noun, joined, singular_or_plural};
-use crate::model::lab::messages::Playback;
-use crate::model::lessons::script::{Script, StepKind};
-use crate::model::work::verdict::Verification;
-use crate::model::{Model, Node, NodeName, Stamp};
+use crate::basics::text::{count_with_noun, joined, singular_or_plural};
+use crate::lab::messages::Playback;
+use crate::lessons::script::{Script, StepKind};
+use crate::work::verdict::Verification;
+use crate::{Model, Node, NodeName, Stamp};
 
 /// A server may be down for this long without being reported: the learner may be restarting it.
 const RESTART_MS: u64 = 1_500;
@@ -70,7 +70,10 @@ impl Mistake {
         }
 
         let has_clients = model.writer.plan.clients > 0 && !model.writer.plan.paused;
-        if let Some(primary) = model.primary_node().filter(|primary| has_clients && primary.is_down()) {
+        if has_clients
+            && let Some(primary) = model.primary_node()
+            && primary.is_down()
+        {
             let seconds = model.shared.now.ms_since(primary.state_since) / 1_000;
             return Some(format!("No client has been able to write for {seconds} s."));
         }
@@ -89,9 +92,10 @@ fn describe_loss(verification: &Verification) -> String {
     };
     if let Some((other, side)) = verification.sides.iter().find(|(name, _)| *name != primary) {
         let writes = count_with_noun(side.acked_only, "acknowledged write");
-        let own = verification.sides.get(primary).map_or(0, |side| side.acked_only);
-        return format!("Two primaries accept writes: only {other} has {writes}, and only {primary} has {own}.");
+        let on_primary = verification.sides.get(primary).map_or(0, |side| side.acked_only);
+        return format!("Two primaries accept writes: only {other} has {writes}, and only {primary} has {on_primary}.");
     }
+
     if verification.lost == 0 {
         return "No acknowledged write is lost.".to_owned();
     }
@@ -101,6 +105,7 @@ fn describe_loss(verification: &Verification) -> String {
     if verification.held.is_empty() {
         return format!("{writes} {are} lost.");
     }
+
     format!(
         "{} had more WAL than {primary}; {writes} {are} lost.",
         joined(verification.held.keys(), " and ")

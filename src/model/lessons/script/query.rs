@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::Sql;
-use crate::model::lessons::script::{Script, Step, StepProgress};
-use crate::model::nodes::sql_result::SqlResult;
-use crate::model::{OpId, Stamp};
+use crate::commands::Sql;
+use crate::lessons::script::{Script, Step, StepProgress};
+use crate::nodes::sql_result::SqlResult;
+use crate::{OpId, Stamp};
 
 /// SQL that a lesson runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -20,10 +20,10 @@ pub struct LessonQuery {
     pub expected: ExpectedResult,
 }
 
-/// The expected result. None allows anything, but an error only if one is expected.
+/// The expected result. A field that is None allows anything, except `error`: without it, the statement must not fail.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpectedResult {
-    /// Exactly these rows, as text; NULL is the word.
+    /// Exactly these rows, as text; a null value is written as `NULL`.
     pub rows: Option<Vec<Vec<String>>>,
     /// This SQLSTATE.
     pub error: Option<String>,
@@ -43,6 +43,7 @@ impl ExpectedResult {
             (None, None) if actual.timed_out => return Some("no answer: the statement may still run".to_owned()),
             _ => {}
         }
+
         if let Some(part) = &self.notice
             && !actual.notices.iter().any(|n| n.contains(part))
         {
@@ -53,6 +54,7 @@ impl ExpectedResult {
             };
             return Some(format!("no notice with \"{part}\"; there was {notices}"));
         }
+
         let rows = self.rows.as_ref()?;
         let found = rows_as_text(actual);
         (found != *rows || actual.more > 0).then(|| {
@@ -76,12 +78,14 @@ impl Script {
         let Some(query) = self.current_step().and_then(Step::query) else {
             return false;
         };
+
         let StepProgress::Running {
             ops: Some(ops), since, ..
         } = &self.progress
         else {
             return false;
         };
+
         let has_time = query.within_ms.is_some_and(|ms| now.ms_since(*since) < ms);
         has_time && ops.contains(&op) && query.expected.describe_mismatch(actual).is_some()
     }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
+use crate::lessons::script::{Script, Step, StepKind, StepProgress};
 
 /// A question to the learner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,17 +26,22 @@ impl QuizQuestion {
 
 /// Numbers of journal entries that a learner may not see now.
 #[derive(Debug)]
-pub struct HiddenEntries([Range<usize>; 2]);
+pub struct HiddenEntries {
+    /// The preparation of a task. It starts at 0.
+    task: Range<usize>,
+    /// What was done for the question that is being asked.
+    question: Range<usize>,
+}
 
 impl HiddenEntries {
     /// Whether this entry is hidden.
     pub fn contains(&self, entry: usize) -> bool {
-        self.0.iter().any(|entries| entries.contains(&entry))
+        self.task.contains(&entry) || self.question.contains(&entry)
     }
 
     /// The nearest entry that is not hidden; an earlier one, if there is any.
     pub fn nearest_visible_entry(&self, entry: usize) -> usize {
-        let [task, question] = &self.0;
+        let Self { task, question } = self;
         match entry.max(task.end) {
             n if !question.contains(&n) => n,
             _ if question.start > task.end => question.start - 1,
@@ -60,16 +65,18 @@ impl Script {
         Some(*self.answers.get(&step)? == self.question_at_step(step)?.answer)
     }
 
-    /// Whether the right answer to the question of a step must not be printed: a student's copy has passed it without an answer.
+    /// Whether the right answer to the question of a step must not be printed: a student's copy has passed it without
+    /// an answer.
     pub fn hides_answer(&self, step: usize) -> bool {
         self.is_student_copy && !self.answers.contains_key(&step)
     }
 
     /// The right answer to the question of a step, and whether the user's was right.
-    pub(in crate::model) fn revealed(&self, step: usize) -> String {
+    pub(crate) fn describe_answer(&self, step: usize) -> String {
         if self.hides_answer(step) {
             return "A student's copy shows the answer only after your own.".to_owned();
         }
+
         let feedback = match self.is_answered_correctly(step) {
             Some(true) => "Right. ",
             Some(false) => "Not quite. ",
@@ -96,15 +103,24 @@ impl Script {
         matches!(self.progress, StepProgress::Asking(_))
     }
 
-    /// What the journal hides: the preparation of a task, and while a question is asked, what was done for it since the text before.
+    /// What the journal hides: the preparation of a task, and while a question is asked, what was done for it since the
+    /// text before.
     pub fn hidden_journal_entries(&self) -> HiddenEntries {
-        let ended = |step: usize| self.results.get(step).map_or(0, |result| result.after);
-        let before = self.steps.get(..self.at).filter(|_| self.is_awaiting_answer());
-        let question = before.map_or(0..0, |steps| {
-            let from = steps.iter().rposition(Step::is_text).map_or(0, ended);
-            from..self.at.checked_sub(1).map_or(0, ended)
-        });
-        HiddenEntries([0..self.first_visible_journal_entry(), question])
+        let entries_after = |step: usize| self.results.get(step).map_or(0, |result| result.after);
+        let question = if self.is_awaiting_answer()
+            && let Some(earlier_steps) = self.steps.get(..self.at)
+        {
+            let start = earlier_steps.iter().rposition(Step::is_text).map_or(0, entries_after);
+            let end = self.at.checked_sub(1).map_or(0, entries_after);
+            start..end
+        } else {
+            0..0
+        };
+
+        HiddenEntries {
+            task: 0..self.first_visible_journal_entry(),
+            question,
+        }
     }
 }
 
@@ -123,11 +139,21 @@ mod tests {
 
     #[test]
     fn nearest_skips_hidden_entries() {
-        let hidden = HiddenEntries([0..3, 5..8]);
+        let hidden = HiddenEntries {
+            task: 0..3,
+            question: 5..8,
+        };
         let nearest: Vec<usize> = (0..10).map(|n| hidden.nearest_visible_entry(n)).collect();
         assert_eq!(nearest, [3, 3, 3, 3, 4, 4, 4, 4, 8, 9]);
         assert!(nearest.iter().all(|n| !hidden.contains(*n)));
-        assert_eq!(HiddenEntries([0..0, 0..2]).nearest_visible_entry(1), 2);
+        assert_eq!(
+            HiddenEntries {
+                task: 0..0,
+                question: 0..2
+            }
+            .nearest_visible_entry(1),
+            2
+        );
     }
 
     #[test]

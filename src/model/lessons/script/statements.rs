@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::OpId;
-use crate::model::commands::{Command, Sql};
-use crate::model::lessons::script::{Script, StepKind};
+use crate::OpId;
+use crate::commands::{Command, Sql};
+use crate::lessons::script::{Script, StepKind};
 
 /// SQL that a step has run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,13 +18,17 @@ pub struct LessonStatement {
 
 impl Script {
     /// Records the SQL of a command of the current step, for the text after it. A retry replaces the earlier attempt.
-    pub(in crate::model) fn record_sql(&mut self, command: &Command, ops: &[OpId]) {
-        let (Some(sql), Some(&op)) = (command.sql(), ops.first()) else {
+    pub(crate) fn record_sql(&mut self, command: &Command, ops: &[OpId]) {
+        let Some(sql) = command.sql() else {
             return;
         };
+        let Some(&op) = ops.first() else {
+            return;
+        };
+
         let step = self.at;
         self.statements
-            .retain(|one| one.step < step || (one.step == step && one.sql != *sql));
+            .retain(|statement| statement.step < step || (statement.step == step && statement.sql != *sql));
         self.statements.push(LessonStatement {
             step,
             op,
@@ -32,19 +36,23 @@ impl Script {
         });
     }
 
-    /// What ran between the text before and the one on the screen. A question has none: it could be answered by what ran before it,
-    /// so that comes with the answer. A task has none either: its preparation gives the cause away.
+    /// The statements that ran between the previous text and the one on the screen. A question shows none: they could
+    /// answer it, so they come with the answer. A task shows none either: its preparation would give the cause away.
     pub fn statements_before_shown_text(&self) -> &[LessonStatement] {
-        let asks_or_hides = |at: usize| matches!(self.steps[at].kind, StepKind::Ask(_) | StepKind::Task(_));
-        let Some(text) = self
-            .displayed_text_index()
-            .filter(|at| !asks_or_hides(*at) && self.first_visible_journal_entry() == 0)
-        else {
+        let Some(text) = self.displayed_text_index() else {
             return &[];
         };
-        let is_read = |at: &usize| self.steps[*at].is_text() && !matches!(self.steps[*at].kind, StepKind::Ask(_));
-        let after = (0..text).rev().find(is_read).unwrap_or(0);
-        let position = |step| self.statements.partition_point(|one| one.step < step);
-        self.statements.get(position(after)..position(text)).unwrap_or_default()
+        let is_question_or_task = matches!(self.steps[text].kind, StepKind::Ask(_) | StepKind::Task(_));
+        if is_question_or_task || self.first_visible_journal_entry() != 0 {
+            return &[];
+        }
+
+        let is_text_but_no_question =
+            |at: &usize| self.steps[*at].is_text() && !matches!(self.steps[*at].kind, StepKind::Ask(_));
+        let previous_text = (0..text).rev().find(is_text_but_no_question).unwrap_or(0);
+        let position = |step| self.statements.partition_point(|statement| statement.step < step);
+        self.statements
+            .get(position(previous_text)..position(text))
+            .unwrap_or_default()
     }
 }

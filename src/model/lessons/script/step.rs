@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::Command;
-use crate::model::lessons::condition::{Condition, Metric};
-use crate::model::lessons::script::{ExpectedResult, Feedback, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion};
+use crate::commands::Command;
+use crate::lessons::condition::{Condition, Metric};
+use crate::lessons::script::{ExpectedResult, Feedback, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion};
 
 /// The heading and the name of the texts that say how to do it without replab.
 pub const RECIPE_HEADING: &str = "On your own server";
@@ -143,7 +143,8 @@ impl Step {
         }
     }
 
-    /// Its `kind` in reports and pages, such as "say" or "do". `observe` keeps its released name, and "reveal" follows an `ask`.
+    /// Its `kind` in reports and pages, such as "say" or "do". `observe` keeps its released name, and "reveal" follows
+    /// an `ask`.
     pub fn kind_name(&self) -> &'static str {
         match self.kind {
             StepKind::Say(_) => "say",
@@ -245,6 +246,7 @@ impl Step {
                 &self.name
             }
         };
+
         let line = text
             .lines()
             .map(|line| line.trim().trim_start_matches(['#', '>', '-', ' ']))
@@ -278,7 +280,7 @@ pub struct StepResult {
     pub ms: u64,
     /// The value seen, or why it failed.
     pub detail: String,
-    /// `detail` worded for the user; empty if there are none.
+    /// `detail` worded for the user; empty if there is no such wording.
     #[serde(rename = "told", default, skip_serializing_if = "String::is_empty")]
     pub wording: String,
     /// How many journal entries there were when it ended: its position among them.
@@ -286,31 +288,41 @@ pub struct StepResult {
 }
 
 impl StepResult {
-    /// The result of a check for the user, such as "acknowledged writes: 21, after 250 ms". If the check has a name of its own, that comes first.
+    /// The result of a check for the user, such as "acknowledged writes: 21, after 250 ms". If the check has a name of
+    /// its own, that comes first.
     pub fn describe(&self, step: &Step) -> String {
         let condition = if let [condition] = step.conditions() {
             condition.text.as_str()
         } else {
             ""
         };
-        let named = if step.name == condition {
+
+        let name = if step.name == condition {
             ""
         } else {
             step.name_for_result(self.ok)
         };
-        let seen = if self.wording.is_empty() {
+
+        let observed = if self.wording.is_empty() {
             self.detail.as_str()
         } else {
             self.wording.as_str()
         };
-        let seen = seen.strip_prefix(named).unwrap_or(seen).trim_start_matches([':', ' ']);
-        match (named, seen) {
-            ("", seen) => seen.to_owned(),
-            (named, _) if self.ok && !self.wording.is_empty() => {
-                format!("{named}, {}", self.wording.rsplit(", ").next().unwrap_or_default())
-            }
-            (named, "") => named.to_owned(),
-            (named, seen) => format!("{named}: {seen}"),
+        let observed = observed
+            .strip_prefix(name)
+            .unwrap_or(observed)
+            .trim_start_matches([':', ' ']);
+
+        if name.is_empty() {
+            observed.to_owned()
+        } else if self.ok && !self.wording.is_empty() {
+            // The wording ends with the time, such as "after 250 ms".
+            let time = self.wording.rsplit(", ").next().unwrap_or_default();
+            format!("{name}, {time}")
+        } else if observed.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{name}: {observed}")
         }
     }
 }

@@ -2,21 +2,25 @@
 
 use std::ops::Range;
 
-use crate::model::commands::Command;
-use crate::model::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind};
+use crate::commands::Command;
+use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind};
 
 impl Script {
     /// Why the learner may not run this command now: the task allows only the shell and SQL.
     pub fn why_task_refuses(&self, command: &Command) -> Option<String> {
-        let is_learners = self.is_interactive() && !self.showing_solution;
-        let is_restricted = is_learners && self.current_step().is_some_and(|step| step.shell_only);
+        let is_learners_attempt = self.is_interactive() && !self.showing_solution;
+        let is_restricted = is_learners_attempt && self.current_step().is_some_and(|step| step.shell_only);
         (is_restricted && command.is_shortcut())
             .then(|| "this task allows no lab commands that change the cluster: use the shell and SQL".to_owned())
     }
 
     /// The first step of the lab's solution for the current goal, if it has one.
     pub fn first_solution_step(&self) -> Option<usize> {
-        let before = self.steps.get(..self.at).filter(|_| self.has_open_task())?;
+        if !self.has_open_task() {
+            return None;
+        }
+
+        let before = self.steps.get(..self.at)?;
         let steps = before.iter().rev().take_while(|step| step.is_solution).count();
         (steps > 0).then(|| self.at - steps)
     }
@@ -30,7 +34,8 @@ impl Script {
         )
     }
 
-    /// A step's name in reports. A solution's step has its own only if it ran: its name is its command.
+    /// A step's name in reports. In an interactive lesson, a step of a solution shows its name only if it ran, because
+    /// that name is its command.
     pub fn reported_step_name(&self, step: usize) -> &str {
         let has_run = self
             .results
@@ -63,9 +68,13 @@ impl Script {
 
     /// The first journal entry that a learner may see. A task may hide what prepared it, until its goal is reached.
     pub fn first_visible_journal_entry(&self) -> usize {
-        let open = |task: &usize| (self.first_setup_step(*task)..=self.goal_step_of_task(*task)).contains(&self.at);
-        let mut hiding = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
-        match hiding.find(open).filter(|_| self.interactive) {
+        if !self.interactive {
+            return 0;
+        }
+
+        let is_open = |task: &usize| (self.first_setup_step(*task)..=self.goal_step_of_task(*task)).contains(&self.at);
+        let mut hiding_tasks = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
+        match hiding_tasks.find(is_open) {
             Some(task) => self.results.get(task).map_or(usize::MAX, |result| result.after),
             None => 0,
         }
@@ -86,21 +95,26 @@ impl Script {
 
     /// The actions that prepare each task: until its goal is reached, they would give the cause away.
     fn task_setup_step_ranges(&self) -> Vec<Range<usize>> {
-        let is_task =
+        if !self.interactive {
+            return Vec::new();
+        }
+
+        let is_unsolved_task =
             |at: &usize| matches!(self.steps[*at].kind, StepKind::Task(_)) && self.at <= self.goal_step_of_task(*at);
-        let from = |task: usize| match self.steps[..task].iter().rposition(Step::is_text) {
+        let setup_start = |task: usize| match self.steps[..task].iter().rposition(Step::is_text) {
             // What earlier texts described is known, unless the task hides that, too.
             Some(text) if !self.steps[task].hides_journal => text,
             _ => self.first_setup_step(task),
         };
+
         (0..self.steps.len())
-            .filter(|at| self.interactive && is_task(at))
-            .map(|task| from(task)..task)
+            .filter(is_unsolved_task)
+            .map(|task| setup_start(task)..task)
             .collect()
     }
 
-    /// The steps that a learner sees: not the lab's solution, unless it is shown, not the checks that are still to come, and not what
-    /// prepares a task.
+    /// The steps that a learner sees: not the lab's solution, unless it is shown, not the checks that are still to
+    /// come, and not what prepares a task.
     pub fn steps_visible_to_learner(&self) -> impl Iterator<Item = (usize, &Step)> {
         let preparations = self.task_setup_step_ranges();
         let is_listed = move |at: usize, step: &Step| {
@@ -112,6 +126,7 @@ impl Script {
                 !gives_away && (!waits || at <= self.at)
             }
         };
+
         self.steps
             .iter()
             .enumerate()

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{ByHand, Command, ShellLine};
-use crate::model::lessons::script::{Script, Step, StepKind};
-use crate::model::{Model, NodeName};
+use crate::commands::{ByHand, Command, ShellLine};
+use crate::lessons::script::{Script, Step, StepKind};
+use crate::{Model, NodeName};
 
 /// A line of `sh` that a step has run, and the end of its output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,18 +32,18 @@ impl Script {
         if !self.is_learners_turn() {
             return Vec::new();
         }
-        match self.turn_by_hand(model) {
-            Some(by_hand) => by_hand.lines,
-            None => self
-                .current_step()
-                .iter()
-                .flat_map(|step| step.commands())
-                .filter_map(Command::shell_line)
-                .collect(),
+        if let Some(by_hand) = self.turn_by_hand(model) {
+            return by_hand.lines;
         }
+
+        let Some(step) = self.current_step() else {
+            return Vec::new();
+        };
+        step.commands().iter().filter_map(Command::shell_line).collect()
     }
 
-    /// The nodes whose shells the learner needs now, in order: for their turn, for the commands in the text, or for their task.
+    /// The nodes whose shells the learner needs now, in order: for their turn, for the commands in the text, or for
+    /// their task.
     pub fn shells_of_step(&self, model: Model) -> Vec<NodeName> {
         let mut lines = self.lines_to_type(model);
         if lines.is_empty() {
@@ -63,28 +63,34 @@ impl Script {
     pub fn describe_failed_start(&self, model: Model) -> Option<String> {
         let since = self.progress.started_at()?;
         let nodes = self.shells_of_step(model);
-        nodes
+        let not_responding = nodes
             .iter()
             .filter_map(|name| model.node(name))
-            .filter(|node| !node.is_responding())
-            .find_map(|node| {
-                let recent = node
-                    .logs
-                    .iter()
-                    .rev()
-                    .take_while(|entry| entry.at >= since)
-                    .map(|entry| &entry.line);
-                let mut since_last_stop = recent.take_while(|line| !line.text.ends_with("shutdown request"));
-                let fatal = since_last_stop.find(|line| line.is_fatal() && !line.text.starts_with("terminating "))?;
-                Some(format!("the log of {} says: {}", node.name, fatal.text))
-            })
+            .filter(|node| !node.is_responding());
+
+        for node in not_responding {
+            let recent = node
+                .logs
+                .iter()
+                .rev()
+                .take_while(|entry| entry.at >= since)
+                .map(|entry| &entry.line);
+            let mut since_last_stop = recent.take_while(|line| !line.text.ends_with("shutdown request"));
+            if let Some(fatal) = since_last_stop.find(|line| line.is_fatal() && !line.text.starts_with("terminating "))
+            {
+                return Some(format!("the log of {} says: {}", node.name, fatal.text));
+            }
+        }
+        None
     }
 
-    /// The commands in the text on the screen. A task has those of its last hint, or else of its solution if it must be typed.
+    /// The commands in the text on the screen. A task has those of its last hint, or else of its solution if it must be
+    /// typed.
     fn lines_in_text(&self) -> Vec<ShellLine> {
         let Some(at) = self.displayed_text_index() else {
             return Vec::new();
         };
+
         let step = &self.steps[at];
         if let StepKind::Say(text) | StepKind::Observe(text) = &step.kind {
             // A recipe is for the learner's own servers.
@@ -94,6 +100,7 @@ impl Script {
                 ShellLine::all_in(text)
             };
         }
+
         if !self.has_open_task() {
             return Vec::new();
         }
@@ -105,6 +112,7 @@ impl Script {
             .next_back()
             .map(|hint| ShellLine::all_in(hint))
             .unwrap_or_default();
+
         if hinted.is_empty() && self.current_step().is_some_and(|goal| goal.shell_only) {
             return solution
                 .iter()
@@ -116,7 +124,7 @@ impl Script {
     }
 
     /// Records what a command of the current step has printed, if the step is one for the learner to type.
-    pub(in crate::model) fn record_output(&mut self, ShellLine { node, script }: ShellLine, output: &str) {
+    pub(crate) fn record_output(&mut self, ShellLine { node, script }: ShellLine, output: &str) {
         if self
             .current_step()
             .is_some_and(|step| step.by_learner || step.is_solution)
@@ -133,7 +141,8 @@ impl Script {
         }
     }
 
-    /// The transcript that belongs to a text: of the turn that it announces, and of the solution or the question's turn before it.
+    /// The transcript that belongs to a text: of the turn that it announces, and of the solution or the question's turn
+    /// before it.
     pub fn transcript_of_text(&self, text_step: usize) -> impl Iterator<Item = &TranscriptEntry> {
         let text_of = move |entry: &TranscriptEntry| {
             let before = self.steps.get(..entry.step)?.iter().rposition(Step::is_text);

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::model::NodeName;
-use crate::model::basics::ids::BadNodeName;
-use crate::model::basics::text::{joined, quote_input};
-use crate::model::basics::units::{self, SIZES, TIMES};
-use crate::model::network::links::{LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector};
+use crate::NodeName;
+use crate::basics::ids::BadNodeName;
+use crate::basics::text::{joined, quote_input};
+use crate::basics::units::{self, SIZES, TIMES};
+use crate::network::links::{LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector};
 
 /// Why a text is no link, or no delay.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,13 +69,15 @@ impl FromStr for LinkSelector {
         let end = |word: &&str| word.parse::<LinkEnd>();
         let ends = |words: &[&str]| words.iter().map(end).collect::<Result<Vec<LinkEnd>, _>>();
         if let Some(bar) = words.iter().position(|w| *w == "|") {
-            let (left, right) = (ends(&words[..bar])?, ends(&words[bar + 1..])?);
+            let left = ends(&words[..bar])?;
+            let right = ends(&words[bar + 1..])?;
             return if left.is_empty() || right.is_empty() {
                 Err(LinkSyntaxError::Form)
             } else {
                 Ok(Self::Across(left, right))
             };
         }
+
         match &words[..] {
             [a, "->", b] => Ok(Self::Toward(end(a)?, end(b)?)),
             ["->", _] | [_, "->"] => Err(LinkSyntaxError::Form),
@@ -119,7 +121,8 @@ impl FromStr for LinkDelay {
         let text = text.replace("+-", " ").replace('±', " ");
         let parse =
             |time: &str| units::parse_quantity(time, TIMES).ok_or_else(|| LinkSyntaxError::Time(time.to_owned()));
-        let delay = match text.split_whitespace().map(parse).collect::<Result<Vec<u64>, _>>()?[..] {
+        let times_us = text.split_whitespace().map(parse).collect::<Result<Vec<u64>, _>>()?;
+        let delay = match times_us[..] {
             [delay] => Self::new(delay, 0),
             [delay, jitter] => Self::new(delay, jitter),
             _ => None,
@@ -129,7 +132,7 @@ impl FromStr for LinkDelay {
 }
 
 /// Reads bytes a second: `1MB/s`, `64kB/s`.
-pub(in crate::model) fn rate(text: &str) -> Option<u64> {
+pub(crate) fn rate(text: &str) -> Option<u64> {
     units::parse_quantity(text.strip_suffix("/s")?, SIZES).filter(|bytes| *bytes > 0)
 }
 
@@ -210,6 +213,7 @@ mod tests {
         for (text, same) in [("p->s1", "p -> s1"), ("p|s1  s2", "p | s1 s2"), ("p → s1", "p -> s1")] {
             assert_eq!(text.parse::<LinkSelector>().unwrap().to_string(), same);
         }
+
         for text in [
             "",
             "p s1 s2",
@@ -236,6 +240,7 @@ mod tests {
         ] {
             assert_eq!(text.parse::<LinkDelay>().unwrap().to_string(), same);
         }
+
         for text in [
             "80",
             "80ms ±90ms",
@@ -249,6 +254,7 @@ mod tests {
         ] {
             assert!(text.parse::<LinkDelay>().is_err(), "{text}");
         }
+
         for (text, same) in [
             ("1MB/s", "1MB/s"),
             ("1.5MB/s", "1536kB/s"),
@@ -257,6 +263,7 @@ mod tests {
         ] {
             assert_eq!(LinkFaultKind::Throttle(rate(text).unwrap()).format_amount(), same);
         }
+
         for text in ["1MB", "0B/s", "MB/s", "1mb/s", "-1B/s"] {
             assert_eq!(rate(text), None, "{text}");
         }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::nodes::watch::{RowSet, Watch};
-use crate::model::{Lab, Node, Stamp};
+use crate::nodes::watch::{RowSet, Watch};
+use crate::{Lab, Node, Stamp};
 
 type Values<'a> = &'a [Option<String>];
 
@@ -99,20 +99,19 @@ impl<'a> Comparison<'a> {
     /// Compares the results of the lab's nodes, outdated ones too.
     pub fn of(lab: &'a Lab, watch: &'a Watch) -> Self {
         let mut servers = Vec::new();
-        for (group, node) in lab
-            .groups
-            .iter()
-            .flat_map(|group| group.nodes.iter().map(|node| (group.number, node)))
-        {
-            let read = watch.servers.get(&node.name);
-            servers.push(Server {
-                group,
-                node,
-                results: read.map_or(&[][..], |read| &read.results),
-                outdated_since: read.and_then(|read| read.outdated_since(node)),
-                error: read.and_then(|read| read.error.as_deref()),
-            });
+        for group in &lab.groups {
+            for node in &group.nodes {
+                let read = watch.servers.get(&node.name);
+                servers.push(Server {
+                    group: group.number,
+                    node,
+                    results: read.map_or(&[][..], |read| &read.results),
+                    outdated_since: read.and_then(|read| read.outdated_since(node)),
+                    error: read.and_then(|read| read.error.as_deref()),
+                });
+            }
         }
+
         let matching = choose_matching(&servers);
         // Without an identity, a row has no earlier values.
         let depth = if matching == Matching::WholeRow { 1 } else { usize::MAX };
@@ -127,26 +126,30 @@ impl<'a> Comparison<'a> {
                     .collect()
             })
             .collect();
+
         let mut order = Vec::new();
         for rows in split.iter().filter_map(|results| results.first()) {
             merge_order(&mut order, rows);
         }
+
         for (identity, _) in split.iter().filter_map(|results| results.get(1)).flatten() {
             if !order.contains(identity) {
                 order.push(*identity);
             }
         }
-        let mut primaries = (0..servers.len()).filter(|at| servers[*at].node.accepts_writes());
-        let primary = primaries
-            .next()
-            .filter(|at| primaries.next().is_none() && servers[*at].is_live());
+
+        let primary = if lab.group_count() == 1 {
+            only_live_primary(&servers)
+        } else {
+            None
+        };
         let compare = |identity: Identity<'a>| {
             let mut cells: Vec<Cell> = servers
                 .iter()
                 .zip(&split)
                 .map(|(server, results)| cell_of(server, results, identity))
                 .collect();
-            mark_differences(&mut cells, primary.filter(|_| lab.group_count() == 1));
+            mark_differences(&mut cells, primary);
             ComparedRow {
                 key: if matching == Matching::Key { identity.0 } else { &[] },
                 cells,
@@ -169,6 +172,14 @@ impl<'a> Comparison<'a> {
     }
 }
 
+/// The index of the only server that accepts writes, if its result is live.
+fn only_live_primary(servers: &[Server]) -> Option<usize> {
+    let mut primaries = (0..servers.len()).filter(|at| servers[*at].node.accepts_writes());
+    let primary = primaries.next()?;
+    let is_only = primaries.next().is_none();
+    (is_only && servers[primary].is_live()).then_some(primary)
+}
+
 fn choose_matching(servers: &[Server]) -> Matching {
     let all = || servers.iter().flat_map(|server| server.results);
     let has_values = all().all(|result| result.columns.len() > 1);
@@ -185,20 +196,16 @@ fn choose_matching(servers: &[Server]) -> Matching {
 }
 
 fn split_rows(result: &RowSet, matching: Matching) -> Vec<(Identity<'_>, Values<'_>)> {
-    let (mut counts, mut rows) = (BTreeMap::new(), Vec::new());
+    let mut counts = BTreeMap::new();
+    let mut rows = Vec::new();
     for row in &result.rows {
         let (identity, values) = match matching {
             Matching::Key => row.split_at(row.len().min(1)),
             Matching::OnlyRow => row.split_at(0),
             Matching::WholeRow => (&row[..], &row[..]),
         };
-        rows.push((
-            (
-                identity,
-                *counts.entry(identity).and_modify(|count| *count += 1).or_insert(0),
-            ),
-            values,
-        ));
+        let earlier_duplicates = *counts.entry(identity).and_modify(|count| *count += 1).or_insert(0);
+        rows.push(((identity, earlier_duplicates), values));
     }
     rows
 }
@@ -223,6 +230,7 @@ fn cell_of<'a>(server: &Server, results: &[Vec<(Identity<'a>, Values<'a>)>], ide
         (_, Some(result)) if !result.is_truncated => Presence::Absent,
         _ => Presence::Unknown,
     };
+
     Cell {
         presence,
         differs: false,

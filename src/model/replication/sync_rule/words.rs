@@ -1,8 +1,8 @@
 //! What a synchronous rule means now, as sentences for a learner.
 
-use crate::model::basics::terms::CommitLevel;
-use crate::model::basics::text::{count_with_noun, joined, singular_or_plural};
-use crate::model::replication::sync_rule::SyncRule;
+use crate::basics::terms::CommitLevel;
+use crate::basics::text::{count_with_noun, joined, singular_or_plural};
+use crate::replication::sync_rule::SyncRule;
 
 /// The replication status of a sync candidate, as seen from the server that has the rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,12 +57,14 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
         followed,
         others,
     } = *context;
+
     if !level.waits_for_standbys() {
         let tail = if rule.is_on() {
             " The rule doesn't matter to them."
         } else {
             ""
         };
+
         let before = if level == CommitLevel::Off {
             "before anything is on disk".to_owned()
         } else {
@@ -70,6 +72,7 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
         };
         return format!("synchronous_commit = {level}: a commit returns {before}; it waits for no standby.{tail}");
     }
+
     if !rule.is_on() {
         let later = "these writes later: no commit waits for that.";
         let then = match others {
@@ -82,26 +85,29 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
         };
         return format!("A commit returns when {server} has flushed it. {then}");
     }
+
     let done = match level {
         CommitLevel::RemoteWrite => "written",
         CommitLevel::RemoteApply => "replayed",
         CommitLevel::Off | CommitLevel::Local | CommitLevel::On => "flushed",
     };
-    let star = rule.names().iter().any(|n| n == "*");
-    let (apart, all): (Vec<_>, Vec<_>) = sync_candidates.iter().cloned().partition(|c| c.follows.is_some());
+    let has_wildcard = rule.names().iter().any(|n| n == "*");
+    let (following_others, all): (Vec<_>, Vec<_>) = sync_candidates.iter().cloned().partition(|c| c.follows.is_some());
     let mut text = match rule {
-        _ if all.is_empty() && !apart.is_empty() => NO_SYNC_STANDBY.to_owned(),
-        SyncRule::Any(k, _) => explain_any_rule(*k, &all, apart.len(), done, star),
-        SyncRule::First(k, _) if star => explain_first_wildcard(*k, &all, done, server),
-        SyncRule::First(k, _) => explain_first_rule(*k, &all, apart.len(), done, server),
+        _ if all.is_empty() && !following_others.is_empty() => NO_SYNC_STANDBY.to_owned(),
+        SyncRule::Any(k, _) => explain_any_rule(*k, &all, following_others.len(), done, has_wildcard),
+        SyncRule::First(k, _) if has_wildcard => explain_first_wildcard(*k, &all, done, server),
+        SyncRule::First(k, _) => explain_first_rule(*k, &all, following_others.len(), done, server),
         SyncRule::Off => String::new(),
     };
+
     for behind in all.iter().filter(|c| c.state == Some(CandidateState::CatchingUp)) {
         text.push_str(&format!(
             " {} is still catching up and doesn't count until it streams.",
             behind.name
         ));
     }
+
     let unknown_names: Vec<&str> = all
         .iter()
         .filter(|c| c.state.is_none())
@@ -110,7 +116,10 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
     if !unknown_names.is_empty() {
         text.push_str(&format!(" {UNKNOWN_STANDBY} {}.", unknown_names.join(" or ")));
     }
-    for (name, up) in apart.iter().filter_map(|c| Some((&c.name, c.follows.as_ref()?))) {
+    for (name, up) in following_others
+        .iter()
+        .filter_map(|c| Some((&c.name, c.follows.as_ref()?)))
+    {
         text += &format!(" {name} follows {up}, not {server}. {server} does not see {name}, so {name} does not count.");
     }
     text
@@ -149,7 +158,7 @@ fn describe_too_few_standbys(required: u32, connected_count: usize, listed: Opti
     }
 }
 
-/// `here`: how many of the required standbys do it, at least 1; `verb`: what they do, in the plural.
+/// `actual` is how many of the required standbys do it, at least 1; `verb` is what they do, in the plural.
 fn describe_shortfall(actual: usize, required: u32, verb: &str) -> String {
     match actual {
         1 => format!("Only 1 of the {required} required standbys {verb}s"),
@@ -161,10 +170,11 @@ fn has_or_have(count: u32) -> &'static str {
     singular_or_plural(count.into(), "has", "have")
 }
 
-/// What holds commits up, or may; `wait` says which. None: nothing does now.
+/// A sentence about the first of these standbys that isn't healthy; None if all are. `wait_phrase` says whether commits
+/// wait for it, or only may.
 fn describe_commit_blockers(counting: &[(&str, CandidateState)], wait_phrase: &str, server: &str) -> Option<String> {
-    let (name, standing) = counting.iter().find(|(_, s)| *s != CandidateState::Healthy)?;
-    Some(match standing {
+    let (name, state) = counting.iter().find(|(_, s)| *s != CandidateState::Healthy)?;
+    Some(match state {
         CandidateState::Paused => format!(" Replay on {name} is paused{wait_phrase}."),
         CandidateState::NoReplay => format!(" {name} replays nothing{wait_phrase}."),
         CandidateState::Healthy
@@ -176,9 +186,10 @@ fn describe_commit_blockers(counting: &[(&str, CandidateState)], wait_phrase: &s
     })
 }
 
-/// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual guarantees no order.
+/// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual guarantees
+/// no order.
 fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase: &str, server: &str) -> String {
-    let here = connected_candidates(all);
+    let connected = connected_candidates(all);
     let who = match required {
         1 => "the first standby that connects".to_owned(),
         _ => format!("the first {required} standbys that connect"),
@@ -187,16 +198,17 @@ fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase
         "A commit returns only after {who} {} {confirmed_phrase} it (* matches any name).",
         has_or_have(required)
     );
-    if here.len() < required as usize {
-        return format!("{lead} {}", describe_too_few_standbys(required, here.len(), None));
+    if connected.len() < required as usize {
+        return format!("{lead} {}", describe_too_few_standbys(required, connected.len(), None));
     }
-    let list = joined(here.iter().map(|(name, _)| name), ", ");
-    let wait = if here.len() == required as usize {
+
+    let list = joined(connected.iter().map(|(name, _)| name), ", ");
+    let wait = if connected.len() == required as usize {
         ", so commits wait"
     } else {
         ": if it is one that counts, commits wait"
     };
-    let held = describe_commit_blockers(&here, wait, server);
+    let held = describe_commit_blockers(&connected, wait, server);
     let held = held.unwrap_or_else(|| " If one that counts freezes, commits wait.".to_owned());
     format!("{lead} PostgreSQL chooses from {list}.{held}")
 }
@@ -208,11 +220,12 @@ fn explain_first_rule(
     confirmed_phrase: &str,
     server: &str,
 ) -> String {
-    let here = connected_candidates(all);
-    if here.len() < required as usize {
-        return describe_too_few_standbys(required, here.len(), Some(all.len() + following_others));
+    let connected = connected_candidates(all);
+    if connected.len() < required as usize {
+        return describe_too_few_standbys(required, connected.len(), Some(all.len() + following_others));
     }
-    let (sync, spare) = here.split_at(required as usize);
+
+    let (sync, spare) = connected.split_at(required as usize);
     let list = joined(sync.iter().map(|(name, _)| name), " and ");
     let one = if sync.len() == 1 { &list } else { "one of them" };
     let then = match (
@@ -224,13 +237,14 @@ fn explain_first_rule(
         (None, Some(held)) => format!("disconnects, commits wait.{held}"),
         (None, None) => "disconnects or freezes, commits wait.".to_owned(),
     };
+
     format!(
         "A commit returns only after {list} {} {confirmed_phrase} it. If {one} {then}",
         has_or_have(required)
     )
 }
 
-/// `apart`: how many listed standbys follow another server.
+/// `following_others` is how many listed standbys follow another server.
 fn explain_any_rule(
     required: u32,
     all: &[SyncCandidate],
@@ -246,13 +260,16 @@ fn explain_any_rule(
         _ if names.len() == required as usize => names.join(" and "),
         all => format!("any {required} of {all}"),
     };
+
     if (required as usize) > names.len() {
-        return describe_too_few_standbys(
-            required,
-            healthy,
-            Some(names.len() + following_others).filter(|_| !has_wildcard),
-        );
+        let listed = if has_wildcard {
+            None
+        } else {
+            Some(names.len() + following_others)
+        };
+        return describe_too_few_standbys(required, healthy, listed);
     }
+
     let more = if healthy < names.len() { " more" } else { "" };
     let then = match (healthy.checked_sub(required as usize), &names[..]) {
         (_, [one]) if healthy == 0 && !has_wildcard => format!("{one} does not answer: commits wait."),
@@ -261,6 +278,7 @@ fn explain_any_rule(
         (Some(0), _) => format!("If one{more} standby fails, commits wait."),
         (Some(spare), _) => format!("If {}{more} standbys fail, commits wait.", spare + 1),
     };
+
     format!(
         "A commit returns when {who} {} {confirmed_phrase} it. {then}",
         has_or_have(required)

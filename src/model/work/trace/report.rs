@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::terms::CommitLevel;
-use crate::model::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceOutcome};
-use crate::model::{NodeName, Stamp};
+use crate::basics::terms::CommitLevel;
+use crate::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceOutcome};
+use crate::{NodeName, Stamp};
 
 /// A traced commit at one moment. docs/diagrams.md describes the fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,10 +43,16 @@ impl CommitTrace {
             TraceOutcome::Cancelled => "cancelled",
             TraceOutcome::Unknown(_) => "unknown",
         };
+
+        let waits_for = match self.missing_replies() {
+            Some((_, names)) => names.into_iter().cloned().collect(),
+            None => Vec::new(),
+        };
         let described = |event: &TraceEvent| EventReport {
             event: event.clone(),
             description: self.describe_event(event),
         };
+
         TraceReport {
             primary: self.plan.primary.clone(),
             synchronous_standby_names: self.at_commit.rule.clone(),
@@ -56,12 +62,7 @@ impl CommitTrace {
             outcome: outcome.to_owned(),
             wait_us: self.wait_us(now),
             released_by: self.releasing_reply().and_then(TraceEvent::standby).cloned(),
-            waits_for: self
-                .missing_replies()
-                .into_iter()
-                .flat_map(|(_, names)| names)
-                .cloned()
-                .collect(),
+            waits_for,
             events: self.events.iter().map(described).collect(),
         }
     }

@@ -1,10 +1,10 @@
 //! A traced commit in words: its result, and one sentence for each message.
 
-use crate::model::basics::terms::{CommitLevel, SyncState};
-use crate::model::basics::text::{format_micros, joined, singular_or_plural};
-use crate::model::lab::journal::Tone;
-use crate::model::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
-use crate::model::{NodeName, Stamp};
+use crate::basics::terms::{CommitLevel, SyncState};
+use crate::basics::text::{format_micros, joined, singular_or_plural};
+use crate::lab::journal::Tone;
+use crate::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use crate::{NodeName, Stamp};
 
 /// Microseconds as "0.4 ms", "502 ms" or "12.0 s": times that stand in one column need no smaller unit.
 pub fn format_trace_time(us: u64) -> String {
@@ -43,12 +43,13 @@ impl TraceClock {
 impl CommitTrace {
     /// The rule at the commit, or "asynchronous".
     pub fn rule_label(&self) -> &str {
-        Some(self.at_commit.rule.trim())
-            .filter(|rule| !rule.is_empty())
-            .unwrap_or("asynchronous")
+        match self.at_commit.rule.trim() {
+            "" => "asynchronous",
+            rule => rule,
+        }
     }
 
-    /// A message's label on its arrow. An answer is "OK" only if it is one.
+    /// A message's label on its arrow. The answer to `COMMIT` is "OK" only if it has no warning or error.
     pub fn label_of(&self, event: &TraceEvent) -> &'static str {
         match (event.message, &self.outcome) {
             (TraceMessage::Answer, TraceOutcome::Cancelled) => "WARNING",
@@ -68,7 +69,7 @@ impl CommitTrace {
         is_first.then(|| format!("{}+{}", earlier.label(), reply.message.label()))
     }
 
-    /// How the result rates for the client.
+    /// How good or bad the outcome is for the client.
     pub fn tone(&self) -> Tone {
         match self.outcome {
             TraceOutcome::Acknowledged => Tone::Plain,
@@ -77,7 +78,7 @@ impl CommitTrace {
         }
     }
 
-    /// The value of the quantity `released_by`.
+    /// The value of the quantity `released_by` in a lesson's conditions.
     pub fn released_by(&self) -> Option<&str> {
         match (self.release(), &self.outcome) {
             (Some(Release::Reply(reply) | Release::Takeover(reply)), _) => reply.standby().map(NodeName::as_str),
@@ -97,8 +98,10 @@ impl CommitTrace {
 
     /// The result by `now`: in a sentence, and in a few words.
     pub fn summaries(&self, now: Stamp) -> [String; 2] {
-        let (primary, wait) = (&self.plan.primary, format_trace_time(self.wait_us(now)));
+        let primary = &self.plan.primary;
+        let wait = format_trace_time(self.wait_us(now));
         let ok = |why: &str, short: &str| [format!("OK after {wait}: {why}."), format!("OK after {wait}: {short}.")];
+
         match (self.release(), &self.outcome) {
             (Some(Release::NoReplyRequired), _) if self.plan.level == CommitLevel::Off => ok(
                 &format!("{primary} waited for nothing, not even for its own disk"),
@@ -109,7 +112,8 @@ impl CommitTrace {
                 "no reply needed",
             ),
             (Some(Release::Reply(reply)), _) => {
-                let (standby, stage) = (&reply.from, reply.message.label());
+                let standby = &reply.from;
+                let stage = reply.message.label();
                 ok(
                     &format!("the reply \"{stage}\" of {standby} released the commit"),
                     &format!("released by {standby}"),
@@ -139,11 +143,10 @@ impl CommitTrace {
                 let what = self
                     .describe_missing_replies()
                     .unwrap_or_else(|| format!("the answer of {primary}"));
-                let names = self
-                    .missing_replies()
-                    .map(|(_, names)| joined(names, ", "))
-                    .filter(|n| !n.is_empty());
-                let short = names.map_or(String::new(), |names| format!(" for {names}"));
+                let short = match self.missing_replies() {
+                    Some((_, names)) if !names.is_empty() => format!(" for {}", joined(names, ", ")),
+                    _ => String::new(),
+                };
                 [
                     format!("The commit has waited {wait} for {what}."),
                     format!("Has waited {wait}{short}."),
@@ -153,7 +156,8 @@ impl CommitTrace {
     }
 
     fn describe_missing_replies(&self) -> Option<String> {
-        let ((count, names), stage) = (self.missing_replies()?, self.required_stage()?.label());
+        let (count, names) = self.missing_replies()?;
+        let stage = self.required_stage()?.label();
         let replies = singular_or_plural(count as u64, "reply", "replies");
         Some(match names.len() {
             n if n == count => format!("the {replies} \"{stage}\" of {}", joined(names, " and ")),
@@ -171,6 +175,7 @@ impl CommitTrace {
             String::new()
         };
         let reports = |what: &str| format!("{from} reports that {what}{}.", self.describe_effect(event));
+
         match event.message {
             TraceMessage::Commit => format!("The client sends COMMIT to {to}, and waits for the answer."),
             TraceMessage::Wal => format!("{from} sends the WAL with the commit record to {to}{travel}."),
@@ -186,6 +191,7 @@ impl CommitTrace {
         let TraceEvent { from, to, .. } = event;
         let state = event.standby().and_then(|standby| self.at_commit.states.get(standby));
         let is_ignored = matches!(state, Some(SyncState::Async | SyncState::Potential));
+
         match event.message {
             _ if self.releasing_reply() == Some(event) => "releases the commit".to_owned(),
             TraceMessage::Commit => "the client waits".to_owned(),
@@ -206,9 +212,11 @@ impl CommitTrace {
 
     /// What a reply means for the commit, as the end of a sentence.
     fn describe_effect(&self, reply: &TraceEvent) -> String {
-        let (primary, Some(standby)) = (&self.plan.primary, reply.standby()) else {
+        let primary = &self.plan.primary;
+        let Some(standby) = reply.standby() else {
             return String::new();
         };
+
         let role = self.at_commit.states.get(standby).copied();
         match self.required_stage() {
             _ if self.releasing_reply() == Some(reply) => ": this reply releases the commit".to_owned(),

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
+use replab_pg::versions::{self, FETCHABLE, VersionRequirement};
+
 use super::OPERATION;
 use super::clients::{PackageClient, run};
-use crate::runtime::Result;
-use crate::runtime::process::{ProcessErrorContext, Programs, directories, runtime_error};
-use crate::runtime::versions::{self, FETCHABLE, VersionRequirement};
+use crate::Result;
+use crate::process::{ProcessErrorContext, Programs, directories, runtime_error};
 
 /// The major version in each release, for a machine whose apt has no package lists, such as a new container.
 const RELEASES: [(&str, u32); 7] = [
@@ -22,7 +23,8 @@ const RELEASES: [(&str, u32); 7] = [
     ("noble", 16),
     ("resolute", 18),
 ];
-/// Makes apt answer from its sources alone. Otherwise it refuses every plan while an installed package has unmet dependencies.
+/// Makes apt answer from its sources alone. Otherwise it refuses every plan while an installed package has unmet
+/// dependencies.
 const NOTHING_INSTALLED: [&str; 2] = ["-o", "Dir::State::status=/dev/null"];
 /// Read after the system's configuration. The hooks of `apt-get update` would write to the system's directories.
 const CONFIGURATION: &str = r#"#clear APT::Update::Pre-Invoke;
@@ -36,7 +38,8 @@ Dir::Cache::pkgcache "pkgcache.bin";
 Dir::Cache::srcpkgcache "";
 "#;
 
-/// The major versions in apt's sources; empty if that is unknown. Uses no network and writes nothing, but may take a second the first time.
+/// The major versions in apt's sources; empty if that is unknown. Uses no network and writes nothing, but may take a
+/// second the first time.
 pub(super) fn offered_majors() -> &'static BTreeSet<u32> {
     static MAJORS: OnceLock<BTreeSet<u32>> = OnceLock::new();
     MAJORS.get_or_init(|| {
@@ -47,10 +50,12 @@ pub(super) fn offered_majors() -> &'static BTreeSet<u32> {
         if !listed.is_empty() {
             return listed;
         }
+
         let releases = query(
             "apt-get",
             &["indextargets", "--no-release-info", "--format", "$(RELEASE)"],
         );
+
         // The PostgreSQL project's own repository adds versions.
         let is_used = |name: &str| !releases.contains("-pgdg") && releases.lines().any(|release| release == name);
         RELEASES
@@ -86,12 +91,14 @@ pub(super) fn require_one_of(majors: &BTreeSet<u32>, wanted: VersionRequirement)
     {
         return Ok(());
     }
+
     let list = majors.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let too_old = if majors.iter().copied().any(is_supported) {
         ""
     } else {
         ", which is too old for replab"
     };
+
     let hint = if wanted.accepts_any_of(FETCHABLE) {
         "install micromamba or pixi, so that replab can fetch it, or use Docker"
     } else {
@@ -100,7 +107,8 @@ pub(super) fn require_one_of(majors: &BTreeSet<u32>, wanted: VersionRequirement)
     Err(runtime_error(OPERATION, format!("apt-get has only PostgreSQL {list}{too_old}")).with_hint(hint))
 }
 
-/// Unpacks the packages of this system's own release. apt gets its own state and cache directories, so nothing of the system changes.
+/// Unpacks the packages of this system's own release. apt gets its own state and cache directories, so nothing of the
+/// system changes.
 pub(super) async fn fetch(
     client: &PackageClient,
     lock: &File,
@@ -108,10 +116,12 @@ pub(super) async fn fetch(
     wanted: VersionRequirement,
 ) -> Result<PathBuf> {
     let work = dir.join("apt");
-    let (archives, root) = (work.join("archives"), dir.join("pg"));
+    let archives = work.join("archives");
+    let root = dir.join("pg");
     for part in ["state/lists/partial", "cache/archives/partial", "archives"] {
         fs::create_dir_all(work.join(part)).failed(OPERATION)?;
     }
+
     fs::create_dir_all(&root).failed(OPERATION)?;
     fs::write(work.join("apt.conf"), CONFIGURATION).failed(OPERATION)?;
     let apt = |words: &[&str]| {
@@ -126,7 +136,9 @@ pub(super) async fn fetch(
         command.args(NOTHING_INSTALLED).args(words).current_dir(&archives);
         command
     };
-    // One broken source fails the update, but the other lists are kept. Its error matters only if they don't offer PostgreSQL.
+
+    // One broken source fails the update, but the other lists are kept. Its error matters only if they don't offer
+    // PostgreSQL.
     let updated = run(apt(&["update"]), client, lock).await;
     let package = wanted
         .exact
@@ -137,25 +149,31 @@ pub(super) async fn fetch(
         lock,
     )
     .await;
-    let server = |plan: &str| planned_packages(plan).find_map(|(name, _)| major_of_server_package(name));
-    let Some(major) = plan.as_deref().ok().and_then(server) else {
-        updated.and(plan)?;
+    let server_major = |plan: &str| planned_packages(plan).find_map(|(name, _)| major_of_server_package(name));
+
+    let Some(major) = plan.as_deref().ok().and_then(server_major) else {
+        updated?;
+        plan?;
         return Err(runtime_error(
             OPERATION,
             format!("apt-get's package {package} has no server"),
         ));
     };
+
     require_one_of(&BTreeSet::from([major]), wanted)?;
+
     let status = fs::read("/var/lib/dpkg/status").unwrap_or_default();
     let mut download = apt(&["download"]);
     download.args([format!("postgresql-{major}"), format!("postgresql-client-{major}")]);
     download.args(libraries_to_download(&plan?, &String::from_utf8_lossy(&status)));
     run(download, client, lock).await?;
+
     for package in fs::read_dir(&archives).failed(OPERATION)?.flatten() {
         let mut unpack = Command::new("dpkg-deb");
         unpack.arg("--extract").arg(package.path()).arg(&root);
         run(unpack, client, lock).await?;
     }
+
     directories::remove_tree(&work).failed(OPERATION)?;
     Ok(Path::new("pg/usr/lib/postgresql").join(major.to_string()).join("bin"))
 }
@@ -179,14 +197,17 @@ fn unpacked_packages(dpkg_status: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The libraries that this machine lacks, and libpq, which must be as new as psql. The lab doesn't use the JIT compiler, which is half of the size.
+/// The libraries that this machine lacks, and libpq, which must be as new as psql. The lab doesn't use the JIT
+/// compiler, which is half of the size.
 fn libraries_to_download<'a>(apt_simulation: &'a str, dpkg_status: &str) -> Vec<&'a str> {
     let present: BTreeSet<_> = unpacked_packages(dpkg_status)
         .filter(|(name, _)| *name != "libpq5")
         .collect();
-    let compiler = |name: &str| name.starts_with("libllvm") || name.starts_with("libz3");
-    let library = |name: &str| name.starts_with("lib") && !name.contains("perl") && !compiler(name);
-    let missing = planned_packages(apt_simulation).filter(|package| library(package.0) && !present.contains(package));
+    let is_compiler = |name: &str| name.starts_with("libllvm") || name.starts_with("libz3");
+    let is_library = |name: &str| name.starts_with("lib") && !name.contains("perl") && !is_compiler(name);
+
+    let missing =
+        planned_packages(apt_simulation).filter(|package| is_library(package.0) && !present.contains(package));
     missing.map(|(name, _)| name).collect()
 }
 
@@ -218,6 +239,7 @@ mod tests {
             ("libicu72", "config-files", "amd64"),
         ]
         .map(|(name, state, arch)| format!("Package: {name}\nStatus: install ok {state}\nArchitecture: {arch}\n\n"));
+
         assert_eq!(
             libraries_to_download(plan, &status.concat()),
             ["libpq5", "libxml2", "libicu72"]

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use replab_model::POSTGRES;
+use replab_pg::versions::{FETCHABLE, VersionRequirement};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::timeout;
 
 use super::{OPERATION, apt};
-use crate::model::POSTGRES;
-use crate::runtime::process::{ProcessErrorContext, Programs, directories, run_blocking, runtime_error};
-use crate::runtime::versions::{FETCHABLE, VersionRequirement};
-use crate::runtime::{Result, install};
+use crate::process::{ProcessErrorContext, Programs, directories, run_blocking, runtime_error};
+use crate::{Result, install};
 
 /// A client that takes longer probably has no network.
 const TIMEOUT: Duration = Duration::from_mins(10);
@@ -49,11 +49,10 @@ impl PackageClient {
     pub fn find() -> Option<Self> {
         CLIENTS.into_iter().find_map(|(name, kind)| {
             let program = install::find_in_path(name)?;
-            (kind != PackageClientKind::Apt || install::find_in_path("dpkg-deb").is_some()).then_some(Self {
-                name,
-                program,
-                kind,
-            })
+            if kind == PackageClientKind::Apt && install::find_in_path("dpkg-deb").is_none() {
+                return None;
+            }
+            Some(Self { name, program, kind })
         })
     }
 
@@ -67,21 +66,27 @@ impl PackageClient {
         if self.kind == PackageClientKind::Apt { 60 } else { 160 }
     }
 
-    /// Checks without the network whether it has a wanted version: an error if not, and the reason for doubt if only a fetch can tell.
+    /// Checks without the network whether the client has a wanted version. Returns an error if it hasn't, None if it
+    /// has, and the reason for doubt if only a fetch can show it.
     pub fn check_offer_with_doubt(&self, wanted: VersionRequirement) -> Result<Option<String>> {
         if self.kind != PackageClientKind::Apt {
-            let (name, oldest, newest) = (self.name, FETCHABLE.start(), FETCHABLE.end());
+            let name = self.name;
+            let oldest = FETCHABLE.start();
+            let newest = FETCHABLE.end();
             let doubt = format!("{name} is only known to have PostgreSQL {oldest} to {newest}");
             return Ok((!wanted.accepts_any_of(FETCHABLE)).then_some(doubt));
         }
+
         let majors = apt::offered_majors();
         if majors.is_empty() {
             return Ok(Some("apt-get has no package lists that tell its version".to_owned()));
         }
+
         apt::require_one_of(majors, wanted).map(|()| None)
     }
 
-    /// Fetches PostgreSQL into this directory, and returns the subdirectory with the programs. `lock` is the client's standard input.
+    /// Fetches PostgreSQL into this directory, and returns the subdirectory with the programs. `lock` is the client's
+    /// standard input.
     pub(super) async fn download_postgres(
         &self,
         lock: &File,
@@ -112,7 +117,8 @@ impl PackageClient {
         Programs::find(Some(&Path::new(prefix.trim()).join("bin")), wanted)
     }
 
-    /// With messages in English, and files that the servers' user can read.
+    /// A command that runs the client with messages in English, and lets it create files that the servers' user can
+    /// read.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new("sh");
         command
@@ -139,19 +145,23 @@ pub(super) async fn run(mut command: Command, client: &PackageClient, lock: &Fil
         .spawn()
         .failed(OPERATION)?;
     let mut group = ProcessGroupGuard(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+
     let Ok(output) = timeout(TIMEOUT, child.wait_with_output()).await else {
         return Err(runtime_error(
             OPERATION,
             format!("{} did not finish within 10 minutes", client.name),
         ));
     };
+
     group.0 = None;
     let output = output.failed(OPERATION)?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (out, err) = (text(&output.stdout), text(&output.stderr));
+    let out = text(&output.stdout);
+    let err = text(&output.stderr);
     if output.status.success() {
         return Ok(out);
     }
+
     let why = failure_reason_from_output(&err)
         .or_else(|| failure_reason_from_output(&out))
         .unwrap_or("it gave no reason".to_owned());
@@ -169,7 +179,8 @@ impl Drop for ProcessGroupGuard {
     }
 }
 
-/// The reason for a client's failure: the first line marked as an error, with the next line if it ends with a colon; else the last line.
+/// The reason for a client's failure: the first line marked as an error, with the next line if it ends with a colon;
+/// else the last line.
 fn failure_reason_from_output(text: &str) -> Option<String> {
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let is_error = |line: &&str| {
@@ -177,25 +188,30 @@ fn failure_reason_from_output(text: &str) -> Option<String> {
         ["E:", "error", "error:", "critical"].contains(&first) || first.ends_with("Error:")
     };
     let at = lines.iter().position(is_error).or(lines.len().checked_sub(1))?;
-    let more = lines
-        .get(at + 1)
-        .filter(|_| lines[at].ends_with(':'))
-        .map_or(String::new(), |more| format!(" {more}"));
-    Some(format!("{}{more}", lines[at]))
+
+    let line = lines[at];
+    match lines.get(at + 1) {
+        Some(next_line) if line.ends_with(':') => Some(format!("{line} {next_line}")),
+        _ => Some(line.to_owned()),
+    }
 }
 
-/// An environment with PostgreSQL alone. The client writes the directory's path into the programs, so they can't be moved later.
+/// Creates an environment with PostgreSQL alone. The client writes the directory's path into the programs, so they
+/// can't be moved later.
 async fn fetch_with_conda(
     client: &PackageClient,
     lock: &File,
     dir: &Path,
     wanted: VersionRequirement,
 ) -> Result<PathBuf> {
-    let (packages, prefix) = (dir.join("packages"), dir.join("pg"));
-    // `create` would register the environment in ~/.conda/environments.txt, and micromamba has no setting against that. So this
-    // makes an empty environment, and the client installs into it.
+    let packages = dir.join("packages");
+    let prefix = dir.join("pg");
+
+    // `create` would register the environment in ~/.conda/environments.txt, and micromamba has no setting against that.
+    // So this makes an empty environment, and the client installs into it.
     directories::create_dirs(&prefix.join("conda-meta"), 0o755).failed(OPERATION)?;
     fs::write(prefix.join("conda-meta/history"), "").failed(OPERATION)?;
+
     let mut command = client.command();
     command.args(["install", "--yes", "--prefix"]).arg(&prefix);
     command.args([
@@ -204,34 +220,42 @@ async fn fetch_with_conda(
         "conda-forge",
         &format!("postgresql={}", major_version_to_request(wanted)),
     ]);
+
     // MAMBA_ROOT_PREFIX is left alone: the user's mirrors and certificates may be configured there.
     command
         .env("CONDA_PKGS_DIRS", &packages)
         .env("CONDA_REGISTER_ENVS", "false");
     command.env("XDG_CACHE_HOME", packages.join(".cache"));
-    // conda creates that file all the same, and leaves it empty.
+
+    // conda creates environments.txt all the same, and leaves it empty. It is removed unless it was there before.
     let register = etcetera::home_dir()
         .ok()
         .map(|home| home.join(".conda/environments.txt"));
     let new_register = register.filter(|file| !file.exists());
     let installed = run(command, client, lock).await;
-    if let Some(file) = new_register.filter(|file| file.metadata().is_ok_and(|file| file.len() == 0)) {
-        drop(fs::remove_file(&file));
-        drop(file.parent().map(fs::remove_dir));
+    if let Some(file) = new_register
+        && file.metadata().is_ok_and(|meta| meta.len() == 0)
+    {
+        let _ = fs::remove_file(&file);
+        if let Some(parent) = file.parent() {
+            let _ = fs::remove_dir(parent);
+        }
     }
+
     installed?;
     remove_cache(packages).await?;
     Ok("pg/bin".into())
 }
 
-/// Environments of pixi belong to a project.
+/// Creates a project with PostgreSQL alone, because every environment of pixi belongs to a project.
 async fn fetch_with_pixi(
     client: &PackageClient,
     lock: &File,
     dir: &Path,
     wanted: VersionRequirement,
 ) -> Result<PathBuf> {
-    let (packages, project) = (dir.join("packages"), dir.join("pg"));
+    let packages = dir.join("packages");
+    let project = dir.join("pg");
     let pixi = |words: &[&str]| {
         let mut command = client.command();
         // PIXI_HOME is left alone: the user's mirrors and certificates are configured there.
@@ -241,6 +265,7 @@ async fn fetch_with_pixi(
     let mut init = pixi(&["init", "--channel", "conda-forge"]);
     init.arg(&project);
     run(init, client, lock).await?;
+
     // Overrides a user's setting that would put the environment outside the project.
     directories::create_dirs(&project.join(".pixi"), 0o755).failed(OPERATION)?;
     fs::write(project.join(".pixi/config.toml"), "detached-environments = false\n").failed(OPERATION)?;
@@ -291,11 +316,14 @@ mod tests {
         assert_eq!(failure_reason_from_output("\n"), None);
     }
 
-    /// Fetches into `dir` with a mock client that runs this script. Returns the result, and the arguments of each call as a line.
+    /// Fetches into `dir` with a mock client that runs this script. Returns the result, and the arguments of each call
+    /// as a line.
     async fn mock_fetch(kind: PackageClientKind, dir: &Path, script: &str) -> (Result<PathBuf>, String) {
         let program = dir.join("client");
         let script = format!("#!/bin/sh\necho \"$*\" >>\"$0.calls\"\n{script}\n");
-        // Written by another process: a fork by a parallel test would keep the file open, and it could not be run (ETXTBSY).
+
+        // Written by another process: a fork by a parallel test would keep the file open, and it could not be run
+        // (ETXTBSY).
         let write = r#"printf %s "$1" >"$2" && chmod 755 "$2""#;
         assert!(
             Command::new("sh")
@@ -306,6 +334,7 @@ mod tests {
                 .unwrap()
                 .success()
         );
+
         let client = PackageClient {
             name: "mock",
             program,

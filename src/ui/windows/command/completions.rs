@@ -1,10 +1,11 @@
 //! Completions at the command prompt: verbs, then node names, words and settings, from the commands' own table.
 
+use replab_model::Model;
+use replab_model::basics::aliases::resolve_alias;
+use replab_model::basics::terms::CommitLevel;
+use replab_model::commands::{Command, CommandSpec, all_command_specs};
+
 use crate::keys::{EJECT, SHARE};
-use crate::model::Model;
-use crate::model::basics::aliases::resolve_alias;
-use crate::model::basics::terms::CommitLevel;
-use crate::model::commands::{Command, CommandSpec, all_command_specs};
 
 /// Words of the prompt that are no commands: the word, its help, and what Enter does.
 const OTHERS: [(&str, &str, &str); 2] = [
@@ -48,15 +49,15 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 pub(super) struct Completion {
-    /// The whole line with it.
+    /// The whole line after the completion.
     pub text: String,
     /// What it means.
     pub help: String,
 }
 
-fn new_completion(text: impl Into<String>, help: impl Into<String>) -> Completion {
+fn new_completion(whole_line: impl Into<String>, help: impl Into<String>) -> Completion {
     Completion {
-        text: text.into(),
+        text: whole_line.into(),
         help: help.into(),
     }
 }
@@ -64,18 +65,18 @@ fn new_completion(text: impl Into<String>, help: impl Into<String>) -> Completio
 /// What could follow, the best first.
 pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
     let typed = typed.trim_start();
-    let wanted = model
-        .shared
-        .script
-        .as_ref()
-        .and_then(|script| script.expected_command())
-        .map(ToString::to_string);
-    let wanted = wanted.filter(|command| command.starts_with(typed) && command != typed);
-    wanted
-        .map(|text| new_completion(text, "what the lesson asks for"))
-        .into_iter()
-        .chain(general_completions(model, typed))
-        .collect()
+    let mut found = Vec::new();
+    if let Some(script) = &model.shared.script
+        && let Some(expected) = script.expected_command()
+    {
+        let expected = expected.to_string();
+        if expected.starts_with(typed) && expected != typed {
+            found.push(new_completion(expected, "what the lesson asks for"));
+        }
+    }
+
+    found.extend(general_completions(model, typed));
+    found
 }
 
 fn general_completions(model: Model, typed: &str) -> Vec<Completion> {
@@ -85,9 +86,10 @@ fn general_completions(model: Model, typed: &str) -> Vec<Completion> {
     if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
         return vec![new_completion(typed, *help)];
     }
-    let Some(spelling) = all_command_specs().find(|s| s.verb == resolve_alias(verb)) else {
+    let Some(spec) = all_command_specs().find(|s| s.verb == resolve_alias(verb)) else {
         return Vec::new();
     };
+
     let (before, word) = args.rsplit_once(' ').unwrap_or(("", args));
     let head = if before.is_empty() {
         format!("{verb} ")
@@ -97,13 +99,14 @@ fn general_completions(model: Model, typed: &str) -> Vec<Completion> {
     let completed = |(word, help)| new_completion(format!("{head}{word}"), help);
     let found = match verb {
         "sync" => sync_rule_completions(model, args),
-        _ => argument_completions(model, spelling, before.split_whitespace().count(), word)
+        _ => argument_completions(model, spec, before.split_whitespace().count(), word)
             .into_iter()
             .map(completed)
             .collect(),
     };
+
     if found.is_empty() && typed.parse::<Command>().is_err() {
-        return vec![new_completion(typed, format!("{verb} {}", spelling.usage))];
+        return vec![new_completion(typed, format!("{verb} {}", spec.usage))];
     }
     found
 }
@@ -119,28 +122,31 @@ fn verb_completions(typed: &str) -> Vec<Completion> {
         .collect();
     let others = OTHERS.iter().filter(|(word, ..)| word.starts_with(typed));
     found.extend(others.map(|(word, help, _)| new_completion(format!("{word} "), *help)));
+
     if !typed.is_empty() {
-        let inside =
+        let mentions_typed =
             |s: &&CommandSpec| !s.verb.starts_with(typed) && (s.verb.contains(typed) || s.help.contains(typed));
-        found.extend(all_command_specs().filter(inside).map(verb));
+        found.extend(all_command_specs().filter(mentions_typed).map(verb));
     }
     found
 }
 
 fn sync_rule_completions(model: Model, typed: &str) -> Vec<Completion> {
-    let follows = model
+    let direct_standbys = model
         .nodes
         .iter()
         .filter(|n| n.upstream.is_some() && n.upstream == model.primary);
-    let names: Vec<&str> = follows.map(|n| n.name.as_str()).collect();
+    let names: Vec<&str> = direct_standbys.map(|n| n.name.as_str()).collect();
     let list = names.join(", ");
     let mut rules = vec![("off".to_owned(), "asynchronous: wait for no standby")];
+
     for (kind, help) in [
         ("first", "the first connected ones of the list"),
         ("any", "any of the list"),
     ] {
         rules.extend((1..=names.len()).map(|k| (format!("{kind} {k} ({list})"), help)));
     }
+
     let fits = rules
         .into_iter()
         .filter(|(rule, _)| rule.starts_with(&typed.to_lowercase()));
@@ -148,7 +154,7 @@ fn sync_rule_completions(model: Model, typed: &str) -> Vec<Completion> {
         .collect()
 }
 
-/// Words that fit the `at`-th argument.
+/// The words that complete `typed` as the argument at `arg_index`, each with its help.
 fn argument_completions<'a>(
     model: Model<'a>,
     spec: &CommandSpec,
@@ -182,8 +188,8 @@ fn argument_completions<'a>(
     if spec.verb == "set" && arg_index == 0 {
         found.extend(SETTINGS);
     }
-    let (node, clients) = accepts_node_and_clients(spec.usage, arg_index);
-    if node {
+
+    if accepts_node(spec.usage, arg_index) {
         let role = |name| {
             if Some(name) == model.primary.as_ref() {
                 "primary"
@@ -199,23 +205,35 @@ fn argument_completions<'a>(
                 .map(|node| (node.name.as_str(), role(&node.name))),
         );
     }
-    if clients {
+
+    if accepts_clients(spec.usage, arg_index) {
         found.push(("client", "where the writer is"));
     }
+
     found.retain(|(word, _)| word.starts_with(typed) && *word != typed);
     found
 }
 
-/// Whether the argument at this position may name a node, by the command's usage; and whether it may be the clients, as the end of a link.
-fn accepts_node_and_clients(usage: &str, arg_index: usize) -> (bool, bool) {
+/// Whether the argument at this position may name a node, by the command's usage.
+fn accepts_node(usage: &str, arg_index: usize) -> bool {
     if usage.contains("A -> B") {
-        return (arg_index < 4, arg_index < 4);
+        return arg_index < 4;
     }
-    let words = || {
-        usage
-            .split(" | ")
-            .filter_map(|form| form.split_whitespace().nth(arg_index))
-    };
-    let is = |names: &[&str]| words().any(|word| names.contains(&word.trim_matches(['[', ']'])));
-    (is(&["NODE", "STANDBY", "A"]), is(&["A"]))
+    has_placeholder(usage, arg_index, &["NODE", "STANDBY", "A"])
+}
+
+/// Whether the argument at this position is the end of a link, so that it may be the clients as well as a node.
+fn accepts_clients(usage: &str, arg_index: usize) -> bool {
+    if usage.contains("A -> B") {
+        return arg_index < 4;
+    }
+    has_placeholder(usage, arg_index, &["A"])
+}
+
+/// Whether any form of the usage has one of these placeholders at this position, optional or not.
+fn has_placeholder(usage: &str, arg_index: usize, placeholders: &[&str]) -> bool {
+    usage
+        .split(" | ")
+        .filter_map(|form| form.split_whitespace().nth(arg_index))
+        .any(|word| placeholders.contains(&word.trim_matches(['[', ']'])))
 }

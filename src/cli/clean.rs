@@ -1,0 +1,17 @@
+//! The arguments of `replab clean`.
+
+use clap::Args;
+
+/// What `clean` removes.
+#[derive(Args, Clone, Debug, Default)]
+pub struct CleanArgs {
+    /// Only these labs, e.g. ec36be53.
+    #[arg(value_name = "LAB", conflicts_with = "all")]
+    pub labs: Vec<String>,
+    /// Only list what would be removed.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Also remove running labs, including other users', cached templates and fetched PostgreSQL programs.
+    #[arg(long)]
+    pub all: bool,
+}

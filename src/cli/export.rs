@@ -1,0 +1,40 @@
+//! The arguments of `replab export`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use replab_model::Stamp;
+
+use super::values::{parse_columns_and_rows, parse_recording_position};
+
+/// The arguments of `replab export`.
+#[derive(Args, Clone, Debug)]
+#[command(group = clap::ArgGroup::new("form").required(true).multiple(true).args(["cast", "svg", "page", "scenario"]))]
+pub struct ExportArgs {
+    /// A file, or the number or name of a lesson with a built-in recording; default: the latest recording.
+    pub recording: Option<String>,
+    /// Write an asciicast for asciinema; by default next to the recording, - for standard output.
+    #[arg(long, value_name = "OUT.cast", num_args = 0..=1)]
+    pub cast: Option<Option<PathBuf>>,
+    /// The version of asciicast: 3, or 2 for older players.
+    #[arg(long, value_name = "N", default_value_t = 3, requires = "cast", value_parser = clap::value_parser!(u8).range(2..=3))]
+    pub cast_version: u8,
+    /// Write a self-contained HTML page with the playback, the lesson's texts and its questions.
+    #[arg(long, value_name = "OUT.html", num_args = 0..=1)]
+    pub page: Option<Option<PathBuf>>,
+    /// The screen at this moment as SVG, e.g. 12.5s or 1m3s; repeatable.
+    #[arg(long, value_name = "AT", value_parser = parse_recording_position)]
+    pub svg: Vec<Stamp>,
+    /// Combine all --svg moments into one animation; needs --out.
+    #[arg(long, requires = "svg", requires = "out")]
+    pub moving: bool,
+    /// Write the commands that you gave as a playable scenario.
+    #[arg(long, value_name = "OUT.toml", num_args = 0..=1)]
+    pub scenario: Option<Option<PathBuf>>,
+    /// The output file for --svg.
+    #[arg(long, short, value_name = "OUT.svg", requires = "svg")]
+    pub out: Option<PathBuf>,
+    /// Columns and rows of the screen: by default 100x30, or 80x30 for a page.
+    #[arg(long, value_name = "COLSxROWS", value_parser = parse_columns_and_rows)]
+    pub size: Option<(u16, u16)>,
+}

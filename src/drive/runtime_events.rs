@@ -1,0 +1,80 @@
+//! Forwards runtime events: node starts and exits, logs, and free disk space.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use replab_model::lab::messages::Msg;
+use replab_model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_pg::conninfo;
+use replab_runtime::RuntimeEvent;
+use tokio::time::timeout;
+
+use crate::{Context, refresh_relay_targets};
+
+/// An unthrottled writer fills about 10 MB between two samples.
+const DISK_SPACE_INTERVAL: Duration = Duration::from_millis(500);
+const DISK_SPACE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Reports free space on the data disk. Sampling takes at most 1% of the time, because a remote engine is slow to
+/// query.
+pub fn watch_disk_space(lab: &Arc<Context>) {
+    let lab = Arc::clone(lab);
+    tokio::spawn(async move {
+        loop {
+            let started = Instant::now();
+            let free = timeout(DISK_SPACE_TIMEOUT, lab.runtime.free_bytes())
+                .await
+                .ok()
+                .flatten();
+            lab.send_to_model(Msg::Observed(Observation::Disk(free))).await;
+            tokio::select! {
+                () = lab.shutdown.cancelled() => return,
+                () = tokio::time::sleep(DISK_SPACE_INTERVAL.max(started.elapsed() * 100)) => {}
+            }
+        }
+    });
+}
+
+/// Turns the runtime's events into messages until the lab ends. Relays get the new address of a node that started, and
+/// none for one that ended.
+pub fn forward_events(lab: &Arc<Context>) {
+    let Some(mut events) = lab.runtime.take_event_receiver() else {
+        return;
+    };
+
+    let lab = Arc::clone(lab);
+    tokio::spawn(async move {
+        while let Some(mut event) = lab.shutdown.run_until_cancelled(events.recv()).await.flatten() {
+            if let RuntimeEvent::State(node, NodeState::Exited(_) | NodeState::Running) = &event {
+                let lab = Arc::clone(&lab);
+                let node = node.clone();
+                tokio::spawn(async move { refresh_relay_targets(&lab, &node).await });
+            }
+
+            // At a reload a server logs its new `primary_conninfo` as the user wrote it. Logs are recorded and shared.
+            if let RuntimeEvent::Log(_, lines) = &mut event {
+                for line in lines {
+                    line.text = conninfo::without_passwords(&line.text);
+                    for secret in lab.secrets() {
+                        line.text = line.text.replace(secret.reveal(), conninfo::HIDDEN);
+                    }
+                }
+            }
+
+            if lab.out.send(Msg::Observed(event_to_observation(event))).await.is_err() {
+                return;
+            }
+        }
+    });
+}
+
+fn event_to_observation(event: RuntimeEvent) -> Observation {
+    match event {
+        RuntimeEvent::State(node, state) => Observation::Node(node, NodeObservation::State(state)),
+        RuntimeEvent::Log(node, lines) => Observation::Node(node, NodeObservation::Log(lines)),
+        RuntimeEvent::OutOfMemory(node, limit) => Observation::Node(node, NodeObservation::OutOfMemory(limit)),
+        RuntimeEvent::Moved(node, from, to) => Observation::Node(node, NodeObservation::PortChanged { from, to }),
+        RuntimeEvent::Engine(why) => Observation::Engine(why),
+        RuntimeEvent::Relays(why) => Observation::Relays(why),
+    }
+}

@@ -1,0 +1,156 @@
+//! Homework: replays hand-ins, evaluates them by the teacher's lessons, and collects the results of a class. Nothing of
+//! a hand-in is run.
+//!
+//! A hand-in is the recording of a lesson whose first message has the student's name. The JSON form of [`Grades`] is in
+//! docs/report-format.md.
+
+mod class;
+mod lesson;
+mod pairing;
+pub mod render;
+mod replay;
+mod submitter;
+
+pub use class::{AttemptRule, GradedFile};
+pub use lesson::TeacherLesson;
+use replab_report::learner::LearnerReport;
+pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, replay_hand_in};
+use serde::Serialize;
+pub use submitter::is_placeholder_name;
+
+/// The results of a class.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Grades {
+    /// The version of the JSON form.
+    pub replab_grades: u32,
+    /// Which of a student's hand-ins for one lesson counts.
+    pub attempt: AttemptRule,
+    /// The sum over the lessons.
+    pub max_points: u32,
+    pub lessons: Vec<LessonResults>,
+    /// In the order of their names.
+    pub students: Vec<Student>,
+    /// The files that were not graded.
+    pub skipped: Vec<SkippedFile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct LessonResults {
+    /// The heading of its column.
+    pub lesson: String,
+    pub title: String,
+    pub fingerprint: String,
+    pub max_points: u32,
+    /// The questions that were answered, the one with the highest share of wrong answers first.
+    pub questions: Vec<QuestionResults>,
+}
+
+/// The first answers of the class to one question.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct QuestionResults {
+    pub question: String,
+    pub answered: usize,
+    pub wrong: usize,
+    /// The wrong choice that was given most often.
+    pub common_wrong_answer: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Student {
+    /// What they typed after `--name`, in their first hand-in.
+    pub name: String,
+    /// Their name on the course platform, from the name of a folder or file; None if there is none.
+    pub platform_name: Option<String>,
+    /// Their number there.
+    pub platform_id: Option<String>,
+    /// The sum over the hand-ins that count.
+    pub points: u32,
+    /// Oldest first.
+    pub hand_ins: Vec<GradedHandIn>,
+}
+
+impl Student {
+    /// What a table calls them: the platform's name and number, if there are any, and the name that they typed, if that
+    /// is another.
+    pub fn label(&self) -> String {
+        let Some(name) = &self.platform_name else {
+            return self.name.clone();
+        };
+        let Some(id) = &self.platform_id else {
+            return self.name.clone();
+        };
+
+        let typed_name = self.name.to_lowercase();
+        let platform_name = name.to_lowercase();
+        let is_same_person = typed_name.split(' ').all(|word| platform_name.contains(word));
+
+        if is_same_person {
+            format!("{name} ({id})")
+        } else {
+            format!("{name} ({id}) as {}", self.name)
+        }
+    }
+
+    /// The hand-in that counts for a lesson.
+    pub fn result_for(&self, lesson: &str) -> Option<&GradedHandIn> {
+        self.hand_ins
+            .iter()
+            .find(|hand_in| hand_in.counts && hand_in.lesson.as_deref() == Some(lesson))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GradedHandIn {
+    pub file: String,
+    /// [`LessonResults::lesson`]; None if the lesson is unknown.
+    pub lesson: Option<String>,
+    /// When its lab started, by the student's clock, in RFC 3339.
+    pub started: String,
+    /// Whether it is the student's attempt that counts for the lesson.
+    pub counts: bool,
+    pub flags: Vec<Flag>,
+    /// By the teacher's lesson; None if that is unknown.
+    pub learner: Option<LearnerReport>,
+}
+
+/// Something that the teacher should look at.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Flag {
+    pub kind: FlagKind,
+    pub why: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FlagKind {
+    ChangedLesson,
+    UnknownLesson,
+    DamagedFile,
+    IdenticalRecordings,
+    SeveralAttempts,
+    NoName,
+    SameName,
+}
+
+impl FlagKind {
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::ChangedLesson => "changed lesson",
+            Self::UnknownLesson => "unknown lesson",
+            Self::DamagedFile => "damaged file",
+            Self::IdenticalRecordings => "identical recordings",
+            Self::SeveralAttempts => "several attempts",
+            Self::NoName => "no name",
+            Self::SameName => "same name",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SkippedFile {
+    pub file: String,
+    /// What it is, and what to do about it.
+    pub why: String,
+    /// Whether a student's work may be in it, as in an archive or a damaged file.
+    pub needs_attention: bool,
+}

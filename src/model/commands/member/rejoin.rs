@@ -1,0 +1,252 @@
+//! `rejoin`: whether a node may become a standby again, which primary it follows, and what it loses.
+
+use crate::basics::text::{count_with_noun, singular_or_plural};
+use crate::commands::checks::{
+    is_streaming, require_no_handover, require_no_pending_start, require_node, require_running,
+};
+use crate::commands::handler::ValidationResult;
+use crate::commands::{Command, MemberCommand, RejoinMethod};
+use crate::failover::lineage::{Rejoined, RejoinedBy};
+use crate::failover::promotion;
+use crate::lab::journal::{Actor, Tone};
+use crate::lab::messages::{Effect, OpOutput};
+use crate::nodes::roles;
+use crate::nodes::sample::NodeState;
+use crate::work::ledger::{WriteIds, count, format_first_ids, ids_intersection, ids_union};
+use crate::{Model, ModelMut, Node, NodeName, OpId, Stamp};
+
+/// What the user should know before confirming that this node rejoins.
+pub(super) fn confirmation_warning(model: Model, node: &NodeName) -> String {
+    let replacement = match old_and_replacement_primary(model) {
+        Some((old, new)) => format!("{old} is down: {new} becomes the lab's primary. "),
+        None => String::new(),
+    };
+    format!(
+        "{replacement}{node} becomes a standby. The lab counts the writer's rows that only {node} has, where they can be read. Then everything that \
+         only {node} has is discarded. This can't be undone."
+    )
+}
+
+/// The primary that a rejoining server will follow: the lab's primary. If that is down and exactly one other primary
+/// runs, the other one.
+pub(super) fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
+    let primary = model.group.primary_node();
+    let is_down = |node: &Node| node.is_down() && model.pending_start_of(&node.name).is_none();
+    let mut others = model.group.rival_primaries();
+    match (others.next(), others.next()) {
+        (Some(other), None) if primary.is_some_and(is_down) => Some(other),
+        _ => primary,
+    }
+}
+
+/// The lab's primary and the one that replaces it, if a rejoining server follows another one.
+fn old_and_replacement_primary(model: Model) -> Option<(NodeName, NodeName)> {
+    let new = &primary_to_follow(model)?.name;
+    let old = model.primary.as_ref()?;
+    (old != new).then(|| (old.clone(), new.clone()))
+}
+
+/// If the lab's primary is down and exactly one other primary runs, makes that one the lab's primary.
+pub(super) fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
+    let Some((old, new)) = old_and_replacement_primary(model.view()) else {
+        return Vec::new();
+    };
+    model.log(
+        Actor::Lab,
+        Tone::Warn,
+        format!("{old} is down: {new} becomes the lab's primary"),
+    );
+    promotion::become_primary(model, &new, Some(format!("{old} was down, and {new} was kept")))
+}
+
+/// Checks that this node may rejoin. Another rejoin is no obstacle: several nodes may rejoin the same primary at once.
+pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) -> ValidationResult {
+    require_no_handover(model)?;
+    let node = require_node(model, name)?;
+    require_no_pending_start(model, name)?;
+
+    let primary = primary_to_follow(model).ok_or("there is no primary to follow; promote a standby first")?;
+    if primary.name == *name {
+        let rival = model.rival_primaries().map(|n| &n.name).find(|n| *n != name);
+        return Err(match (&node.state, rival) {
+            (NodeState::Running, Some(rival)) => format!(
+                "{name} is the lab's primary, and {rival} is a primary too: to keep {name}, `fence {rival}`, then \
+                 `rejoin {rival}`; to keep {rival}, `fence {name}` first"
+            ),
+            (NodeState::Running, None) => {
+                format!("{name} is the only running primary: there is no node for it to follow")
+            }
+            (_, Some(rival)) => {
+                format!("several other primaries are running besides {name}: `fence {rival}`, or another one, first")
+            }
+            _ => format!("{name} was the last primary: `start {name}`, or promote a standby first"),
+        });
+    }
+
+    require_running(model, &primary.name)?;
+    if model.rival_primaries().any(|rival| rival.name == *name) {
+        return Err(format!(
+            "{name} runs as a primary alongside {} and may still acknowledge writes; `fence {name}` first, then `rejoin {name}`",
+            primary.name
+        ));
+    }
+
+    if node.is_frozen() {
+        return Err(format!("{name} is frozen; `thaw {name}` or `kill {name}` first"));
+    }
+
+    if let Some(sample) = &node.sample
+        && Some(sample.system_identifier) != model.system_identifier
+    {
+        return Err(format!(
+            "{name} is a separate cluster: its system identifier differs, so it can never follow; `remove {name}` removes it"
+        ));
+    }
+
+    if model.is_link_cut(name, &primary.name) {
+        return Err(format!(
+            "the link between {name} and {0} is cut; `heal {name} {0}` first",
+            primary.name
+        ));
+    }
+
+    if method == Some(RejoinMethod::Rewind)
+        && let Some(why) = model.history_pair(name, &primary.name).describe_timeline_id_clash()
+    {
+        return Err(format!(
+            "pg_rewind would confuse the timelines: {why}; `rejoin {name}` rebuilds it"
+        ));
+    }
+
+    let healthy = node.is_standby() && is_streaming(model, node) && !model.has_diverged_from_primary(node);
+    if healthy {
+        let upstream = node.upstream.as_ref().unwrap_or(&primary.name);
+        let follow = if *upstream == primary.name {
+            String::new()
+        } else {
+            format!("; `follow {name} {}` repoints it", primary.name)
+        };
+        return Err(format!(
+            "{name} is a healthy standby: it streams from {upstream}{follow}"
+        ));
+    }
+    Ok(())
+}
+
+/// Warns before the rejoin begins if a timeline that only the node has shares its number with one of the primary's.
+pub(super) fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
+    let Some(source) = model.primary.clone() else { return };
+    if let Some(why) = model.history_pair(node, &source).describe_timeline_id_clash() {
+        let text = format!(
+            "{node} has diverged from {source}: {why}. PostgreSQL compares only numbers, so neither streaming nor pg_rewind would notice. \
+             The rows that only {node} has are counted where they can be read, then {node} is rebuilt"
+        );
+        model.log(Actor::Lab, Tone::Warn, text);
+    }
+}
+
+/// Records that the node is a running standby again, and forgets what was known about its old data.
+pub(super) fn on_rejoined(model: &mut ModelMut, name: &NodeName, output: &OpOutput) {
+    let OpOutput::Rejoined(rejoined) = output else { return };
+    let old_write_target = model.write_target_name().cloned();
+    roles::set_standby_of(model, name, &rejoined.source);
+    model.set_node_state(name, NodeState::Running);
+    if let Some(node) = model.node_mut(name) {
+        node.phase = None;
+    }
+
+    model.leave_waiting_behind(old_write_target.as_ref());
+    model
+        .group
+        .rejoins
+        .push((model.shared.now, name.clone(), rejoined.clone()));
+    model.forget_replaced_data(name);
+}
+
+/// Reports the rows that only the rejoining node has, before they are discarded.
+pub fn report_stranded_rows(model: &mut ModelMut, id: OpId, stranded_ids: &WriteIds) {
+    if stranded_ids.is_empty() {
+        return;
+    }
+    let command = model.shared.ops.get(&id).and_then(|op| op.command.as_ref());
+    let Some(Command::Member(MemberCommand::Rejoin { node, .. })) = command else {
+        return;
+    };
+
+    let node = node.clone();
+    let text = describe_stranded(model.view(), &node, stranded_ids);
+    model.log(Actor::Lab, Tone::Warn, text);
+}
+
+fn describe_stranded(model: Model, node: &NodeName, stranded_ids: &WriteIds) -> String {
+    let rows = count(stranded_ids);
+    let acked = count_acknowledged(model, stranded_ids);
+    format!(
+        "{} of the writer {} only on {node}: stranded ({}), {acked} of them acknowledged",
+        count_with_noun(rows, "row"),
+        singular_or_plural(rows, "is", "are"),
+        format_first_ids(stranded_ids)
+    )
+}
+
+/// How many of these writes were acknowledged, with or without a warning.
+fn count_acknowledged(model: Model, ids: &WriteIds) -> u64 {
+    let acknowledged = ids_union(&model.ledger.acked, &model.ledger.warned);
+    count(&ids_intersection(ids, &acknowledged))
+}
+
+/// The journal message for a rejoin that began at `started`: its method, where the histories had forked, and what was
+/// discarded.
+pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined, started: Stamp) -> (Tone, String) {
+    let source = &rejoined.source;
+    let method = match rejoined.method {
+        RejoinedBy::Straight => format!("{node} had nothing that {source} lacks"),
+        RejoinedBy::Rewound => format!("pg_rewind rewound {node}"),
+        RejoinedBy::Rebuilt => format!("pg_basebackup rebuilt {node}"),
+    };
+    let fallback = rejoined
+        .fallback_reason
+        .as_ref()
+        .map_or(String::new(), |why| format!(" ({why})"));
+
+    let wal_beyond_fork = rejoined.fork.zip(rejoined.end).filter(|(fork, end)| end > fork);
+    let fork = wal_beyond_fork.map_or(String::new(), |(fork, end)| {
+        format!(
+            "; {node}'s history had forked from {source}'s at {fork} and continued to {end}, {} bytes",
+            end.bytes_ahead_of(fork)
+        )
+    });
+
+    let rows = match &rejoined.discarded_rows {
+        Err(why) => format!("; the rows that only {node} had could not be counted: {why}"),
+        // Only the writer's rows are counted; what the user wrote is WAL beyond the fork, too.
+        Ok(only) if only.is_empty() && wal_beyond_fork.is_some() => {
+            ": WAL beyond the fork, but no row of the writer".to_owned()
+        }
+        Ok(only) if only.is_empty() && matches!(rejoined.method, RejoinedBy::Straight) => String::new(),
+        Ok(only) if only.is_empty() => format!("; {node} had no row of the writer that {source} lacks"),
+        Ok(only) => {
+            let row_count = count(only);
+            let acked = count_acknowledged(model, only);
+            let rows = count_with_noun(row_count, "row");
+            let are = singular_or_plural(row_count, "is", "are");
+            format!(
+                "; {rows} of the writer that only {node} had ({}) {are} discarded, {acked} of them acknowledged",
+                format_first_ids(only)
+            )
+        }
+    };
+
+    let may_have_external_writes = wal_beyond_fork.is_some() && model.shared.has_external_clients;
+    let external_writes = if may_have_external_writes {
+        "; whatever other programs committed there is discarded, too"
+    } else {
+        ""
+    };
+
+    let is_lossless = rejoined.discarded_rows.as_ref().is_ok_and(WriteIds::is_empty) && !may_have_external_writes;
+    let tone = if is_lossless { Tone::Good } else { Tone::Warn };
+    let seconds = model.shared.now.ms_since(started) as f64 / 1e3;
+    let text = format!("{node} follows {source} after {seconds:.1} s: {method}{fallback}{fork}{rows}{external_writes}");
+    (tone, text)
+}

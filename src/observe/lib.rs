@@ -1,0 +1,139 @@
+//! Samples the nodes, each on the lab's own connection. A sample that fails becomes a message, too.
+
+pub mod addresses;
+pub mod probe;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use addresses::AddressBook;
+use replab_model::NodeName;
+use replab_model::lab::messages::Msg;
+use replab_model::nodes::sample::{NodeObservation, Observation, Role};
+use replab_pg::control::Control;
+use tokio::sync::mpsc;
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio_util::sync::CancellationToken;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+/// Every Nth sample also checks for sessions waiting on a lock.
+const LOCKS_EVERY: u32 = 8;
+/// A sample that takes longer has failed: so a frozen server shows within a second.
+const SAMPLE_TIMEOUT: Duration = Duration::from_millis(600);
+/// Time between two heartbeats (facts, "Lag and detection"). At 100 ms they would keep step with the samples, and in
+/// some labs every second sample would find one in transit.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(99);
+
+/// Ticks immediately, then once per period. Missed ticks are skipped.
+pub fn skipping_interval(period: Duration) -> Interval {
+    let mut clock = interval(period);
+    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    clock
+}
+
+/// Waits for the next tick; false once `stop` is cancelled.
+pub async fn tick_unless_stopped(clock: &mut Interval, stop: &CancellationToken) -> bool {
+    stop.run_until_cancelled(clock.tick()).await.is_some()
+}
+
+/// Samples a node until `stop`, and sends the results to `out`.
+///
+/// `with_subscriptions` also samples its subscriptions to other groups. `archives` is set once it has an archiver.
+pub fn sample_until_stopped(
+    node: NodeName,
+    control: Control,
+    addresses: AddressBook,
+    with_subscriptions: bool,
+    archives: Arc<AtomicBool>,
+    out: mpsc::Sender<Msg>,
+    stop: CancellationToken,
+) {
+    tokio::spawn(async move {
+        let mut clock = skipping_interval(SAMPLE_INTERVAL);
+        let mut turn = 0_u32;
+        while tick_unless_stopped(&mut clock, &stop).await {
+            turn += 1;
+            let with_locks = turn.is_multiple_of(LOCKS_EVERY);
+            let sampled = stop
+                .run_until_cancelled(sample_node(&control, with_subscriptions, with_locks))
+                .await;
+            let Some(observations) = sampled else { return };
+            // The node may have been replaced just as its sample arrived.
+            if stop.is_cancelled() {
+                return;
+            }
+
+            for mut observation in observations {
+                if let NodeObservation::Sample(sample) = &mut observation {
+                    addresses.resolve(sample);
+                    archives.fetch_or(sample.archiver.is_some(), Ordering::Relaxed);
+                }
+                let message = Msg::Observed(Observation::Node(node.clone(), observation));
+                if out.send(message).await.is_err() {
+                    return;
+                }
+            }
+        }
+    });
+}
+
+/// Takes a sample and runs the optional queries. Their failures are ignored: the sample already reports the server's
+/// state.
+async fn sample_node(control: &Control, with_subscriptions: bool, with_locks: bool) -> Vec<NodeObservation> {
+    let sample = match timeout(SAMPLE_TIMEOUT, control.sample_routinely()).await {
+        Ok(Ok(sample)) => sample,
+        Ok(Err(why)) => return vec![NodeObservation::Unreachable(why.to_string())],
+        Err(_) => {
+            let why = format!("no answer within {} ms", SAMPLE_TIMEOUT.as_millis());
+            return vec![NodeObservation::Unreachable(why)];
+        }
+    };
+    let is_standby = sample.role == Role::Standby;
+    let mut observations = vec![NodeObservation::Sample(Box::new(sample))];
+
+    if with_subscriptions && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.sample_subscriptions()).await {
+        observations.push(NodeObservation::Subscriptions(found));
+    }
+
+    if with_locks && is_standby {
+        observations.push(NodeObservation::Locked(None));
+    } else if with_locks && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.long_lock_wait()).await {
+        observations.push(NodeObservation::Locked(found));
+    }
+    observations
+}
+
+/// Writes a group's heartbeat until `stop`. A failed beat needs no message: the samples show why.
+pub fn spawn_heartbeat(control: Control, group: usize, stop: CancellationToken) {
+    tokio::spawn(async move {
+        let mut clock = skipping_interval(HEARTBEAT_INTERVAL);
+        let mut count = 0;
+        while tick_unless_stopped(&mut clock, &stop).await {
+            count += 1;
+            if let Err(why) = control.write_heartbeat(group, count).await {
+                tracing::debug!(%why, "no heartbeat");
+            }
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lessons expect an idle standby to have no lag for a second, within five seconds.
+    #[test]
+    fn samples_miss_the_heartbeats_for_a_second_whenever_they_start() {
+        const IN_TRANSIT_MS: u128 = 10;
+        let heartbeat_ms = HEARTBEAT_INTERVAL.as_millis();
+
+        for first_sample_ms in 0..heartbeat_ms {
+            let times_ms = (0..20).map(|n| first_sample_ms + n * SAMPLE_INTERVAL.as_millis());
+            let finds_lag: Vec<bool> = times_ms.map(|ms| ms % heartbeat_ms < IN_TRANSIT_MS).collect();
+
+            let has_quiet_second = finds_lag.windows(6).any(|samples| !samples.contains(&true));
+            assert!(has_quiet_second, "first sample at {first_sample_ms} ms");
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! PostgreSQL as the lab uses it: configuration files, all SQL text, control connections, and the writers' wire
+//! protocol.
+
+pub mod archive;
+pub mod audit;
+pub mod classify;
+pub mod conf;
+mod connect;
+pub mod conninfo;
+pub mod console;
+pub mod control;
+pub mod conversation;
+pub mod driver;
+pub mod files;
+pub mod framing;
+pub mod probe;
+pub mod programs;
+pub mod quote;
+pub mod restore;
+pub mod script;
+pub mod secret;
+pub mod sql;
+pub mod traced_commit;
+pub mod versions;
+pub mod wal_stream;
+pub mod watch;
+pub mod wire;
+
+pub use classify::{Classifier, WriteOutcome};
+pub use console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
+pub use control::{Control, ControlError, ServerError};
+pub use secret::{Passwords, Secret, TemplateKey};
+pub use wire::{Insert, Login, Wire, WireError};

@@ -1,0 +1,192 @@
+//! Tracks a node's server and forwards its log, whoever started it.
+//!
+//! Every server is started through the wrapper in `shell.sh`, and logs to the same file. One that was started in a
+//! shell is no child of this program, so it is found by its lock file, and its exit code is unknown.
+
+use std::fs::OpenOptions;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use replab_model::nodes::sample::NodeState;
+use rustix::fs::OFlags;
+use tokio::process::Child;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::log::LineSplitter;
+use super::node::ProcessNode;
+use super::program;
+use super::tree::{self, Process};
+use crate::lock_ignoring_poison;
+use crate::shell::SERVER_LOG;
+
+const POLL: Duration = Duration::from_millis(100);
+/// `stop` and `kill` wait until the end is noticed.
+const EXIT_POLL: Duration = Duration::from_millis(30);
+/// Of a flood of lines, only the last ones are read.
+const LOG_BYTES_PER_POLL: u64 = 1024 * 1024;
+/// The log file is emptied when it has grown beyond this.
+const LOG_FILE_BYTES: u64 = 16 * 1024 * 1024;
+
+/// A postmaster that was started. `state` is `Exited` once its end was noticed and reported.
+#[derive(Clone, Debug)]
+pub(super) struct Postmaster {
+    pub(super) process: Process,
+    state: watch::Receiver<NodeState>,
+}
+
+impl Postmaster {
+    pub(super) fn state(&self) -> NodeState {
+        self.state.borrow().clone()
+    }
+
+    pub(super) async fn exits_within(mut self, limit: Duration) -> bool {
+        let exit = self.state.wait_for(|state| *state != NodeState::Running);
+        matches!(timeout(limit, exit).await, Ok(Ok(_)))
+    }
+}
+
+/// How far a node's log file has been read.
+#[derive(Debug, Default)]
+pub(super) struct LogReader {
+    offset: u64,
+    splitter: LineSplitter,
+    /// The number of lines that were left out since the last batch.
+    dropped_lines: usize,
+}
+
+impl ProcessNode {
+    /// Reports the node's log lines, and servers that are started in a shell, as long as the node exists.
+    pub(super) fn spawn_supervisor(self: &Arc<Self>) {
+        let node = Arc::downgrade(self);
+        tokio::spawn(async move {
+            while let Some(node) = node.upgrade().filter(|node| !node.removed.is_cancelled()) {
+                if !node.is_up() {
+                    node.refresh_state().await;
+                }
+                node.forward_new_log_lines();
+                drop(node);
+                sleep(POLL).await;
+            }
+        });
+    }
+
+    /// Brings the node's state up to date with what was done in its shells.
+    pub(super) async fn refresh_state(self: &Arc<Self>) {
+        if let Some(ended) = self.running_postmaster().filter(|server| !server.process.is_alive()) {
+            ended.exits_within(POLL).await;
+        }
+
+        // Otherwise the lab itself is starting a server.
+        if let Ok(_idle) = self.gate.try_lock() {
+            self.adopt_running_server().await;
+        }
+    }
+
+    /// Takes a server that runs in the data directory for the node's own. The caller holds the gate.
+    pub(super) async fn adopt_running_server(self: &Arc<Self>) {
+        if !self.is_up()
+            && let Some(process) = tree::listening_postmaster(&self.dirs.data)
+        {
+            self.supervise(process, None).await;
+        }
+    }
+
+    /// Reports that this server runs, and later that it has ended. `child` is given if the lab started it.
+    pub(super) async fn supervise(self: &Arc<Self>, process: Process, child: Option<Child>) {
+        let (state_sender, state) = watch::channel(NodeState::Running);
+        let postmaster = Postmaster {
+            process: process.clone(),
+            state,
+        };
+        *lock_ignoring_poison(&self.server) = Some(postmaster);
+        self.frozen.store(false, Ordering::Relaxed);
+        self.events.send_state(&self.name, NodeState::Running).await;
+
+        let node = Arc::downgrade(self);
+        tokio::spawn(async move {
+            let exited = NodeState::Exited(wait_for_exit_code(&process, child).await);
+            if let Some(node) = node.upgrade() {
+                // Its last lines say why it has ended.
+                node.forward_new_log_lines();
+                node.events.send_state(&node.name, exited.clone()).await;
+            }
+            state_sender.send_replace(exited);
+        });
+    }
+
+    fn forward_new_log_lines(&self) {
+        let mut log = lock_ignoring_poison(&self.log);
+        let path = self.dirs.private.join(SERVER_LOG);
+        let added = read_added_bytes(&path, &mut log.offset).unwrap_or_default();
+        let lines = log.splitter.push(&added);
+        self.events.try_send_log(&self.name, lines, &mut log.dropped_lines);
+    }
+}
+
+async fn wait_for_exit_code(process: &Process, child: Option<Child>) -> Option<i64> {
+    if let Some(mut child) = child {
+        return child.wait().await.ok().and_then(program::exit_code);
+    }
+
+    while process.is_alive() {
+        sleep(EXIT_POLL).await;
+    }
+    None
+}
+
+/// What a log file has from `offset` on, or from its beginning if it has become shorter. A link is not followed.
+fn read_added_bytes(path: &Path, offset: &mut u64) -> std::io::Result<Vec<u8>> {
+    let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .custom_flags(flags)
+        .open(path)?;
+    let length = file.metadata()?.len();
+    if length < *offset {
+        *offset = 0;
+    }
+
+    let start = length.saturating_sub(LOG_BYTES_PER_POLL).max(*offset);
+    let mut bytes = vec![0; (length - start) as usize];
+    file.read_exact_at(&mut bytes, start)?;
+    *offset = length;
+
+    // Servers append, so they continue at the new end.
+    if length > LOG_FILE_BYTES {
+        file.set_len(0)?;
+        *offset = 0;
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn a_flooded_log_is_read_at_its_end_and_emptied() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let mut server = OpenOptions::new().create(true).append(true).open(&path).unwrap();
+        let mut offset = 0;
+        server.write_all(b"one\n").unwrap();
+        assert_eq!(read_added_bytes(&path, &mut offset).unwrap(), b"one\n");
+
+        server.write_all(&vec![b'x'; LOG_FILE_BYTES as usize]).unwrap();
+        server.write_all(b"two\n").unwrap();
+        let added = read_added_bytes(&path, &mut offset).unwrap();
+        assert_eq!(added.len() as u64, LOG_BYTES_PER_POLL);
+        assert!(added.ends_with(b"two\n"));
+
+        server.write_all(b"three\n").unwrap();
+        assert_eq!(read_added_bytes(&path, &mut offset).unwrap(), b"three\n");
+        assert_eq!(std::fs::read(&path).unwrap(), b"three\n");
+    }
+}

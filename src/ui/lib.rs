@@ -1,0 +1,229 @@
+//! The screen: draws a model and a view into a buffer, and says what a key means there. Pure: reads no clock, does no
+//! I/O. `render` draws a lab, `start_menu::render` the start screen. `layout` positions the panels, and each has its
+//! own file.
+
+use layout::MIN_SIZE;
+use pane::Pane;
+use ratatui::Frame;
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::Color;
+use replab_model::{Lab, LabStage, Model};
+
+pub mod animation;
+pub mod bindings;
+pub mod class;
+mod command_lines;
+mod commits;
+mod comparison;
+mod detection;
+pub mod glossary;
+mod graphs;
+mod header;
+mod highlight;
+mod hints;
+mod input;
+mod journal;
+pub mod keys;
+mod large_text;
+mod layout;
+pub mod lesson;
+mod markdown;
+mod metrics;
+pub mod next_lesson;
+mod node_badge;
+pub mod notes;
+mod outlook;
+mod pane;
+pub mod past;
+mod plain;
+mod plot;
+pub mod prose;
+mod reads;
+mod replication;
+mod rows;
+mod rule_text;
+pub mod shell;
+mod shop;
+mod slots;
+pub mod start_menu;
+mod startup;
+mod stray_typing;
+mod subscriptions;
+mod svg;
+pub mod theme;
+mod timeline;
+mod topology;
+mod trace;
+pub mod view;
+mod watch;
+mod widgets;
+pub mod windows;
+mod writes;
+
+pub use svg::{animated_svg, render_svg};
+pub use theme::{ColourMode, Glyphs, Shade, Theme};
+pub use view::{Panel, View};
+
+/// The columns and rows of a page's picture on a phone. On a screen of 390 pixels, its font size is 13 pixels.
+pub const NARROW_PAGE: (u16, u16) = (46, 22);
+
+/// Draws a lab.
+pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {
+    draw_with_screen_setup(frame.buffer_mut(), view, |buf| draw(buf, lab, view));
+}
+
+/// Draws a lab into a buffer of the view's own size, for use without a terminal.
+pub fn render_to_buffer(lab: &Lab, view: &View) -> Buffer {
+    render_at_size(lab, view, view.size)
+}
+
+/// Both pictures of a page in one buffer: that of the view's size, and below it that for phones.
+pub fn render_page_frame(lab: &Lab, view: &View) -> Buffer {
+    let mut frame = render_to_buffer(lab, view);
+    let mut narrow = render_at_size(lab, view, NARROW_PAGE);
+    narrow.area.y = frame.area.bottom();
+    frame.merge(&narrow);
+    frame
+}
+
+fn render_at_size(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
+    let whole = Rect::new(0, 0, width, height);
+    let mut buf = Buffer::empty(Rect {
+        height: whole.height + view.medium.hidden_bottom_rows(view.past.is_some()),
+        ..whole
+    });
+    draw_with_screen_setup(&mut buf, view, |buf| draw(buf, lab, view));
+    buf.resize(whole);
+    buf
+}
+
+/// Shared by all screens: the background, the smallest size, and last passes for terminals with few glyphs or colours.
+fn draw_with_screen_setup(buf: &mut Buffer, view: &View, draw: impl FnOnce(&mut Buffer)) {
+    let area = buf.area;
+    buf.set_style(area, view.theme.base);
+    let (min_width, min_height) = if view.medium == view::Medium::Page {
+        (NARROW_PAGE.0, MIN_SIZE.1)
+    } else {
+        MIN_SIZE
+    };
+
+    if area.width >= min_width && area.height >= min_height {
+        draw(buf);
+    } else {
+        draw_too_small_notice(buf, view);
+    }
+
+    plain::strip_control_chars(buf);
+    plain::replace_missing_glyphs(buf, view.glyphs);
+    if view.theme.mode == ColourMode::None {
+        plain::remove_colours(buf);
+    }
+}
+
+fn draw_too_small_notice(buf: &mut Buffer, view: &View) {
+    let area = buf.area;
+    let text = format!(
+        "replab needs {}×{}; this terminal has {}×{}. Make it larger, or q to quit.",
+        MIN_SIZE.0, MIN_SIZE.1, area.width, area.height
+    );
+    widgets::draw_centred(buf, area, prose::wrap(&text, view.theme.warn, usize::from(area.width)));
+}
+
+fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
+    // The cluster panel shows the whole lab, all other panels one group.
+    let model = lab.group_at(view.group);
+    let screen = layout::divide_screen(buf.area, model, view);
+    let marked = highlight::highlighted_areas(&screen, lab, view);
+
+    header::draw_title_line(buf, screen.header, model, view);
+    if model.shared.stage == LabStage::Live {
+        header::draw_status(buf, &screen, model, view);
+        if view.large {
+            large_text::render(buf, screen.large, model, view);
+        }
+        for pane in &screen.panes {
+            draw_panel(buf, pane, lab, view);
+        }
+
+        outlook::render(buf, &screen, model, view);
+        highlight::draw_highlights(buf, &marked, &view.theme);
+        if model.shared.engine_down.is_some() {
+            plain::grey_out(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));
+        }
+    } else {
+        startup::render(buf, screen.body, model, view);
+    }
+
+    if let Some(past) = &view.past {
+        past::draw_key_hints(buf, screen.hints, past, &view.theme);
+        past::draw_time_bar(buf, screen.timeline, past, &view.theme);
+    } else if let Some(shell) = view.focused_shell() {
+        shell::draw_key_hints(buf, screen.hints, shell, model, view);
+    } else {
+        hints::render(buf, screen.hints, model, view);
+    }
+
+    for window in &view.windows {
+        match screen.area_above_instructions(model) {
+            Some(area) if window.stays_above_lesson() => draw_within(buf, area, |part| window.draw(part, model, view)),
+            _ => window.draw(buf, model, view),
+        }
+    }
+
+    header::draw_long_message(buf, &screen, model, view, &marked);
+}
+
+/// Calls `draw` with a buffer of only this area, so that a window treats the area as the whole screen.
+fn draw_within(buf: &mut Buffer, area: Rect, draw: impl FnOnce(&mut Buffer)) {
+    let mut part = Buffer::empty(area);
+    for at in area.positions() {
+        part[at] = buf[at].clone();
+    }
+    draw(&mut part);
+    buf.merge(&part);
+}
+
+fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
+    let model = lab.group_at(view.group);
+    let panel = pane.panel;
+    let area = pane.area;
+
+    // For the panels that draw only the inside of their frame.
+    let mut framed = |title: String, inside: fn(&mut Buffer, Rect, Model, &View)| {
+        let inner = widgets::draw_panel_frame(buf, area, title, view.focus == panel, &view.theme);
+        inside(buf, inner, model, view);
+    };
+    match panel {
+        Panel::Cluster => topology::render(buf, area, lab, view),
+        Panel::Rows => watch::render(buf, area, lab, view),
+        Panel::Replication => replication::render(buf, pane, model, view),
+        Panel::Commits => commits::render(buf, area, model, view),
+        Panel::Words => rule_text::render(buf, area, model, view),
+        Panel::Lesson => lesson::render(buf, area, model, view),
+        Panel::Trace => trace::render(buf, area, model, view),
+        Panel::Shell => shell::render(buf, area, model, view),
+        Panel::Writes => framed(title_with_group_name(&writes::title(model), model), writes::render),
+        Panel::Reads => framed(title_with_group_name(&reads::title(model), model), reads::render),
+        Panel::Compared => framed(comparison::title(model), comparison::render),
+        Panel::Timeline => framed(title_with_group_name(panel.title(), model), timeline::render),
+        Panel::Lag => framed(title_with_group_name(graphs::lag_title(view), model), graphs::draw_lag),
+        Panel::Latency => framed(title_with_group_name(panel.title(), model), graphs::draw_latency),
+        Panel::Throughput => framed(title_with_group_name(panel.title(), model), graphs::draw_throughput),
+        Panel::Slots => framed(title_with_group_name(panel.title(), model), slots::render),
+        Panel::Journal => framed(panel.title().to_owned(), journal::render),
+    }
+
+    if !pane.deck.is_empty() {
+        pane.draw_tabs(buf, view);
+    }
+}
+
+/// "Writes · 8 clients" is "Writes of a · 8 clients" in a lab of several groups.
+fn title_with_group_name(title: &str, model: Model) -> String {
+    let Some(group) = &model.group_name else {
+        return title.to_owned();
+    };
+    let (subject, rest) = title.split_at(title.find(" · ").unwrap_or(title.len()));
+    format!("{subject} of {group}{rest}")
+}

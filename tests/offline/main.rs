@@ -1,0 +1,10 @@
+//! Tests of the program that need no server: grading, pages, released names and refusals.
+//! `cargo test --test offline NAME`.
+
+#[path = "../support/model.rs"]
+mod support;
+
+mod grading;
+mod page;
+mod released;
+mod setup_cases;

@@ -1,0 +1,378 @@
+//! Released names, lesson fragments and recordings keep working. `tests/released/COMMIT` lists the names of a released
+//! commit, one on each line. When a name changes, the old one becomes an alias.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+use std::process::Command as Program;
+
+use clap::CommandFactory as _;
+use replab::app::Reply;
+use replab::cli::Cli;
+use replab_exam::{ExamReport, TrialReport};
+use replab_model::commands::Command;
+use replab_model::lessons::condition::Condition;
+use replab_model::work::exam::Trial;
+use replab_recording::RecordingIndex;
+use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
+use replab_report::{Report, SideReport};
+use replab_ui::notes::Notes;
+use serde_json::{Value, json};
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// Asserts that every released name of this kind still exists.
+fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
+    for commit in ["516ff45", "07995cf", "c484044b", "015e2af0"] {
+        let released = fs::read_to_string(format!("{ROOT}/tests/released/{commit}/{kind}.txt")).unwrap();
+        let gone: Vec<&str> = released.lines().filter(|line| !exists(line)).collect();
+        assert!(
+            released.lines().count() > 20 && gone.is_empty(),
+            "{kind} of {commit} that are gone: {gone:#?}"
+        );
+    }
+}
+
+#[test]
+fn lessons_have_their_names() {
+    assert_kept("lessons", |name| replab_scenario::load(name).is_ok());
+}
+
+#[test]
+fn a_released_copy_for_students_needs_no_consent_until_it_is_edited() {
+    let copy = include_str!("../released/015e2af0/58-student-copy.toml");
+    replab_scenario::parse("copy", copy).unwrap();
+    let edited = copy.replace("GRANT SELECT", "GRANT ALL");
+    assert!(
+        replab_scenario::parse("copy", &edited)
+            .unwrap_err()
+            .to_string()
+            .contains("--allow-shell")
+    );
+}
+
+#[test]
+fn commands_are_read() {
+    assert_kept("commands", |text| text.parse::<Command>().is_ok());
+}
+
+#[test]
+fn conditions_are_read() {
+    assert_kept("conditions", |text| text.parse::<Condition>().is_ok());
+}
+
+/// Whether the command line knows `up`, `up --standbys`, `-q` or `--runtime=docker`.
+fn is_known(line: &str) -> bool {
+    let mut command = Cli::command();
+    for word in line.split(' ') {
+        if word.starts_with('-') {
+            let (flag, value) = word
+                .split_once('=')
+                .map_or((word, None), |(flag, value)| (flag, Some(value)));
+            let is_it = |arg: &&clap::Arg| match flag.strip_prefix("--") {
+                Some(long) => arg.get_long() == Some(long) || arg.get_all_aliases().unwrap_or_default().contains(&long),
+                None => arg.get_short() == flag.chars().nth(1),
+            };
+            let arg = command.get_arguments().find(is_it);
+            return arg.is_some_and(|arg| {
+                value.is_none_or(|value| {
+                    arg.get_possible_values()
+                        .iter()
+                        .any(|known| known.matches(value, false))
+                })
+            });
+        }
+
+        let Some(verb) = command.find_subcommand(word).cloned() else {
+            return false;
+        };
+        command = verb;
+    }
+    true
+}
+
+#[test]
+fn the_command_line_knows_its_words() {
+    assert_kept("flags", is_known);
+    assert!(!is_known("up --banana") && !is_known("banana") && !is_known("--runtime=banana"));
+}
+
+/// The fields of a schema, those of tables after their table's name.
+fn fields(schema: &Value, before: &str, found: &mut BTreeSet<String>) {
+    for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+        found.insert(format!("{before}{name}"));
+        for table in [field, &field["items"]] {
+            fields(table, &format!("{before}{name}."), found);
+        }
+    }
+}
+
+#[test]
+fn lesson_files_have_their_fields() {
+    let mut today = BTreeSet::new();
+    fields(&replab_scenario::lesson_json_schema(), "", &mut today);
+    assert_kept("fields", |field| today.contains(field));
+}
+
+/// Some objects have a key for each client. Which clients occur is data, and differs between recordings.
+fn without_client_id(field: &str) -> &str {
+    field
+        .rsplit_once('.')
+        .filter(|(_, key)| key.parse::<u32>().is_ok())
+        .map_or(field, |(parent, _)| &field[..=parent.len()])
+}
+
+/// The fields of a value, those of objects in it after their own name.
+fn names(value: &Value, before: &str, found: &mut BTreeSet<String>) {
+    for one in value.as_array().into_iter().flatten() {
+        names(one, before, found);
+    }
+    for (name, field) in value.as_object().into_iter().flatten() {
+        found.insert(without_client_id(&format!("{before}.{name}")).to_owned());
+        names(field, &format!("{before}.{name}"), found);
+    }
+}
+
+/// The report of a lesson, from its recording.
+fn report(lesson: &str) -> Value {
+    let recording_bytes = fs::read(format!("{ROOT}/tests/recordings/{lesson}.replab")).unwrap();
+    json!(Report::from_lab(&RecordingIndex::load(&recording_bytes).unwrap().1))
+}
+
+/// What the program prints as JSON, without an engine and on a new machine.
+fn printed(words: &[&str], home: &Path) -> Value {
+    let mut program = Program::new(env!("CARGO_BIN_EXE_replab"));
+    program.args(words).arg("--json").env("DOCKER_HOST", "unix:///nowhere");
+    let out = program
+        .env("XDG_STATE_HOME", home)
+        .env("XDG_CACHE_HOME", home)
+        .output()
+        .unwrap();
+    serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{words:?}: {e}: {out:?}"))
+}
+
+#[test]
+fn json_has_its_fields() {
+    let actions = vec![ActionReport::default()];
+    let round = RoundReport {
+        actions: actions.clone(),
+        repairs: actions,
+        ..RoundReport::default()
+    };
+
+    let chaos = ChaosReport {
+        rounds: vec![round],
+        ..ChaosReport::default()
+    };
+    let side = SideReport {
+        node: "p".into(),
+        only: BTreeMap::new(),
+        lost_if_it_loses: 0,
+    };
+    let home = tempfile::tempdir().unwrap();
+    let mistakes = format!("{ROOT}/tests/diagnostics/steps.toml");
+    let mut today = BTreeSet::new();
+
+    for (name, value) in [
+        ("report", report("23-split-brain")),
+        ("report", report("31-one-database-per-region")),
+        ("report", report("32-chatty-protocols")),
+        ("report", report("36-what-the-archive-lacks")),
+        (
+            "exam",
+            json!(ExamReport {
+                trials: vec![TrialReport::skipped(Trial::Crash, String::new())],
+                ..ExamReport::default()
+            }),
+        ),
+        ("report", json!({ "chaos": chaos, "sides": [side] })),
+        ("do", json!(Reply::default())),
+        ("notes", json!(Notes::default())),
+        ("doctor", printed(&["doctor"], home.path())),
+        ("list", printed(&["list"], home.path())),
+        ("list-recordings", printed(&["list", "--recordings"], home.path())),
+        ("check", printed(&["check", &mistakes], home.path())),
+    ] {
+        names(&value, name, &mut today);
+    }
+
+    assert_kept("json", |field| today.contains(without_client_id(field)));
+}
+
+/// Lessons match parts of messages. Today's lessons and cases, which are played on real servers, must still match each
+/// released part. Parts of the server log aren't listed: PostgreSQL writes those.
+#[test]
+fn released_text_fragments_are_still_played() {
+    let files = ["scenarios", "tests/cases"]
+        .into_iter()
+        .flat_map(|dir| fs::read_dir(format!("{ROOT}/{dir}")).unwrap());
+    let played: String = files
+        .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
+        .collect();
+    let fragments = fs::read_to_string(format!("{ROOT}/tests/released/fragments.txt")).unwrap();
+    let missing: Vec<&str> = fragments
+        .lines()
+        .filter(|fragment| !played.contains(fragment))
+        .collect();
+    assert!(fragments.lines().count() > 10 && missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
+fn lessons_with_released_field_names_parse_identically() {
+    let mut renamed = BTreeSet::new();
+    for (name, text) in replab_scenario::SHIPPED {
+        let mut released = (*text).to_owned();
+        for (alias, standard) in replab_scenario::fields::ALIASES {
+            if text.contains(&format!("\n{standard} = ")) {
+                renamed.insert(alias);
+            }
+            released = released.replace(&format!("\n{standard} = "), &format!("\n{alias} = "));
+        }
+
+        if released != *text {
+            let parse = |text| {
+                replab_scenario::parse_with(
+                    name,
+                    text,
+                    replab_scenario::Edition::default(),
+                    replab_scenario::Consent::Given,
+                )
+            };
+            let [old, new] = [released.as_str(), text].map(|text| parse(text).unwrap());
+            assert!(
+                old.script.steps == new.script.steps && old.topology == new.topology,
+                "{name}"
+            );
+        }
+    }
+
+    assert_eq!(renamed.len(), replab_scenario::fields::ALIASES.len(), "{renamed:?}");
+}
+
+#[test]
+fn a_field_next_to_its_alias_is_an_error() {
+    let lesson = "title = 't'\nsummary = 's'\n[[step]]\nobserve = 'New'\n";
+    assert!(replab_scenario::parse("one", lesson).is_ok());
+    assert!(replab_scenario::parse("both", &format!("{lesson}look = 'Old'\n")).is_err());
+}
+
+#[test]
+fn recordings_keep_the_released_spelling() {
+    let command: Command = "conflict-policy last-writer".parse().unwrap();
+    assert_eq!("settle last-writer".parse(), Ok(command.clone()));
+    assert_eq!(
+        (command.to_string().as_str(), json!(command)),
+        ("conflict-policy last-writer", json!("settle last-writer"))
+    );
+    let condition: Condition = "rejoin_method(p) = rewound".parse().unwrap();
+    assert_eq!(json!(condition), json!("came_back(p) = rewound"));
+    assert_eq!("strays=0".parse::<Condition>(), "unexpected_rows=0".parse());
+}
+
+/// Fields whose values are sentences, which may be reworded, and the version of the program.
+const PROSE: [&str; 11] = [
+    "losses",
+    "detail",
+    "cause",
+    "findings",
+    "what",
+    "description",
+    "why",
+    "warnings",
+    "outdated",
+    "told",
+    "replab",
+];
+
+/// The values of a JSON document by path, without its prose.
+fn values(value: &Value, path: &str, found: &mut BTreeMap<String, Value>) {
+    match value {
+        Value::Array(items) if !items.is_empty() => {
+            for (index, item) in items.iter().enumerate() {
+                values(item, &format!("{path}/{index}"), found);
+            }
+        }
+        Value::Object(fields) => {
+            for (name, field) in fields.iter().filter(|(name, _)| !PROSE.contains(&name.as_str())) {
+                values(field, &format!("{path}/{name}"), found);
+            }
+        }
+        _ => drop(found.insert(path.to_owned(), value.clone())),
+    }
+}
+
+/// Asserts that `today` has every value of a file that a release wrote.
+fn assert_same_values(released_file: &str, today: &Value) {
+    let released: Value = serde_json::from_slice(&fs::read(released_file).unwrap()).unwrap();
+    let mut expected = BTreeMap::new();
+    values(&released, "", &mut expected);
+    let changed = expected
+        .iter()
+        .filter(|(path, value)| today.pointer(path) != Some(value));
+    let changed: Vec<String> = changed
+        .map(|(path, value)| format!("{path}: {value}, now {:?}", today.pointer(path)))
+        .collect();
+    assert!(
+        expected.len() > 10 && changed.is_empty(),
+        "{released_file}: {changed:#?}"
+    );
+}
+
+/// Each recording in `tests/recordings/format-2` lies next to the report that its release wrote for it.
+#[test]
+fn released_recordings_give_the_same_values() {
+    for name in [
+        "by-hand",
+        "lesson-08",
+        "lesson-24",
+        "lesson-28",
+        "lesson-08-learner",
+        "sandbox-expire-failover",
+        "sandbox-trace-watch-archive-shell-failover",
+    ] {
+        assert_same_values(
+            &format!("{ROOT}/tests/recordings/format-2/{name}.json"),
+            &report(&format!("format-2/{name}")),
+        );
+    }
+}
+
+/// What the program prints as JSON in the folder with the homework of 015e2af0.
+fn printed_for_homework(words: &str) -> Value {
+    let folder = format!("{ROOT}/tests/released/015e2af0/homework");
+    let mut program = Program::new(env!("CARGO_BIN_EXE_replab"));
+    program
+        .args(words.split(' '))
+        .arg("--json")
+        .env("XDG_STATE_HOME", format!("{folder}/state"));
+    let out = program
+        .env("DOCKER_HOST", "unix:///nowhere")
+        .current_dir(folder)
+        .output()
+        .unwrap();
+    serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{words}: {e}: {out:?}"))
+}
+
+#[test]
+fn a_released_hand_in_gets_the_same_grades() {
+    let grades = printed_for_homework("grade zoe.replab --lesson course/01-grades.toml");
+    assert_same_values(&format!("{ROOT}/tests/released/015e2af0/homework/grade.json"), &grades);
+    for lesson in ["01-grades-students.toml", "corrected-wording.toml"] {
+        let grades = printed_for_homework(&format!("grade zoe.replab --lesson {lesson}"));
+        assert_eq!(
+            (&grades["students"][0]["points"], &grades["max_points"]),
+            (&json!(5), &json!(7)),
+            "{lesson}"
+        );
+    }
+}
+
+#[test]
+fn a_released_progress_file_is_read() {
+    let listed = printed_for_homework("list --course course");
+    let progress = &listed[0]["progress"];
+    assert!(
+        progress["done"].is_string() && progress["right"] == 2 && progress["questions"] == 3,
+        "{listed}"
+    );
+}

@@ -1,0 +1,268 @@
+//! The generated tests of the extended suite. Their programs inherit the test's output, which is shown on failure.
+
+use std::fs::{self, File};
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::process::Command;
+
+use replab_pg::versions::major_of;
+use replab_report::Report;
+use replab_scenario::SHIPPED;
+
+use super::{ROOT, is_blessing, results};
+use crate::matrix::cell::{self, RECOVERY_LIMIT_MS, backend_name};
+use crate::matrix::faults::{self, FAULTS, MODES, Mode};
+use crate::matrix::page;
+use crate::runner::Test;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::{engines, lessons, skip};
+
+/// The test that lints the program for macOS.
+pub const MACOS_LINTS: &str = "macos/clippy";
+
+const DOCKER: Backend = Backend::Docker(18);
+/// Lessons are played on these too, but exercises aren't.
+const OTHER_VERSIONS: [Backend; 2] = [Backend::Docker(17), Backend::Docker(19)];
+/// The first digits of the exercises' numbers.
+const EXERCISES: [char; 3] = ['4', '5', '6'];
+const SEEDS: RangeInclusive<u32> = 1..=3;
+/// Chaos rounds per oracle run.
+const ORACLE_ROUNDS: u32 = 6;
+
+/// Lessons that cut, slow or throttle links.
+const LINK_LESSONS: [&str; 9] = ["07", "10", "11", "21", "22", "23", "24", "26", "34"];
+const SIDECAR_ARGS: [&str; 2] = ["--relays", "sidecar"];
+
+/// Lessons played on other engines: one for each engine feature that a lab needs.
+const OTHER_ENGINES: [(&str, &[&str]); 7] = [
+    ("docker-28", &["01", "07", "22", "24"]),
+    ("docker-28-containerd", &["22", "24"]),
+    ("docker-28-ssh", &["07", "24", "59"]),
+    ("docker-28-tls", &["07"]),
+    ("podman-5", &["07", "20", "22", "24", "27"]),
+    ("podman-5-rootless", &["07", "22", "24", "27"]),
+    ("podman-4", &["07", "22"]),
+];
+
+pub fn all() -> Vec<Test> {
+    let mut tests = vec![Test {
+        name: MACOS_LINTS.to_owned(),
+        is_ignored: true,
+        run: Box::new(lint_for_macos),
+    }];
+    tests.extend(matrix_tests());
+    tests.extend(seeded_tests());
+
+    for (lesson, _) in SHIPPED {
+        tests.extend(lesson_tests(lesson));
+    }
+
+    for lesson in LINK_LESSONS.map(lesson_with_number) {
+        tests.push(test_on(DOCKER, format!("relays/{lesson}"), move |env| {
+            assert_succeeds(env.replab(&["play", lesson, "--headless"]).args(SIDECAR_ARGS));
+        }));
+    }
+
+    for (engine, numbers) in OTHER_ENGINES {
+        for number in numbers {
+            let lesson = lesson_with_number(number);
+            let name = format!("engine/{engine}/{lesson}");
+            tests.push(test_on(DOCKER, name, move |env| play_on_engine(env, engine, lesson)));
+        }
+    }
+    tests
+}
+
+/// An ignored test that is skipped if the backend isn't available.
+fn test_on(backend: Backend, name: String, body: impl Fn(&TestEnv) + Send + 'static) -> Test {
+    let run = move || {
+        if let Some(env) = TestEnv::on(backend) {
+            body(&env);
+        }
+    };
+    Test {
+        name,
+        is_ignored: true,
+        run: Box::new(run),
+    }
+}
+
+fn lesson_with_number(number: &str) -> &'static str {
+    let mut names = SHIPPED.iter().map(|(name, _)| *name);
+    names.find(|name| name.starts_with(number)).expect("a shipped lesson")
+}
+
+fn matrix_tests() -> Vec<Test> {
+    let mut tests = Vec::new();
+    for backend in page::BACKENDS {
+        for fault in FAULTS {
+            if MODES.iter().any(|mode| page::exists(backend, fault, mode)) {
+                let key = fault.key;
+                let name = format!("matrix/{}/{key}", backend_name(backend));
+                tests.push(test_on(backend, name, move |_| play_in_all_modes(backend, key)));
+            }
+        }
+    }
+    tests
+}
+
+fn seeded_tests() -> Vec<Test> {
+    let mut tests = Vec::new();
+    for seed in SEEDS {
+        for backend in [Backend::Process, DOCKER] {
+            let name = format!("chaos/{}/{seed:02}", backend_name(backend));
+            tests.push(test_on(backend, name, move |env| run_chaos(env, seed, &[])));
+
+            let name = format!("oracle/{}/{seed:02}", backend_name(backend));
+            tests.push(test_on(backend, name, move |_| run_oracle(backend, seed)));
+        }
+
+        let name = format!("masters/docker-18/{seed:02}");
+        tests.push(test_on(DOCKER, name, move |env| {
+            run_chaos(env, seed, &["--masters", "2"]);
+        }));
+
+        let name = format!("relays/chaos/{seed:02}");
+        tests.push(test_on(DOCKER, name, move |env| run_chaos(env, seed, &SIDECAR_ARGS)));
+    }
+    tests
+}
+
+fn lesson_tests(lesson: &'static str) -> Vec<Test> {
+    // An invalid lesson fails its own test, and doesn't keep the runner from listing the others.
+    let Ok(scenario) = replab_scenario::load(lesson) else {
+        return vec![lesson_test(DOCKER, lesson, 1)];
+    };
+
+    let mut backends = vec![DOCKER];
+    if lessons::runs_as_processes(lesson) {
+        backends.insert(0, Backend::Process);
+    }
+    if !lesson.starts_with(EXERCISES) {
+        backends.extend(OTHER_VERSIONS);
+    }
+
+    let mut tests = Vec::new();
+    for backend in &backends {
+        tests.push(lesson_test(*backend, lesson, 1));
+    }
+
+    // Solutions differ only in their actions, which don't depend on the backend.
+    for solution in 2..=scenario.solutions {
+        tests.push(lesson_test(backends[0], lesson, solution));
+    }
+    tests
+}
+
+fn lesson_test(backend: Backend, lesson: &'static str, solution: u32) -> Test {
+    let mut name = format!("lesson/{}/{lesson}", backend_name(backend));
+    if solution > 1 {
+        name.push_str(&format!("/{solution}"));
+    }
+    test_on(backend, name, move |env| play_lesson(env, lesson, solution))
+}
+
+fn play_lesson(env: &TestEnv, lesson: &str, solution: u32) {
+    let report = env.path().join("report.json");
+    let recording = env.path().join("recording.replab");
+    let mut replab = env.replab(&["play", lesson, "--headless", "--solution", &solution.to_string()]);
+    replab.arg("--report").arg(&report);
+    replab.arg("--record").arg(&recording);
+    assert_succeeds(&mut replab);
+
+    let report = read_sound_report(&report, env.backend);
+    lessons::replays_to(&recording, &report);
+
+    if is_blessing() && solution == 1 && env.backend == DOCKER {
+        // tests/model/recorded.rs replays it.
+        let kept = Path::new(ROOT).join(format!("tests/recordings/{lesson}.replab"));
+        fs::copy(&recording, kept).unwrap();
+    }
+}
+
+fn play_on_engine(env: &TestEnv, engine: &str, lesson: &str) {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let report = dir.path().join("report.json");
+    let log_path = dir.path().join("log");
+    let log = File::create(&log_path).unwrap();
+
+    let mut replab = engines::on_engine(engine, env, r#"exec "$0" "$@""#, &["play", lesson, "--headless"]);
+    replab.arg("--report").arg(&report).args(env.backend.args());
+    replab.stdout(log.try_clone().unwrap()).stderr(log);
+
+    let _turn = engines::lock();
+    let status = replab.status().unwrap();
+    let output = fs::read_to_string(log_path).unwrap();
+    print!("{output}");
+    if let Some(why) = engines::skip_reason(status, &output) {
+        engines::skip(&why);
+        return;
+    }
+
+    assert!(status.success(), "{status}");
+    read_sound_report(&report, env.backend);
+}
+
+/// Reads a lesson's report, and asserts that the lesson passed on the backend's version of PostgreSQL.
+fn read_sound_report(file: &Path, backend: Backend) -> Report {
+    let report: Report = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+    let expectations = &report.expectations;
+    assert!(expectations.failed == 0 && expectations.passed > 0, "{expectations:?}");
+    assert_eq!(report.verdict.as_str(), "sound");
+    if let Backend::Docker(major) = backend {
+        assert_eq!(major_of(&report.postgres), Some(major), "{}", report.postgres);
+    }
+    report
+}
+
+fn play_in_all_modes(backend: Backend, fault: &'static str) {
+    let has_cell = |mode: &&Mode| faults::fault(fault, mode).is_some_and(|fault| page::exists(backend, fault, mode));
+    let mut slow = Vec::new();
+    for mode in MODES.iter().filter(has_cell) {
+        println!("mode {}", mode.name);
+        let cell = on_two_threads(cell::play(backend, fault, mode.name)).expect("the backend is available");
+        results::save_cell(&cell);
+        if cell.recovery_ms > RECOVERY_LIMIT_MS {
+            slow.push(format!("{}: recovered only after {} ms", mode.name, cell.recovery_ms));
+        }
+    }
+    assert!(slow.is_empty(), "{}", slow.join("\n"));
+}
+
+fn run_chaos(env: &TestEnv, seed: u32, more_args: &[&str]) {
+    let mut replab = env.replab(&["chaos", "--seed", &seed.to_string(), "--for", "1m"]);
+    // Chaos that fails leaves its scenario in the current directory.
+    replab.args(more_args).current_dir(results::kept_dir());
+    assert_succeeds(&mut replab);
+}
+
+fn run_oracle(backend: Backend, seed: u32) {
+    let played = crate::oracle::play::play(backend, seed.into(), ORACLE_ROUNDS);
+    let tally = on_two_threads(played).expect("the backend is available");
+    assert!(tally.findings.is_empty(), "{}", tally.findings.join("\n"));
+}
+
+fn lint_for_macos() {
+    let has_client = Command::new("micromamba").arg("--version").output().is_ok();
+    if skip::require(has_client, "needs micromamba") {
+        let script = Path::new(ROOT).join(".ci/macos-lints");
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("macos");
+        assert_succeeds(Command::new(script).arg(dir));
+    }
+}
+
+#[track_caller]
+fn assert_succeeds(command: &mut Command) {
+    let status = command.status().unwrap();
+    assert!(status.success(), "{command:?}: {status}");
+}
+
+/// Runs a future to its end, with two worker threads for the labs that it starts.
+fn on_two_threads<T>(future: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime.block_on(future)
+}
