@@ -1,0 +1,25 @@
+# Runs the whole extended suite (docs/testing.md).
+name: extended
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  shard:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4, 5, 6, 7, 8]
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - uses: ./.github/actions/setup
+      - run: bash .ci/as-root cargo test --locked --test postgres -- --extended --shard ${{ matrix.shard }}/8
+      - if: failure()
+        uses: actions/upload-artifact@v7.0.0
+        with:
+          name: failures-${{ matrix.shard }}
+          path: target/tmp/extended
