@@ -87,22 +87,15 @@ impl Audit<'_> {
             .unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
     }
 
-    /// Tries each password: a standby's control connection may have logged in before the standby replayed the lab's
-    /// own.
     async fn connect(&self) -> Result<PgConnection, ControlError> {
         let address = self.server.address();
-        let mut refused = ControlError::Malformed("no password to log in with".to_owned());
-        for password in &self.server.passwords() {
-            let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), self.database, "replab exam").await;
-            match client.map_err(|why| ControlError::from_connect_error(address, why)) {
-                Ok(client) => {
-                    client.batch_execute(sql::SESSION).await?;
-                    return Ok(client);
-                }
-                Err(error) if error.is_wrong_password() => refused = error,
-                Err(error) => return Err(error),
-            }
-        }
-        Err(refused)
+        let log_in = |password| async move {
+            PgConnection::open(address, (sql::CONTROL_ROLE, &password), self.database, "replab exam")
+                .await
+                .map_err(|why| ControlError::from_connect_error(address, why))
+        };
+        let client = self.server.try_passwords(log_in).await?;
+        client.batch_execute(sql::SESSION).await?;
+        Ok(client)
     }
 }

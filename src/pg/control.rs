@@ -164,10 +164,18 @@ impl Control {
         }
     }
 
-    /// A new session, with the first password that works. The first is tried again at the end: a standby may have
-    /// replayed the change of password.
     async fn connect(&self, limit: Duration) -> Result<ControlSession, ControlError> {
         let address = self.address();
+        self.try_passwords(|password| async move { ControlSession::connect(address, &password, limit).await })
+            .await
+    }
+
+    /// Logs in with the first password that works. A standby may replay the change of password at any moment: the one
+    /// that worked last may be refused now, and the first is tried again at the end.
+    pub(super) async fn try_passwords<T, F>(&self, log_in: impl Fn(Secret) -> F) -> Result<T, ControlError>
+    where
+        F: Future<Output = Result<T, ControlError>>,
+    {
         let mut passwords = self.passwords();
         if passwords.len() > 1 {
             passwords.push(passwords[0].clone());
@@ -175,7 +183,7 @@ impl Control {
 
         let mut refused = ControlError::Malformed("no password to log in with".to_owned());
         for password in passwords {
-            match ControlSession::connect(address, &password, limit).await {
+            match log_in(password.clone()).await {
                 Ok(session) => {
                     self.prefer_password(&password);
                     return Ok(session);

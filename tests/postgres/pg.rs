@@ -104,6 +104,19 @@ async fn passwords_are_replaced_and_never_logged() {
     }
 }
 
+/// A standby's control connection may have logged in before the standby replayed the lab's password.
+#[lab_test]
+async fn unlogged_tables_are_listed_after_the_password_has_changed() {
+    let Some(lab) = Lab::new() else { return };
+    let p = lab.primary("p", &[]).await;
+    p.psql("CREATE UNLOGGED TABLE public.basket (id int)");
+    let control = replab_pg::Control::new(p.address, vec![lab.passwords.control.clone(), lab.key.secret.clone()]);
+
+    let change = format!("ALTER ROLE CURRENT_USER PASSWORD '{}'", lab.key.secret.reveal());
+    control.execute(&change).await.unwrap();
+    assert_eq!(control.unlogged_tables().await.unwrap(), ["basket"]);
+}
+
 #[lab_test]
 async fn promote_pause_and_settings() {
     let Some(lab) = Lab::new() else { return };

@@ -150,14 +150,10 @@ impl Control {
     /// (database shop)".
     pub async fn unlogged_tables(&self) -> Result<Vec<String>, ControlError> {
         let mut tables = self.query_column(sql::UNLOGGED_TABLES).await?;
-        // The password that has just worked comes first.
-        let Some(password) = self.passwords().into_iter().next() else {
-            return Ok(tables);
-        };
-
-        for database in self.query_column(sql::OTHER_DATABASES).await? {
+        for database in &self.query_column(sql::OTHER_DATABASES).await? {
+            let log_in = |password| async move { ControlSession::log_in(self.address(), &password, database).await };
             let read = async {
-                let session = ControlSession::log_in(self.address(), &password, &database).await?;
+                let session = self.try_passwords(log_in).await?;
                 session.query_first_column(sql::UNLOGGED_TABLES).await
             };
             let found = with_timeout(self.deadline, read).await?;

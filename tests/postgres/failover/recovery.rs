@@ -100,7 +100,12 @@ async fn delayed_standby_survives_handovers(mut harness: Harness) {
     harness.psql("s2", "INSERT INTO basket VALUES (1)").await;
     harness.command("switchover s1").await;
     assert_eq!(harness.psql("s1", "SELECT count(*) FROM basket").await, "0");
-    assert_eq!(last_handover(harness.model()).unlogged_tables[0], "basket");
+    assert_eq!(
+        last_handover(harness.model()).unlogged_tables,
+        ["basket", "cache (database postgres)"],
+        "{}",
+        harness.journal()
+    );
     assert_eq!(lost(&mut harness).await, 0);
     harness.close().await;
 }
