@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -168,6 +169,12 @@ fn set_packet_dropping(socket: &SockRef<'_>, drops: bool) {
 #[cfg(not(target_os = "linux"))]
 fn set_packet_dropping(_: &SockRef<'_>, _: bool) {}
 
+/// Whether bytes have arrived that the tap hasn't read. The kernel has acknowledged them, if they came before the cut.
+fn has_unread_bytes(stream: &TcpStream) -> bool {
+    let peeked = SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
+    peeked.is_ok_and(|count| count > 0)
+}
+
 struct TapConnection {
     taps: Arc<Taps>,
     number: u64,
@@ -228,7 +235,7 @@ impl TapConnection {
         while missed < 3 {
             let socket = self.taps.application_socket(client_stream);
             missed = if socket.is_some() { 0 } else { missed + 1 };
-            if socket.is_some_and(|socket| socket.unacknowledged > 0) {
+            if socket.is_some_and(|socket| socket.unacknowledged > 0 || has_unread_bytes(client_stream)) {
                 self.record(vec![WireEvent::RequestSent]);
             }
             tokio::time::sleep(SOCKET_POLL_INTERVAL).await;
@@ -352,5 +359,56 @@ impl TapConnection {
 
         self.record(events);
         triggered
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::Write as _;
+
+    use replab_exam::evidence::Takeover;
+    use replab_model::work::exam::Trial;
+
+    use super::*;
+
+    async fn wait_for_evidence(taps: &Taps, what: &str, holds: impl Fn(&Evidence) -> bool) {
+        let began = Instant::now();
+        while !holds(&taps.evidence()) {
+            assert!(
+                began.elapsed() < Duration::from_secs(20),
+                "timed out waiting for {what}"
+            );
+            tokio::task::yield_now().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn request_that_arrived_just_before_a_cut_hangs() {
+        let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
+        let old: NodeName = "p".parse().unwrap();
+        let new: NodeName = "s1".parse().unwrap();
+        let server = std::net::TcpListener::bind(any_port).unwrap();
+        let taps = Arc::new(Taps::default());
+        taps.network.send_modify(|network| {
+            network.routes.insert(PRIMARY.to_owned(), old.clone());
+            network.nodes.insert(old.clone(), server.local_addr().unwrap());
+        });
+        let (address, _tap) = taps.open_tap(PRIMARY, any_port).unwrap();
+        let mut application = TcpStream::connect(address).await.unwrap().into_std().unwrap();
+        wait_for_evidence(&taps, "the connection", |evidence| evidence.opened == 1).await;
+
+        // The tap shares this thread, so it can't read in between.
+        application.write_all(b"Q").unwrap();
+        taps.network.send_modify(|network| network.cut = Some(old.clone()));
+
+        let much_later = 60_000;
+        taps.evidence().start_fault(0, &old, 1_000);
+        taps.evidence()
+            .record_cluster_writable(much_later, &new, Takeover::Standby);
+        wait_for_evidence(&taps, "a hanging connection", |evidence| {
+            let report = evidence.verdict(Trial::Cut, much_later, 1_000, Some("has ended"));
+            report.is_some_and(|report| report.metrics.hanging_connections == 1)
+        })
+        .await;
     }
 }
