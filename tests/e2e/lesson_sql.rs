@@ -30,11 +30,14 @@ fn a_session_that_was_seen_to_close_opens_again() {
 
     let in_session = |sql: &str, more: &str| format!("[[step]]\nsql = \"{sql}\"\non = 'p'\nsession = 'a'\n{more}\n");
     let expire = in_session("SET idle_session_timeout = '100ms'", "");
+    // The session ends before the lab has reported the statement's result.
+    let expire_at_once = in_session("SET idle_session_timeout = '1ms'", "");
     let seen = "[[step]]\nwait = 'session(a) = closed'\nwithin = '20s'\n";
     let unseen = "[[step]]\nsql = \"SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SET idle%'\"\non = 'p'\nvalue = 0\nwithin = '20s'\n";
     let works = in_session("SELECT 1", "value = 1");
     let steps = [
         [&expire, seen, "", &works],
+        [&expire_at_once, seen, "", &works],
         [&expire, seen, &in_session("SELECT 1", "error = '57P05'"), &works],
         [&expire, unseen, &in_session("SELECT 1", "may_fail = true"), &works],
     ];

@@ -53,7 +53,7 @@ pub async fn run_console_sql(op: &Operation, sql: &Sql, opens_session: bool, rig
         SqlRights::Learner => Privileges::Learner(&lab.passwords.lesson),
     };
 
-    let result = match session {
+    let mut result = match session {
         None => {
             let limits = QueryLimits::default();
             let answer = lab
@@ -66,7 +66,17 @@ pub async fn run_console_sql(op: &Operation, sql: &Sql, opens_session: bool, rig
     };
 
     lab.sample_node(node).await;
+
+    // The session may have ended meanwhile. The model ignores that while it waits for a statement's result.
+    if session.as_ref().is_some_and(|session| has_ended(lab, session)) {
+        result.session_state = SessionState::Closed;
+    }
     Ok(OpOutput::Sql(result))
+}
+
+fn has_ended(lab: &Context, session: &NodeName) -> bool {
+    let consoles = lock_ignoring_poison(&lab.consoles);
+    consoles.open.get(session).is_some_and(mpsc::Sender::is_closed)
 }
 
 /// The result, or an error if the server has neither finished nor refused the statement. A lesson doesn't repeat a
