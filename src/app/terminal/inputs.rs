@@ -13,7 +13,7 @@ use std::time::Duration;
 use crossterm::event::{Event, EventStream, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use futures_util::{Stream, StreamExt};
 use replab_model::lock_ignoring_poison;
-use tokio::runtime::Handle;
+use tokio::runtime;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -50,18 +50,17 @@ pub struct InputReader {
 }
 
 impl InputReader {
-    /// Starts reading; resize events are seen from now on. Must be called inside a tokio runtime.
+    /// Starts reading; resize events are seen from now on.
     pub fn start() -> Self {
         // Forget that an earlier terminal was gone: there may be another one now.
         lock_ignoring_poison(&UNREAD.typed).retain(io::Result::is_ok);
         let stop = CancellationToken::new();
-        let runtime = Handle::current();
         let cancel = stop.clone();
         let (ready, is_ready) = std::sync::mpsc::channel();
         thread::spawn(move || {
             let events = EventStream::new();
             let _ = ready.send(());
-            runtime.block_on(read_events_into_queue(events, &UNREAD, &cancel));
+            read_on_this_thread(events, &UNREAD, &cancel);
         });
         let _ = is_ready.recv_timeout(READY_TIMEOUT);
         Self {
@@ -97,6 +96,18 @@ impl InputQueue {
             }
             self.notify.notified().await;
         }
+    }
+}
+
+/// Uses timers of its own. The lab's don't fire while the lab is busy, so that typed keys would count as pasted.
+fn read_on_this_thread(
+    events: impl Stream<Item = io::Result<Event>> + Unpin,
+    queue: &InputQueue,
+    cancel: &CancellationToken,
+) {
+    match runtime::Builder::new_current_thread().enable_time().build() {
+        Ok(runtime) => runtime.block_on(read_events_into_queue(events, queue, cancel)),
+        Err(error) => queue.push([Err(error)]),
     }
 }
 
