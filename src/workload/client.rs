@@ -184,6 +184,10 @@ impl WriterClient {
             if self.assignment.has_changed().unwrap_or(true) {
                 plan = self.assignment.borrow_and_update().plan.clone();
                 self.apply_plan(session, &plan).await?;
+                // The clients may have been paused meanwhile.
+                if self.assignment.has_changed().unwrap_or(false) {
+                    continue;
+                }
             }
 
             let permit = self
