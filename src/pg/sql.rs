@@ -121,10 +121,12 @@ pub fn set_message_language(language: &str) -> String {
 /// `search_path` has nothing that a lesson's SQL can make: this role must call PostgreSQL's own functions. No `jit`, no
 /// parallel workers: the statements are small, and compiling them would cost more than running them. These aren't
 /// startup options, which would appear where [`DEFAULT_SYNCHRONOUS_COMMIT`] looks for the server's own.
+/// `transaction_timeout` exists from version 17 on.
 pub(super) const SESSION: &str = "\
 SET synchronous_commit = local; SET statement_timeout = '60s'; SET lock_timeout = '5s'; \
 SET idle_in_transaction_session_timeout = '60s'; SET search_path = pg_catalog, pg_temp; SET jit = off; SET max_parallel_workers_per_gather = 0; \
-SET client_min_messages = warning; SET datestyle = iso";
+SET client_min_messages = warning; SET datestyle = iso; \
+SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) IS NOT NULL";
 
 /// Everything for a [`Sample`](replab_model::nodes::sample::Sample) in one row, whatever the role. Functions that fail
 /// in the wrong role are in a CASE arm (manual, "System Administration Functions": `pg_current_wal_lsn` fails during
