@@ -208,6 +208,8 @@ async fn wait_until_recovery_stops(control: &Control) -> Result<()> {
         match control.has_row(sql::HAS_STOPPED).await {
             Ok(true) => return Ok(()),
             Ok(false) => {}
+            // A promotion in the middle of the statement: the next one sees it.
+            Err(error) if error.sqlstate() == Some("55000") => {}
             Err(error) if error.is_permanent() => return Err(error.into()),
             Err(_) => control.reset_connection().await,
         }
