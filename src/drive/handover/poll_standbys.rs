@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use replab_model::NodeName;
 use replab_model::failover::election::PollAnswer;
 use replab_model::lab::messages::OpOutput;
+use replab_pg::sql;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{ActionResult, Context, Failure, Operation};
@@ -15,6 +16,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 const STALL_THRESHOLD: Duration = Duration::from_millis(60);
 const STREAM_END_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// How long a restarted standby may replay its own WAL before it counts as missing.
+const LOCAL_REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
+const LOCAL_REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Fences the old primary, if asked to, and asks the standbys for their positions, once they have
 /// all that it sent. With `only_count_responders` it matters only which standbys answer, so they are asked at once.
@@ -36,7 +40,7 @@ pub async fn fence_and_poll_positions(
     let to_ask = if only_count_responders {
         standbys.to_vec()
     } else {
-        responders_after_streams_end(lab, standbys).await
+        responders_with_final_positions(lab, standbys).await
     };
     let answers = join_all(to_ask.iter().map(|node| query_position(lab, node))).await;
     let answers: Vec<PollAnswer> = answers.into_iter().flatten().collect();
@@ -49,9 +53,10 @@ pub async fn fence_and_poll_positions(
     Ok(OpOutput::StandbysPolled(answers))
 }
 
-/// Waits until the standbys have all that the old primary sent; returns those that answer.
-async fn responders_after_streams_end(lab: &Context, standbys: &[NodeName]) -> Vec<NodeName> {
-    let responded = join_all(standbys.iter().map(|node| wait_for_stream_end(lab, node))).await;
+/// Waits until the standbys have, and report, all that the old primary sent; returns those that answer.
+async fn responders_with_final_positions(lab: &Context, standbys: &[NodeName]) -> Vec<NodeName> {
+    let wait = |node| async move { wait_for_stream_end(lab, node).await && wait_for_local_replay(lab, node).await };
+    let responded = join_all(standbys.iter().map(wait)).await;
     standbys
         .iter()
         .zip(responded)
@@ -93,6 +98,24 @@ async fn wait_for_stream_end(lab: &Context, node: &NodeName) -> bool {
 
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Waits until a restarted standby has replayed its own WAL; false if it doesn't respond, or takes too long. Until then
+/// it reports less than it has, and could lose an election with the only copy of a guaranteed write.
+async fn wait_for_local_replay(lab: &Context, node: &NodeName) -> bool {
+    let Ok(control) = lab.control_connection(node) else {
+        return false;
+    };
+
+    let started = Instant::now();
+    while started.elapsed() < LOCAL_REPLAY_TIMEOUT {
+        match timeout(RESPONSE_TIMEOUT, control.has_row(sql::REPLAYS_LOCAL_WAL)).await {
+            Ok(Ok(true)) => sleep(LOCAL_REPLAY_POLL_INTERVAL).await,
+            Ok(Ok(false)) => return true,
+            Ok(Err(_)) | Err(_) => return false,
+        }
+    }
+    false
 }
 
 async fn query_position(lab: &Context, node: &NodeName) -> Option<PollAnswer> {

@@ -13,6 +13,7 @@ everywhere! { WriterPlan { clients: 1, rate: Rate::PerSecond(50), ..WriterPlan::
     ;
     heal_leaves_a_standby_at_its_recovery_target
     failover_keeps_wal_beyond_a_recovery_target
+    election_waits_until_a_restarted_standby_has_replayed_its_wal
     rejoin_counts_the_unreplayed_rows_of_a_delayed_standby
 }
 
@@ -146,6 +147,28 @@ async fn failover_keeps_wal_beyond_a_recovery_target(mut harness: Harness) {
 
     harness.command("failover").await;
     assert_eq!(harness.psql("s1", IN_RECOVERY).await, "f");
+    assert_eq!(lost(&mut harness).await, 0);
+    harness.close().await;
+}
+
+/// Only s1 has the last commits. After its restart it first reports much less than s2.
+async fn election_waits_until_a_restarted_standby_has_replayed_its_wal(mut harness: Harness) {
+    harness.command("replay pause s1").await;
+    harness.command("sync first 1 (s1)").await;
+    let backlog = "CREATE TABLE backlog (id int PRIMARY KEY); INSERT INTO backlog SELECT generate_series(1, 500000)";
+    harness.psql("p", backlog).await;
+    let end = harness.psql("p", "SELECT pg_current_wal_lsn()").await;
+    let has_backlog = format!("SELECT pg_last_wal_replay_lsn() >= '{end}'");
+    harness.until_psql("s2", &has_backlog, "t").await;
+
+    harness.command("cut p s2").await;
+    harness.sync_ledger().await;
+    wait_for_writes(&mut harness, 20).await;
+    for command in ["kill p", "restart s1", "failover"] {
+        harness.command(command).await;
+    }
+
+    assert_eq!(harness.model().primary, Some(name("s1")), "{}", harness.journal());
     assert_eq!(lost(&mut harness).await, 0);
     harness.close().await;
 }
