@@ -6,7 +6,7 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, EventMessage};
 use bollard::query_parameters::EventsOptionsBuilder;
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt, stream};
 use jiff::Timestamp;
 use replab_model::NodeName;
 use replab_model::nodes::sample::NodeState;
@@ -33,6 +33,9 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Actions requested from the event stream; exec and health checks would flood it. Podman says "remove" for Docker's
 /// "destroy".
 const ACTIONS: [&str; 7] = ["start", "die", "oom", "pause", "unpause", "destroy", "remove"];
+
+/// Each node with the id and the state of its container.
+type NodeStates = Vec<(NodeName, String, NodeState)>;
 
 #[derive(Debug)]
 pub(super) struct EngineWatch {
@@ -115,7 +118,7 @@ impl EngineWatch {
         let docker = self.docker.clone();
         let mut events = Box::pin(docker.events(Some(options)));
         let mut pings = Box::pin(ping_until_lost(docker.clone()));
-        let mut counts = ticker(LIST_INTERVAL);
+        let mut lists = Box::pin(list_regularly(docker.clone(), self.label.clone()));
 
         loop {
             tokio::select! {
@@ -126,19 +129,14 @@ impl EngineWatch {
                     Some(Err(err)) => return StreamFailure { why: escape_control_chars(&failure::engine_error_message(&err)), is_lost: false },
                     None => return StreamFailure { why: "the engine ended its stream of events".to_owned(), is_lost: false },
                 },
-                _ = counts.tick() => self.report_missed_exits().await,
+                Some(states) = lists.next() => self.report_missed_exits(states).await,
             }
         }
     }
 
     /// Reports containers that ended without an event. Two lists in a row must show it, because the event may just be
     /// late.
-    async fn report_missed_exits(&mut self) {
-        // The ping reports an engine that doesn't answer.
-        let Ok(Ok(states)) = timeout(PING_TIMEOUT, self.node_states()).await else {
-            return;
-        };
-
+    async fn report_missed_exits(&mut self, states: NodeStates) {
         // A supervisor gets its answers through the log, so a stream that broke must be opened again.
         for (id, follower) in &self.followers {
             if self.up.contains(id) {
@@ -225,20 +223,10 @@ impl EngineWatch {
     }
 
     /// The time on the engine's clock and the states of all nodes, after the event stream broke.
-    async fn engine_time_and_node_states(&self) -> Result<(Timestamp, Vec<(NodeName, String, NodeState)>), String> {
+    async fn engine_time_and_node_states(&self) -> Result<(Timestamp, NodeStates), String> {
         ping(&self.docker).await?;
         let started = engine_time(&self.docker).await;
-        Ok((started, self.node_states().await?))
-    }
-
-    /// The current states of all nodes. The ping before notices a lost engine faster than the list, which may take
-    /// long.
-    async fn node_states(&self) -> Result<Vec<(NodeName, String, NodeState)>, String> {
-        ping(&self.docker).await?;
-        let listed = timeout(LIST_TIMEOUT, listing::list_containers(&self.docker, &self.label)).await;
-        let listed = listed.map_err(|_| "the engine doesn't list its containers in time".to_owned())?;
-        let listed = listed.map_err(|err| failure::engine_error_message(&err))?;
-        Ok(listed.into_iter().filter_map(node_state_from_summary).collect())
+        Ok((started, node_states(&self.docker, &self.label).await?))
     }
 
     async fn report_engine_unreachable(&self, stream_error: &str, why: &str) {
@@ -247,6 +235,29 @@ impl EngineWatch {
             .send(RuntimeEvent::Engine(Some(stream_error.to_owned())))
             .await;
     }
+}
+
+/// The current states of all nodes. The ping before notices a lost engine faster than the list, which may take long.
+async fn node_states(docker: &Docker, label: &str) -> Result<NodeStates, String> {
+    ping(docker).await?;
+    let listed = timeout(LIST_TIMEOUT, listing::list_containers(docker, label)).await;
+    let listed = listed.map_err(|_| "the engine doesn't list its containers in time".to_owned())?;
+    let listed = listed.map_err(|err| failure::engine_error_message(&err))?;
+    Ok(listed.into_iter().filter_map(node_state_from_summary).collect())
+}
+
+/// A stream, so that a list that hangs delays neither pings nor events. A list that fails is left out: the ping reports
+/// an engine that doesn't answer.
+fn list_regularly(docker: Docker, label: String) -> impl Stream<Item = NodeStates> {
+    let state = (docker, label, ticker(LIST_INTERVAL));
+    stream::unfold(state, |(docker, label, mut ticks)| async move {
+        loop {
+            ticks.tick().await;
+            if let Ok(Ok(states)) = timeout(PING_TIMEOUT, node_states(&docker, &label)).await {
+                return Some((states, (docker, label, ticks)));
+            }
+        }
+    })
 }
 
 /// Ticks immediately and then regularly; a late tick delays those after it.
