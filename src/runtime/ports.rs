@@ -85,7 +85,8 @@ pub async fn wait_until_free(port: u16) {
     }
 }
 
-/// Ports below the range of outgoing connections, so that none of those takes one by chance.
+/// Ports below the range of outgoing connections, so that none of those takes one by chance, and above the fixed ports
+/// of an ejected cluster.
 fn below_ephemeral_range() -> Range<u16> {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
     let start = range
@@ -93,7 +94,7 @@ fn below_ephemeral_range() -> Range<u16> {
         .next()
         .and_then(|port| port.parse().ok())
         .unwrap_or(OUTGOING);
-    if start > 16_000 { 15_000..start } else { 15_000..65_535 }
+    if start > 16_000 { 15_500..start } else { 15_500..65_535 }
 }
 
 #[cfg(test)]
