@@ -63,8 +63,8 @@ impl Reader {
         answer.map_err(|error| Some(format!("{} (SQLSTATE {})", error.message, error.code)))
     }
 
-    /// Reads the node once. Returns its answer if that differs from the one before.
-    async fn read(&mut self, query: &str) -> Option<WatchAnswer> {
+    /// Reads the node once. Returns the outcome if that differs from the one before.
+    async fn read(&mut self, query: &str) -> Option<Outcome> {
         if self.paused_until.is_some_and(|end| Instant::now() < end) {
             return None;
         }
@@ -75,11 +75,16 @@ impl Reader {
         }
 
         self.reported = Some(outcome.clone());
+        Some(outcome)
+    }
+
+    /// The answer for the model. It has an age, so it must be sent at once.
+    fn to_answer(&self, outcome: Outcome) -> WatchAnswer {
         let read_ms_ago = self.read_at.map_or(0, |at| at.elapsed().as_millis() as u64);
-        Some(match outcome {
+        match outcome {
             Ok(rows) => WatchAnswer::Rows(rows),
             Err(error) => WatchAnswer::Failed { error, read_ms_ago },
-        })
+        }
     }
 }
 
@@ -95,11 +100,15 @@ async fn log_in(lab: Arc<Context>, node: NodeName, limit: Duration) -> (NodeName
 
 /// Reads all nodes at the same time, and returns the changed answers together: a late one would look like a difference.
 async fn read_round(readers: &mut Readers, query: &str) -> Vec<(NodeName, WatchAnswer)> {
-    let mut readings = Vec::new();
-    for (node, reader) in readers {
-        readings.push(async move { Some((node.clone(), reader.read(query).await?)) });
+    let outcomes = join_all(readers.values_mut().map(|reader| reader.read(query))).await;
+
+    let mut answers = Vec::new();
+    for ((node, reader), outcome) in readers.iter().zip(outcomes) {
+        if let Some(outcome) = outcome {
+            answers.push((node.clone(), reader.to_answer(outcome)));
+        }
     }
-    join_all(readings).await.into_iter().flatten().collect()
+    answers
 }
 
 /// The first reading of every node. It fails if the query fails on every server that answers.

@@ -125,8 +125,18 @@ pub fn row_text(values: &[Option<String>]) -> String {
 
 /// Stores changed answers, unless their query is no longer watched.
 pub(crate) fn on_answers(lab: &mut Lab, id: OpId, answers: Vec<(NodeName, WatchAnswer)>) -> Vec<Effect> {
-    if let Some(watch) = lab.shared.watch.as_mut().filter(|watch| watch.id == id) {
-        watch.record(lab.shared.now, answers);
+    let Some(watch) = lab.shared.watch.as_mut().filter(|watch| watch.id == id) else {
+        return Vec::new();
+    };
+    watch.record(lab.shared.now, answers);
+
+    // An answer that waited in the queue makes the last reading seem later than it was.
+    for node in lab.groups.iter().flat_map(|group| &group.nodes) {
+        if node.is_down()
+            && let Some(server) = watch.servers.get_mut(&node.name)
+        {
+            server.last_read = server.last_read.map(|at| at.min(node.state_since));
+        }
     }
     Vec::new()
 }
