@@ -489,6 +489,7 @@ fn until(what: &str, holds: impl Fn() -> bool) {
 
 /// The servers outlive the program and its relays, the printed commands reach them, and `clean` removes them.
 fn check_kept_servers(backend: Backend) {
+    let _turn = crate::support::env::lock_leftovers();
     let Some(env) = TestEnv::on(backend) else { return };
     let lesson = env.path().join("short.toml");
     let text = "title = \"Short\"\nsummary = \"Some writes.\"\nlevel = \"basics\"\nminutes = 1\n[[step]]\nwait = \"acked >= 20\"\nwithin = \"30s\"\n";

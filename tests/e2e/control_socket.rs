@@ -180,6 +180,7 @@ fn socket_accepts_commands_and_survives_garbage() {
     let second_socket = second.socket(&env);
     assert_eq!(second.terminate(Signal::KILL), None);
     assert!(second_socket.exists());
+    let _turn = crate::support::env::lock_leftovers();
     let cleaned = capture(env.replab(&["clean"]).output().unwrap());
     assert!(
         cleaned.out.contains(&format!("removed socket of lab {}", second.lab)),

@@ -294,6 +294,7 @@ fn screen_shows_trial_and_application_exits_when_replab_is_killed() {
         std::thread::yield_now();
     }
 
+    let _turn = crate::support::env::lock_leftovers();
     assert!(env.replab(&["clean"]).output().unwrap().status.success());
     env.assert_gone(&labs);
 }

@@ -315,6 +315,7 @@ async fn archiving_by_hand_is_watched(mut harness: Harness) {
 }
 
 fn store_is_gone_after_kill_and_clean(backend: Backend) {
+    let _turn = crate::support::env::lock_leftovers();
     let Some(env) = TestEnv::on(backend) else { return };
     let mut lab = BackgroundLab::start(&env, &["--standbys", "1", "--archive", "always"]);
     for command in ["archive switch", "shell s1 ls \"$ARCHIVE\"/0*"] {

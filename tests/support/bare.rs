@@ -13,8 +13,8 @@ mkdir -p "$1/real"
 mount --bind /usr/lib/postgresql "$1/real"
 mount -t tmpfs none /usr/lib/postgresql
 mount -t tmpfs none /run
-# What root has fetched earlier.
-[ ! -d /var/tmp/replab-0/cache/programs ] || mount -t tmpfs none /var/tmp/replab-0/cache/programs
+# Root's other labs, and what root has fetched earlier.
+[ ! -d /var/tmp/replab-0 ] || mount -t tmpfs -o mode=711 none /var/tmp/replab-0
 [ -z "$CACHE" ] || { mkdir -p "$1/cache"; mount -t tmpfs -o "$CACHE" none "$1/cache"; }
 [ -z "$NO_APT" ] || mount --bind /dev/null /usr/bin/apt-get
 if [ -e /var/lib/dpkg/status ]; then

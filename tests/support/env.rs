@@ -74,6 +74,12 @@ pub fn lock(name: &str) -> fs::File {
     file
 }
 
+/// For a test that leaves a lab behind for a while, or runs `replab clean` without a lab's name: that removes the
+/// leftovers of other tests too.
+pub fn lock_leftovers() -> fs::File {
+    lock("leftovers")
+}
+
 /// How the directory of each [`TestEnv`] of a process begins. The runner finds them by it after terminating a test.
 pub fn dir_prefix(pid: u32) -> String {
     format!("replab-t{pid:x}-")

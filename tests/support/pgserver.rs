@@ -94,9 +94,16 @@ fn own(path: &Path, mode: u32) {
     }
 }
 
-/// A free port of 127.0.0.1 (another program could take it before it is used; a test then fails).
+/// A free port of 127.0.0.1 that no other test of this run gets. Neither labs nor the kernel choose one this low.
 pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    for _ in 0..500 {
+        let port = fastrand::u16(10_000..15_000);
+        let is_claimed = fs::File::create_new(run_dir().join(format!("port-{port}"))).is_ok();
+        if is_claimed && TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            return port;
+        }
+    }
+    panic!("no port is free");
 }
 
 /// A directory with a template in it and the servers copied from it.

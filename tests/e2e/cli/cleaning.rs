@@ -44,6 +44,7 @@ fn clean_reports_an_unreachable_engine() {
 /// A build that was killed leaves its directory; similarly named paths aren't touched.
 #[lab_test]
 fn clean_removes_what_a_killed_image_build_left() {
+    let _turn = crate::support::env::lock_leftovers();
     let tmp = tempfile::tempdir().unwrap();
     let mine = |name: &str| {
         let dir = tmp.path().join(name);

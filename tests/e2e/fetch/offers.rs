@@ -50,10 +50,7 @@ fn run(env: &TestEnv, before: &str, words: &str) -> (i32, String) {
     let home = env.path().join("home");
     fs::create_dir_all(&home).unwrap();
 
-    // Other labs of root are none of this test's business.
-    let script = format!(
-        "set -e; [ ! -d /var/tmp/replab-0 ] || mount -t tmpfs -o mode=711 none /var/tmp/replab-0\n{before}\nexec \"$0\" {words}"
-    );
+    let script = format!("set -e\n{before}\nexec \"$0\" {words}");
     let words = bare(env.path(), &["sh", "-c", &script, env!("CARGO_BIN_EXE_replab")]);
     let mut command = Command::new(&words[0]);
     command

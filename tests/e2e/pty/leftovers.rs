@@ -47,6 +47,7 @@ fn until_copied_to_s3(env: &TestEnv, terminal: &Terminal, lab: &str) {
 
 /// Killed in the middle, it leaves a lab behind; `clean` or the start screen takes all of it, and nothing else.
 fn killed_and_cleaned(backend: Backend) {
+    let _turn = crate::support::env::lock_leftovers();
     let Some(env) = TestEnv::on(backend) else { return };
     let mut running = BackgroundLab::start(&env, &["--standbys", "1"]);
     for (words, moment, size) in [
