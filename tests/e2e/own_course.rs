@@ -196,6 +196,7 @@ fn pages_have_the_title_language_and_direction_of_their_course() {
     browser.screenshot("own-course-index");
     browser.click(".part a");
     browser.until_text("يتبع");
+    browser.until("document.body.classList.contains('plays')");
 
     // The sentence begins with s2, so from right to left s2 comes before s1, and s1 before the last word.
     let left_edges = "['s2', 's1', 'الآن'].map((word) => { \

@@ -281,6 +281,7 @@ fn sizes_windows_and_wrong_keys() {
     terminal.keys(":");
     terminal.until_text("type a command");
     terminal.keys("frezze s1");
+    terminal.until_text(": frezze s1");
     terminal.keys("\r");
     terminal.until_text("did you mean `freeze`");
     terminal.keys("\x1b");

@@ -219,6 +219,7 @@ fn paths_in_a_shell_are_safe_without_quotes() {
         sh(r#"pg_ctl stop; rm -r $PGDATA; test ! -e "$PGDATA""#);
         assert!(precious.join("keep.txt").exists(), "{name}");
 
+        let _turn = crate::support::env::lock_leftovers();
         lab.terminate(Signal::KILL);
         succeeded("clean", &replab(&["clean", &lab.lab]).output().unwrap());
         env.assert_gone(&BTreeSet::from([lab.lab.clone()]));
@@ -245,6 +246,10 @@ fn terminal_has_job_control_and_outlives_the_server(env: &TestEnv) {
     terminal.until_text("server stopped");
     terminal.keys("pg_ctl start\r");
     terminal.until_text("server started");
+    // While the shell is open, the lab finds the server only by polling.
+    until("the lab to see the server", || {
+        env.replab(&["do", "files s1"]).output().unwrap().status.success()
+    });
     order(env, "kill s1");
     terminal.keys("clear; edit $PGDATA/pg_hba.conf && tail -n 1 $PGDATA/pg_hba.conf\r");
     terminal.until_text("# mine");
@@ -427,6 +432,7 @@ fn commands_in_the_manual_work(env: &TestEnv) {
 }
 
 fn clean_removes_servers_started_by_hand(env: &TestEnv) {
+    let _turn = crate::support::env::lock_leftovers();
     let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
     sh(env, "s1", "pg_ctl restart");
     let mut terminal = Terminal::start_anywhere(env, &[], &["shell", "s1"], (80, 24));

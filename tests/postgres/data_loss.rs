@@ -227,9 +227,7 @@ async fn a_synchronous_rule_loses_nothing(mut harness: Harness) {
     harness.command("sync first 1 (s1)").await;
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("cut p s1").await;
-    harness
-        .until_true("all clients wait", |m| m.commits_awaiting_standby().len() == 8)
-        .await;
+    harness.until_true("all clients wait", all_clients_are_stuck).await;
     let report = fail_over(&mut harness, &[]).await;
     assert_eq!((report.writes.lost, report.writes.acked_with_warning), (0, 0));
     assert!(
@@ -303,9 +301,13 @@ async fn all_wait_behind_a_cut(harness: &mut Harness) {
     harness.command("sync first 1 (s1)").await;
     wait_for_writes(harness, 500).await;
     harness.command("cut p | s1 s2").await;
-    harness
-        .until_true("all clients wait", |m| m.commits_awaiting_standby().len() == 8)
-        .await;
+    harness.until_true("all clients wait", all_clients_are_stuck).await;
+}
+
+/// The age counts: a sample from before a cut may show eight commits that wait only for a moment.
+fn all_clients_are_stuck(model: Model) -> bool {
+    let waiting = model.commits_awaiting_standby();
+    waiting.iter().filter(|commit| commit.age_us > 1_000_000).count() == 8
 }
 
 async fn waits_that_were_cancelled_are_lost(mut harness: Harness) {

@@ -203,9 +203,9 @@ async fn check_detector_countdown(mut harness: Harness, fault: &str, cause: Fail
         .until_true("nothing to count down", |m| m.ms_until_failover().is_none())
         .await;
     harness.command(fault).await;
-    let (from, (reported, left)) = harness
-        .until("the countdown", |m| Some((m.shared.now, m.ms_until_failover()?)))
-        .await;
+    // A late probe starts another countdown for a moment.
+    let countdown = |m: Model| Some((m.shared.now, m.ms_until_failover().filter(|(why, _)| *why == cause)?));
+    let (from, (reported, left)) = harness.until("the countdown", countdown).await;
     let detected = harness.until("the failover", |m| m.handovers.last()?.detected).await;
     let took = Duration::from_millis(detected.ms_since(from));
     println!("{fault}: after {took:?}; the countdown showed {left} ms ({reported:?})");

@@ -228,11 +228,11 @@ async fn an_election_waits_for_enough_answers(mut harness: Harness) {
         .until_true("another primary", |m| m.primary == Some(name("s2")))
         .await;
     check_timings(&mut harness).await;
+    harness.command("auto-failover off").await;
     assert_eq!(harness.psql("s2", "SHOW synchronous_standby_names").await, "ANY 1 (s1)");
     wait_for_writes(&mut harness, 100).await;
     assert_eq!(lost(&mut harness).await, 0);
     harness.command("stop s1").await;
-    harness.command("auto-failover off").await;
     harness.command("kill s2").await;
     assert_refused(
         &mut harness,

@@ -25,7 +25,11 @@ async fn stop_a_checkpoint(harness: &mut Harness) -> Pid {
         let asked = harness.psql_within(Duration::from_millis(50), "p", "CHECKPOINT").await;
         kill_process(pid, Signal::STOP).unwrap();
         let found = harness.psql("p", CHECKPOINTER).await;
-        if asked.is_none() && !found.ends_with("CheckpointerMain") && !found.ends_with("CheckpointWriteDelay") {
+        let reads_the_rule = found.ends_with("CheckpointerMain") || found.ends_with("CheckpointWriteDelay");
+        // While it writes WAL or the control file, it holds a lock that commits may need.
+        let event = found.to_lowercase();
+        let holds_a_lock = event.contains("|wal") || event.contains("|controlfile");
+        if asked.is_none() && !reads_the_rule && !holds_a_lock {
             return pid;
         }
 

@@ -177,7 +177,15 @@ async fn check_seeds(seeds: Range<u64>) {
         }
 
         previous_ms = delays_ms;
-        let trace = trace_after(&mut harness, &[&format!("sync {rule}"), &format!("commit {level}")]).await;
+        harness.command(&format!("sync {rule}")).await;
+        if method == "first" && !is_off {
+            // Each WAL sender takes its new priority by itself.
+            let order = "SELECT string_agg(application_name, ' ' ORDER BY sync_priority) \
+                         FROM pg_stat_replication WHERE sync_priority > 0";
+            harness.until_psql("p", order, &listed.join(" ")).await;
+        }
+
+        let trace = trace_after(&mut harness, &[&format!("commit {level}")]).await;
         let case = format!("seed {seed}: {rule}, {level}, {delays_ms:?}\n{trace:#?}");
         for (standby, ms) in delays_ms {
             assert!(round_trip_us(&trace, standby) >= 2_000 * ms, "{case}");

@@ -71,6 +71,8 @@ pub struct Terminal {
     over: bool,
     /// What is typed before this belongs to what was typed last.
     next_key_at: Instant,
+    /// The least pause before the next key. The program may have read pasted text only just before it showed it.
+    min_pause: Duration,
     /// The last key, if it was a letter that a lesson got.
     last_letter: Option<char>,
 }
@@ -191,6 +193,7 @@ impl Terminal {
             exit,
             over: false,
             next_key_at,
+            min_pause: Duration::ZERO,
             last_letter: None,
         }
     }
@@ -362,12 +365,14 @@ impl Terminal {
 
     fn send(&mut self, text: &str) {
         // A user doesn't press a key in the twentieth of a second after an escape, nor after having pasted something.
-        std::thread::sleep(self.next_key_at.saturating_duration_since(Instant::now()));
+        let pause = self.next_key_at.saturating_duration_since(Instant::now());
+        std::thread::sleep(pause.max(self.min_pause));
         let mut master = self.master.as_deref().expect("an open window");
         master.write_all(text.as_bytes()).unwrap();
         let is_key = text.chars().count() == 1 && text != "\x1b";
         // Two keys at once are no keys for the program, but pasted text.
         self.next_key_at = Instant::now() + Duration::from_millis(if is_key { 60 } else { 200 });
+        self.min_pause = Duration::from_millis(if is_key { 0 } else { 110 });
     }
 
     /// Gives a command at the `:` prompt, and waits until the prompt has gone.

@@ -223,6 +223,7 @@ fn a_student_gives_up_and_hands_in_no_home_directory() {
     fay.keys("H");
     fay.until_text("Give up this task?");
     fay.keys("y");
+    fay.until_text("▸y  yes, do it");
     fay.keys("\r");
     fay.until_text("What to remember");
     fay.keys(" ");

@@ -58,10 +58,17 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
 
     terminal.until_text("kq^[^[[Apasted");
     terminal.keys("\x03");
+    terminal.until("the prompt after cat", |screen| {
+        let after = screen.split_once("kq^[^[[Apasted")?.1;
+        after.lines().any(|line| line.trim_end() == "p$").then_some(())
+    });
     let small = size_in_pane(&mut terminal, "small");
     assert!(small.1 == 80 && small.0 >= 10, "{small:?}");
     terminal.resize(120, 40);
     terminal.until_text("▸Shell on p ");
+    // Keys can overtake the new size on their way to the shell.
+    terminal.keys("until stty size | grep -q ' 120$'; do :; done; echo resized$((1+1))\r");
+    terminal.until_text("resized2");
     let large = size_in_pane(&mut terminal, "large");
     assert!(large.1 == 120 && large.0 > small.0, "{large:?}");
     terminal.resize(80, 24);
@@ -75,7 +82,8 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     terminal.keys("echo \"kept:$kept:\"; exit 7\r");
     terminal.until_text("ended (exit status: 7)");
     terminal.until_text("kept::");
-    terminal.keys("k");
+    // The arrow keeps k and Enter from being read as one paste.
+    terminal.keys("k\x1b[D");
     terminal.keys("\r");
     terminal.until_no("Shell on");
     terminal.keys("\x1b[A");

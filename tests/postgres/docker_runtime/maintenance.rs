@@ -150,7 +150,9 @@ async fn failures_in_a_held_container_are_reported() {
 #[lab_test(flavor = "multi_thread")]
 async fn a_server_from_a_shell_is_supervised_like_any_other() {
     let Some((mut lab, p)) = lab_with_p().await else { return };
-    lab.sh(&p, "pg_ctl stop").await;
+    // pg_ctl returns just before the postmaster exits.
+    let stop = r#"pid=$(head -n 1 "$PGDATA/postmaster.pid") && pg_ctl stop && while kill -0 "$pid"; do :; done"#;
+    lab.sh(&p, stop).await;
     assert!(!lab.runtime.is_up(&p).await.expect("the node's state"));
     lab.until_state(&p, NodeState::Exited(Some(0))).await;
     lab.until_container_ends(&p).await;

@@ -34,6 +34,11 @@ async fn missing_wal_includes_external_writes(mut harness: Harness) {
         .psql("p", &format!("SELECT pg_wal_lsn_diff('{after}', '{before}')"))
         .await;
     let seen = |m: Model| m.node(&name("p")).and_then(|node| Some(node.sample.as_ref()?.wal));
+    // The sample that `kill` takes may be too late on a busy machine.
+    let end = after.parse().unwrap();
+    harness
+        .until_true("a sample with the commit", |m| seen(m) >= Some(end))
+        .await;
     harness.command("kill p").await;
     harness.command("promote s1").await;
     let fork = fork_in(

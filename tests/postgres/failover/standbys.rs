@@ -191,6 +191,8 @@ async fn absent_standby_is_repointed(mut harness: Harness) {
 /// fixes either.
 async fn a_standby_that_is_ahead_cannot_follow(mut harness: Harness) {
     harness.command("cut p s1").await;
+    // Writes from before the cut may not be in the ledger yet.
+    harness.sync_ledger().await;
     wait_for_writes(&mut harness, 100).await;
     quiesce(&mut harness).await;
     catch_up(&mut harness, "p", "s2").await;

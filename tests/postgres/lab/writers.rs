@@ -79,19 +79,44 @@ DO $$ BEGIN
     END LOOP;
 END $$";
 
+/// Each sample's time, and whether s1 is level and idle in it, while psql writes without a gap. A gap, as on a busy
+/// machine, is a real idle period, so such a run is repeated.
+async fn sample_during_steady_writes(harness: &mut Harness) -> Vec<(Option<Stamp>, bool, bool)> {
+    const WAS_STEADY: &str = "\
+        SELECT max(gap) < '200 ms' FROM (
+            SELECT at - lag(at) OVER (ORDER BY at) AS gap
+            FROM (SELECT at FROM others UNION ALL SELECT clock_timestamp()) times
+        ) gaps";
+
+    let end = Instant::now() + DEADLINE;
+    loop {
+        harness
+            .psql("p", "TRUNCATE others; INSERT INTO others VALUES (0, '')")
+            .await;
+        let mut samples: Vec<(Option<Stamp>, bool, bool)> = Vec::new();
+        let on_sample = |m: Model| {
+            let seen = m.node(&name("p")).unwrap().sampled_at;
+            if samples.last().is_none_or(|(last, ..)| *last != seen) {
+                let s1 = m.standby_status(m.node(&name("s1")).unwrap());
+                samples.push((seen, s1.behind == Some(0), s1.idle));
+            }
+        };
+        harness.psql_while("p", OTHER_WRITER, on_sample).await.unwrap();
+
+        if harness.psql("p", WAS_STEADY).await == "t" {
+            return samples;
+        }
+        assert!(Instant::now() < end, "psql never wrote without a gap");
+    }
+}
+
 /// The lab's writer is paused while psql writes: a caught-up standby is idle only afterwards.
 async fn idle_means_no_writes(harness: &mut Harness) {
     let s1 = |m: Model| m.standby_status(m.node(&name("s1")).unwrap());
     harness.until_true("s1 to be idle", |m| s1(m).idle).await;
-    harness.psql("p", "CREATE TABLE others (turn int, payload text)").await;
-    let mut samples: Vec<(Option<Stamp>, bool, bool)> = Vec::new();
-    let on_sample = |m: Model| {
-        let seen = m.node(&name("p")).unwrap().sampled_at;
-        if samples.last().is_none_or(|(last, ..)| *last != seen) {
-            samples.push((seen, s1(m).behind == Some(0), s1(m).idle));
-        }
-    };
-    harness.psql_while("p", OTHER_WRITER, on_sample).await.unwrap();
+    let table = "CREATE TABLE others (turn int, payload text, at timestamptz DEFAULT clock_timestamp())";
+    harness.psql("p", table).await;
+    let samples = sample_during_steady_writes(harness).await;
     let counted = |wanted| {
         samples
             .iter()

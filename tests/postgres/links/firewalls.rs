@@ -153,10 +153,16 @@ async fn late_firewall_is_reported() {
     let firewall = Firewall::around(&harness.model().shared.lab).await;
     harness.command("kill p").await;
     harness.command("failover").await;
-    let why = "no connection of s2 has reached this host, though nothing is wrong with its link to s1; a firewall";
+
+    // The standby that received more has won.
+    let primary = harness.model().primary.clone().unwrap();
+    let standby = if primary == name("s1") { "s2" } else { "s1" };
+    let why = format!(
+        "no connection of {standby} has reached this host, though nothing is wrong with its link to {primary}; a firewall"
+    );
     let journal = harness.journal();
     assert!(
-        journal.contains(why) && journal.contains("sudo iptables -I INPUT"),
+        journal.contains(&why) && journal.contains("sudo iptables -I INPUT"),
         "{journal}"
     );
     drop(firewall);

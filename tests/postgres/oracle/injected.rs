@@ -129,7 +129,7 @@ async fn without_faults(harness: &mut Harness) {
 
 /// A real standby can't be made to differ, so the server's answers are altered instead.
 async fn false_copy(harness: &mut Harness) {
-    harness.command("pause").await;
+    harness.quiesce_writer().await;
     harness.command("heartbeat off").await;
     let level = "SELECT bool_and(replay_lsn = pg_current_wal_lsn()) FROM pg_stat_replication";
     harness.until_psql("p", level, "t").await;

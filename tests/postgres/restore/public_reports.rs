@@ -23,6 +23,8 @@ async fn command_that_copies_nothing_leaves_a_hole(mut harness: Harness) {
     assert_logged(&harness, "but the lab's archive doesn't have it");
     harness.psql("p", "ALTER SYSTEM RESET archive_command").await;
     harness.psql("p", "SELECT pg_reload_conf()").await;
+    let is_reset = "SELECT current_setting('archive_command') <> 'true'";
+    harness.until_psql("p", is_reset, "t").await;
     write(&mut harness, 5).await;
     harness.command("archive switch").await;
     assert_eq!(

@@ -114,7 +114,9 @@ impl Run {
 
     /// With a failing archiver the segment ends all the same.
     async fn switch(&mut self) {
-        drop(self.harness.try_command("archive switch").await);
+        if let Err(why) = self.harness.try_command("archive switch").await {
+            println!("archive switch failed: {why}");
+        }
     }
 
     async fn mark(&mut self, number: usize) {
