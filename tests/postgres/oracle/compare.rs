@@ -396,13 +396,21 @@ fn is_responsive(before: &Sender, after: &Sender) -> bool {
     before.pid == after.pid && young(before) && young(after) && before.reply < after.reply
 }
 
+/// A standby that has more WAL than its sender can send asks again and again. Each time, the same sender releases its
+/// slot for a moment.
+fn restarts_its_stream(answer: &ServerSnapshot, sender_pid: Option<i32>) -> bool {
+    let sender = answer.senders.iter().find(|sender| Some(sender.pid) == sender_pid);
+    sender.is_some_and(|sender| sender.flush > sender.sent)
+}
+
 fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
     let one = |truth: &super::servers::Slot| {
         let steady = pair.after.slots.contains(truth);
         let reported = node.slots.iter().find(|s| s.name == truth.name);
 
         // One that lies idle may be taken for a moment by a standby that can't stream.
-        let agrees = reported.is_some_and(|s| s.status == truth.status && (s.active || !truth.active));
+        let is_held = truth.active && !restarts_its_stream(pair.before, truth.pid);
+        let agrees = reported.is_some_and(|s| s.status == truth.status && (s.active || !is_held));
         (steady && !agrees).then(|| {
             finding(
                 "slot",
