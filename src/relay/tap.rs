@@ -371,23 +371,12 @@ mod tests {
 
     use super::*;
 
-    async fn wait_for_evidence(taps: &Taps, what: &str, holds: impl Fn(&Evidence) -> bool) {
-        let began = Instant::now();
-        while !holds(&taps.evidence()) {
-            assert!(
-                began.elapsed() < Duration::from_secs(20),
-                "timed out waiting for {what}"
-            );
-            tokio::task::yield_now().await;
-        }
-    }
-
     #[tokio::test]
     async fn request_that_arrived_just_before_a_cut_hangs() {
         let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
         let old: NodeName = "p".parse().unwrap();
         let new: NodeName = "s1".parse().unwrap();
-        let server = std::net::TcpListener::bind(any_port).unwrap();
+        let server = tokio::net::TcpListener::bind(any_port).await.unwrap();
         let taps = Arc::new(Taps::default());
         taps.network.send_modify(|network| {
             network.routes.insert(PRIMARY.to_owned(), old.clone());
@@ -395,20 +384,31 @@ mod tests {
         });
         let (address, _tap) = taps.open_tap(PRIMARY, any_port).unwrap();
         let mut application = TcpStream::connect(address).await.unwrap().into_std().unwrap();
-        wait_for_evidence(&taps, "the connection", |evidence| evidence.opened == 1).await;
+        application.set_nodelay(true).unwrap();
 
-        // The tap shares this thread, so it can't read in between.
-        application.write_all(b"Q").unwrap();
+        // Once the tap has forwarded a byte, it reads again only after the runtime has polled the sockets.
+        application.write_all(b"\0").unwrap();
+        let (mut forwarded, _) = server.accept().await.unwrap();
+        forwarded.read_u8().await.unwrap();
+
+        // The tap shares this thread, so it sees the cut first.
+        application.write_all(b"\0").unwrap();
         taps.network.send_modify(|network| network.cut = Some(old.clone()));
 
         let much_later = 60_000;
         taps.evidence().start_fault(0, &old, 1_000);
         taps.evidence()
             .record_cluster_writable(much_later, &new, Takeover::Standby);
-        wait_for_evidence(&taps, "a hanging connection", |evidence| {
-            let report = evidence.verdict(Trial::Cut, much_later, 1_000, Some("has ended"));
+        let hangs = || {
+            let report = taps
+                .evidence()
+                .verdict(Trial::Cut, much_later, 1_000, Some("has ended"));
             report.is_some_and(|report| report.metrics.hanging_connections == 1)
-        })
-        .await;
+        };
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while !hangs() {
+            assert!(Instant::now() < deadline, "timed out waiting for a hanging connection");
+            tokio::task::yield_now().await;
+        }
     }
 }
