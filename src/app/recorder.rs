@@ -220,6 +220,8 @@ fn home_directory() -> Home {
 impl Drop for Recorder {
     fn drop(&mut self) {
         self.close();
+        // Closing the file isn't enough while a child that is just starting holds a copy of its descriptor.
+        let _ = self.file.unlock();
     }
 }
 

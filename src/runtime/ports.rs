@@ -2,11 +2,12 @@
 //! it.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep};
 
 use super::{Result, RuntimeError, lock_ignoring_poison};
@@ -73,7 +74,14 @@ impl Drop for Ports {
 
 /// Whether no program listens on this port of 127.0.0.1 now.
 pub fn is_free(port: u16) -> bool {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+    // The socket must not listen: a child that another thread is just starting holds a copy of it for a moment, and
+    // would block the port.
+    let bind = || {
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, port).into())
+    };
+    bind().is_ok()
 }
 
 /// Waits until the port is free, but not for long. Podman's monitor of a killed container holds its port for up to some
@@ -99,6 +107,8 @@ fn below_ephemeral_range() -> Range<u16> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
 
     /// Two labs share five ports, one of which is in use. A port is free again once its lab releases it or is dropped.

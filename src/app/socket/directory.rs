@@ -116,7 +116,7 @@ mod tests {
             ("0000000d", None),
         ] {
             let path = dir.path().join(lab).with_extension(EXTENSION);
-            drop(std::os::unix::net::UnixListener::bind(&path).expect("a socket"));
+            std::os::unix::net::UnixDatagram::bind(&path).expect("a socket");
             if let Some(owner) = owner {
                 fs::write(path.with_extension(OWNER_EXTENSION), super::super::json_line(&owner)).expect("a file");
             }
