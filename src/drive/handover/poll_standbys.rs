@@ -108,12 +108,16 @@ async fn wait_for_local_replay(lab: &Context, node: &NodeName) -> bool {
     };
 
     let started = Instant::now();
+    let mut is_replaying = false;
     while started.elapsed() < LOCAL_REPLAY_TIMEOUT {
         match timeout(RESPONSE_TIMEOUT, control.has_row(sql::REPLAYS_LOCAL_WAL)).await {
-            Ok(Ok(true)) => sleep(LOCAL_REPLAY_POLL_INTERVAL).await,
+            Ok(Ok(true)) => is_replaying = true,
             Ok(Ok(false)) => return true,
+            // A standby that is busy with replay may answer late.
+            Err(_) if is_replaying => {}
             Ok(Err(_)) | Err(_) => return false,
         }
+        sleep(LOCAL_REPLAY_POLL_INTERVAL).await;
     }
     false
 }
