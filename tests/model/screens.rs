@@ -546,7 +546,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn any_size_renders(width in 1u16..=220, height in 1u16..=60, window in 0usize..20, which in 0usize..19, focus in 0usize..11, zoom: bool, scroll in 0usize..300) {
+    fn any_size_renders(width in 1u16..=220, height in 1u16..=60, window in 0usize..20, which in 0usize..20, focus in 0usize..11, zoom: bool, scroll in 0usize..300) {
         use Panel as P;
         let panels = [P::Cluster, P::Replication, P::Commits, P::Words, P::Writes, P::Timeline, P::Lag, P::Latency, P::Throughput, P::Journal, P::Lesson];
         let mut view = View { zoom, glyphs: if zoom { Glyphs::Ascii } else { Glyphs::All }, journal: Some(scroll), ..view() };
@@ -559,7 +559,7 @@ proptest! {
 
     /// Whatever is pressed and clicked, nothing breaks and the picture can be drawn.
     #[test]
-    fn any_keys_may_be_pressed(keys in prop::collection::vec((0usize..70, 0u16..160, 0u16..45), 1..60), which in 0usize..19) {
+    fn any_keys_may_be_pressed(keys in prop::collection::vec((0usize..70, 0u16..160, 0u16..45), 1..60), which in 0usize..20) {
         let model = &all_models()[which];
         let mut view = View { size: (160, 45), ..view() };
         for (n, x, y) in keys {

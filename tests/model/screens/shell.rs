@@ -2,7 +2,6 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use ratatui::style::Modifier;
 use replab_model::Lab;
 use replab_ui::shell::ShellScreen;
@@ -116,7 +115,7 @@ fn terminal_event() -> impl Strategy<Value = TerminalEvent> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1_000, rng_seed: RngSeed::Fixed(55), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
     fn random_output_and_resizes_never_panic(events in prop::collection::vec(terminal_event(), 0..80)) {
