@@ -97,7 +97,7 @@ fn own(path: &Path, mode: u32) {
 /// A free port of 127.0.0.1 that no other test of this run gets. Neither labs nor the kernel choose one this low.
 pub fn free_port() -> u16 {
     for _ in 0..500 {
-        let port = fastrand::u16(10_000..15_000);
+        let port = fastrand::u16(10_000..14_990);
         let is_claimed = fs::File::create_new(run_dir().join(format!("port-{port}"))).is_ok();
         if is_claimed && TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;

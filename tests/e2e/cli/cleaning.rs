@@ -7,6 +7,7 @@ use super::replab;
 /// An engine that can't be inspected isn't reported as clean.
 #[lab_test]
 fn clean_reports_an_unreachable_engine() {
+    let _turn = crate::support::env::lock_leftovers();
     let dir = tempfile::tempdir().unwrap();
     let dead = dir.path().join("dead.sock");
 
