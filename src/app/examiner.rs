@@ -274,8 +274,16 @@ impl<'a> Examiner<'a> {
     /// exits.
     async fn warm_up(&mut self) {
         let taps = &self.addresses.taps;
-        let end = taps.evidence().altered.unwrap_or(0) + self.limits.warm_up.as_millis() as u64;
-        while taps.now_ms() < end && self.program.exit_summary().await.is_none() {
+        let warm_up_ms = self.limits.warm_up.as_millis() as u64;
+        // A program that never stops changing its schema must get its fault too.
+        let latest_start = taps.now_ms() + self.limits.start.as_millis() as u64;
+
+        while self.program.exit_summary().await.is_none() {
+            let migrated_at = taps.evidence().altered.unwrap_or(0);
+            let start = migrated_at.min(latest_start);
+            if taps.now_ms() >= start + warm_up_ms {
+                return;
+            }
             sleep(POLL_INTERVAL).await;
         }
     }

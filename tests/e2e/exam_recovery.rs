@@ -25,9 +25,30 @@ fn scheduler_that_never_changes_a_row_again_fails() {
             sleep 0.1
         done"#
     );
-    let trial = only_trial(exam(&env, "--only crash --recover 5s", &script, 1));
+    let trial = only_trial(exam(&env, "--only crash --recover 5s --warm-up default", &script, 1));
     assert_eq!(trial.metrics.stalled_statements.len(), 2, "{trial:?}");
     assert!(trial.why.contains("no longer changes a row of runs"), "{trial:?}");
+}
+
+#[lab_test]
+#[ignore = "long: the extended suite runs it"]
+fn migration_during_the_warm_up_restarts_it() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+
+    let script = r#"write() { n=$((n + 1)); psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING"; }
+        n=0; write; end=$(($(date +%s) + 5))
+        while [ "$(date +%s)" -lt $end ]; do write; sleep 0.1; done
+        date +%s >migrated; psql -Xqc 'CREATE TABLE later (n int)'
+        while write; do sleep 0.1; done
+        date +%s >failed
+        while :; do write; sleep 0.1; done"#;
+    exam(&env, "--only disconnect --warm-up default", script, 0);
+
+    let seconds_in = |file: &str| read(&env, file).trim().parse::<i64>().unwrap();
+    let undisturbed = seconds_in("failed") - seconds_in("migrated");
+    assert!(undisturbed >= 10, "the fault came {undisturbed} s after the migration");
 }
 
 #[lab_test]
