@@ -11,12 +11,13 @@ const ORDERS: &str = "CREATE TABLE orders (id serial PRIMARY KEY, ref int)";
 const COUNT_ORDERS: &str = "SELECT count(*) FROM orders WHERE ref = $n";
 
 /// Runs `write` for each `$n`, and repeats it until it succeeds. After a repetition the file `count` gets the result of
-/// that query.
+/// that query. Each round ends with a read: the exam waits for it, and so doesn't end before the file is written.
 fn retrying(setup: &str, write: &str, count: &str) -> String {
     format!(
         r#"{PSQL}; q -c "{setup}"; write() {{ {write}; }}
         n=0; while n=$((n + 1)); do
             if ! write; then until write; do sleep 0.2; done; q -c "{count}" >count; fi
+            q -c "SELECT FROM generate_series(1, 1)"
             sleep 0.1
         done"#
     )
