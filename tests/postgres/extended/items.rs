@@ -23,8 +23,8 @@ pub const MACOS_LINTS: &str = "macos/clippy";
 const DOCKER: Backend = Backend::Docker(18);
 /// Lessons are played on these too, but exercises aren't.
 const OTHER_VERSIONS: [Backend; 2] = [Backend::Docker(17), Backend::Docker(19)];
-/// The first digits of the exercises' numbers.
-const EXERCISES: [char; 3] = ['4', '5', '6'];
+/// Lessons from this number on are exercises.
+const FIRST_EXERCISE: &str = "41";
 const SEEDS: RangeInclusive<u32> = 1..=3;
 /// Chaos rounds per oracle run.
 const ORACLE_ROUNDS: u32 = 6;
@@ -138,7 +138,7 @@ fn lesson_tests(lesson: &'static str) -> Vec<Test> {
     if lessons::runs_as_processes(lesson) {
         backends.insert(0, Backend::Process);
     }
-    if !lesson.starts_with(EXERCISES) {
+    if lesson < FIRST_EXERCISE {
         backends.extend(OTHER_VERSIONS);
     }
 
