@@ -28,9 +28,11 @@ use crate::Result;
 /// A killed container that hasn't ended after this time may be frozen.
 const THAW_AFTER: Duration = Duration::from_secs(1);
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// An engine reports the exit of a container's first process within this time.
+const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
-const CLEANUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// CPU quota period in microseconds. It is short, so that a throttled container doesn't wait long.
 const CPU_PERIOD: i64 = 10_000;
 
@@ -114,10 +116,25 @@ impl Container {
     /// report states identically.
     pub(super) async fn signal_if_running(&self, signal_name: &str) -> Result<bool> {
         let options = KillContainerOptionsBuilder::new().signal(signal_name).build();
-        let is_down = |state: ContainerState| state.running != Some(true) && state.paused != Some(true);
         match self.docker.kill_container(&self.id, Some(options)).await {
-            Err(err) if is_refusal(&err) && self.state().await.is_ok_and(is_down) => Ok(false),
+            Err(err) if is_refusal(&err) && self.is_down_soon().await => Ok(false),
             sent => sent.map(|()| true).failed(&self.what),
+        }
+    }
+
+    /// Whether the container is down, or is reported so within a moment. Podman refuses a signal as soon as the first
+    /// process has exited, and may still report the container as running.
+    async fn is_down_soon(&self) -> bool {
+        let deadline = Instant::now() + EXIT_REPORT_TIMEOUT;
+        loop {
+            let Ok(state) = self.state().await else { return false };
+            if state.running != Some(true) && state.paused != Some(true) {
+                return true;
+            }
+            if Instant::now() >= deadline {
+                return false;
+            }
+            sleep(STATE_POLL_INTERVAL).await;
         }
     }
 
@@ -193,7 +210,7 @@ impl Container {
             && self.address(None).await.is_ok()
             && Instant::now() < deadline
         {
-            sleep(CLEANUP_POLL_INTERVAL).await;
+            sleep(STATE_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -284,6 +301,19 @@ mod tests {
                 "{status} {quota}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn refused_signal_waits_for_the_exit_to_be_reported() {
+        let state = |state: &str| {
+            let body = format!(r#"{{"Id":"c1","State":{state}}}"#).into_bytes();
+            ("GET", "/containers/c1/json", 200, body)
+        };
+        let refusal = ("POST", "/kill", 500, br#"{"message":"state improper"}"#.to_vec());
+        let engine = ScriptedEngine::new(vec![refusal, state(RUNNING), state(RUNNING), state(DOWN)]);
+
+        let was_running = engine.container().signal_if_running("SIGINT").await;
+        assert!(matches!(was_running, Ok(false)), "{was_running:?}");
     }
 
     #[tokio::test]
