@@ -132,6 +132,23 @@ fn lag_and_recovery_are_each_reported_once() {
 }
 
 #[test]
+fn conflict_is_refused_only_after_a_lasting_silence() {
+    for (late_samples, is_refused) in [(2, false), (16, true)] {
+        let mut lab = masters(2, 0);
+        lab.wait_ms(2_000);
+        for _ in 0..late_samples {
+            lab.wait_ms(250);
+            sample_all(&mut lab, 1_500, 0);
+        }
+
+        assert_eq!(states(&lab), [SubscriptionState::Silent; 2]);
+        lab.command("conflict update-update a b");
+        assert_eq!(lab.logged("so no conflict would occur"), is_refused, "{late_samples}");
+        assert_eq!(lab.model.shared.ops.is_empty(), is_refused, "{late_samples}");
+    }
+}
+
+#[test]
 fn a_change_that_cannot_be_applied_holds_back_all_later_ones() {
     let mut lab = masters(2, 0);
     let text = "duplicate key value violates unique constraint \"writes_pkey\"".to_owned();

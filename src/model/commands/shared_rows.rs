@@ -136,7 +136,8 @@ impl CommandHandler for C {
                         "`conflict` must cut a link briefly, but these links are direct, without a relay: {why}"
                     ));
                 }
-                if let Some(subscription) = [a_to_b, b_to_a].into_iter().find(|s| !s.state.is_healthy()) {
+                let now = model.shared.now;
+                if let Some(subscription) = [a_to_b, b_to_a].into_iter().find(|s| !s.is_delivering(now)) {
                     return Err(format!(
                         "{} receives nothing from {} now, so no conflict would occur; `resolve {a} {b} keep {a}` fixes an earlier conflict",
                         subscription.to, subscription.from

@@ -8,6 +8,9 @@ use crate::basics::terms::worded;
 use crate::nodes::topology::{GroupName, Subscription};
 use crate::{Lsn, Model, NodeName, Shared, Stamp};
 
+/// A subscription that has been silent for less than this may only be late.
+const BRIEFLY_LATE_MS: u64 = 3_000;
+
 worded! {
     /// The state of a subscription.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +111,15 @@ impl SubscriptionStatus {
     pub fn waits_for_publisher(&self) -> bool {
         use SubscriptionState::{Connected, Idle, Silent};
         self.publisher_is_down && matches!(self.state, Connected | Silent | Idle)
+    }
+
+    /// Whether changes arrive, or did until a moment ago. On a busy machine a single late heartbeat makes a
+    /// subscription silent.
+    pub fn is_delivering(&self, now: Stamp) -> bool {
+        let is_briefly_late = self.state == SubscriptionState::Silent
+            && !self.publisher_is_down
+            && now.ms_since(self.since) < BRIEFLY_LATE_MS;
+        self.state.is_healthy() || is_briefly_late
     }
 
     /// Whether it uses the link between these two nodes.
