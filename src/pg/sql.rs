@@ -133,7 +133,8 @@ SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('tran
 /// recovery, `pg_get_wal_replay_pause_state` outside of it). The functions behind the views `pg_stat_replication`,
 /// `pg_stat_wal_receiver` and `pg_replication_slots` are called directly, because the views join `pg_authid` and
 /// `pg_database` too. A lost slot goes through JSON, where a column that only 17 and later have is NULL before that.
-/// The list of backends is expensive: it is read only where there is a rule that a commit can wait for.
+/// The list of backends is expensive: it is read only where there is a rule that a commit can wait for. A backend's
+/// wait event is read later than its state, so one that was still idle would have the age of its previous statement.
 pub(super) const SAMPLE: &str = "\
 WITH here AS MATERIALIZED (
     SELECT r.standby, clock_timestamp() AS clock,
@@ -169,7 +170,7 @@ SELECT here.standby,
     ARRAY(SELECT ROW(b.pid, (date_part('epoch', here.clock - b.query_start) * 1000000)::bigint,
             b.application_name, left(b.query, 120))::text
         FROM pg_stat_get_activity(NULL) b
-        WHERE current_setting('synchronous_standby_names') <> '' AND b.wait_event = 'SyncRep'),
+        WHERE current_setting('synchronous_standby_names') <> '' AND b.wait_event = 'SyncRep' AND b.state NOT LIKE 'idle%'),
     current_setting('synchronous_standby_names'),
     current_setting('wal_sender_timeout'),
     current_setting('wal_receiver_timeout'),

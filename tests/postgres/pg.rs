@@ -74,6 +74,54 @@ async fn samples_of_a_primary_and_its_standby() {
     p.control.execute(&sql::drop_slot("s1")).await.unwrap();
 }
 
+/// PostgreSQL copies the states of all backends, and reads their wait events later. A transaction keeps the copy, and so
+/// widens that gap.
+#[lab_test]
+async fn commit_that_begins_during_a_sample_does_not_get_the_age_of_an_earlier_statement() {
+    let Some(lab) = Lab::new() else { return };
+    let p = lab.primary("p", &[]).await;
+    let client = p.fresh_control();
+    client
+        .execute("CREATE TABLE public.tea (); SET synchronous_commit = on")
+        .await
+        .unwrap();
+    p.psql("ALTER SYSTEM SET synchronous_standby_names = 'absent'");
+    p.psql("SELECT pg_reload_conf()");
+    let has_rule = "SELECT 1 WHERE current_setting('synchronous_standby_names') <> ''";
+    wait_for("the rule", async || {
+        p.control.has_row(has_rule).await.unwrap().then_some(())
+    })
+    .await;
+
+    p.control
+        .execute("BEGIN; SELECT count(*) FROM pg_stat_activity")
+        .await
+        .unwrap();
+    // The checkpointer switches the rule on a moment after the reload: until then a commit returns.
+    let commits = async {
+        loop {
+            client.execute("INSERT INTO public.tea DEFAULT VALUES").await.unwrap();
+        }
+    };
+    let samples = async {
+        let waits = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+        wait_for("a waiting commit", async || {
+            p.control.has_row(waits).await.unwrap().then_some(())
+        })
+        .await;
+        assert_eq!(p.control.sample().await.unwrap().waiting, []);
+
+        p.control.execute("COMMIT").await.unwrap();
+        let waiting = p.control.sample().await.unwrap().waiting;
+        assert!(waiting.len() == 1 && waiting[0].query.contains("INSERT"), "{waiting:?}");
+    };
+
+    tokio::select! {
+        () = commits => {}
+        () = samples => {}
+    }
+}
+
 #[lab_test]
 async fn passwords_are_replaced_and_never_logged() {
     let Some(lab) = Lab::new() else { return };
