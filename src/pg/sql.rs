@@ -552,10 +552,10 @@ FROM (SELECT pg_is_in_recovery() AS standby) r";
 /// How far a standby has received WAL. No row if it doesn't stream.
 pub(super) const STREAM: &str =
     "SELECT pg_last_wal_receive_lsn() FROM pg_stat_get_wal_receiver() w WHERE w.status = 'streaming'";
-/// A row while a restarted standby replays the WAL that it received earlier: until it first asks its upstream for more,
-/// it reports only the position that it has replayed. No row if a delay or a pause holds its replay.
-pub const REPLAYS_LOCAL_WAL: &str = "\
-SELECT 1 FROM pg_stat_get_activity(NULL)
+/// How far a restarted standby has replayed the WAL that it received earlier: until it first asks its upstream for
+/// more, it reports only that position. No row afterwards, or if a delay or a pause holds its replay.
+pub const LOCAL_REPLAY_POSITION: &str = "\
+SELECT pg_last_wal_replay_lsn() FROM pg_stat_get_activity(NULL)
 WHERE pg_last_wal_receive_lsn() IS NULL AND current_setting('primary_conninfo') <> ''
     AND backend_type = 'startup' AND coalesce(wait_event, '') NOT IN ('RecoveryApplyDelay', 'RecoveryPause')";
 /// The writers' statement.

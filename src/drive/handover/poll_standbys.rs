@@ -16,7 +16,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 const STALL_THRESHOLD: Duration = Duration::from_millis(60);
 const STREAM_END_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// How long a restarted standby may replay its own WAL before it counts as missing.
+/// A restarted standby counts as missing if the replay of its own WAL makes no progress for this long.
 const LOCAL_REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCAL_REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -100,22 +100,33 @@ async fn wait_for_stream_end(lab: &Context, node: &NodeName) -> bool {
     }
 }
 
-/// Waits until a restarted standby has replayed its own WAL; false if it doesn't respond, or takes too long. Until then
-/// it reports less than it has, and could lose an election with the only copy of a guaranteed write.
+/// Waits until a restarted standby has replayed its own WAL; false if it doesn't respond, or its replay stalls. Until
+/// then it reports less than it has, and could lose an election with the only copy of a guaranteed write.
 async fn wait_for_local_replay(lab: &Context, node: &NodeName) -> bool {
     let Ok(control) = lab.control_connection(node) else {
         return false;
     };
 
-    let started = Instant::now();
-    let mut is_replaying = false;
-    while started.elapsed() < LOCAL_REPLAY_TIMEOUT {
-        match timeout(RESPONSE_TIMEOUT, control.has_row(sql::REPLAYS_LOCAL_WAL)).await {
-            Ok(Ok(true)) => is_replaying = true,
-            Ok(Ok(false)) => return true,
-            // A standby that is busy with replay may answer late.
-            Err(_) if is_replaying => {}
-            Ok(Err(_)) | Err(_) => return false,
+    let mut last_position = None;
+    let mut last_progress = Instant::now();
+    while last_progress.elapsed() < LOCAL_REPLAY_TIMEOUT {
+        // A standby that is busy with replay may answer late.
+        let limit = if last_position.is_some() {
+            LOCAL_REPLAY_TIMEOUT
+        } else {
+            RESPONSE_TIMEOUT
+        };
+        let Ok(Ok(mut rows)) = timeout(limit, control.query_column(sql::LOCAL_REPLAY_POSITION)).await else {
+            return false;
+        };
+
+        let position = rows.pop();
+        if position.is_none() {
+            return true;
+        }
+        if position != last_position {
+            last_position = position;
+            last_progress = Instant::now();
         }
         sleep(LOCAL_REPLAY_POLL_INTERVAL).await;
     }
