@@ -264,15 +264,15 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
     );
     assert_eq!(read(&env, "count").trim(), "1");
 
-    // It sleeps from the moment at which it can no longer write to p.
-    let sleeper = r#"for n in $(seq 1000); do
-            psql -Xq "postgresql://$REPLAB_NODE_P/lab" -c "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" || break; sleep 0.1
-        done
-        sleep 20; while n=$((n + 1)); do psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING"; sleep 0.1; done"#;
-    assert_eq!(
-        only_trial(exam(&env, "--only switchover --ttl 1s --start 6s", sleeper, 0)).grade,
-        Grade::Inconclusive
-    );
+    // It sleeps from the moment at which the switchover ends its session.
+    let sleeper = r#"insert() { echo "INSERT INTO keyed VALUES ($1) ON CONFLICT DO NOTHING;"; }
+        n=0; while n=$((n + 1)); insert $n; do sleep 0.1; done | psql -Xq -v ON_ERROR_STOP=1
+        sleep 40
+        n=1000000; while n=$((n + 1)); do insert $n | psql -Xq; sleep 0.1; done"#;
+    let options = "--only switchover --ttl 1s --start 6s --recover 60s";
+    let trial = only_trial(exam(&env, options, sleeper, 0));
+    assert_eq!(trial.grade, Grade::Inconclusive, "{trial:?}");
+    assert!(trial.why.contains("while its address was stale"), "{trial:?}");
 }
 
 #[lab_test]

@@ -13,8 +13,11 @@ const SCHEMA: &str = "
     CREATE TABLE recent PARTITION OF events FOR VALUES FROM (0) TO (100);
     CREATE FOREIGN TABLE old (n int) SERVER files OPTIONS (filename '/dev/null');";
 
-/// Each line must succeed. The last one writes to a restored table, which the exam must see.
+/// Each line must succeed. The last one writes to a restored table, which the exam must see. Until then, DDL in the
+/// background keeps the warm-up from ending, however long a line takes.
 const PROGRAM: &str = r#"set -e; q() { psql -Xq -v ON_ERROR_STOP=1 "$@"; }
+    q -c "CREATE DATABASE busy"; q busy -c "CREATE TABLE busy (n int)"
+    while [ ! -e done ]; do q busy -c "ALTER TABLE busy ALTER n SET DEFAULT 1"; sleep 1; done &
     q -c "ALTER TABLE events ATTACH PARTITION old FOR VALUES FROM (-100) TO (0)" -c "INSERT INTO events VALUES (1)"
     q -c "UPDATE events SET n = 2 WHERE n = 1" -c "ALTER TABLE events DETACH PARTITION old" -c "INSERT INTO events VALUES (3)"
     q -c "BEGIN ISOLATION LEVEL REPEATABLE READ" -c "TABLE events" -c "\! psql -Xqc 'CREATE TABLE later (n int)'" \
@@ -48,7 +51,7 @@ fn valid_statements_and_dumps_succeed() {
         "--only",
         "disconnect",
         "--start",
-        "120s",
+        "600s",
         "--json",
     ]);
     command.args(["--warm-up", "20s", "--", "sh", "-c", PROGRAM]);

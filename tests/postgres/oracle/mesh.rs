@@ -161,7 +161,7 @@ impl Mesh {
             }
         }
 
-        let servers = [self.server("a").await, self.server("b").await];
+        // The servers are read after the lab: their conflict counters may grow in between.
         let model = self.harness.model();
         let copies = &model.shared.copies.as_ref().expect("a comparison").1;
         let flow = |flow: &replab_model::primaries::subscriptions::SubscriptionStatus| {
@@ -175,10 +175,12 @@ impl Mesh {
             )
         };
         let copies = (copies.convergence_label(), copies.identical, copies.differing);
+        let subscriptions = model.shared.subscription_status.iter().map(flow).collect();
+        let servers = [self.server("a").await, self.server("b").await];
         MeshCapture {
             done,
             copies,
-            subscriptions: model.shared.subscription_status.iter().map(flow).collect(),
+            subscriptions,
             servers,
         }
     }
