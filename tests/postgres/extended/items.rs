@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::Command;
 
+use replab_model::lessons::script::StepKind;
 use replab_pg::versions::major_of;
 use replab_report::Report;
 use replab_scenario::SHIPPED;
@@ -23,8 +24,6 @@ pub const MACOS_LINTS: &str = "macos/clippy";
 const DOCKER: Backend = Backend::Docker(18);
 /// Lessons are played on these too, but exercises aren't.
 const OTHER_VERSIONS: [Backend; 2] = [Backend::Docker(17), Backend::Docker(19)];
-/// Lessons from this number on are exercises.
-const FIRST_EXERCISE: &str = "41";
 const SEEDS: RangeInclusive<u32> = 1..=3;
 /// Chaos rounds per oracle run.
 const ORACLE_ROUNDS: u32 = 6;
@@ -138,7 +137,9 @@ fn lesson_tests(lesson: &'static str) -> Vec<Test> {
     if lessons::runs_as_processes(lesson) {
         backends.insert(0, Backend::Process);
     }
-    if lesson < FIRST_EXERCISE {
+    let mut steps = scenario.script.steps.iter();
+    let is_exercise = steps.any(|step| matches!(step.kind, StepKind::Task(_)));
+    if !is_exercise {
         backends.extend(OTHER_VERSIONS);
     }
 
