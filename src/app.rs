@@ -224,6 +224,7 @@ async fn run(cli: Cli) -> Result<u8> {
             Ok(exit::OK)
         }
         CliCommand::Do { argv, lab } => send::run(common, lab.as_deref(), argv.join(" ")).await,
+        CliCommand::Status { lab } => cmd::status::run(common, lab.as_deref()).await,
         CliCommand::Env { lab } => run::print_env_exports(common, lab.as_deref()).await,
         CliCommand::Testdb(args) => testdb::run(common, args).await,
         CliCommand::Run {

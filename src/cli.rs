@@ -188,6 +188,14 @@ pub enum CliCommand {
         #[arg(long, value_name = "ID")]
         lab: Option<String>,
     },
+    /// Print each node's state, and why it is broken.
+    ///
+    /// The exit code is 1 unless all nodes are healthy.
+    Status {
+        /// The lab's ID, if several are running.
+        #[arg(long, value_name = "ID")]
+        lab: Option<String>,
+    },
     /// Print connection variables for the running lab.
     ///
     /// Set them in your shell with: eval "$(replab env)"

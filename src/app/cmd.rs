@@ -22,4 +22,5 @@ pub(super) mod replay;
 pub(super) mod run;
 pub(super) mod send;
 pub(super) mod shell;
+pub(super) mod status;
 pub(super) mod testdb;

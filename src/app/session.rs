@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, WrapErr, eyre};
 use replab_drive::{Context, RoleHolders};
 use replab_model::basics::text::count_with_noun;
-use replab_model::commands::{Command, CommandOrigin};
+use replab_model::commands::{Command, CommandOrigin, WhyCommand};
 use replab_model::lab::journal::Tone;
 use replab_model::lab::messages::{Effect, LabConfig, Msg, WriterPlan};
+use replab_model::lessons::script::Script;
 use replab_model::work::readers::ReadTargets;
 use replab_model::{Lab, LabStage, NodeName, Stamp, update};
 use replab_pg::secret::TemplateKey;
@@ -443,6 +444,16 @@ impl LabSession {
                 if open_requested_shell(&self.lab, &self.context, shell, opened, request) {
                     self.handle_message(Msg::ShellOpened);
                 }
+            }
+            SocketAction::Status => {
+                // During a task it counts as a hint. Otherwise it leaves no trace, so that a script may poll.
+                if self.lab.shared.lesson().is_some_and(Script::hides_causes) {
+                    self.submit(WhyCommand::Cluster.into(), CommandOrigin::User);
+                }
+                request.answer(Reply {
+                    status: Some(self.lab.status()),
+                    ..Reply::empty_success()
+                });
             }
             SocketAction::Eject(dir) => request.answer(eject::eject_lab(&self.lab, &dir).into()),
             SocketAction::Share(address) => request.answer(self.classroom.set_sharing_address(&address).into()),

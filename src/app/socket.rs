@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
+use replab_model::causes::diagnosis::ClusterStatus;
 use replab_model::commands::Command;
 use replab_model::lab::journal::Actor;
 use replab_model::lab::messages::Playback;
@@ -39,6 +40,8 @@ use crate::app::{files, print};
 
 /// The version of the protocol.
 pub const VERSION: u64 = 1;
+/// The request for the state of all nodes, in the place of a command.
+pub const STATUS: &str = "status";
 const EXTENSION: &str = "sock";
 /// Extension of the file next to a socket with the password for client applications.
 const PASSFILE_EXTENSION: &str = "pass";
@@ -125,6 +128,9 @@ pub struct Reply {
     /// The result of `trace`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<Box<TraceReport>>,
+    /// The answer to [`STATUS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<ClusterStatus>,
 }
 
 impl Reply {
@@ -165,6 +171,8 @@ pub enum SocketAction {
     Play(Playback),
     /// The servers' addresses, for client applications.
     Env,
+    /// The state of all nodes.
+    Status,
     /// Writes the cluster as plain files into this directory.
     Eject(PathBuf),
     /// A key or a pasted text for the lab's screen.
@@ -181,6 +189,9 @@ impl FromStr for SocketAction {
     fn from_str(text: &str) -> Result<Self, String> {
         if text.trim() == "env" {
             return Ok(Self::Env);
+        }
+        if text.trim() == STATUS {
+            return Ok(Self::Status);
         }
         if let Some(dir) = keys::parse_eject_directory(text) {
             return Ok(Self::Eject(dir.into()));
@@ -405,6 +416,7 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
         rows,
         error,
         trace,
+        status: None,
     }
 }
 

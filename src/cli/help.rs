@@ -37,6 +37,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
         &[
             ("up", LAB),
             ("do", &[OUTPUT, &["read-only"]]),
+            ("status", &[OUTPUT]),
             ("psql", &[]),
             ("shell", &[&["read-only"]]),
             ("chaos", &[SELECT, START, OUTPUT, SESSION]),

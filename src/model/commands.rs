@@ -15,7 +15,7 @@ pub mod action;
 pub mod admit;
 mod archive;
 mod arguments;
-mod by_hand;
+pub(crate) mod by_hand;
 pub(crate) mod checks;
 mod compare;
 mod config_line;
@@ -45,6 +45,7 @@ mod subscriptions;
 mod syntax;
 pub(crate) mod trace;
 mod watch;
+mod why;
 mod workload;
 
 pub use archive::{ArchiveAction, ArchiveCommand};
@@ -68,6 +69,7 @@ pub use subscriptions::SubscriptionCommand;
 pub use syntax::CommandSpec;
 pub use trace::TraceCommand;
 pub use watch::{WATCH_EXAMPLE, WatchCommand};
+pub use why::WhyCommand;
 pub use workload::{Rate, WorkloadCommand};
 
 macro_rules! families {
@@ -119,6 +121,7 @@ families! {
     Trace TraceCommand trace "Traces one commit.";
     Exam ExamCommand exam "Runs an exam trial.";
     Shell ShellCommand shell "Runs a program on a node.";
+    Why WhyCommand why "Asks why something is broken.";
     Lab LabCommand lab "Acts on the whole lab.";
     Aimed GroupCommand for_group "Targets one of several groups.";
 }

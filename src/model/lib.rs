@@ -24,6 +24,7 @@ use work::{durability_guarantee, readers};
 
 pub mod archive;
 pub mod basics;
+pub mod causes;
 pub mod commands;
 pub mod failover;
 pub mod incident;
@@ -254,6 +255,10 @@ impl ModelMut<'_> {
         {
             node.state_since = now;
             node.state = state;
+            if node.is_down() {
+                node.errors.on_exit();
+                node.errors.mark_exit_reported();
+            }
         }
     }
 }

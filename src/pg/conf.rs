@@ -21,9 +21,10 @@ pub(super) const CONNINFO_OPTIONS: &str = "connect_timeout=5 sslmode=disable gss
 ///
 /// Sources: manual, "Server Configuration", for each name; docs/decisions/06-bring-up.md for the limits; docs/facts.md,
 /// "Rejoining the old primary" (`wal_log_hints`, `wal_keep_size`) and "Cutting the network"
-/// (`wal_retrieve_retry_interval`). `lc_messages` gives log lines that the lab can read. GMT is the only time zone for
-/// which a server opens no file (`pg_tzset` in its source): in a container it would read the list of all zones, a tenth
-/// of what its start costs the engine. `jit` is off by default from 19 on, and only some installations have it.
+/// (`wal_retrieve_retry_interval`). `lc_messages` and `log_line_prefix` give log lines that the lab can read. GMT is the
+/// only time zone for which a server opens no file (`pg_tzset` in its source): in a container it would read the list of
+/// all zones, a tenth of what its start costs the engine. `jit` is off by default from 19 on, and only some installations
+/// have it.
 const CONF: &str = "\
 # Laid down by replab. Settings of one lab are in replab.conf, those of one server in postgresql.auto.conf.
 lc_messages = 'C'
@@ -33,7 +34,7 @@ lc_time = 'C'
 datestyle = 'iso, ymd'
 timezone = 'GMT'
 log_timezone = 'GMT'
-log_line_prefix = '%m [%p] '
+log_line_prefix = '%m [%p] %b %e '
 password_encryption = 'scram-sha-256'
 wal_level = logical
 wal_log_hints = on

@@ -1,5 +1,5 @@
 //! Reads connection strings that users wrote, in both forms (manual, "Connection Strings"). Only the address and the
-//! name are kept, never a password.
+//! names are kept, never a password.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,6 +13,8 @@ pub struct Conninfo {
     /// Where it leads; which node that is isn't known here.
     pub peer: Peer,
     pub application_name: Option<String>,
+    pub user: Option<String>,
+    pub database: Option<String>,
 }
 
 impl Conninfo {
@@ -44,6 +46,8 @@ impl Conninfo {
         Self {
             peer: Peer { address, node: None },
             application_name: value("application_name"),
+            user: value("user"),
+            database: value("dbname"),
         }
     }
 }
@@ -145,16 +149,22 @@ fn parse_keywords(mut rest: &str) -> BTreeMap<String, String> {
 
 fn parse_uri(rest: &str) -> BTreeMap<String, String> {
     // Up to the last `@`, so that no part of a password with an unescaped character is taken for the host.
-    let rest = rest.rsplit_once('@').map_or(rest, |(_, after)| after);
+    let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let user = login.split([':', '/', '?']).next().unwrap_or_default();
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let server = location.split('/').next().unwrap_or_default();
+    let (server, database) = location.split_once('/').unwrap_or((location, ""));
     let (host, port) = match server.rsplit_once(':') {
         // The colons of an IPv6 address in brackets don't start a port.
         Some(host_and_port) if !server.ends_with(']') => host_and_port,
         _ => (server, ""),
     };
 
-    let address = [("host", host.trim_matches(['[', ']'])), ("port", port)];
+    let address = [
+        ("host", host.trim_matches(['[', ']'])),
+        ("port", port),
+        ("user", user),
+        ("dbname", database),
+    ];
     let pairs = address
         .into_iter()
         .chain(query.split('&').filter_map(|pair| pair.split_once('=')));

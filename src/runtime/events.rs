@@ -49,13 +49,7 @@ impl EventSender {
         lines.drain(..surplus);
         let left_out = std::mem::take(dropped_line_count) + surplus;
         if left_out > 0 {
-            lines.insert(
-                0,
-                LogLine {
-                    severity: String::new(),
-                    text: format!("… {left_out} lines left out here"),
-                },
-            );
+            lines.insert(0, LogLine::new("", format!("… {left_out} lines left out here")));
         }
 
         let _ = self.0.try_send(RuntimeEvent::Log(node.clone(), lines));
@@ -67,13 +61,7 @@ mod tests {
     use super::*;
 
     fn lines(count: usize) -> Vec<LogLine> {
-        vec![
-            LogLine {
-                severity: "LOG".to_owned(),
-                text: "x".to_owned()
-            };
-            count
-        ]
+        vec![LogLine::new("LOG", "x"); count]
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! Parses the lines of a PostgreSQL server log, whatever its `log_line_prefix` is.
 
 use replab_model::escape_control_chars;
-use replab_model::nodes::sample::LogLine;
+use replab_model::nodes::sample::{LogLine, LogOrigin, ServerProcess};
 
 /// Longer lines are cut: the server may log whole statements.
 const LINE_CHARS: usize = 4 * 1024;
@@ -25,19 +25,17 @@ const SEVERITIES: [&str; 12] = [
 /// Parses one line: the first severity word ends the prefix.
 pub fn parse_log_line(line: &str) -> LogLine {
     let line = truncate_line(line.trim_end_matches(['\n', '\r']));
-    match split_severity(line) {
-        Some((severity, text)) => LogLine {
-            severity: severity.to_owned(),
-            text: escape_control_chars(text),
+    match split_at_severity(line) {
+        Some((prefix, severity, text)) => LogLine {
+            origin: parse_origin(prefix, severity),
+            ..LogLine::new(severity, escape_control_chars(text))
         },
-        None => LogLine {
-            severity: String::new(),
-            text: escape_control_chars(line),
-        },
+        None => LogLine::new("", escape_control_chars(line)),
     }
 }
 
-fn split_severity(line: &str) -> Option<(&str, &str)> {
+/// The prefix, the severity and the text.
+fn split_at_severity(line: &str) -> Option<(&str, &str, &str)> {
     // Continuation lines start with a tab and have no severity, whatever they quote.
     if line.starts_with('\t') {
         return None;
@@ -48,8 +46,35 @@ fn split_severity(line: &str) -> Option<(&str, &str)> {
             .rsplit(|c: char| !c.is_ascii_alphanumeric())
             .next()
             .unwrap_or(front);
-        is_severity(word).then(|| (word, &line[at + 3..]))
+        is_severity(word).then(|| (&front[..at - word.len()], word, &line[at + 3..]))
     })
+}
+
+/// Reads the end of the lab's `log_line_prefix`, `[%p] %b %e `. Recordings keep every line, so only the lines whose
+/// origin matters get one.
+fn parse_origin(prefix: &str, severity: &str) -> Option<LogOrigin> {
+    let (pid, rest) = prefix.rsplit_once('[')?.1.split_once("] ")?;
+    let (backend_type, sqlstate) = rest.trim_end().rsplit_once(' ')?;
+    let is_sqlstate = sqlstate.len() == 5 && sqlstate.bytes().all(|c| c.is_ascii_digit() || c.is_ascii_uppercase());
+    if !is_sqlstate {
+        return None;
+    }
+
+    let process = match backend_type {
+        "postmaster" => ServerProcess::Postmaster,
+        "startup" => ServerProcess::Startup,
+        "walreceiver" => ServerProcess::WalReceiver,
+        "archiver" => ServerProcess::Archiver,
+        worker if worker.starts_with("logical replication") && worker.ends_with("worker") => {
+            ServerProcess::LogicalWorker(pid.parse().ok()?)
+        }
+        _ => ServerProcess::Other,
+    };
+
+    let is_error = ["ERROR", "FATAL", "PANIC"].contains(&severity);
+    let may_name_subscription = severity == "LOG" && matches!(process, ServerProcess::LogicalWorker(_));
+    let sqlstate = (is_error && process != ServerProcess::Other).then(|| sqlstate.to_owned());
+    (is_error || may_name_subscription).then_some(LogOrigin { process, sqlstate })
 }
 
 fn is_severity(word: &str) -> bool {
@@ -65,10 +90,7 @@ mod tests {
     use super::*;
 
     fn check(line: &str, severity: &str, text: &str) {
-        let want = LogLine {
-            severity: severity.to_owned(),
-            text: text.to_owned(),
-        };
+        let want = LogLine::new(severity, text);
         assert_eq!(parse_log_line(line), want, "{line:?}");
     }
 
@@ -83,6 +105,28 @@ mod tests {
         check("LOG:  plain", "LOG", "plain");
         check("2026 [1] DEBUG2:  fine", "DEBUG2", "fine");
         check("<app|10.0.0.1>FATAL:  no", "FATAL", "no");
+    }
+
+    #[test]
+    fn origin_is_read_from_the_labs_prefix() {
+        use ServerProcess::{LogicalWorker, Other, WalReceiver};
+        for (line, expected) in [
+            ("[7] walreceiver 08006 FATAL:  no", Some((WalReceiver, Some("08006")))),
+            ("[7] client backend 23505 ERROR:  no", Some((Other, None))),
+            (
+                "[7] logical replication apply worker 00000 LOG:  started",
+                Some((LogicalWorker(7), None)),
+            ),
+            ("[7] startup 00000 LOG:  redo", None),
+            ("[7] app@db idle FATAL:  no", None),
+            ("[7] FATAL:  [8] startup XX000 FATAL:  quoted", None),
+        ] {
+            let origin = parse_log_line(&format!("2026-11-23 14:05:21.123 GMT {line}")).origin;
+            let found = origin
+                .as_ref()
+                .map(|origin| (origin.process, origin.sqlstate.as_deref()));
+            assert_eq!(found, expected, "{line}");
+        }
     }
 
     #[test]

@@ -528,6 +528,12 @@ pub static STEP: TableSchema = TableSchema {
         ),
         action_specific_field(
             &["task"],
+            "reveals_causes",
+            FieldKind::Flag,
+            "the journal reports why a node is broken, and `why` doesn't count as a hint",
+        ),
+        action_specific_field(
+            &["task"],
             "goal",
             FieldKind::Goals,
             "conditions and queries: the goal is reached when all of them hold at once",

@@ -18,7 +18,7 @@ use crate::windows::{
     client::ClientWindow, command::CommandWindow, confirm::ConfirmWindow, contents::ContentsWindow, files::FilesWindow,
     follow::FollowWindow, help::HelpWindow, link::LinkWindow, logs::LogsWindow, recipes::RecipesWindow,
     rule::RuleWindow, shared_rows::SharedRowsWindow, sql::SqlWindow, steps::StepsWindow, verdict::VerdictWindow,
-    writer::WriterWindow, writer::pause,
+    why::WhyWindow, writer::WriterWindow, writer::pause,
 };
 
 pub(super) mod actions;
@@ -102,6 +102,9 @@ pub const TABLE: &[KeyBinding] = &[
     Node.new_binding(&[C('$')], "shell", Send(super::shell::open))
         .hint(11)
         .help("a shell on it, or on the node of a lesson's step; Ctrl-] leaves the shell running"),
+    Node.new_binding(&[C('Y')], "why", Send(WhyWindow::open))
+        .offers(&["why"])
+        .help("why a node is broken: the evidence, and the commands that fix it"),
     Node.new_binding(&[C('e')], "files", Send(FilesWindow::open))
         .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
     Node.new_binding(

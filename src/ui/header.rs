@@ -440,11 +440,12 @@ fn describe_election(model: Model) -> Option<String> {
     ))
 }
 
-/// Badges for the faults, then for warnings about the archive: as many as fit into `badges_width`. Together with the
-/// number of the others, they take at most `max_total_width` columns.
+/// Badges for the faults, then for other problems and for warnings about the archive: as many as fit into
+/// `badges_width`. Together with the number of the others, they take at most `max_total_width` columns.
 fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_width: usize) -> Vec<Span<'static>> {
     let faults = model.lab_faults();
-    let warnings = model.archive_warnings();
+    let mut warnings = model.problem_badges();
+    warnings.extend(model.archive_warnings());
     if faults.is_empty() && warnings.is_empty() {
         let none = span!(theme.dim; "no faults  ");
         return if model.shared.stage == LabStage::Live {

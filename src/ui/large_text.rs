@@ -91,6 +91,10 @@ fn most_important_sentence(model: Model, view: &View) -> (String, Style) {
         return (capitalize(without_glyph), theme.warn);
     }
 
+    if let Some(problem) = model.problem_badges().into_iter().next() {
+        return (problem, theme.warn);
+    }
+
     let lost = model
         .verification
         .as_ref()

@@ -20,4 +20,5 @@ pub mod shared_rows;
 pub mod sql;
 pub mod steps;
 pub mod verdict;
+pub mod why;
 pub mod writer;

@@ -55,6 +55,43 @@ fn lesson_stops_when_its_action_was_done_externally() {
     assert!(text.contains("s1 is frozen; `thaw s1` first"), "{text}");
 }
 
+#[lab_test]
+fn status_names_the_cause_and_fails_while_a_node_is_broken() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let _lab = BackgroundLab::start(&env, &["--standbys", "1"]);
+    let status_when = |is_ready: &dyn Fn(&DoOutput) -> bool| {
+        let end = Instant::now() + DEADLINE;
+        loop {
+            let output = capture(env.replab(&["status", "--json"]).output().unwrap());
+            if is_ready(&output) {
+                return (
+                    output.code,
+                    serde_json::from_str::<serde_json::Value>(&output.out).unwrap(),
+                );
+            }
+            assert!(Instant::now() < end, "{}{}", output.out, output.err);
+        }
+    };
+    assert_eq!(status_when(&|output| output.code == 0).1["healthy"], true);
+
+    assert_eq!(
+        run_do(&env, &["sql s1 ALTER SYSTEM SET primary_slot_name = 'other'"]).code,
+        0
+    );
+    assert_eq!(run_do(&env, &["sql s1 SELECT pg_reload_conf()"]).code, 0);
+    let (code, status) = status_when(&|output| output.out.contains("slot-missing"));
+    let problem = &status["nodes"][1]["problems"][0];
+    assert_eq!((code, &problem["state"]), (1, &"not connected".into()));
+
+    let script = problem["fix"][0]["script"].as_str().unwrap();
+    let text = capture(env.replab(&["status"]).output().unwrap()).out;
+    assert!(text.contains(&format!("p$ {script}\n")), "{text}");
+    assert_eq!(run_do(&env, &[&format!("shell p {script}")]).code, 0);
+    status_when(&|output| output.code == 0);
+}
+
 struct DoOutput {
     code: i32,
     out: String,

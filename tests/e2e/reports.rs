@@ -70,10 +70,7 @@ fn model(text: &str) -> Lab {
         to: None,
     }];
 
-    let line = LogLine {
-        severity: "LOG".into(),
-        text: text.into(),
-    };
+    let line = LogLine::new("LOG", text);
     model.groups[0].nodes[1].logs.push_back(LogEntry {
         at: Stamp(191_500_000),
         line,

@@ -17,6 +17,8 @@ const EXAMPLES: &[&str] = &[
     "pause",
     "resume",
     "trace",
+    "why",
+    "why s1",
     "archive",
     "archive always",
     "archive switch",

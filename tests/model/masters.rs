@@ -152,10 +152,7 @@ fn conflict_is_refused_only_after_a_lasting_silence() {
 fn a_change_that_cannot_be_applied_holds_back_all_later_ones() {
     let mut lab = masters(2, 0);
     let text = "duplicate key value violates unique constraint \"writes_pkey\"".to_owned();
-    let lines = vec![LogLine {
-        severity: "ERROR".to_owned(),
-        text,
-    }];
+    let lines = vec![LogLine::new("ERROR", text)];
     lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
     sample_all(&mut lab, 50, 3);
     assert_eq!(states(&lab), [SubscriptionState::Failing; 2]);
@@ -571,10 +568,7 @@ fn only_failing_changes_are_skipped() {
         lab.last_message(),
         "skip a b: b applies what a writes: there is nothing to skip"
     );
-    let line = |severity: &str, text: &str| LogLine {
-        severity: severity.to_owned(),
-        text: text.to_owned(),
-    };
+    let line = |severity: &str, text: &str| LogLine::new(severity, text);
     let context = "processing remote data for replication origin \"pg_a_to_b\" during message type \"INSERT\" for replication target \
                    relation \"replab.items\" in transaction 742, finished at 0/14F3EE8";
     let lines = vec![
@@ -609,10 +603,7 @@ fn only_failing_changes_are_skipped() {
 #[test]
 fn lost_publisher_is_not_an_apply_error() {
     let mut lab = masters(2, 0);
-    let line = |severity: &str, text: &str| LogLine {
-        severity: severity.to_owned(),
-        text: text.to_owned(),
-    };
+    let line = |severity: &str, text: &str| LogLine::new(severity, text);
     let lines = vec![
         line(
             "LOG",
@@ -781,10 +772,7 @@ fn a_learner_goes_to_the_group_first() {
 fn dead_publisher_is_not_blamed_for_another_subscriptions_conflict() {
     let mut lab = masters(4, 0);
     lab.command_ok("kill c");
-    let line = |severity: &str, text: &str| LogLine {
-        severity: severity.into(),
-        text: text.into(),
-    };
+    let line = |severity: &str, text: &str| LogLine::new(severity, text);
 
     for round in 1..=4 {
         let context = "processing remote data for replication origin \"pg_b_to_d\" in transaction 7, finished at 0/64";

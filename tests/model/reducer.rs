@@ -2,6 +2,7 @@
 
 mod archive;
 mod by_hand;
+mod causes;
 mod elections;
 mod faults;
 mod guarantees;
@@ -268,10 +269,7 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/D58450";
 
     for _ in 0..3 {
-        let line = LogLine {
-            severity: "LOG".into(),
-            text: text.into(),
-        };
+        let line = LogLine::new("LOG", text);
         lab.msg(Msg::Observed(Observation::Node(
             name("s1"),
             NodeObservation::Log(vec![line]),
@@ -341,10 +339,7 @@ fn failed_start_shows_the_server_log() {
         ("FATAL", "the database system is in recovery mode"),
     ];
 
-    let lines = lines.map(|(severity, text)| LogLine {
-        severity: severity.into(),
-        text: text.into(),
-    });
+    let lines = lines.map(|(severity, text)| LogLine::new(severity, text));
     lab.msg(Msg::Observed(Observation::Node(
         name("s2"),
         NodeObservation::Log(lines.into()),
@@ -358,10 +353,7 @@ fn failed_start_shows_the_server_log() {
     );
     assert!(lab.logged("`rejoin s2` fixes it") && !lab.logged("was killed"));
     let killed = "server process (PID 7) was terminated by signal 9: Killed";
-    let line = LogLine {
-        severity: "LOG".into(),
-        text: killed.into(),
-    };
+    let line = LogLine::new("LOG", killed);
     lab.msg(Msg::Observed(Observation::Node(
         name("p"),
         NodeObservation::Log(vec![line]),
@@ -377,10 +369,7 @@ fn full_disk_is_reported_as_cause_of_write_failures() {
     let mut lab = Lab::with(None);
     let full = "could not extend file \"base/16384/16389\": No space left on device";
     let fills = |lab: &mut Lab| {
-        let line = LogLine {
-            severity: "ERROR".into(),
-            text: full.into(),
-        };
+        let line = LogLine::new("ERROR", full);
         lab.msg(Msg::Observed(Observation::Node(
             name("p"),
             NodeObservation::Log(vec![line]),

@@ -12,6 +12,7 @@ mod e2e;
 
 mod archive;
 mod by_hand;
+mod causes;
 mod data_loss;
 mod detection;
 mod docker_runtime;

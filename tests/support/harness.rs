@@ -17,7 +17,7 @@ use replab_model::commands::admit::check_admission;
 use replab_model::commands::{Command, CommandOrigin};
 use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::nodes::topology::Topology;
-use replab_model::{LabStage, Model, NodeName};
+use replab_model::{Lab, LabStage, Model, NodeName};
 use replab_pg::TemplateKey;
 use replab_recording::{FORMAT, Header};
 use replab_runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
@@ -235,14 +235,24 @@ impl Harness {
 
     /// Processes messages until the probe returns a value.
     pub async fn until<T>(&mut self, what: &str, probe: impl Fn(Model) -> Option<T>) -> T {
+        self.until_lab(what, |lab| probe(lab.first_group())).await
+    }
+
+    /// The same for a probe of all groups.
+    pub async fn until_lab<T>(&mut self, what: &str, probe: impl Fn(&Lab) -> Option<T>) -> T {
         let end = Instant::now() + DEADLINE;
         let mut clock = interval(TICK);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            if let Some(found) = probe(self.session.lab.first_group()) {
+            if let Some(found) = probe(&self.session.lab) {
                 return found;
             }
-            assert!(Instant::now() < end, "timed out waiting for {what}\n{}", self.journal());
+            assert!(
+                Instant::now() < end,
+                "timed out waiting for {what}\n{}\n{:?}",
+                self.journal(),
+                self.session.lab.status()
+            );
             tokio::select! {
                 _ = self.session.handle_next_messages() => {}
                 _ = clock.tick() => self.session.handle_message(Msg::Tick),

@@ -5,6 +5,7 @@ use replab_model::escape_control_chars;
 use replab_model::work::trace::{EventReport, format_trace_time};
 use replab_ui::keys;
 
+use crate::app::cmd::status::format_status;
 use crate::app::print::{print, print_json, print_message};
 use crate::app::signals;
 use crate::app::socket::{Reply, SocketAction};
@@ -64,6 +65,10 @@ fn format_reply(reply: &Reply, quiet: bool) -> String {
     for row in &reply.rows {
         let cells: Vec<String> = row.iter().map(|value| escape_control_chars(value)).collect();
         text += &format!("{}\n", cells.join("\t"));
+    }
+
+    if let Some(status) = &reply.status {
+        text += &format_status(status);
     }
 
     if let Some(trace) = &reply.trace {

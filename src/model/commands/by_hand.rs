@@ -8,7 +8,7 @@ use crate::commands::{
 use crate::{Model, NodeName};
 
 /// The role that the lab's standbys log in with.
-const REPLICATION_ROLE: &str = "replab_repl";
+pub const REPLICATION_ROLE: &str = "replab_repl";
 const RELOAD: &str = "SELECT pg_reload_conf()";
 
 /// A lab command as real commands.

@@ -52,7 +52,7 @@ impl Command {
                 "on {primary}: `SELECT write_lag, flush_lag, replay_lag FROM pg_stat_replication;`"
             )),
             Self::Lab(command) => lab(command),
-            Self::Rule(_) | Self::Region(_) | Self::Shell(_) | Self::Aimed(_) => None,
+            Self::Rule(_) | Self::Region(_) | Self::Shell(_) | Self::Why(_) | Self::Aimed(_) => None,
         }
     }
 }

@@ -14,6 +14,8 @@ pub type ValidationResult = Result<(), String>;
 pub enum Started {
     /// It is done already: the sentence for the journal, and the effects.
     Immediate(String, Vec<Effect>),
+    /// It is done already, and has written to the journal itself.
+    Reported,
     /// It is merged into an operation in progress.
     Merged(OpId),
     /// `drive` must execute this action.
@@ -87,6 +89,7 @@ pub fn handler_of(command: &Command) -> &dyn CommandHandler {
         Command::Trace(command) => command,
         Command::Exam(command) => command,
         Command::Shell(command) => command,
+        Command::Why(command) => command,
         Command::Lab(command) => command,
         Command::Aimed(aimed) => handler_of(aimed.command()),
     }

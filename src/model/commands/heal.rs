@@ -67,9 +67,14 @@ pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Ac
 
     let entry = model.shared.journal.total_entries_written().checked_sub(1);
     if model.number == 0 && model.view().lab_faults().is_empty() {
-        model
-            .shared
-            .announce(Actor::Lab, Tone::Plain, "there is no fault to heal", Vec::new());
+        let (tone, text) = match model.view().problem_badges().first() {
+            Some(problem) => (
+                Tone::Warn,
+                format!("there is no fault to heal, but {problem}: `why` says more"),
+            ),
+            None => (Tone::Plain, "there is no fault to heal".to_owned()),
+        };
+        model.shared.announce(Actor::Lab, tone, text, Vec::new());
     }
 
     report_orphaned_standbys(model);

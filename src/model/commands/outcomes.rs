@@ -1,14 +1,15 @@
 //! Completion of operations: updates the model and reports the result.
 
 use crate::basics::text::{count_with_noun, singular_or_plural};
-use crate::commands::CommandOrigin;
+use crate::causes::reports as causes;
 use crate::commands::handler::{self, Completed};
 use crate::commands::operations::MAX_FINISHED_OPS;
+use crate::commands::{Command, CommandOrigin};
 use crate::failover::{poll_standbys, promotion};
 use crate::lab::journal::{Actor, Tone};
 use crate::lab::messages::{Effect, OpOutcome, OpOutput};
 use crate::lab::{initial_state, wording};
-use crate::{ExactStep, LabStage, Model, ModelMut, NodeName, Op, OpId};
+use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// Handles the end of an operation.
 pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
@@ -45,7 +46,7 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
                 .as_ref()
                 .and_then(|c| handler::handler_of(c).explain_failure(model.view()));
             OpOutcome {
-                result: Err(explained.unwrap_or(why)),
+                result: Err(explained.unwrap_or_else(|| with_logged_error(model.view(), &op, why))),
                 steps,
             }
         }
@@ -141,12 +142,8 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
         .command
         .as_ref()
         .map_or_else(|| "bring-up".to_owned(), ToString::to_string);
-    let why = match fatal_server_error_of(model.view(), op) {
-        Some(server_error) => format!("{why} ({server_error})"),
-        None => why.to_owned(),
-    };
     if let LabStage::Failed(reason) = &mut model.shared.stage {
-        reason.clone_from(&why);
+        why.clone_into(reason);
     }
 
     let text = format!("{what} failed: {why}");
@@ -156,38 +153,21 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
     }
 }
 
-/// The FATAL or PANIC of a server that ended during the operation, and how to fix it.
-fn fatal_server_error_of(model: Model, op: &Op) -> Option<String> {
-    let dead = model.nodes.iter().filter(|n| n.is_down() && n.state_since >= op.since);
-    let mut lines = dead.flat_map(|n| n.logs.iter().rev().map(move |l| (&n.name, l)));
-    let (name, fatal) = lines.find(|(_, l)| l.at >= op.since && l.line.is_fatal())?;
-    let message = &fatal.line.text;
+/// Adds to a failure the error of a server that ended during the operation, or of the standby that it was about.
+fn with_logged_error(model: Model, op: &Op, why: String) -> String {
+    let facts = op.command.as_ref().map(Command::facts).unwrap_or_default();
+    let is_to_stream =
+        |node: &&Node| facts.starts_node(&node.name) || (facts.repoints && facts.names.first() == Some(&node.name));
+    let ended = model
+        .nodes
+        .iter()
+        .filter(|node| node.is_down() && node.state_since >= op.since);
+    let mut concerned = ended.chain(model.nodes.iter().filter(is_to_stream));
 
-    // A server that rejects its configuration ends with a line that names the file. The line before says what is wrong
-    // in it.
-    let config_error = if message.ends_with("contains errors")
-        && let Some((_, previous)) = lines.next()
-        && let Some((error, _)) = previous.line.text.split_once(" in file ")
-    {
-        format!("{error}; ")
-    } else {
-        String::new()
-    };
-
-    // The history of a standby that was ahead is not part of its upstream's (docs/facts.md, "Electing
-    // safely").
-    let fix = if message.starts_with("requested timeline") {
-        format!("; `rejoin {name}` fixes it")
-    } else if message.ends_with("insufficient parameter settings")
-        && let Some(node) = model.node(name)
-        && let Some(why) = &node.shortfall
-    {
-        format!(": {why}; `raise {name}` fixes it")
-    } else {
-        String::new()
-    };
-
-    Some(format!("{name}: {config_error}{message}{fix}"))
+    match concerned.find_map(|node| causes::describe_error_since(model, node, op.since)) {
+        Some(error) => format!("{why} ({error})"),
+        None => why,
+    }
 }
 
 fn on_lab_started(model: &mut ModelMut, output: &OpOutput, steps: Vec<ExactStep>) -> Vec<Effect> {

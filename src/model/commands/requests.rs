@@ -106,6 +106,7 @@ pub fn start_admitted_command(
             model.log_command(&command, origin.into(), Tone::Plain, sentence, Vec::new());
             return Ok((Vec::new(), effects));
         }
+        Started::Reported => return Ok((Vec::new(), Vec::new())),
         Started::Merged(id) => return Ok((vec![id], Vec::new())),
         Started::Work(action) => action,
     };

@@ -1,13 +1,23 @@
 //! A command to type in a node's shell, and how lesson texts write one: after a prompt such as `s1$`.
 
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
 use crate::NodeName;
 use crate::commands::{Command, ShellCommand};
 
 /// One line of `sh`, and the node whose shell it is for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShellLine {
     pub node: NodeName,
     pub script: String,
+}
+
+impl fmt::Display for ShellLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}$ {}", self.node, self.script)
+    }
 }
 
 impl ShellLine {
@@ -57,7 +67,7 @@ impl Command {
     /// The command as the user would type it. A `shell` command is written after the prompt of its node.
     pub fn as_typed(&self) -> String {
         self.shell_line()
-            .map_or_else(|| self.to_string(), |line| format!("{}$ {}", line.node, line.script))
+            .map_or_else(|| self.to_string(), |line| line.to_string())
     }
 }
 

@@ -34,6 +34,13 @@ pub enum Fault {
     SegmentLost(Segment),
 }
 
+impl Fault {
+    /// Whether it keeps this node's server from working.
+    pub(crate) fn stops(&self, node: &NodeName) -> bool {
+        matches!(self, Self::Down(name) | Self::Frozen(name) if name == node)
+    }
+}
+
 impl Group {
     fn is_rival_primary(&self, node: &Node) -> bool {
         let same = self.has_own_system_identifier(node);

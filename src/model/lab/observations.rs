@@ -3,6 +3,7 @@
 use crate::archive::reports as archive_reports;
 use crate::basics::terms::{Stream, WalStatus};
 use crate::basics::text::{count_with_noun, singular_or_plural};
+use crate::causes::reports as causes;
 use crate::commands::requests;
 use crate::failover::{late_standbys, poll_standbys};
 use crate::lab::journal::{Actor, Tone};
@@ -74,6 +75,7 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
 
             let at = model.shared.now;
             if let Some(node) = model.node_mut(&name) {
+                node.errors.follow_log(at, &lines);
                 node.logs.extend(lines.into_iter().map(|line| LogEntry { at, line }));
                 let over = node.logs.len().saturating_sub(LOG_LINES);
                 node.logs.drain(..over);
@@ -225,6 +227,12 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
         return Vec::new();
     };
 
+    // While a node's server is down, another server may have its port.
+    let known_identifier = node.sample.as_ref().map(|old| old.system_identifier);
+    if node.is_down() && known_identifier.is_some_and(|known| known != sample.system_identifier) {
+        return Vec::new();
+    }
+
     let was_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     let outage = node.unreachable.take();
     if node.state == NodeState::Created {
@@ -245,6 +253,7 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
     let was_reported = std::mem::take(&mut node.reported.unreachable);
 
     record_replay_pause(model, name, was_paused);
+    causes::follow_sample(model, name, previous.as_ref());
     if model.shared.is_resetting() {
         return Vec::new();
     }
@@ -511,6 +520,7 @@ pub fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
 
     report_link_state_changes(model, None);
     lifecycle::report_exits(model);
+    causes::report_causes(model);
     clean_stop::explain_slow_stops(model);
     restore::follow_store(model);
 

@@ -63,6 +63,9 @@ pub struct Shared {
     /// In a lab of several groups: the faults of all nodes, each with the number of its group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub node_faults: Vec<(usize, Fault)>,
+    /// Likewise, the problems that need a badge in the header.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problem_badges: Vec<(usize, String)>,
     /// Where nodes and clients are. Faults come on top of the distances.
     #[serde(rename = "places")]
     pub regions: Regions,

@@ -20,6 +20,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     // Changes by these frequent messages are added to the timeline at the next tick, not at once.
     let is_sample = matches!(msg, Msg::Observed(Observation::Node(_, NodeObservation::Sample(_))));
     let is_frequent = writes || is_sample || matches!(msg, Msg::Pulse(_) | Msg::Reads(_));
+    let is_tick = matches!(msg, Msg::Tick);
 
     let mut effects = match msg {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
@@ -80,6 +81,10 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         effects.extend(client_failover::update_client_destinations(lab));
         effects.extend(client_limit::limit_clients(lab));
         effects.extend(lab.for_each_group(read_routing::route_reads));
+    }
+
+    if is_tick {
+        lab.share_problem_badges();
     }
 
     lab.close_dead_sessions();

@@ -57,8 +57,13 @@ pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
         return format!("{name} can't follow its upstream: their histories have diverged");
     };
 
-    let pair = model.history_pair(name, &upstream);
-    let why = match (pair.node.last(), pair.source.get(pair.node.len())) {
+    let why = describe_wal_past_fork(model, name, &upstream);
+    format!("{name} can't follow {upstream}: {why}. It still serves reads; `rejoin {name}` fixes it")
+}
+
+fn describe_wal_past_fork(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+    let pair = model.history_pair(name, upstream);
+    match (pair.node.last(), pair.source.get(pair.node.len())) {
         (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.index == b.index) => {
             format!(
                 "{name} has replayed more of {own} than {} had when it started timeline {}",
@@ -66,27 +71,40 @@ pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
             )
         }
         _ => format!("{name} has replayed WAL that is not part of {upstream}'s history"),
-    };
-    format!("{name} can't follow {upstream}: {why}. It still serves reads; `rejoin {name}` fixes it")
+    }
 }
 
 /// For a standby whose history differs from its upstream's.
 pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+    let why = describe_histories(model, name, upstream);
+    format!("{name} has diverged from {upstream}: {why}. {name} is not a copy of {upstream}; `rejoin {name}` fixes it")
+}
+
+/// How a standby's history differs from its upstream's, by the timelines that the lab has seen, else by its log.
+pub fn describe_divergence(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+    let nodes = model.node(name).zip(model.node(upstream));
+    if nodes.is_some_and(|(node, upstream)| model.has_diverged_from(node, upstream)) {
+        describe_histories(model, name, upstream)
+    } else {
+        describe_wal_past_fork(model, name, upstream)
+    }
+}
+
+fn describe_histories(model: Model, name: &NodeName, upstream: &NodeName) -> String {
     let pair = model.history_pair(name, upstream);
     let last_timeline = |history: &[HistoryEntry]| {
         history
             .last()
             .map_or_else(|| "a history of its own".to_owned(), ToString::to_string)
     };
-    let why = match pair.describe_timeline_id_clash() {
+    match pair.describe_timeline_id_clash() {
         Some(why) => format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
         None => format!(
             "{name} is on {}, and {upstream} on {}",
             last_timeline(&pair.node),
             last_timeline(&pair.source)
         ),
-    };
-    format!("{name} has diverged from {upstream}: {why}. {name} is not a copy of {upstream}; `rejoin {name}` fixes it")
+    }
 }
 
 /// For a session that ended unexpectedly. A server says why it ends a session; a killed server process says nothing.

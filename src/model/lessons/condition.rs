@@ -323,10 +323,7 @@ mod tests {
             ..Group::default()
         });
         model.groups[0].nodes[0].state = NodeState::Frozen;
-        let line = crate::nodes::sample::LogLine {
-            severity: "LOG".into(),
-            text: "it forked off".into(),
-        };
+        let line = crate::nodes::sample::LogLine::new("LOG", "it forked off");
         model.groups[0].nodes[0].logs.push_back(crate::LogEntry {
             at: crate::Stamp(1),
             line,

@@ -6,20 +6,15 @@ use serde::{Deserialize, Serialize};
 use crate::failover::downtime;
 use crate::lab::journal::{Actor, Tone};
 use crate::nodes::sample::NodeState;
-use crate::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
+use crate::{LabStage, Model, ModelMut, NodeName, Stamp};
 
 /// A server's last log lines may arrive this long after its exit.
 const LOG_DELAY_MS: u64 = 1_500;
-/// A server may still answer a sample this long after it was asked to shut down.
-const LAST_ANSWER_MS: u64 = 1_000;
 
 /// An exit that no command asked for, until the journal has reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnaskedExit {
     at: Stamp,
-    /// When the server last answered before it.
-    #[serde(rename = "seen")]
-    last_answer_at: Option<Stamp>,
     /// None for a server that was started in a shell: only its parent gets its exit code.
     code: Option<i64>,
 }
@@ -42,16 +37,18 @@ pub fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) 
     let was_down = node.is_down() || node.state == NodeState::Created;
     node.state = state;
     node.state_since = now;
+    if node.is_down() {
+        node.errors.on_exit();
+    }
     if !should_report {
+        if node.is_down() {
+            node.errors.mark_exit_reported();
+        }
         return;
     }
 
     if let NodeState::Exited(code) = node.state {
-        node.reported.exit = Some(UnaskedExit {
-            at: now,
-            last_answer_at: node.sampled_at,
-            code,
-        });
+        node.reported.exit = Some(UnaskedExit { at: now, code });
         report_exits(model);
     } else if node.is_running() && was_down && has_shells {
         model.heartbeat_since = now;
@@ -76,55 +73,37 @@ pub fn report_exits(model: &mut ModelMut) {
 }
 
 /// Reports a node's exit, unless its log may still explain it. If the server runs again (`is_back`), the report doesn't
-/// wait for the log.
+/// wait for the log. `causes::reports` adds the error that has ended a server.
 fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
-    let Some(node) = model.node(name) else { return };
+    let now = model.shared.now;
+    let has_shells = may_have_shells(model.view());
+    let Some(node) = model.node_mut(name) else { return };
     let Some(exit) = node.reported.exit else { return };
 
-    let may_be_asked = may_have_shells(model.view()) && exit.code.is_none_or(|code| code == 0);
-    let shutdown_mode = if may_be_asked {
-        requested_shutdown_mode(node, exit)
-    } else {
-        None
-    };
-    let (tone, text) = match shutdown_mode {
-        _ if recent_log(node, exit).any(|text| text == "shutdown at recovery target") => (
+    let (error, request) = node.errors.unreported_end();
+    let may_be_asked = has_shells && exit.code.is_none_or(|code| code == 0) && error.is_none();
+    let is_at_target = error.is_some_and(|error| error.message() == "shutdown at recovery target");
+    let (tone, text) = match request {
+        _ if is_at_target => (
             Tone::Warn,
             format!("{name} has shut down at its recovery target, and does so again at each start"),
         ),
-        Some("immediate") => (
+        _ if !may_be_asked => {
+            let how = exit.code.map_or(String::new(), |code| format!(" (exit code {code})"));
+            (Tone::Bad, format!("{name} went down unexpectedly{how}"))
+        }
+        Some(request) if request.mode == "immediate" => (
             Tone::Warn,
             format!("{name} was shut down by hand, in immediate mode: its next start recovers from WAL"),
         ),
         Some(_) => (Tone::Warn, format!("{name} was shut down cleanly, by hand")),
-        None if may_be_asked && is_back => (Tone::Warn, format!("{name} was down for a moment")),
-        None if may_be_asked && model.shared.now.ms_since(exit.at) < LOG_DELAY_MS => return,
-        None if may_be_asked && exit.code.is_some() => {
-            (Tone::Warn, format!("{name} has shut down; its log may say why"))
-        }
-        None => {
-            let how = exit.code.map_or(String::new(), |code| format!(" (exit code {code})"));
-            (Tone::Bad, format!("{name} went down unexpectedly{how}"))
-        }
+        None if is_back => (Tone::Warn, format!("{name} was down for a moment")),
+        None if now.ms_since(exit.at) < LOG_DELAY_MS => return,
+        None if exit.code.is_some() => (Tone::Warn, format!("{name} has shut down; its log may say why")),
+        None => (Tone::Bad, format!("{name} went down unexpectedly")),
     };
 
-    if let Some(node) = model.node_mut(name) {
-        node.reported.exit = None;
-    }
+    node.reported.exit = None;
+    node.errors.mark_exit_reported();
     model.log(Actor::Lab, tone, text);
-}
-
-/// "fast" for the log line "received fast shutdown request" (manual, "Shutting Down the Server").
-fn requested_shutdown_mode(node: &Node, exit: UnaskedExit) -> Option<&str> {
-    recent_log(node, exit).find_map(|text| text.strip_prefix("received ")?.strip_suffix(" shutdown request"))
-}
-
-/// What the server has logged since its last answer before the exit, the newest line first.
-fn recent_log(node: &Node, exit: UnaskedExit) -> impl Iterator<Item = &str> {
-    let recent = node
-        .logs
-        .iter()
-        .rev()
-        .take_while(move |l| exit.last_answer_at.is_none_or(|at| at.ms_since(l.at) < LAST_ANSWER_MS));
-    recent.map(|l| l.line.text.as_str())
 }

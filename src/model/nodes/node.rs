@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::archive::archiver::ArchiveActivity;
 use crate::basics::terms::WalStatus;
+use crate::causes::logged_errors::LoggedErrors;
+use crate::causes::reports::OngoingProblem;
 use crate::nodes::lifecycle::UnaskedExit;
 use crate::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, SubscriberSample};
 use crate::nodes::setup::{Setup, Source};
@@ -84,6 +86,12 @@ pub struct Node {
     pub files: Option<(Stamp, SqlResult)>,
     /// The last lines of its log.
     pub logs: VecDeque<LogEntry>,
+    /// The errors in the log of its current run.
+    #[serde(default)]
+    pub errors: LoggedErrors,
+    /// Since when its samples show received WAL, and no progress in replaying it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_stalled_since: Option<Stamp>,
     /// The history of its data, as an index into `Group::timelines`; None if unknown.
     pub history: Option<usize>,
     /// The setting that its log last reported as too low for replay, until that is fixed.
@@ -132,6 +140,9 @@ pub struct ReportedState {
     /// When each of its unplanned subscriptions last failed.
     #[serde(default)]
     pub subscription_errors: BTreeMap<String, Stamp>,
+    /// The problems that it had at the last tick.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<OngoingProblem>,
 }
 
 impl Node {
@@ -153,6 +164,8 @@ impl Node {
             changed_settings: BTreeMap::new(),
             files: None,
             logs: VecDeque::new(),
+            errors: LoggedErrors::default(),
+            replay_stalled_since: None,
             history: None,
             shortfall: None,
             paused_by_user: false,

@@ -189,6 +189,7 @@ fn describe_source(name: &NodeName, source: &Source, upstream: Option<&NodeName>
         peer,
         application_name,
         slot,
+        ..
     } = source;
 
     let problem = match (upstream, &peer.node) {

@@ -1,6 +1,7 @@
 //! The results of sampling a node: `observe` and `pg` fill these types, and the model keeps them.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -248,13 +249,65 @@ pub struct LogLine {
     pub severity: String,
     /// The message without the prefix.
     pub text: String,
+    /// What the prefix says, on errors and on the lines of logical replication workers. None on other lines, and with a
+    /// `log_line_prefix` other than the lab's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<LogOrigin>,
+}
+
+/// Who has logged a line.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogOrigin {
+    pub process: ServerProcess,
+    /// None on a line that is no error, and for [`ServerProcess::Other`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sqlstate: Option<String>,
+}
+
+/// The type of a server process (`%b` in `log_line_prefix`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerProcess {
+    Postmaster,
+    Startup,
+    WalReceiver,
+    Archiver,
+    /// An apply worker or a table synchronization worker, with its process id.
+    LogicalWorker(u32),
+    /// A client's backend, a WAL sender, and all others.
+    Other,
 }
 
 impl LogLine {
-    /// Whether it is a FATAL or a PANIC. A client that connects while the server starts or stops gets a FATAL of its
-    /// own, which doesn't count.
-    pub fn is_fatal(&self) -> bool {
-        ["FATAL", "PANIC"].contains(&self.severity.as_str()) && !self.text.starts_with("the database system is ")
+    /// A line whose origin is unknown.
+    pub fn new(severity: &str, text: impl Into<String>) -> Self {
+        Self {
+            severity: severity.to_owned(),
+            text: text.into(),
+            origin: None,
+        }
+    }
+
+    /// The process that has logged it, if that is known.
+    pub fn process(&self) -> Option<ServerProcess> {
+        self.origin.as_ref().map(|origin| origin.process)
+    }
+
+    /// Whether it belongs to the message before it. A message's further lines begin with a blank.
+    pub fn is_detail(&self) -> bool {
+        match self.severity.as_str() {
+            "DETAIL" | "HINT" | "CONTEXT" | "STATEMENT" | "QUERY" => true,
+            "" => self.text.starts_with(' '),
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for LogLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.severity.as_str() {
+            "" => f.write_str(self.text.trim_start()),
+            severity => write!(f, "{severity}: {}", self.text),
+        }
     }
 }
 

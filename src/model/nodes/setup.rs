@@ -53,6 +53,9 @@ pub struct Source {
     /// The name that it connects with: that of the connection string, else `cluster_name`, else "walreceiver".
     pub application_name: String,
     pub slot: Option<String>,
+    /// The role that it logs in with; None for the lab's own, and empty if the connection string names none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 /// What `backup_label.old` says. Both `pg_basebackup` and `pg_rewind` write the label, and the next start renames it.
@@ -70,6 +73,9 @@ pub struct SampledSubscription {
     pub name: String,
     pub database: String,
     pub publisher: Peer,
+    /// The database that it connects to, if that has another name; empty if the connection string names none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub publisher_database: Option<String>,
     pub enabled: bool,
     /// Whether its apply worker runs and has heard from the publisher.
     pub receives: bool,

@@ -1,10 +1,10 @@
 //! Subscriptions that the lab didn't plan, such as those that a user creates between any two servers. `primaries`
 //! follows the planned ones.
 
+use crate::causes::logged_errors::LoggedError;
 use crate::lab::journal::{Actor, Tone};
 use crate::nodes::sample::{Role, Sample};
 use crate::nodes::setup::SampledSubscription;
-use crate::primaries::subscription_status::{WorkerError, logged_worker_errors};
 use crate::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::{Lab, Model, ModelMut, Node, NodeName, Op, Stamp};
 
@@ -70,7 +70,7 @@ impl<'a> Model<'a> {
         }
     }
 
-    fn subscription_state(self, node: &Node, row: &SampledSubscription) -> State {
+    pub(crate) fn subscription_state(self, node: &Node, row: &SampledSubscription) -> State {
         let failed_at = node.reported.subscription_errors.get(&row.name);
         let failing_ms = if row.receives { RECOVERED_MS } else { FAILING_MS };
         if !node.is_responding() {
@@ -122,20 +122,14 @@ fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -
     let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
     let failed_at = node.reported.subscription_errors.get(&row.name).copied();
     let state = target.subscription_state(node, row);
-    let errors = match failed_at {
-        Some(at) if state == State::Failing => Some(logged_worker_errors(node, at)),
-        _ => None,
-    };
-    let error = errors.as_ref().and_then(|errors| errors.first());
+    let error = node.last_error_of(row);
 
     // PostgreSQL counts an unreachable publisher as an error, too.
     let is_unreachable =
-        state == State::Failing && (publisher_is_down || error.is_some_and(WorkerError::is_connection_error));
+        state == State::Failing && (publisher_is_down || error.is_some_and(LoggedError::is_connection_error));
 
-    // The log doesn't name the subscription, so its error is certain only where the server has no other.
-    let is_alone = node.setup().is_some_and(|setup| setup.subscriptions.len() == 1);
     let last_error = match error {
-        Some(error) if is_alone && !is_unreachable => Some(error.text.to_owned()),
+        Some(error) if state == State::Failing && !is_unreachable => Some(error.message().to_owned()),
         _ => None,
     };
 

@@ -1,16 +1,16 @@
 //! The status of the subscriptions between groups, updated after each message that may have changed it.
 
 use crate::basics::text::count_with_noun;
+use crate::causes::logged_errors::{Activity, LoggedError};
 use crate::commands::{SubscriptionCommand, requests};
 use crate::lab::journal::{Actor, Tone};
 use crate::lab::messages::Effect;
-use crate::nodes::sample::LogLine;
 use crate::nodes::subscribers;
 use crate::nodes::topology::{GroupName, Subscription};
 use crate::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::replication::status::HEARTBEAT_WARMUP_MS;
 use crate::work::ledger::{count, ids_difference};
-use crate::{Lab, LabStage, LogEntry, Lsn, Model, ModelMut, Node, Op, Stamp};
+use crate::{Lab, LabStage, Model, ModelMut, Node, Op, Stamp};
 
 /// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
 const LATE_US: u64 = 1_000_000;
@@ -28,16 +28,6 @@ const ORIGIN_DIFFERS: [&str; 2] = ["update_origin_differs", "delete_origin_diffe
 
 /// A worker that only restarts is back within this time, so a shorter absence isn't reported.
 const RESTART_MS: u64 = 1_000;
-/// Severities of log lines that belong to the line before them.
-const DETAILS: [&str; 6] = ["DETAIL", "HINT", "CONTEXT", "STATEMENT", "QUERY", ""];
-/// What a worker logs that has lost its publisher, or can't reach it.
-const CONNECTION_ERRORS: [&str; 5] = [
-    "terminating logical replication worker due to timeout",
-    "could not connect to the publisher",
-    "could not receive data from WAL stream",
-    "could not start WAL streaming",
-    "could not send",
-];
 
 /// Updates all subscriptions, reports what has changed, and repoints them to the current primaries.
 pub fn refresh_subscriptions(lab: &mut Lab) -> Vec<Effect> {
@@ -180,10 +170,10 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let origin = row.map(|row| row.origin.as_str()).filter(|origin| !origin.is_empty());
     let attributed = errors_logged
         .iter()
-        .find(|error| error.origin.is_some() && error.origin == origin);
+        .find(|error| error.replication_origin().is_some() && error.replication_origin() == origin);
     let unattributed = errors_logged
         .iter()
-        .find(|error| error.origin.is_none() || origin.is_none());
+        .find(|error| error.replication_origin().is_none() || origin.is_none());
 
     // An error without an origin is this subscription's only if the server has no other.
     let is_only_subscription = seen.is_some_and(|(_, found)| found.rows.len() == 1);
@@ -196,7 +186,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     // PostgreSQL counts an unreachable publisher as an error, too.
     let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
     let is_unreachable =
-        attributed.is_none() && (publisher_is_down || unattributed.is_some_and(WorkerError::is_connection_error));
+        attributed.is_none() && (publisher_is_down || unattributed.is_some_and(|error| error.is_connection_error()));
 
     // A failure is over once a change has arrived that was sent after it.
     let last_arrival_sent_at = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
@@ -214,7 +204,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         (_, Some(_)) => State::Silent,
     };
     let last_error = match failure {
-        Some(error) if state == State::Failing => Some(error.text.to_owned()),
+        Some(error) if state == State::Failing => Some(error.message().to_owned()),
         _ => None,
     };
 
@@ -234,7 +224,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         missing: count_unreplicated_writes(source, target, old.and_then(|old| old.missing)),
         last_error,
         since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
-        stuck_at: failure.and_then(|error| error.end),
+        stuck_at: failure.and_then(|error| error.transaction_end()),
         repointed_to: old.map(|old| old.repointed_to.clone()).unwrap_or_default(),
         reported: old.map_or(State::Unseen, |old| old.reported),
     })
@@ -255,54 +245,12 @@ fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, 
     }
 }
 
-/// An error that a background worker has logged.
-pub struct WorkerError<'a> {
-    pub text: &'a str,
-    /// The replication origin whose change failed, which identifies the subscription.
-    origin: Option<&'a str>,
-    /// Where the failed transaction ends.
-    end: Option<Lsn>,
-}
-
-impl WorkerError<'_> {
-    /// Whether the worker has lost its publisher, or can't reach it.
-    pub fn is_connection_error(&self) -> bool {
-        CONNECTION_ERRORS.iter().any(|words| self.text.contains(words))
-    }
-}
-
-/// The errors of workers that may belong to a failure seen at `failed_at`, the newest first. An apply error has the
-/// context "processing remote data for replication origin "pg_16412" ... in transaction 742, finished at 0/14F3EE8"
-/// (manual, Logical Replication, Conflicts).
-pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<WorkerError<'_>> {
-    let is_recent = |logged: &&LogEntry| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
-    let mut details: Vec<&LogLine> = Vec::new();
-    let mut errors = Vec::new();
-    for LogEntry { line, .. } in node.logs.iter().rev().take_while(is_recent) {
-        if DETAILS.contains(&line.severity.as_str()) {
-            details.push(line);
-            continue;
-        }
-
-        let context = details
-            .iter()
-            .find_map(|detail| Some(detail.text.split_once("replication origin \"")?.1));
-
-        // A client's error has a STATEMENT line after it; a worker's has none.
-        let is_from_worker = context.is_some() || details.iter().all(|detail| detail.severity != "STATEMENT");
-        if line.severity == "ERROR" && is_from_worker {
-            let origin = context.and_then(|text| text.split('"').next());
-            let end = context.and_then(|text| text.rsplit_once(", finished at ")?.1.trim().parse().ok());
-            errors.push(WorkerError {
-                text: &line.text,
-                origin,
-                end,
-            });
-        }
-
-        details.clear();
-    }
+/// The errors of workers that may belong to a failure seen at `failed_at`, the newest first.
+pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<&LoggedError> {
+    let errors = node.errors.all(Activity::Apply);
     errors
+        .filter(|error| failed_at.ms_since(error.at) <= SEEN_AFTER_MS)
+        .collect()
 }
 
 /// Why a subscription is late if the servers send each other's changes on for ever, and what ends that; None if they

@@ -3,6 +3,7 @@
 use crate::archive::archiver::ArchiverState;
 use crate::archive::segment::Segment;
 use crate::basics::text::{count_with_noun, joined, singular_or_plural};
+use crate::causes::logged_errors::Activity;
 use crate::lab::journal::Tone;
 use crate::restore::target::{RestoreRequest, Target, TargetTimeline, format_lab_time};
 use crate::restore::{BackupName, CopyReading, Restore};
@@ -210,7 +211,7 @@ fn explain_end_of_wal(model: Model, timeline: u32, lsn: Lsn) -> Option<String> {
 pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String> {
     let node = model.node(&request.node)?;
     let logs = &node.logs;
-    let fatal = &logs.iter().rfind(|entry| entry.line.is_fatal())?.line.text;
+    let fatal = node.errors.last(Activity::Running)?.message();
     let why = if fatal.starts_with("recovery ended before configured recovery target") {
         let redo_end = logs
             .iter()

@@ -19,11 +19,18 @@ const DEFAULT_NAME: &str = "walreceiver";
 /// Reads where a standby streams from, in the row of [`sql::DEFAULT_SYNCHRONOUS_COMMIT`].
 pub(super) fn read_source(row: &Row) -> Result<Source, ControlError> {
     let setting = |column| sanitized_column(row, column).map(|text| Some(text).filter(|text| !text.is_empty()));
-    let Conninfo { peer, application_name } = Conninfo::parse(column_value(row, 1)?);
+    let Conninfo {
+        peer,
+        application_name,
+        user,
+        ..
+    } = Conninfo::parse(column_value(row, 1)?);
     let application_name = application_name
         .or(setting(3)?)
         .unwrap_or_else(|| DEFAULT_NAME.to_owned());
+    let user = user.unwrap_or_default();
     Ok(Source {
+        user: (user != sql::REPL_ROLE).then_some(user),
         peer,
         application_name,
         slot: setting(2)?,
@@ -95,10 +102,15 @@ pub(super) fn parse_subscription(text: &str) -> Result<SampledSubscription, Cont
     // The row has a connection string, and perhaps a password: an error must not quote it.
     let malformed = |_| ControlError::Malformed("malformed subscription in a sample".to_owned());
     let mut row = RecordFields::parse(text).map_err(malformed)?;
+    let name = row.next_sanitized_text()?;
+    let database = row.next_sanitized_text()?;
+    let conninfo = Conninfo::parse(&row.next_text()?.unwrap_or_default());
+    let publisher_database = conninfo.database.unwrap_or_default();
     Ok(SampledSubscription {
-        name: row.next_sanitized_text()?,
-        database: row.next_sanitized_text()?,
-        publisher: Conninfo::parse(&row.next_text()?.unwrap_or_default()).peer,
+        name,
+        publisher: conninfo.peer,
+        publisher_database: (publisher_database != database).then_some(publisher_database),
+        database,
         enabled: row.next_bool()? == Some(true),
         receives: row.next_bool()? == Some(true),
         copies: row.next_bool()? == Some(true),

@@ -181,10 +181,7 @@ impl LogBatch {
         let mut lines = batch.lines;
         if batch.omitted > 0 {
             let text = format!("… {} more lines omitted", batch.omitted);
-            lines.push(LogLine {
-                severity: String::new(),
-                text,
-            });
+            lines.push(LogLine::new("", text));
         }
         lines
     }

@@ -138,11 +138,14 @@ pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
 }
 
 pub fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
-    if model.lab_faults().is_empty() {
-        Err("nothing is broken".to_owned())
-    } else {
-        Ok(Command::HEAL)
+    if !model.lab_faults().is_empty() {
+        return Ok(Command::HEAL);
     }
+
+    Err(match model.problem_badges().first() {
+        Some(problem) => format!("there is no fault to heal, but {problem}: Y says why"),
+        None => "nothing is broken".to_owned(),
+    })
 }
 
 pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {

@@ -15,6 +15,7 @@ use crate::prose;
 use crate::view::{Panel, View, Window, WindowOutcome};
 use crate::widgets::{self, badge, draw_window_frame};
 use crate::windows::cursor::wrapped_index;
+use crate::windows::why::WhyWindow;
 
 /// A standby that is behind another one by at most this much is promoted without a question. A dying primary may send
 /// one standby a heartbeat (200 bytes) or a commit more than the others; the journal says so.
@@ -212,6 +213,10 @@ impl View {
         if command.split_group().1.facts().traces {
             self.scroll.remove(&Panel::Trace);
             self.focus_on(Panel::Trace);
+        }
+
+        if let Some(asked) = command.asks_why() {
+            self.windows.push(Box::new(WhyWindow::new(asked.clone())));
         }
 
         if !needs_confirmation(model, &command) {

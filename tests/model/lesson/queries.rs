@@ -68,10 +68,7 @@ fn timeout_includes_the_node_log() {
         "[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"1s\"\n",
         false,
     );
-    let line = replab_model::nodes::sample::LogLine {
-        severity: "LOG".into(),
-        text: "checkpoint starting".into(),
-    };
+    let line = replab_model::nodes::sample::LogLine::new("LOG", "checkpoint starting");
     lab.msg(Msg::Observed(Observation::Node(
         name("s1"),
         NodeObservation::Log(vec![line]),

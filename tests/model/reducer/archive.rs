@@ -431,6 +431,7 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
             node: Some(name("p")),
         };
         let source = Some(Source {
+            user: None,
             peer,
             application_name: "s1".into(),
             slot: None,
@@ -459,10 +460,7 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
     lab.observe("s1", fetching(4 * MB));
     lab.list_store(listing(&[(1, 3, 5), (1, 7, 8)], &[]));
     lab.assert_archive("wal_source(s1) = none");
-    let line = LogLine {
-        severity: "LOG".into(),
-        text: "restored log file \"000000010000000000000004\" from archive".into(),
-    };
+    let line = LogLine::new("LOG", "restored log file \"000000010000000000000004\" from archive");
     lab.msg(Msg::Observed(Observation::Node(
         name("s1"),
         NodeObservation::Log(vec![line.clone(), line]),

@@ -20,12 +20,13 @@ fn leading(sample: Sample, timeline: u32, fork: Option<u64>) -> Sample {
     }
 }
 
-fn following(upstream: &str, application_name: &str, wal: u64) -> Sample {
+pub(super) fn following(upstream: &str, application_name: &str, wal: u64) -> Sample {
     let peer = Peer {
         address: "relay:1".into(),
         node: upstream.parse().ok(),
     };
     let source = Source {
+        user: None,
         peer,
         application_name: application_name.into(),
         slot: None,
@@ -41,7 +42,7 @@ fn following(upstream: &str, application_name: &str, wal: u64) -> Sample {
 }
 
 /// p with this rule, and s1 and s2 under these names.
-fn lab(rule: &str, names: [&str; 2]) -> Lab {
+pub(super) fn lab(rule: &str, names: [&str; 2]) -> Lab {
     let mut lab = Lab::open(None);
     lab.finish_startup();
     lab.observe("s1", following("p", names[0], 100));

@@ -584,10 +584,7 @@ fn broken_standbys_are_no_evidence_against_the_primary() {
         if forked {
             let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
             for standby in ["s1", "s2"] {
-                let line = LogLine {
-                    severity: "LOG".into(),
-                    text: text.into(),
-                };
+                let line = LogLine::new("LOG", text);
                 lab.msg(Msg::Observed(Observation::Node(
                     name(standby),
                     NodeObservation::Log(vec![line]),

@@ -291,10 +291,7 @@ fn standby_too_far_ahead_is_reported_with_history_names() {
     lab.observe("s1", standby(200));
     assert!(!diverged(&lab, "s1"), "no number hides that: PostgreSQL notices");
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
-    let lines = vec![LogLine {
-        severity: "LOG".into(),
-        text: text.into(),
-    }];
+    let lines = vec![LogLine::new("LOG", text)];
     lab.msg(Msg::Observed(Observation::Node(
         name("s1"),
         NodeObservation::Log(lines),
@@ -372,10 +369,7 @@ fn promotion_right_after_repointing_continues_that_history() {
     // One that could not follow stayed where it was, whatever number comes next.
     let mut lab = repointed_to_s1();
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
-    let lines = vec![LogLine {
-        severity: "LOG".into(),
-        text: text.into(),
-    }];
+    let lines = vec![LogLine::new("LOG", text)];
     lab.msg(Msg::Observed(Observation::Node(
         name("s2"),
         NodeObservation::Log(lines),

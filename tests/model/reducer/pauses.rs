@@ -26,10 +26,7 @@ fn observe(lab: &mut Lab, p: u64, s1: u64, paused: bool) {
 
 fn logged(lab: &mut Lab, severity: &str, text: &str) {
     let detail = "max_connections = 150 is a lower setting than on the primary server, where its value was 300.";
-    let line = |severity: &str, text: &str| LogLine {
-        severity: severity.into(),
-        text: text.into(),
-    };
+    let line = |severity: &str, text: &str| LogLine::new(severity, text);
     let lines = vec![line(severity, text), line("DETAIL", detail)];
     lab.msg(Msg::Observed(Observation::Node(
         name("s1"),

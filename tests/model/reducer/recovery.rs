@@ -21,6 +21,7 @@ fn observe_standby(lab: &mut Lab, node: &str, kind: Kind, wal: u64) {
         node: Some(name("p")),
     };
     let source = Some(Source {
+        user: None,
         peer,
         application_name: node.into(),
         slot: None,
@@ -56,10 +57,7 @@ fn observe_standby(lab: &mut Lab, node: &str, kind: Kind, wal: u64) {
 }
 
 fn log(lab: &mut Lab, node: &str, text: &str) {
-    let lines = vec![LogLine {
-        severity: "LOG".into(),
-        text: text.into(),
-    }];
+    let lines = vec![LogLine::new("LOG", text)];
     lab.msg(Msg::Observed(Observation::Node(
         name(node),
         NodeObservation::Log(lines),

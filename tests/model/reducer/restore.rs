@@ -271,10 +271,7 @@ fn failed_restore_is_explained_by_its_log_and_leaves_nothing() {
     let mut lab = Lab::with(None);
     lab.back_up(50);
     lab.command("restore r to nowhere");
-    let line = |severity: &str, text: &str| LogLine {
-        severity: severity.into(),
-        text: text.into(),
-    };
+    let line = |severity: &str, text: &str| LogLine::new(severity, text);
     let lines = vec![
         line("LOG", "redo done at 0/64 system usage: none"),
         line("FATAL", "recovery ended before configured recovery target was reached"),

@@ -22,10 +22,7 @@ pub fn many() -> Lab {
 pub fn with_logs(mut model: Lab) -> Lab {
     let line = |s: f64, severity: &str, text: &str| LogEntry {
         at: at(s),
-        line: LogLine {
-            severity: severity.into(),
-            text: text.into(),
-        },
+        line: LogLine::new(severity, text),
     };
 
     model.groups[0].nodes[0].logs = [

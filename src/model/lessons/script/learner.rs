@@ -35,8 +35,11 @@ pub enum Solver {
 /// What the learner did at one step. A task has its record at its goal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepRecord {
-    /// How many different hints were shown.
+    /// How many different hints were shown. `why` counts as one.
     pub hints: usize,
+    /// Whether the learner has asked `why`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asked_why: bool,
     /// How often the question or task was put to the learner.
     pub attempts: usize,
     /// How long the attempts that are over took.
@@ -104,7 +107,22 @@ impl Script {
     /// Records the hints that the current step shows.
     pub(crate) fn record_hints(&mut self) {
         let shown = self.hints;
-        self.update_record(self.at, |record| record.hints = record.hints.max(shown));
+        self.update_record(self.at, |record| {
+            record.hints = record.hints.max(shown + usize::from(record.asked_why));
+        });
+    }
+
+    /// Records that the learner has asked for the causes that a task hides.
+    pub(crate) fn record_why(&mut self) {
+        let Some(goal) = self.goal_that_hides_causes() else {
+            return;
+        };
+
+        self.hints_taken += 1;
+        self.update_record(goal, |record| {
+            record.asked_why = true;
+            record.hints += 1;
+        });
     }
 
     /// Records an answer to the current question.

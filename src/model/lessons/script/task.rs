@@ -80,6 +80,20 @@ impl Script {
         }
     }
 
+    /// Whether the causes of problems would give the answer of a task away, and the learner hasn't asked for them.
+    pub fn hides_causes(&self) -> bool {
+        self.goal_that_hides_causes().is_some()
+    }
+
+    /// The goal of the task for which causes are hidden: from the first step that prepares it, until it is reached.
+    pub(super) fn goal_that_hides_causes(&self) -> Option<usize> {
+        let preparations = self.task_setup_step_ranges();
+        let task = preparations.iter().find(|steps| steps.start <= self.at)?.end;
+        let goal = self.goal_step_of_task(task);
+        let has_asked = self.learner.steps.get(&goal).is_some_and(|record| record.asked_why);
+        (!self.steps[task].reveals_causes && !has_asked).then_some(goal)
+    }
+
     /// The first step that prepares this task: the one after the goal before it.
     fn first_setup_step(&self, task_step: usize) -> usize {
         self.steps[..task_step]

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::causes::logged_errors::Activity;
 use crate::commands::{ByHand, Command, ShellLine};
 use crate::lessons::script::{Script, Step, StepKind};
 use crate::{Model, NodeName};
@@ -69,16 +70,14 @@ impl Script {
             .filter(|node| !node.is_responding());
 
         for node in not_responding {
-            let recent = node
-                .logs
-                .iter()
-                .rev()
-                .take_while(|entry| entry.at >= since)
-                .map(|entry| &entry.line);
-            let mut since_last_stop = recent.take_while(|line| !line.text.ends_with("shutdown request"));
-            if let Some(fatal) = since_last_stop.find(|line| line.is_fatal() && !line.text.starts_with("terminating "))
+            let errors = [Activity::Running, Activity::Streaming].map(|activity| node.errors.last(activity));
+            let is_stopped = node.errors.shutdown_request().is_some();
+            if let Some(error) = errors
+                .into_iter()
+                .flatten()
+                .find(|error| error.at >= since && !is_stopped)
             {
-                return Some(format!("the log of {} says: {}", node.name, fatal.text));
+                return Some(format!("the log of {} says: {}", node.name, error.message()));
             }
         }
         None

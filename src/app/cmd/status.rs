@@ -1,0 +1,57 @@
+//! `replab status`: the state of the running lab's nodes, with the cause of each problem.
+
+use color_eyre::eyre::{Result, bail};
+use replab_model::basics::text::escape_keeping_newlines;
+use replab_model::causes::diagnosis::{ClusterStatus, Diagnosis};
+
+use crate::app::print::{print, print_json};
+use crate::app::socket::STATUS;
+use crate::app::socket_client::send_command;
+use crate::cli::{GlobalOptions, UsageError, exit};
+
+/// Prints the status. The exit code says whether all nodes are healthy.
+pub async fn run(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
+    let reply = send_command(lab, STATUS.to_owned()).await?;
+    let Some(status) = reply.status else {
+        bail!(UsageError(reply.error.unwrap_or_default()));
+    };
+
+    if common.json {
+        print_json(&status)?;
+    } else if !common.quiet {
+        print(&format_status(&status))?;
+    }
+    Ok(if status.healthy { exit::OK } else { exit::FAILED })
+}
+
+/// One line for each healthy node, and a paragraph for each problem.
+pub(super) fn format_status(status: &ClusterStatus) -> String {
+    let mut text = String::new();
+    for node in &status.nodes {
+        if node.healthy {
+            text += &format!("{}\n", node.describe_health());
+        }
+        text.extend(node.problems.iter().map(format_problem));
+    }
+    escape_keeping_newlines(&text)
+}
+
+fn format_problem(problem: &Diagnosis) -> String {
+    let commands = |lines: &[_]| lines.iter().map(ToString::to_string).collect();
+    let sections: [(&str, Vec<String>); 5] = [
+        ("evidence", problem.evidence.clone()),
+        ("why", vec![problem.explanation.clone()]),
+        ("fix", commands(&problem.fix)),
+        ("inspect", commands(&problem.inspect)),
+        ("in the lab", problem.lab_command.iter().cloned().collect()),
+    ];
+
+    let mut text = format!("{}\n", problem.summary);
+    for (label, lines) in sections {
+        for (index, line) in lines.iter().enumerate() {
+            let label = if index == 0 { label } else { "" };
+            text += &format!("  {label:<12}{line}\n");
+        }
+    }
+    text
+}

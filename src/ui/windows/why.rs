@@ -1,0 +1,154 @@
+//! Why nodes are broken: for each problem its state, the evidence, the explanation and the next step.
+
+use ratatui::buffer::Buffer;
+use ratatui::text::{Line, Span};
+use replab_model::Model;
+use replab_model::causes::diagnosis::{Diagnosis, NodeStatus};
+use replab_model::commands::WhyCommand;
+use replab_model::commands::admit::check_admission;
+
+use crate::keys::{Intent, Key};
+use crate::theme::Theme;
+use crate::view::{KeyResult, View, Window, WindowOutcome};
+use crate::widgets::{self, draw_window_frame};
+use crate::windows::cursor::scroll_from_top;
+use crate::{command_lines, prose};
+
+const MAX_WIDTH: u16 = 110;
+
+#[derive(Debug)]
+pub struct WhyWindow {
+    asked: WhyCommand,
+    /// First line shown.
+    scroll: usize,
+}
+
+impl WhyWindow {
+    pub fn new(asked: WhyCommand) -> Self {
+        Self { asked, scroll: 0 }
+    }
+
+    /// Opens the window for all nodes. In a running lab it also returns the command, so that a task counts the hint.
+    pub(crate) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+        let command = WhyCommand::Cluster.into();
+        check_admission(model, &command)?;
+
+        view.windows.push(Box::new(Self::new(WhyCommand::Cluster)));
+        Ok(view.past.is_none().then_some(Intent::Command(command)))
+    }
+
+    /// The nodes with problems first, and of those the selected one.
+    fn statuses(&self, model: Model, view: &View) -> Vec<NodeStatus> {
+        let selected = view.selected_node(model).map(|node| &node.name);
+        let mut statuses = self.asked.statuses(model);
+        statuses.sort_by_key(|status| (status.healthy, Some(&status.name) != selected));
+        statuses
+    }
+
+    fn lines(&self, model: Model, view: &View, width: usize) -> Vec<Line<'static>> {
+        let theme = &view.theme;
+        if hides_causes(model) {
+            let text = "During a task the causes are hidden. Asking for them with Y counts as a hint.";
+            return prose::wrap(text, theme.dim, width);
+        }
+
+        let mut lines = Vec::new();
+        for status in self.statuses(model, view) {
+            if status.healthy {
+                lines.extend(prose::wrap(
+                    &format!("✔ {}", status.describe_health()),
+                    theme.good,
+                    width,
+                ));
+            }
+            for problem in &status.problems {
+                lines.extend(problem_lines(problem, width, theme));
+                lines.push(Line::default());
+            }
+        }
+
+        // With several groups, the header also shows the problems of the others.
+        let others = model.shared.problem_badges.iter();
+        for (_, summary) in others.filter(|(group, _)| *group != model.number) {
+            let text = format!("▲ {summary}: g shows the next group");
+            lines.extend(prose::wrap(&text, theme.warn, width));
+        }
+        lines
+    }
+
+    /// The commands of the first problem that has any.
+    fn first_commands(&self, model: Model, view: &View) -> Option<String> {
+        if hides_causes(model) {
+            return None;
+        }
+
+        let statuses = self.statuses(model, view);
+        let problems = statuses.iter().flat_map(|status| &status.problems);
+        let mut commands = problems.flat_map(|problem| [&problem.fix, &problem.inspect]);
+        let lines = commands.find(|lines| !lines.is_empty())?;
+        Some(lines.iter().map(|line| format!("{}\n", line.script)).collect())
+    }
+}
+
+impl Window for WhyWindow {
+    fn name(&self) -> &'static str {
+        "the causes"
+    }
+
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+        let foot = "↑↓ scroll   y copies the commands   Esc closes";
+        let size = (MAX_WIDTH, buf.area.height.saturating_sub(4));
+        let inner = draw_window_frame(buf, size, "Why", foot, &view.theme);
+        let lines = self.lines(model, view, usize::from(inner.width));
+        widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
+    }
+
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+        let intent = match key {
+            Key::Char('Y') if hides_causes(model) => {
+                view.past.is_none().then(|| Intent::Command(self.asked.clone().into()))
+            }
+            Key::Enter | Key::Char('q' | 'Y') => return WindowOutcome::Close(None),
+            Key::Char('y') => {
+                let commands = self.first_commands(model, view);
+                commands.map(|commands| view.copy_to_clipboard(commands, ""))
+            }
+            _ => {
+                scroll_from_top(&mut self.scroll, key);
+                None
+            }
+        };
+        WindowOutcome::Stay(intent)
+    }
+}
+
+fn hides_causes(model: Model) -> bool {
+    model.shared.lesson().is_some_and(|lesson| lesson.hides_causes())
+}
+
+fn problem_lines(problem: &Diagnosis, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let mut lines = prose::wrap(&format!("▲ {}", problem.summary), theme.bad, width);
+    for text in &problem.evidence {
+        let spans = [Span::raw("  "), Span::styled(text.clone(), theme.dim)];
+        lines.extend(prose::wrap_spans(&spans, width, 4));
+    }
+    lines.extend(prose::wrap_spans(&[Span::raw(problem.explanation.clone())], width, 0));
+
+    for (label, commands) in [("Fix:", &problem.fix), ("Inspect:", &problem.inspect)] {
+        if !commands.is_empty() {
+            lines.push(Line::styled(label, theme.strong));
+        }
+        for command in commands {
+            lines.extend(command_lines::render(Span::raw(""), command, width, theme));
+        }
+    }
+
+    if let Some(command) = &problem.lab_command {
+        let spans = [
+            Span::styled("In the lab: ", theme.strong),
+            Span::styled(format!(":{command}"), theme.key),
+        ];
+        lines.extend(prose::wrap_spans(&spans, width, 2));
+    }
+    lines
+}

@@ -1,0 +1,38 @@
+//! The lab says why a node is broken, and the commands that it shows repair the node.
+
+mod known_errors;
+
+use replab_model::causes::diagnosis::Diagnosis;
+use replab_model::{Lab, Model};
+use replab_ui::view::View;
+use replab_ui::{ColourMode, Shade};
+
+use crate::support::harness::{Harness, name};
+
+/// The problems of a node of any group.
+fn problems(lab: &Lab, node: &str) -> Vec<Diagnosis> {
+    let status = lab.status().nodes.into_iter().find(|status| status.name == name(node));
+    status.map(|status| status.problems).unwrap_or_default()
+}
+
+async fn until_cause(harness: &mut Harness, node: &str, cause: &str) -> Diagnosis {
+    let find = |lab: &Lab| problems(lab, node).into_iter().find(|problem| problem.cause == cause);
+    harness.until_lab(&format!("the cause {cause} on {node}"), find).await
+}
+
+async fn until_healthy(harness: &mut Harness, node: &str) {
+    let is_healthy = |lab: &Lab| problems(lab, node).is_empty().then_some(());
+    harness.until_lab(&format!("{node} to be healthy"), is_healthy).await;
+}
+
+fn has_logged(model: Model, text: &str) -> bool {
+    model.shared.journal.entries().any(|entry| entry.text.contains(text))
+}
+
+fn screen(harness: &Harness) -> String {
+    let view = View::new(ColourMode::Full, Shade::Dark);
+    let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(80, 24)).unwrap();
+    let draw = |frame: &mut ratatui::Frame| replab_ui::render(frame, &harness.session.lab, &view);
+    terminal.draw(draw).unwrap();
+    terminal.backend().to_string()
+}

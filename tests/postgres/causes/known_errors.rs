@@ -1,0 +1,312 @@
+//! Provokes each row of the table of known errors, and types the commands that the lab shows for it.
+
+use std::collections::BTreeSet;
+
+use replab_model::Lab;
+use replab_model::causes::known_errors::KNOWN_ERRORS;
+use replab_model::lab::messages::WriterPlan;
+
+use super::{has_logged, problems, screen, until_cause, until_healthy};
+use crate::support::harness::{Harness, name};
+
+/// Makes s1 connect again.
+const RECONNECT: &str = "sql p SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 's1'";
+/// Several segments of WAL.
+const WRITE_WAL: &str = "shell p for n in 1 2 3 4 5 6; do psql -c \"CREATE TABLE wal$n ()\" -c 'SELECT pg_switch_wal()' \
+    -c CHECKPOINT; done";
+
+/// One step of a test.
+enum Step {
+    /// A lab command that must succeed.
+    Do(String),
+    /// Waits until a node has a problem with this cause.
+    Until(&'static str, &'static str),
+    /// Waits until a query on a node gives `t`.
+    UntilTrue(&'static str, &'static str),
+}
+
+fn run(commands: &[&str]) -> Vec<Step> {
+    commands.iter().map(|command| Step::Do((*command).to_owned())).collect()
+}
+
+/// Appends a line to a node's `postgresql.auto.conf`, and runs a line of `sh`.
+fn append(node: &str, line: &str, then: &str) -> Vec<Step> {
+    run(&[&format!(
+        "shell {node} echo \"{line}\" >> $PGDATA/postgresql.auto.conf; {then}"
+    )])
+}
+
+fn reload(node: &str, line: &str) -> Vec<Step> {
+    append(node, line, "pg_ctl reload")
+}
+
+/// Gives s1 a `primary_conninfo` that leads to p, and ends with these words.
+fn conninfo(words: &str) -> Vec<Step> {
+    let line = format!("primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl application_name=s1 {words}'");
+    reload("s1", &line)
+}
+
+/// Makes s1 log in with a new role that has these attributes.
+fn new_role(attributes: &str) -> Vec<Step> {
+    let mut steps = run(&[
+        &format!("sql p CREATE ROLE anna {attributes} PASSWORD 'secret'"),
+        "shell p echo 'host replication anna all scram-sha-256' >> $PGDATA/pg_hba.conf; pg_ctl reload",
+    ]);
+    steps.extend(conninfo("user=anna password=secret"));
+    steps
+}
+
+/// Stops s1 and runs a line of `sh` there, after which it doesn't start.
+fn break_start(script: &str) -> Vec<Step> {
+    run(&[&format!(
+        "shell s1 pg_ctl stop && cd $PGDATA && {script} && ! pg_ctl start"
+    )])
+}
+
+fn break_start_by_setting(line: &str) -> Vec<Step> {
+    break_start(&format!("echo \"{line}\" >> postgresql.auto.conf"))
+}
+
+/// Restores a backup on the new node r by hand, with these settings.
+fn restore(settings: &[&str]) -> Vec<Step> {
+    let lines: String = settings.iter().map(|line| format!(" \"{line}\"")).collect();
+    let script = format!(
+        "shell r cp -R $BACKUPS/b1/. $PGDATA && cd $PGDATA && touch recovery.signal && \
+         printf '%s\\n' 'archive_mode = off'{lines} >> postgresql.auto.conf; pg_ctl start; true"
+    );
+    run(&[
+        "archive on",
+        "restart p",
+        "backup",
+        "archive switch",
+        "add r empty",
+        &script,
+    ])
+}
+
+const RESTORE_COMMAND: &str = "restore_command = 'cp $ARCHIVE/%f %p'";
+
+/// Leaves s2 with more WAL than the promoted s1 had, and points it there.
+fn follow_past_the_fork() -> Vec<Step> {
+    let mut steps = run(&["stop s1", WRITE_WAL, "stop p", "start s1", "promote s1"]);
+    steps.extend(reload("s2", "primary_slot_name = ''"));
+    steps.extend(reload(
+        "s2",
+        "primary_conninfo = 'host=$S1_HOST port=$S1_PORT user=replab_repl'",
+    ));
+    steps
+}
+
+/// Makes the new server x subscribe to all tables of p's database `shop`, where both have a table `notes`.
+fn subscribe(on_subscriber: &str, on_publisher: &str) -> Vec<Step> {
+    let table = "CREATE TABLE notes (id int PRIMARY KEY, note text)";
+    let connection = "host=$P_HOST port=$P_PORT dbname=shop user=replab";
+    let mut steps = run(&[
+        "add x fresh",
+        &format!("shell p createdb shop && psql shop -c '{table}' -c 'CREATE PUBLICATION pub FOR ALL TABLES'"),
+        &format!("shell x psql -c '{table}' -c \"CREATE SUBSCRIPTION sub CONNECTION '{connection}' PUBLICATION pub\""),
+        "shell p psql shop -c 'INSERT INTO notes VALUES (1, current_user)'",
+        "shell x until psql -Atc \"SELECT srsubstate FROM pg_subscription_rel\" | grep r; do sleep 0.1; done",
+    ]);
+    steps.extend(run(&[
+        &format!("shell x psql -v ON_ERROR_STOP=1 -c \"{on_subscriber}\""),
+        &format!("shell p psql -v ON_ERROR_STOP=1 shop -c \"{on_publisher}\""),
+    ]));
+    steps
+}
+
+fn steps<const N: usize>(parts: [Vec<Step>; N]) -> Vec<Step> {
+    parts.into_iter().flatten().collect()
+}
+
+/// Breaks a node, and checks what the lab says. Unless the row only inspects, its commands must repair the node.
+async fn check(mut harness: Harness, cause: &str, node: &'static str, steps: Vec<Step>) {
+    // As with an open shell, the container outlives its server.
+    let _hold = harness.session.context.runtime.hold(&name("s1")).await.unwrap();
+    for step in steps {
+        match step {
+            Step::Do(command) => drop(harness.command(&command).await),
+            Step::Until(node, cause) => drop(until_cause(&mut harness, node, cause).await),
+            Step::UntilTrue(node, query) => drop(harness.until_psql(node, query, "t").await),
+        }
+    }
+
+    let diagnosis = until_cause(&mut harness, node, cause).await;
+    println!("{diagnosis:#?}");
+    assert!(!diagnosis.evidence.is_empty());
+    assert!(!screen(&harness).contains("no faults"), "{}", screen(&harness));
+
+    // A diverged standby has a sentence of its own.
+    let is_in_journal = |lab: &Lab| {
+        let mut texts = problems(lab, node).into_iter().map(|problem| match &*problem.state {
+            "diverged" => format!("`rejoin {node}` fixes it"),
+            _ => problem.explanation,
+        });
+        texts.any(|text| has_logged(lab.first_group(), &text)).then_some(())
+    };
+    harness.until_lab("the cause in the journal", is_in_journal).await;
+
+    let diagnosis = until_cause(&mut harness, node, cause).await;
+    assert_ne!(diagnosis.fix.is_empty(), diagnosis.inspect.is_empty());
+    for line in diagnosis.fix.iter().chain(&diagnosis.inspect) {
+        harness.command(&format!("shell {} {}", line.node, line.script)).await;
+    }
+
+    if diagnosis.fix.is_empty() {
+        assert!(!problems(&harness.session.lab, node).is_empty());
+    } else {
+        assert_works(&mut harness, node).await;
+        until_healthy(&mut harness, node).await;
+    }
+    println!("{}", harness.journal());
+    harness.close().await;
+}
+
+/// Checks with plain SQL that a node does its job.
+async fn assert_works(harness: &mut Harness, node: &str) {
+    match node {
+        "p" => {
+            let waiting = "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'";
+            harness.until_psql("p", waiting, "0").await;
+        }
+        "r" => drop(harness.until_psql("r", "SELECT pg_is_in_recovery()", "f").await),
+        "x" => {
+            let insert = "shell p psql shop -c 'INSERT INTO notes (id, note) VALUES (99, current_user)'";
+            harness.command(insert).await;
+            let wait = "shell x until psql -Atc 'SELECT id FROM notes' | grep 99; do sleep 0.1; done";
+            harness.command(wait).await;
+        }
+        standby => {
+            let streams = "SELECT status FROM pg_stat_wal_receiver WHERE flushed_lsn <= pg_last_wal_replay_lsn()";
+            harness.until_psql(standby, streams, "streaming").await;
+        }
+    }
+}
+
+/// Declares a test for each case. `cargo test` runs those before the `;;`.
+macro_rules! cases {
+    ($($short:ident: $short_cause:literal on $short_node:literal, $short_steps:expr;)* ;; $($long:ident: $cause:literal on $node:literal, $steps:expr;)*) => {
+        const PROVOKED: &[&str] = &[$($short_cause,)* $($cause,)*];
+        $(async fn $short(harness: Harness) {
+            check(harness, $short_cause, $short_node, $short_steps).await;
+        })*
+        $(async fn $long(harness: Harness) {
+            check(harness, $cause, $node, $steps).await;
+        })*
+        everywhere! { WriterPlan::default(); $($short)*; $($long)* }
+    };
+}
+
+#[lab_test]
+fn every_row_is_provoked() {
+    let rows: BTreeSet<&str> = KNOWN_ERRORS.iter().map(|row| row.name).collect();
+    assert_eq!(rows.len(), KNOWN_ERRORS.len(), "names are unique");
+    assert_eq!(rows, PROVOKED.iter().copied().collect());
+}
+
+cases! {
+    hba_no_entry: "hba-no-entry" on "s1",
+        run(&["shell p sed -i /replication/d $PGDATA/pg_hba.conf; pg_ctl reload", RECONNECT]);
+    unknown_setting: "unknown-setting" on "s1", break_start_by_setting("wal_keep_segments = 64");
+    ;;
+    hba_reject: "hba-reject" on "s1",
+        run(&["shell p sed -i '1i host replication all all reject' $PGDATA/pg_hba.conf; pg_ctl reload", RECONNECT]);
+    wrong_password: "wrong-password" on "s1", conninfo("password=wrong");
+    no_password: "no-password" on "s1",
+        steps([run(&["shell s1 chmod 644 ~/.pgpass"]), conninfo("")]);
+    no_replication_attribute: "no-replication-attribute" on "s1", new_role("LOGIN");
+    no_login_attribute: "no-login-attribute" on "s1", new_role("REPLICATION");
+    no_free_wal_sender: "no-free-wal-sender" on "s1", append("p", "max_wal_senders = 0", "pg_ctl restart");
+    connection_refused: "connection-refused" on "s1", conninfo("host=127.0.0.1 port=1");
+    unknown_host: "unknown-host" on "s1", conninfo("host=no..host");
+    conninfo_syntax: "conninfo-syntax" on "s1", conninfo("primary");
+    ssl_required: "ssl-required" on "s1", conninfo("sslmode=require");
+    slot_missing: "slot-missing" on "s1", reload("s1", "primary_slot_name = 'standby_1'");
+    slot_active: "slot-active" on "s1", reload("s1", "primary_slot_name = 's2'");
+    wal_removed: "wal-removed" on "s1", steps([
+        append("s1", "primary_slot_name = ''", "pg_ctl stop"),
+        run(&["set wal_keep_size 0 on p", "sql p SELECT pg_drop_replication_slot('s1')", WRITE_WAL]),
+        run(&["shell s1 pg_ctl start"]),
+    ]);
+    slot_lost: "wal-removed" on "s1",
+        run(&["stop s1", "set wal_keep_size 0 on p", "set max_slot_wal_keep_size 3MB on p", WRITE_WAL, "shell s1 pg_ctl start"]);
+    other_cluster: "other-cluster" on "s1", run(&[
+        "shell s1 pg_ctl stop && rm -r $PGDATA/* && initdb --no-sync && touch $PGDATA/standby.signal && \
+         echo \"primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl'\" >> $PGDATA/postgresql.auto.conf && pg_ctl start",
+    ]);
+    timeline_ahead: "timeline-ahead" on "s1", steps([
+        run(&["promote s1", "shell s1 pg_ctl stop && touch $PGDATA/standby.signal"]),
+        append("s1", "primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl'", "pg_ctl start"),
+    ]);
+    timeline_forked: "timeline-forked" on "s2", follow_past_the_fork();
+    timeline_not_a_child: "timeline-not-a-child" on "s2", steps([
+        follow_past_the_fork(),
+        vec![Step::Until("s2", "timeline-forked")],
+        run(&["shell s2 ! pg_ctl restart"]),
+    ]);
+    standby_ahead: "standby-ahead" on "s1", steps([
+        run(&["stop s2", WRITE_WAL, "stop p", "start s2"]),
+        reload("s1", "primary_slot_name = ''"),
+        reload("s1", "primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'"),
+    ]);
+    invalid_record: "invalid-record" on "s1", run(&[
+        "shell s1 pg_ctl stop && rm $PGDATA/standby.signal && pg_ctl start && pg_ctl stop",
+        WRITE_WAL,
+        "shell s1 touch $PGDATA/standby.signal && pg_ctl start",
+    ]);
+    setting_below_primary: "setting-below-primary" on "s1", break_start_by_setting("max_connections = 20");
+    target_not_reached: "target-not-reached" on "r", restore(&[RESTORE_COMMAND, "recovery_target_name = 'misspelt'"]);
+    target_before_backup: "target-before-backup" on "r", restore(&[RESTORE_COMMAND, "recovery_target_lsn = '0/1'"]);
+    shutdown_at_target: "shutdown-at-target" on "r",
+        restore(&[RESTORE_COMMAND, "recovery_target = 'immediate'", "recovery_target_action = shutdown"]);
+    restore_command_missing: "restore-command-missing" on "r", restore(&[]);
+    several_targets: "several-targets" on "s1",
+        break_start("printf '%s\\n' 'recovery_target = immediate' 'recovery_target_name = x' >> postgresql.conf");
+    target_timeline_missing: "target-timeline-missing" on "s1", break_start_by_setting("recovery_target_timeline = 7");
+    recovery_conf: "recovery-conf" on "s1", break_start("echo 'standby_mode = on' > recovery.conf");
+    checkpoint_missing: "checkpoint-missing" on "s1", break_start("rm -r pg_wal");
+    settings_syntax: "settings-syntax" on "s1", break_start("echo 'primary_conninfo = host=p port=5432' >> postgresql.conf");
+    invalid_setting: "invalid-setting" on "s1", break_start_by_setting("wal_level = 'replicas'");
+    hba_syntax: "hba-syntax" on "s1", break_start("echo 'host replication anna 10.0.0.5 md5' >> pg_hba.conf");
+    wal_level_too_low: "wal-level-too-low" on "s1", break_start_by_setting("wal_level = minimal");
+    library_missing: "library-missing" on "s1", break_start_by_setting("shared_preload_libraries = 'repmgr'");
+    data_directory_permissions: "data-directory-permissions" on "s1", break_start("chmod 755 .");
+    port_in_use: "port-in-use" on "s1",
+        break_start("initdb --no-sync -U replab ~/other && pg_ctl -D ~/other -l ~/other.log -o \"-p $PGPORT -k $HOME/other\" start");
+    lock_file_damaged: "lock-file-damaged" on "s1", run(&["shell s1 pg_ctl stop && : > $PGDATA/postmaster.pid && ! postgres"]);
+    lock_file_removed: "lock-file-removed" on "s1", {
+        let connect = "shell s1 for n in $(seq 40); do pg_isready -q || break; sleep 1; done";
+        run(&["shell s1 rm $PGDATA/postmaster.pid", connect, connect])
+    };
+    other_version: "other-version" on "s1", break_start("echo 12 > PG_VERSION");
+    hot_standby_off: "hot-standby-off" on "s1", append("s1", "hot_standby = off", "pg_ctl restart");
+    hba_no_entry_for_clients: "hba-no-entry-for-clients" on "s1",
+        run(&["shell s1 sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl restart"]);
+    archive_command_fails: "archive-command-fails" on "p",
+        steps([run(&["archive on", "restart p"]), reload("p", "archive_command = 'cp %p /mnt/server/archivedir/%f'"), run(&[WRITE_WAL])]);
+    archive_command_missing: "archive-command-missing" on "p",
+        steps([run(&["archive on", "restart p"]), reload("p", "archive_command = ''"), run(&[WRITE_WAL])]);
+    column_missing: "column-missing" on "x",
+        subscribe("SELECT", "ALTER TABLE notes ADD price numeric(8, 2); INSERT INTO notes VALUES (2, 'b', 1.5)");
+    table_missing: "table-missing" on "x",
+        subscribe("SELECT", "CREATE TABLE tags (id int PRIMARY KEY); INSERT INTO tags VALUES (1)");
+    replica_identity_missing: "replica-identity-missing" on "x",
+        subscribe("ALTER TABLE notes DROP CONSTRAINT notes_pkey", "UPDATE notes SET note = 'new'");
+    duplicate_key: "duplicate-key" on "x", subscribe("INSERT INTO notes VALUES (2, 'own')", "INSERT INTO notes VALUES (2, 'b')");
+    not_null_violation: "not-null-violation" on "x",
+        subscribe("ALTER TABLE notes ALTER note SET NOT NULL", "INSERT INTO notes VALUES (2, NULL)");
+    check_violation: "check-violation" on "x",
+        subscribe("ALTER TABLE notes ADD CHECK (id > 0)", "INSERT INTO notes VALUES (-1, 'b')");
+    logical_slot_missing: "logical-slot-missing" on "x", steps([
+        subscribe("ALTER SUBSCRIPTION sub DISABLE", "SELECT"),
+        vec![Step::UntilTrue("p", "SELECT NOT active FROM pg_replication_slots WHERE slot_name = 'sub'")],
+        run(&["sql p SELECT pg_drop_replication_slot('sub')", "shell x psql -c 'ALTER SUBSCRIPTION sub ENABLE'"]),
+    ]);
+    publisher_unreachable: "publisher-unreachable" on "x", steps([
+        subscribe("SELECT", "SELECT"),
+        run(&[
+            "shell p sed -i '1i host shop all all reject' $PGDATA/pg_hba.conf; pg_ctl reload",
+            "sql p SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 'sub'",
+        ]),
+    ]);
+}
