@@ -25,6 +25,7 @@ use crate::Result;
 use crate::archive::store::StoreWatch;
 use crate::lab::consoles::Consoles;
 use crate::link::Network;
+use crate::stream_errors::StreamErrors;
 use crate::subscriptions::Subscriptions;
 use crate::trace::TraceGeneration;
 use crate::watch::Readers;
@@ -70,6 +71,7 @@ pub(super) struct Cluster {
     pub(super) settings: Mutex<Vec<Setting>>,
     pub(super) addresses: AddressBook,
     pub(super) store: StoreWatch,
+    pub(super) stream_errors: StreamErrors,
     pub(super) has_groups: AtomicBool,
     pub(super) has_test_database: AtomicBool,
     /// Whether a bring-up is in progress: it checks late standbys itself, so the firewall check leaves them alone.

@@ -89,6 +89,15 @@ pub async fn switch_over(
         rejoin::follow_without_rewind(&op, old, node).await
     };
     let (mut repointed, demoted) = tokio::join!(repoint_standbys(&op.lab, routes, node), demote_old);
+    let demoted = match demoted {
+        Err(why) if standby::is_primary(&op.lab, old).await => {
+            node::stop(op, old).await?;
+            Err(Failure::Other(format!(
+                "{why}, so it was stopped; `rejoin {old}` makes it a standby"
+            )))
+        }
+        demoted => demoted,
+    };
     repointed.push((old.clone(), demoted.map(|()| Vec::new())));
     op.steps
         .record_note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
@@ -248,10 +257,7 @@ async fn recover_from_failed_promotion(
 
 /// Waits a little, because the promotion may still be in progress.
 async fn has_left_recovery(lab: &Context, node: &NodeName) -> bool {
-    let Ok(control) = lab.control_connection(node) else {
-        return false;
-    };
-    let is_primary = || async { Ok::<_, Failure>(control.is_in_recovery().await == Ok(false)) };
+    let is_primary = || async { Ok::<_, Failure>(standby::is_primary(lab, node).await) };
     poll_until_true(FAILED_PROMOTION_TIMEOUT, POLL_INTERVAL, is_primary)
         .await
         .unwrap_or(false)

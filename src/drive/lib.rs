@@ -32,6 +32,7 @@ pub mod runtime_events;
 mod session;
 mod shared_rows;
 mod shell;
+mod stream_errors;
 mod subscriptions;
 mod trace;
 mod watch;

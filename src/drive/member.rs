@@ -6,6 +6,7 @@ pub mod standby;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use replab_model::lab::messages::OpOutput;
 use replab_model::{NodeName, lock_ignoring_poison};
@@ -14,10 +15,16 @@ use replab_pg::programs;
 use replab_pg::secret::Secret;
 use replab_pg::{archive, conf, sql};
 use replab_runtime::DataOrigin;
+use tokio::time::Instant;
 
 use crate::subscriptions::failover;
 use crate::{ActionResult, Context, Failure, NodeHandle, Operation, Result, link, node};
 
+/// A standby connects within moments, and tries again twice a second.
+const FOLLOW_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// Repoints a standby, and waits a moment for it to stream. Fails if the upstream refuses it. A fault, a delay or its
+/// history may keep it from streaming too: the result says so, because a lesson may want to show that.
 pub async fn follow_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) -> ActionResult {
     op.run_and_show_sql(upstream, &sql::create_slots(&[standby.as_str()]))
         .await?;
@@ -29,8 +36,18 @@ pub async fn follow_upstream(op: &Operation, standby: &NodeName, upstream: &Node
 
     standby::change_upstream(op, standby, upstream).await;
     failover::spawn_slot_sync(&op.lab, upstream);
+    let started = Instant::now();
+    let streamed = standby::wait_for_streaming(&op.lab, standby, upstream, FOLLOW_TIMEOUT).await;
     op.lab.sample_all_nodes().await;
-    Ok(OpOutput::Plain)
+
+    let error = op.lab.lasting_stream_error(standby, started);
+    match streamed {
+        Ok(()) => Ok(OpOutput::Plain),
+        Err(why) if error.is_some_and(|error| !error.needs_rebuild()) => Err(why),
+        Err(why) => Ok(OpOutput::Followed {
+            missed: vec![(standby.clone(), why.to_string())],
+        }),
+    }
 }
 
 pub async fn make_standbys_follow(op: &Operation, standbys: &[NodeName], upstream: &NodeName) -> ActionResult {
@@ -80,7 +97,7 @@ async fn create_standby(op: &Operation, name: &NodeName, upstream: &NodeName) ->
         });
     }
 
-    let needed = lab.control_connection(upstream)?.altered_limit_settings().await?;
+    let needed = standby::settings_to_follow(lab, upstream, Vec::new()).await?;
     let files = standby::build_config_files(lab, name, &from, &needed)?;
     op.steps.record_written_files(name, &files);
     lab.runtime.write_files(name, &files).await?;

@@ -10,7 +10,7 @@ use replab_pg::control::Control;
 use replab_pg::sql;
 use replab_pg::sql::files::FILES;
 use replab_runtime::{NodeFile, NodePath};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::compare::cleanup;
 use crate::lab::consoles::to_sql_result;
@@ -110,15 +110,27 @@ async fn start_server(lab: &Context, node: &NodeName) -> Result<()> {
 /// Waits for the server's last log lines: they are still in transit, and belong to the failure.
 async fn startup_exit_failure(node: &NodeName) -> Failure {
     sleep(LIVENESS_INTERVAL).await;
-    Failure::Other(format!("{node} ended while it started; its log says why"))
+    Failure::Other(format!("{node} ended while it started"))
 }
 
-/// Waits until the server answers; an error as soon as it has ended.
+/// Waits until the server answers; an error as soon as it has ended, or its log shows that it never will.
 pub async fn wait_until_ready(lab: &Context, node: &NodeName, control: &Control) -> Result<()> {
     tokio::select! {
         ready = control.wait_until_ready(START_TIMEOUT) => Ok(ready?),
         failure = wait_for_exit(lab, node) => Err(failure),
+        failure = wait_for_lasting_stream_error(lab, node) => Err(failure),
     }
+}
+
+/// Returns when a standby that accepts no connections yet can't get the WAL that it needs for that.
+async fn wait_for_lasting_stream_error(lab: &Context, node: &NodeName) -> Failure {
+    let started = Instant::now();
+    while lab.lasting_stream_error(node, started).is_none() {
+        sleep(LIVENESS_INTERVAL).await;
+    }
+    Failure::Other(format!(
+        "{node} accepts no connections until it has more WAL, and can't stream"
+    ))
 }
 
 /// Returns when a server that is being started has ended.

@@ -9,7 +9,7 @@ use replab_model::lab::messages::OpOutput;
 use replab_model::nodes::sample::{NodeObservation, Role};
 use replab_model::restore::plan::{DiskSpace, RestoreAction, RestorePlan};
 use replab_model::restore::target::Target;
-use replab_model::restore::{BackupContents, BackupName, CopyReading, RestoreOutput};
+use replab_model::restore::{BackupContents, BackupName, CommitRecord, CopyReading, RestoreOutput};
 use replab_model::{ExactStep, Lsn, NodeName};
 use replab_pg::control::Control;
 use replab_pg::sql::restore as sql;
@@ -116,7 +116,11 @@ async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> R
     let files = [conf::passfile(&lab.passwords.replication)];
     boxed(|| lab.runtime.create(name, DataOrigin::Empty, &files)).await?;
 
-    let (backup, target) = boxed(|| resolve_target(op, plan)).await?;
+    let chosen_drop = match plan.request.target {
+        Target::BeforeDrop => Some(boxed(|| find_last_drop(op, name)).await?),
+        _ => None,
+    };
+    let (backup, target) = resolve_target(plan, chosen_drop.as_ref())?;
     let lines = restore::recovery_settings(plan, &target, &lab.runtime.store_path());
     let settings = format!(
         "{}\n{} = off\n{}",
@@ -158,7 +162,10 @@ async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> R
     let control = control.with_long_timeout();
     control.alter_system(restore::FSYNC, None).await?;
 
-    let reading = read_copy(lab, name, &control, started).await?;
+    let reading = CopyReading {
+        chosen_drop,
+        ..read_copy(lab, name, &control, started).await?
+    };
     if plan.request.archives && target == Target::Latest {
         archive_first_segment(op, name).await?;
     }
@@ -169,20 +176,24 @@ async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> R
     Ok(RestoreOutput::Restored { backup, reading })
 }
 
+/// The last archived commit that removed a table's files.
+async fn find_last_drop(op: &Operation, name: &NodeName) -> Result<CommitRecord> {
+    record_command(op, name, restore::FIND_DROP_COMMAND);
+    let printed = shell::run_checked(&op.lab, name, restore::FIND_DROP_SCRIPT, TIMEOUT).await?;
+    let no_drop = "no archived transaction has dropped a table. If one just did, `archive switch` archives its segment";
+    let commit = restore::parse_commit_record(&printed).ok_or_else(|| Failure::Other(no_drop.to_owned()))?;
+
+    let CommitRecord { xid, lsn, .. } = &commit;
+    op.steps
+        .record_note(format!("(the last one is transaction {xid}, at {lsn})"));
+    Ok(commit)
+}
+
 /// The backup to use, and the target that PostgreSQL gets.
-async fn resolve_target(op: &Operation, plan: &RestorePlan) -> Result<(BackupName, Target)> {
-    let name = &plan.request.node;
-    let (target, position) = if plan.request.target == Target::BeforeDrop {
-        record_command(op, name, restore::FIND_DROP_COMMAND);
-        let record = shell::run_checked(&op.lab, name, restore::FIND_DROP_SCRIPT, TIMEOUT).await?;
-        let no_drop =
-            "no archived transaction has dropped a table. If one just did, `archive switch` archives its segment";
-        let (xid, lsn) = restore::parse_commit_record(&record).ok_or_else(|| Failure::Other(no_drop.to_owned()))?;
-        op.steps
-            .record_note(format!("(the last one is transaction {xid}, at {lsn})"));
-        (Target::BeforeXid(xid), lsn)
-    } else {
-        (plan.request.target.clone(), Lsn(u64::MAX))
+fn resolve_target(plan: &RestorePlan, chosen_drop: Option<&CommitRecord>) -> Result<(BackupName, Target)> {
+    let (target, position) = match chosen_drop {
+        Some(commit) => (Target::BeforeXid(commit.xid), commit.lsn),
+        None => (plan.request.target.clone(), Lsn(u64::MAX)),
     };
 
     let (backup, _) = plan.backups.iter().rfind(|(_, end)| *end <= position).ok_or_else(|| {
@@ -248,6 +259,8 @@ async fn read_copy(lab: &Context, name: &NodeName, control: &Control, started: I
         reached_us,
         end,
         locked,
+        unreadable_databases: control.unreadable_databases().await?,
+        chosen_drop: None,
         rows,
     })
 }

@@ -52,7 +52,8 @@ pub fn forward_events(lab: &Arc<Context>) {
             }
 
             // At a reload a server logs its new `primary_conninfo` as the user wrote it. Logs are recorded and shared.
-            if let RuntimeEvent::Log(_, lines) = &mut event {
+            if let RuntimeEvent::Log(node, lines) = &mut event {
+                lab.cluster.stream_errors.follow_log(node, lines);
                 for line in lines {
                     line.text = conninfo::without_passwords(&line.text);
                     for secret in lab.secrets() {

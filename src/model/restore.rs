@@ -127,8 +127,23 @@ pub struct CopyReading {
     pub end: Option<(u32, Lsn)>,
     /// The tables that replay keeps locked.
     pub locked: Vec<String>,
+    /// The databases that refuse a connection, each with its error.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreadable_databases: Vec<(String, String)>,
+    /// The commit that `before drop` chose.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chosen_drop: Option<CommitRecord>,
     /// The writer's rows, or why they can't be read.
     pub rows: Result<WriteIds, String>,
+}
+
+/// A commit, as `pg_waldump` shows it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitRecord {
+    pub xid: u32,
+    pub lsn: Lsn,
+    /// By the server's clock, with its time zone.
+    pub time: String,
 }
 
 /// The result of a backup, a restore point, a restore, or of counting a copy's writes.

@@ -279,6 +279,38 @@ pub fn standby_files(
     ]
 }
 
+/// The settings that name a recovery target.
+pub const RECOVERY_TARGETS: [&str; 5] = [
+    "recovery_target",
+    "recovery_target_lsn",
+    "recovery_target_name",
+    "recovery_target_time",
+    "recovery_target_xid",
+];
+
+/// A server's own settings without what would keep it from being a standby that can be read: a recovery target, and
+/// `hot_standby = off`. `other_settings` are those of its other files, which these settings then override.
+pub fn settings_for_standby(mut node_settings: Vec<Setting>, other_settings: &[Setting]) -> Vec<Setting> {
+    let harmless_value = |setting: &Setting| match setting.name() {
+        name if RECOVERY_TARGETS.contains(&name) => Some(""),
+        "hot_standby" => Some("on"),
+        _ => None,
+    };
+    let is_harmful = |setting: &Setting| harmless_value(setting).is_some_and(|value| value != setting.value);
+
+    node_settings.retain(|setting| !is_harmful(setting));
+    for setting in other_settings.iter().filter(|setting| is_harmful(setting)) {
+        let overriding = Setting {
+            name: setting.name.clone(),
+            value: harmless_value(setting).unwrap_or_default().to_owned(),
+        };
+        if !node_settings.contains(&overriding) {
+            node_settings.push(overriding);
+        }
+    }
+    node_settings
+}
+
 /// The settings after this line of `postgresql.auto.conf` are not the server's own.
 const TEMPORARY: &str = "# Only while the lab reads this server:";
 
@@ -288,8 +320,7 @@ const TEMPORARY: &str = "# Only while the lab reads this server:";
 /// docs/facts.md, "Rejoining the old primary"). It replays all its WAL, without a delay, a recovery target or an
 /// archive.
 pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_settings: &[Setting]) -> Vec<NodeFile> {
-    let no_target =
-        ["", "_lsn", "_name", "_time", "_xid"].map(|kind| setting_line(&format!("recovery_target{kind}"), ""));
+    let no_target = RECOVERY_TARGETS.map(|name| setting_line(name, ""));
     let own_timeline = setting_line("recovery_target_timeline", "current");
     let temporary = [
         own_timeline,

@@ -125,7 +125,9 @@ impl Control {
                 Err(error) if error.is_too_many_connections() && started.elapsed() >= SERVER_FULL_GRACE => {
                     return Ok(());
                 }
-                Err(error) if Instant::now() >= end || error.is_permanent() => return Err(error),
+                Err(error) if Instant::now() >= end || error.is_permanent() || error.is_hot_standby_off() => {
+                    return Err(error);
+                }
                 Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         }

@@ -2,11 +2,11 @@
 //!
 //! They run in a node's shell, so they are what a user would type there.
 
-use replab_model::Lsn;
 use replab_model::basics::text::{quote_conf_value, shell_quote};
+use replab_model::escape_control_chars;
 use replab_model::restore::plan::RestorePlan;
 use replab_model::restore::target::{Target, TargetTimeline};
-use replab_model::restore::{BackupContents, BackupName};
+use replab_model::restore::{BackupContents, BackupName, CommitRecord};
 
 use crate::archive;
 use crate::sql::REPL_ROLE;
@@ -66,10 +66,14 @@ dump() { [ -z "$first" ] || pg_waldump -r Transaction "$first" "$last" 2>/dev/nu
   dump
 } | grep 'COMMIT.*rels:' | tail -n 1 | cut -c 1-200"#;
 
-/// The transaction and the position of a record that `pg_waldump` printed.
-pub fn parse_commit_record(line: &str) -> Option<(u32, Lsn)> {
-    let field = |label: &str| line.split_once(label)?.1.split(',').next().map(str::trim);
-    Some((field("tx:")?.parse().ok()?, field("lsn:")?.parse().ok()?))
+/// Reads a commit record that `pg_waldump` printed.
+pub fn parse_commit_record(line: &str) -> Option<CommitRecord> {
+    let field = |label: &str| line.split_once(label)?.1.split([',', ';']).next().map(str::trim);
+    Some(CommitRecord {
+        xid: field("tx:")?.parse().ok()?,
+        lsn: field("lsn:")?.parse().ok()?,
+        time: escape_control_chars(field("COMMIT")?),
+    })
 }
 
 /// Fills the empty data directory.

@@ -443,6 +443,14 @@ pub(super) fn select_altered_settings(names: &[&str]) -> String {
     )
 }
 
+/// Those of these settings that have a value, as `name=value`.
+pub(super) fn select_nonempty_settings(names: &[&str]) -> String {
+    format!(
+        "SELECT name || '=' || current_setting(name) FROM unnest('{{{}}}'::text[]) name WHERE current_setting(name) <> ''",
+        names.join(",")
+    )
+}
+
 /// Creates physical slots that keep WAL from now on, unless there are usable ones. A lost slot is dropped first: it
 /// accepts no standby (18).
 pub fn create_slots(names: &[&str]) -> String {

@@ -250,7 +250,13 @@ fn why_verdict_is_stale(model: Model, verification: &Verification) -> Option<Str
     if let Some(timeline) = model.timelines.last()
         && timeline.at > verification.at
     {
-        return Some(format!("before {} took over", timeline.node));
+        let has_taken_over = model.primary.as_ref() == Some(&timeline.node);
+        let event = if has_taken_over {
+            "took over"
+        } else {
+            "became a primary"
+        };
+        return Some(format!("before {} {event}", timeline.node));
     }
 
     let has_split_brain_ended = !verification.sides.is_empty() && model.rival_primaries().next().is_none();

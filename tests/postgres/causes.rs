@@ -1,6 +1,8 @@
 //! The lab says why a node is broken, and the commands that it shows repair the node.
 
+mod accidents;
 mod known_errors;
+mod mistakes;
 
 use replab_model::causes::diagnosis::Diagnosis;
 use replab_model::{Lab, Model};
@@ -27,6 +29,10 @@ async fn until_healthy(harness: &mut Harness, node: &str) {
 
 fn has_logged(model: Model, text: &str) -> bool {
     model.shared.journal.entries().any(|entry| entry.text.contains(text))
+}
+
+async fn until_logged(harness: &mut Harness, text: &str) {
+    harness.until_true(text, |model| has_logged(model, text)).await;
 }
 
 fn screen(harness: &Harness) -> String {

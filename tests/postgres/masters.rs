@@ -291,6 +291,7 @@ async fn any_table_is_compared() {
         keys,
         ["(0)", "(15077)", "(20000)", "(20001)", "(5000)", "(77)", "(9000)"]
     );
+    assert!(harness.journal().contains(", as (id,"), "{}", harness.journal());
     harness.command("diff a b bag").await;
     let found = copies(&harness);
     assert_eq!(

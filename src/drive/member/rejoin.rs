@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use futures_util::future::{try_join, try_join3};
+use futures_util::future::try_join3;
 use replab_model::basics::terms::Stream;
 use replab_model::commands::RejoinMethod;
 use replab_model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
@@ -23,7 +23,7 @@ use replab_pg::control::Control;
 use replab_pg::programs;
 use replab_pg::sql;
 use replab_runtime::{NodeFile, NodeJob, NodePath};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::member::{slots, standby};
 use crate::polling::poll_until_accepted;
@@ -31,6 +31,8 @@ use crate::subscriptions::failover;
 use crate::{ActionResult, Context, Failure, Operation, Result, link, node};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Replay may hold a lock on the rows of a running node.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// A rewound node that doesn't stream after this won't: its source lacks the WAL.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// A standby has replayed all of its own WAL when its position is unchanged for this long.
@@ -134,6 +136,8 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
         histories,
         clients,
     } = request;
+    // A standby that can't follow may never start again.
+    let rows_while_running = read_running_node(&op.lab, node).await;
     op.lab.show_node_activity(node, "stopping").await;
     stop_node(op, node).await?;
 
@@ -173,9 +177,13 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
     };
 
     // These rows can still be inspected now; the next steps may discard them.
-    if let Ok(found) = &found {
-        op.report_progress(Milestone::Counted(found.diverged_rows.clone()))
-            .await;
+    let discarded_rows = match (&found, rows_while_running) {
+        (Ok(found), _) => Ok(found.diverged_rows.clone()),
+        (Err(_), Some(reading)) => run.rows_missing_on_source(reading, clients).await?,
+        (Err(why), None) => Err(why.clone()),
+    };
+    if let Ok(rows) = &discarded_rows {
+        op.report_progress(Milestone::Counted(rows.clone())).await;
     }
 
     let (source_end, divergence) = find_divergence(&source_control, histories, &found)
@@ -196,7 +204,7 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
         source: source.clone(),
         fork,
         end,
-        discarded_rows: found.map(|found| found.diverged_rows),
+        discarded_rows,
     })
 }
 
@@ -230,6 +238,16 @@ fn running_program_file(program: &str) -> NodeFile {
     }
 }
 
+/// The rows that a node shows now; None if it doesn't answer.
+async fn read_running_node(lab: &Context, node: &NodeName) -> Option<NodeReading> {
+    if !lab.runtime.is_up(node).await.ok()? {
+        return None;
+    }
+
+    let control = lab.control_connection(node).ok()?;
+    timeout(READ_TIMEOUT, control.read_visible_writes()).await.ok()?.ok()
+}
+
 async fn stop_node(op: &Operation, node: &NodeName) -> Result<()> {
     let runtime = &op.lab.runtime;
     if !runtime.is_up(node).await? {
@@ -248,9 +266,15 @@ async fn stop_node(op: &Operation, node: &NodeName) -> Result<()> {
 async fn read_stored_state(lab: &Context, node: &NodeName) -> Result<StoredState> {
     let settings = NodePath::Data(conf::AUTO_CONF.to_owned());
     let marker = running_program_file("").path;
-    let (text, program) = try_join(lab.runtime.read(node, &settings), lab.runtime.read(node, &marker)).await?;
+    let main_file = NodePath::Data("postgresql.conf".to_owned());
+    let read = |path| lab.runtime.read(node, path);
+    let (text, program, main_text) = try_join3(read(&settings), read(&marker), read(&main_file)).await?;
 
-    let parse_settings = |text: &str| failover::settings_without_sync_pause(lab, node, conf::parse_own_settings(text));
+    let main_settings = conf::parse_own_settings(&main_text.unwrap_or_default());
+    let parse_settings = |text: &str| {
+        let own = conf::settings_for_standby(conf::parse_own_settings(text), &main_settings);
+        failover::settings_without_sync_pause(lab, node, own)
+    };
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
         (None, _) => "there is no database in it".to_owned(),
         (_, Some(program)) => {
@@ -292,7 +316,7 @@ async fn sample_when_stable(control: &Control) -> Result<Sample> {
 }
 
 impl<'a> RejoinRun<'a> {
-    /// Raises the node's own settings to the source's limits, and opens its link.
+    /// Adapts the node's own settings to the source, and opens its link.
     async fn new(
         op: &'a Operation,
         node: &'a NodeName,
@@ -300,8 +324,7 @@ impl<'a> RejoinRun<'a> {
         histories: &'a HistoryPair,
         stored: StoredState,
     ) -> Result<Self> {
-        let source_limits = op.lab.control_connection(source)?.altered_limit_settings().await?;
-        let node_settings = conf::raise_limits_to(stored.node_settings, &source_limits);
+        let node_settings = standby::settings_to_follow(&op.lab, source, stored.node_settings).await?;
         let upstream = link::open_link_to_upstream(&op.lab, node, source).await?;
         Ok(Self {
             op,
@@ -353,7 +376,22 @@ impl<'a> RejoinRun<'a> {
             Err(why) => return Err(why),
         };
 
-        let source_reading = lab.control_connection(self.source)?.read_visible_writes().await?;
+        let diverged_rows = self.rows_missing_on_source(node_reading, clients).await?;
+        Ok(diverged_rows.map(|diverged_rows| LocalData {
+            diverged_rows,
+            timeline: sample.timeline,
+            end: sample.wal,
+        }))
+    }
+
+    /// The rows of these clients in a reading of the node that the source lacks, or why they can't be compared.
+    async fn rows_missing_on_source(
+        &self,
+        node_reading: NodeReading,
+        clients: &RangeInclusive<u32>,
+    ) -> Result<Result<WriteIds, String>> {
+        let source_control = self.op.lab.control_connection(self.source)?;
+        let source_reading = source_control.read_visible_writes().await?;
         match (node_reading, source_reading) {
             (
                 NodeReading::Rows {
@@ -369,11 +407,7 @@ impl<'a> RejoinRun<'a> {
             ) if system_identifier == source_identifier => {
                 let mut diverged_rows = ledger::ids_difference(&node_rows, &source_rows);
                 diverged_rows.retain(|client, _| clients.contains(client));
-                Ok(Ok(LocalData {
-                    diverged_rows,
-                    timeline: sample.timeline,
-                    end: sample.wal,
-                }))
+                Ok(Ok(diverged_rows))
             }
             _ => Ok(Err("it is another cluster: its system identifier differs".to_owned())),
         }

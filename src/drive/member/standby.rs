@@ -52,6 +52,14 @@ pub fn build_config_files(
     ))
 }
 
+/// The settings that a node needs to be a standby of `source`, whose files it may get: its own ones, with limits as
+/// high as the source's, and without a recovery target of either.
+pub async fn settings_to_follow(lab: &Context, source: &NodeName, own: Vec<Setting>) -> Result<Vec<Setting>> {
+    let control = lab.control_connection(source)?;
+    let (limits, target) = tokio::try_join!(control.altered_limit_settings(), control.recovery_target_settings())?;
+    Ok(conf::settings_for_standby(conf::raise_limits_to(own, &limits), &target))
+}
+
 /// Runs a PostgreSQL program for a node, and shows it among the steps.
 pub async fn run_postgres_program(op: &Operation, node: &NodeName, job: &NodeJob) -> Result<()> {
     op.steps.record_program_run(node, job);
@@ -126,7 +134,8 @@ pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &No
     let control = lab.control_connection(upstream)?;
     let streams = sql::streams_through_slot(standby.as_str());
     let connections_before = link::connection_count(lab, standby, upstream);
-    let end = Instant::now() + limit;
+    let started = Instant::now();
+    let end = started + limit;
     loop {
         if poll_until_true(HOLD_CHECK_INTERVAL, POLL_INTERVAL, || control.has_row(&streams)).await? {
             return Ok(());
@@ -135,6 +144,18 @@ pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &No
         if let Some(hold) = hold_before_streaming(lab, standby, limit).await {
             return Err(Failure::Other(format!(
                 "PostgreSQL connects only after it has replayed the WAL that it has, and {hold}"
+            )));
+        }
+
+        if lab.lasting_stream_error(standby, started).is_some() {
+            return Err(Failure::Other(format!("{standby} can't stream from {upstream}")));
+        }
+        if has_ended(lab, standby).await {
+            return Err(Failure::Other(format!("{standby} has ended")));
+        }
+        if is_primary(lab, standby).await {
+            return Err(Failure::Other(format!(
+                "{standby} has ended recovery, and is a primary"
             )));
         }
 
@@ -147,6 +168,18 @@ pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &No
     match link::firewall_failure(lab, standby, upstream, connections_before) {
         Some(failure) if is_connecting => Err(failure),
         _ => Err(stream_timeout_error(standby, upstream, limit)),
+    }
+}
+
+async fn has_ended(lab: &Context, node: &NodeName) -> bool {
+    !lab.runtime.is_up(node).await.unwrap_or(true)
+}
+
+/// Whether a node answers as a primary.
+pub async fn is_primary(lab: &Context, node: &NodeName) -> bool {
+    match lab.control_connection(node) {
+        Ok(control) => control.is_in_recovery().await == Ok(false),
+        Err(_) => false,
     }
 }
 
@@ -169,7 +202,7 @@ async fn hold_before_streaming(lab: &Context, standby: &NodeName, limit: Duratio
 pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {
     Failure::Other(format!(
         "{standby} does not stream from {upstream} after {} s; its log says why",
-        limit.as_secs()
+        limit.as_secs_f32()
     ))
 }
 

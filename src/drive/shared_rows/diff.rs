@@ -251,6 +251,7 @@ impl Comparison<'_> {
                 let sides = sides.map(|side| side.map(|(_, row)| row));
                 shown.push(OtherRowDifference {
                     table: diff.table.name.clone(),
+                    columns: diff.table.column_names().into_iter().map(str::to_owned).collect(),
                     key,
                     sides,
                 });

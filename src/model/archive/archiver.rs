@@ -37,6 +37,9 @@ pub struct ArchiverSample {
     pub failed: u64,
     /// The file of the last attempt, if that failed.
     pub failing_file: Option<String>,
+    /// The file that the user's own command has archived last, if that is a segment. None with the lab's command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_segment: Option<Segment>,
     /// The number of `.ready` files.
     pub waiting: u64,
     /// The size of the segments among them, in bytes.
@@ -85,6 +88,10 @@ pub struct ArchiveActivity {
     pub(super) waits_since: Option<Stamp>,
     /// The warning that the journal last reported, and how many files waited then.
     pub(super) reported: Option<(ArchiverState, u64)>,
+    /// A segment that it has reported as archived and that the store lacks, and since when.
+    pub(super) unstored: Option<(Segment, Stamp)>,
+    /// Whether the journal has reported that.
+    pub(super) stores_nothing: bool,
     /// How many segments its log has reported as restored from an archive.
     pub fetched: u64,
     /// The newest of them. A standby restores a segment again each time it looks for more WAL.

@@ -77,7 +77,16 @@ impl StoreListing {
             .fold(self.wal_bytes, |sum, backup| sum.saturating_add(backup.bytes))
     }
 
-    /// The timeline that `recovery_target_timeline = latest` leads to.
+    /// The first timeline after `start` whose history file is missing, although the archive has that of a later one.
+    /// With `recovery_target_timeline = latest`, PostgreSQL counts upwards and stops there (`findNewestTimeLine`).
+    pub fn missing_history_after(&self, start: u32) -> Option<u32> {
+        let later = self.timelines.range(start.checked_add(1)?..);
+        let with_history = later.filter(|(_, found)| !found.history.is_empty());
+        let mut expected_and_found = (start + 1..=u32::MAX).zip(with_history.map(|(id, _)| *id));
+        expected_and_found.find_map(|(expected, found)| (expected != found).then_some(expected))
+    }
+
+    /// The highest timeline that the archive has anything of.
     pub fn newest_timeline(&self) -> Option<u32> {
         self.timelines.keys().next_back().copied()
     }

@@ -16,6 +16,8 @@ use crate::{Group, Model, ModelMut, Node, NodeName};
 
 /// A backlog is reported again each time that it has grown by this factor.
 const GROWTH_FACTOR: u64 = 4;
+/// A listing of the store shows an archived segment within this time.
+const LISTED_WITHIN_MS: u64 = 4_000;
 
 /// What the journal last reported about the archive's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +25,8 @@ const GROWTH_FACTOR: u64 = 4;
 pub(super) struct ReportedArchive {
     /// The first segment of each hole.
     holes: Vec<Segment>,
+    /// The timeline whose missing history file ends a restore.
+    missing_history: Option<u32>,
     foreign_timeline: Option<u32>,
     /// The number of the segment with which the archive began.
     began_with: Option<u64>,
@@ -64,6 +68,7 @@ pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Optio
     if let Some((tone, text)) = describe_archiver_change(node) {
         model.log(Actor::Lab, tone, text);
     }
+    report_unstored_segment(model, name);
 }
 
 /// The journal's sentence about a node's archiver, if its state has changed or its backlog has grown. The node
@@ -148,6 +153,7 @@ pub(crate) fn check_store(model: &mut ModelMut) -> Vec<Effect> {
         model.archive.reported.began_with = oldest;
     }
     report_holes(model);
+    report_missing_history(model);
 
     let foreign = model.view().foreign_archive_timeline();
     let reported = std::mem::replace(&mut model.archive.reported.foreign_timeline, foreign);
@@ -183,6 +189,51 @@ fn report_holes(model: &mut ModelMut) {
     if !known.is_empty() && model.archive.store.holes().is_empty() {
         model.log(Actor::Lab, Tone::Good, "the archive has no hole any more");
     }
+}
+
+fn report_missing_history(model: &mut ModelMut) {
+    // Mostly there is one timeline, and nothing to search.
+    let has_several = model.archive.store.timelines.len() > 1;
+    let restorable = if has_several { model.restorable() } else { None };
+    let missing = restorable.and_then(|restorable| restorable.missing_history);
+    let reported = std::mem::replace(&mut model.archive.reported.missing_history, missing);
+    if let Some(id) = missing
+        && reported != missing
+    {
+        let text = restorable::describe_missing_history(model.group, id);
+        model.log(Actor::Lab, Tone::Bad, text);
+    }
+}
+
+/// Reports an `archive_command` that succeeds, although its segments don't arrive in the lab's archive.
+fn report_unstored_segment(model: &mut ModelMut, name: &NodeName) {
+    let now = model.shared.now;
+    let store = &model.group.archive.store;
+    let archiver = model.node(name).and_then(Node::archiver);
+    let claimed = archiver.and_then(|archiver| archiver.last_segment);
+    let unstored = claimed.filter(|segment| !store.contains(*segment) && !store.lost.contains(segment));
+    let was_checked_segment_stored = model
+        .node(name)
+        .and_then(|node| node.archive.unstored)
+        .is_some_and(|(segment, _)| store.contains(segment));
+
+    let Some(node) = model.node_mut(name) else { return };
+    if unstored.is_none() || was_checked_segment_stored {
+        node.archive.unstored = None;
+        node.archive.stores_nothing = false;
+    }
+
+    let Some(segment) = unstored else { return };
+    let (segment, since) = *node.archive.unstored.get_or_insert((segment, now));
+    if now.ms_since(since) < LISTED_WITHIN_MS || std::mem::replace(&mut node.archive.stores_nothing, true) {
+        return;
+    }
+
+    let text = format!(
+        "the archive_command of {name} has reported success for {segment}, and the lab's archive has no such file. PostgreSQL removes \
+         what it takes for archived: unless the command stores it elsewhere, that WAL is lost"
+    );
+    model.log(Actor::Lab, Tone::Bad, text);
 }
 
 /// Makes archiving fail when the store becomes full, and succeed again when it has space.
@@ -284,6 +335,13 @@ impl Model<'_> {
         if has_hole && self.restorable().is_none_or(|restorable| restorable.ends_at_hole) {
             warnings.push("hole in the archive".to_owned());
         }
+
+        if let Some(id) = self.archive.reported.missing_history {
+            warnings.push(format!("the archive lacks {id:08X}.history"));
+        }
+
+        let storing_nothing = self.nodes.iter().filter(|node| node.archive.stores_nothing);
+        warnings.extend(storing_nothing.map(|node| format!("the archive gets nothing from {}", node.name)));
 
         if let Some(id) = self.archive.reported.foreign_timeline {
             warnings.push(format!("foreign timeline {id} in the archive"));

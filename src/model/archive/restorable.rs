@@ -158,6 +158,8 @@ pub struct Restorable {
     pub end: Segment,
     /// Whether the archive has later segments of that history.
     pub ends_at_hole: bool,
+    /// The timeline whose missing history file keeps a restore from finding the one that `end` belongs to.
+    pub missing_history: Option<u32>,
     /// What was committed until then can be restored; None if the lab didn't see `end` begin.
     pub until: Option<Stamp>,
     /// The acknowledged writes from `end` on; None if the lab didn't see `end` begin.
@@ -178,10 +180,10 @@ impl Restorable {
             "no base backup yet, but archived"
         };
 
-        let hole = if self.ends_at_hole {
-            ", where the archive has a hole"
-        } else {
-            ""
+        let hole = match self.missing_history {
+            Some(id) => format!(", where the archive lacks {id:08X}.history"),
+            None if self.ends_at_hole => ", where the archive has a hole".to_owned(),
+            None => String::new(),
         };
 
         let newer = match self.newer_writes {
@@ -197,6 +199,16 @@ impl Restorable {
         };
         format!("{reach} up to {until}{hole}; {newer}")
     }
+}
+
+/// What a missing history file does to a restore, and what helps.
+pub(crate) fn describe_missing_history(group: &Group, missing: u32) -> String {
+    let sample = group.primary_node().and_then(|node| node.sample.as_ref());
+    let current = sample.map_or(missing, |sample| sample.timeline);
+    format!(
+        "the archive lacks {missing:08X}.history, and PostgreSQL's search for the newest timeline stops there. Restore with \
+         `timeline {current}`, or copy that file from a server's pg_wal"
+    )
 }
 
 impl Group {
@@ -245,23 +257,25 @@ impl Group {
             .map(|(start, _)| start)
             .or_else(|| store.ranges().map(|(first, _)| first).find(is_in_history))?;
 
-        // Recovery follows a later timeline only if it finds its history file.
+        // Recovery follows a later timeline only if it finds its history file, and those of all lower numbers.
+        let first_missing_history = store.missing_history_after(first.timeline);
         let can_follow = |entry: &HistoryEntry| {
-            entry.id == first.timeline
-                || store
-                    .timelines
-                    .get(&entry.id)
-                    .is_some_and(|found| found.history.last().map(|(_, at)| *at) == entry.fork)
+            let archived_fork = store.timelines.get(&entry.id).and_then(|found| found.history.last());
+            let is_found = first_missing_history.is_none_or(|missing| entry.id < missing);
+            entry.id == first.timeline || (is_found && archived_fork.is_some_and(|(_, at)| Some(*at) == entry.fork))
         };
         let is_readable = |number: &u64| store.contains(segment_at(*number)) && can_follow(entry_at(*number));
         let end = segment_at((first.number..u64::MAX).find(|number| !is_readable(number))?);
 
         let is_later = |segment: Segment| segment.number > end.number && segment_at(segment.number) == segment;
         let start = self.archive.starts.get(end.number);
+        let missing_history = first_missing_history.filter(|missing| *missing <= end.timeline);
         Some(Restorable {
+            missing_history,
             backup: backup.map(|(_, name)| name.clone()),
             end,
-            ends_at_hole: store.ranges().any(|(first, last)| is_later(first) || is_later(last)),
+            ends_at_hole: missing_history.is_some()
+                || store.ranges().any(|(first, last)| is_later(first) || is_later(last)),
             until: start.map(|start| start.at),
             newer_writes: start.map(|start| self.acked_count().saturating_sub(start.acked)),
             is_exact: start.is_some_and(|start| start.is_exact),

@@ -7,7 +7,7 @@ use crate::causes::known_errors::{self, KnownError, Shell};
 use crate::causes::logged_errors::{Activity, LoggedError};
 use crate::causes::pattern::{self, Values};
 use crate::causes::problems::{Cause, Problem, ProblemState};
-use crate::commands::admit::check_admission;
+use crate::commands::admit;
 use crate::commands::by_hand::REPLICATION_ROLE;
 use crate::commands::{ArchiveCommand, Command, MemberCommand, NodeCommand, PowerAction, ShellLine};
 use crate::lab::wording;
@@ -168,8 +168,11 @@ impl<'a> Model<'a> {
         diagnosis.summary = problem.summary();
 
         let would_run = |text: &str| {
-            let command = text.parse::<Command>();
-            command.is_ok_and(|command| check_admission(self, &command).is_ok())
+            let Ok(command) = text.parse::<Command>() else {
+                return false;
+            };
+            admit::check_task_allows(self.shared, &command).is_ok()
+                && admit::admit_by_latest_samples(self, &command).is_ok()
         };
         diagnosis.lab_command.take_if(|text| !would_run(text));
         diagnosis
@@ -186,7 +189,7 @@ impl<'a> Model<'a> {
 
         match &problem.cause {
             Cause::Logged(error) => self.explain_error(problem, error),
-            Cause::Unreachable(why) => self.explain_unreachable(problem, why),
+            Cause::ClientError(why) => self.explain_client_error(problem, why),
             Cause::Command(command) => explained("command", format!("`{command}` is in progress.")),
             Cause::LinkFault => explained("link-fault", format!("The link between {name} and {peer} has a fault."))
                 .quoting(connection_error)
@@ -263,10 +266,13 @@ impl<'a> Model<'a> {
         diagnosis.quoting(Some(error))
     }
 
-    fn explain_unreachable(self, problem: &Problem, why: &str) -> Diagnosis {
-        let diagnosis = match known_errors::find_login_error(why) {
+    fn explain_client_error(self, problem: &Problem, why: &str) -> Diagnosis {
+        let diagnosis = match known_errors::find_client_error(why) {
             Some(known) => self.explain_known(problem, known, Values::new()),
-            None => explained(OTHER_ERROR, "Its server runs, and the lab can't query it."),
+            None => explained(
+                OTHER_ERROR,
+                "Its server runs, and the lab has no explanation for this error.",
+            ),
         };
         Diagnosis {
             evidence: vec![why.to_owned()],
@@ -299,22 +305,25 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// The node from which a node should get its changes. If a standby's settings lead to none of its group, that is the
-    /// primary.
+    /// The node from which a node should get its changes. If a standby's settings lead to no running node of its group,
+    /// that is the primary.
     fn source_of_changes(self, problem: &Problem) -> Option<NodeName> {
-        let primary = match problem.subscription {
-            Some(_) => None,
-            None => self.primary.as_ref(),
-        };
-        let source = problem.peer.or(primary)?;
-        (*source != problem.node.name).then(|| source.clone())
+        if problem.subscription.is_some() {
+            return problem.peer.cloned();
+        }
+
+        let upstream = self.upstream_of(problem.node);
+        let mut candidates = upstream.into_iter().chain(self.primary_node());
+        let source = candidates.find(|node| node.is_running() && node.name != problem.node.name)?;
+        Some(source.name.clone())
     }
 
     /// The node to which a node connects. For one that has never answered as a standby, that is taken to be its source.
     fn connected_node(self, problem: &Problem) -> Option<NodeName> {
-        match problem.node.source() {
-            Some(source) if problem.peer.is_none() => source.peer.node.clone(),
-            _ => self.source_of_changes(problem),
+        match (problem.peer, problem.node.source()) {
+            (Some(peer), _) => Some(peer.clone()),
+            (None, Some(source)) => source.peer.node.clone(),
+            (None, None) => self.source_of_changes(problem),
         }
     }
 
@@ -458,6 +467,7 @@ impl<'a> Model<'a> {
             | ProblemState::Diverged
             | ProblemState::NotConnected
             | ProblemState::CannotApply
+            | ProblemState::WritesFail
             | ProblemState::CommitsWait => explained(UNKNOWN, "The log of its current run doesn't say why."),
         }
     }

@@ -50,7 +50,7 @@ pub struct KnownError {
 
 impl KnownError {
     /// Whether its fix replaces the node's data.
-    pub(super) fn needs_rebuild(&self) -> bool {
+    pub fn needs_rebuild(&self) -> bool {
         self.commands == REBUILD
     }
 
@@ -75,9 +75,9 @@ pub(super) fn find(activity: Activity, sqlstate: Option<&str>, text: &str) -> Op
     rows.find_map(|row| Some((row, row.values_in(sqlstate, text)?)))
 }
 
-/// The row for the error with which a server has refused the lab's connection.
-pub fn find_login_error(text: &str) -> Option<&'static KnownError> {
-    find(Activity::Login, None, text).map(|(known, _)| known)
+/// The row for the error with which a server has refused the lab or its clients.
+pub fn find_client_error(text: &str) -> Option<&'static KnownError> {
+    find(Activity::Serving, None, text).map(|(known, _)| known)
 }
 
 /// The activity that a LOG or a WARNING reports as failing; None for all others.

@@ -35,8 +35,8 @@ const CONNECTION_ERRORS: [&str; 5] = [
 pub enum Activity {
     /// Starting or running: errors of the postmaster and the startup process, and any PANIC.
     Running,
-    /// Accepting the lab's own connection. This error comes with a failed sample, and not from the log.
-    Login,
+    /// Serving the lab and its clients. They get such an error themselves, so it isn't taken from the log.
+    Serving,
     /// The WAL receiver's work.
     Streaming,
     Replay,
@@ -93,12 +93,6 @@ impl LoggedError {
     /// Its row in the table of known errors, and the names and numbers that the row finds in it.
     pub(super) fn known_with_values(&self) -> Option<(&'static KnownError, pattern::Values)> {
         known_errors::find(self.activity, self.sqlstate(), &self.lines().join("\n"))
-    }
-
-    /// What is the same each time that the error is repeated: positions, ports and process ids are not.
-    pub(super) fn identity(&self) -> String {
-        self.quote()
-            .replace(|c: char| c.is_ascii_hexdigit() && !c.is_lowercase(), "")
     }
 
     /// Whether a worker has lost its publisher, or can't reach it.

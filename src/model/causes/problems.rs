@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::archive::archiver::{ArchiverState, CommandKind};
 use crate::basics::terms::{Stream, worded};
-use crate::causes::known_errors::find_login_error;
+use crate::causes::known_errors::find_client_error;
 use crate::causes::logged_errors::{Activity, LoggedError, ShutdownRequest};
 use crate::commands::{Command, PrimaryEffect};
+use crate::network::links::LinkEnd;
 use crate::nodes::sample::NodeState;
 use crate::nodes::setup::SampledSubscription;
 use crate::nodes::standby_settings::PauseReason;
@@ -21,6 +22,8 @@ pub(super) const RECENT_ERROR_MS: u64 = 800;
 const SILENCE_MS: u64 = 2_000;
 /// A standby that replays nothing of what it has received for this long is stuck.
 const STALLED_REPLAY_MS: u64 = 3_000;
+/// Clients get errors for a moment whenever their server changes.
+const FAILING_WRITES_MS: u64 = 500;
 /// The exit code of a server that SIGKILL has ended.
 const KILLED: i64 = 137;
 
@@ -41,6 +44,7 @@ worded! {
         NotArchiving = "not archiving",
         CannotApply = "can't apply",
         CommitsWait = "commits wait",
+        WritesFail = "writes fail",
     }
 }
 
@@ -49,8 +53,8 @@ worded! {
 pub enum Cause<'a> {
     /// The node's log names it.
     Logged(&'a LoggedError),
-    /// The server has refused the lab's connection with this error, or hasn't answered.
-    Unreachable(&'a str),
+    /// The lab or its clients have got this error.
+    ClientError(&'a str),
     /// This command is in progress.
     Command(&'a Command),
     /// The link to the peer has a fault.
@@ -108,6 +112,7 @@ impl Problem<'_> {
                 None => format!("{name} can't apply a change"),
             },
             ProblemState::CommitsWait => format!("commits wait on {name}"),
+            ProblemState::WritesFail => format!("writes fail on {name}"),
         }
     }
 
@@ -117,7 +122,7 @@ impl Problem<'_> {
         let is_shown_as_fault = match self.cause {
             Cause::Command(_) | Cause::LinkFault | Cause::PeerUnavailable | Cause::Paused(_) => true,
             Cause::Logged(_)
-            | Cause::Unreachable(_)
+            | Cause::ClientError(_)
             | Cause::ShutDown(_)
             | Cause::Killed
             | Cause::Frozen
@@ -143,6 +148,7 @@ impl Problem<'_> {
             | ProblemState::Diverged
             | ProblemState::NotConnected
             | ProblemState::NotReplaying
+            | ProblemState::WritesFail
             | ProblemState::CannotApply => !is_shown_as_fault,
         }
     }
@@ -197,6 +203,7 @@ impl<'a> Model<'a> {
         if self.write_target_name() == Some(&node.name) && self.has_commits_blocked_by_rule() {
             found.push((ProblemState::CommitsWait, Cause::Rule));
         }
+        found.extend(self.write_problem(node));
         found.extend(self.archiver_problem(node));
 
         let subscriptions = node.setup().into_iter().flat_map(|setup| &setup.subscriptions);
@@ -242,8 +249,8 @@ impl<'a> Model<'a> {
         }
 
         let why = node.unreachable.as_ref().map(|(_, why)| why.as_str());
-        if let Some(why) = why.filter(|why| find_login_error(why).is_some()) {
-            return Some((ProblemState::NoAnswer, Cause::Unreachable(why)));
+        if let Some(why) = why.filter(|why| find_client_error(why).is_some()) {
+            return Some((ProblemState::NoAnswer, Cause::ClientError(why)));
         }
 
         // A new standby accepts connections only once it has received the WAL up to the end of its backup.
@@ -254,7 +261,7 @@ impl<'a> Model<'a> {
         }
 
         Some(match why {
-            Some(why) if !self.is_starting(node) => (ProblemState::NoAnswer, Cause::Unreachable(why)),
+            Some(why) if !self.is_starting(node) => (ProblemState::NoAnswer, Cause::ClientError(why)),
             _ => (ProblemState::Starting, Cause::Unknown),
         })
     }
@@ -352,6 +359,25 @@ impl<'a> Model<'a> {
 
         let cause = node.errors.last(Activity::Replay).map_or(Cause::Unknown, Cause::Logged);
         Some((ProblemState::NotReplaying, cause))
+    }
+
+    /// The problem of a primary that answers the lab, and refuses its clients' writes.
+    fn write_problem(self, node: &'a Node) -> Option<(ProblemState, Cause<'a>)> {
+        let writer = &self.group.writer;
+        let failure = writer.failure.as_ref()?;
+
+        // Errors from before the node's start or promotion say nothing about now.
+        let since = failure
+            .first_at
+            .max(node.state_since)
+            .max(node.commanded_at.unwrap_or_default());
+        let has_lasted = failure.last_at.ms_since(since) >= FAILING_WRITES_MS;
+        let has_link_fault = self.shared.links.has_fault(&LinkEnd::Client, &node.name.clone().into());
+        let is_refusing = writer.writes_to(&node.name) && node.accepts_writes() && has_lasted && !has_link_fault;
+        let cause = self
+            .command_changing(node)
+            .map_or(Cause::ClientError(&failure.text), Cause::Command);
+        is_refusing.then_some((ProblemState::WritesFail, cause))
     }
 
     fn has_commits_blocked_by_rule(self) -> bool {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::causes::known_errors::find_login_error;
+use crate::causes::known_errors::find_client_error;
 use crate::causes::logged_errors::{Activity, LoggedError};
 use crate::causes::problems::{Cause, Problem, ProblemState, RECENT_ERROR_MS};
 use crate::lab::journal::{Actor, Tone};
@@ -70,8 +70,12 @@ fn ongoing_record(model: Model, problem: &Problem) -> OngoingProblem {
 fn describe_new_cause(model: Model, problem: &Problem, record: &mut OngoingProblem) -> Option<String> {
     let now = model.shared.now;
     let (identity, quote, read_at) = match problem.cause {
-        Cause::Logged(error) => (error.identity(), error.quote(), error.at),
-        Cause::Unreachable(why) => (find_login_error(why)?.name.to_owned(), why.to_owned(), now),
+        Cause::Logged(error) => (without_numbers(&error.quote()), error.quote(), error.at),
+        // The journal has already quoted why the lab gets no answer.
+        Cause::ClientError(why) if problem.state == ProblemState::NoAnswer && find_client_error(why).is_none() => {
+            return None;
+        }
+        Cause::ClientError(why) => (without_numbers(why), why.to_owned(), now),
         Cause::Command(_) | Cause::LinkFault | Cause::PeerUnavailable | Cause::ArchiveFault | Cause::ArchiveFull => {
             record.expected_at = Some(now);
             return None;
@@ -119,6 +123,11 @@ fn describe_new_cause(model: Model, problem: &Problem, record: &mut OngoingProbl
     } else {
         format!("{}. PostgreSQL: \"{quote}\"", diagnosis.summary)
     })
+}
+
+/// What stays the same each time that an error is repeated: positions, ports and process ids don't.
+fn without_numbers(error: &str) -> String {
+    error.replace(|c: char| c.is_ascii_hexdigit() && !c.is_lowercase(), "")
 }
 
 /// Follows a node's new sample: what it shows working has no error any more. `previous` is the sample before.

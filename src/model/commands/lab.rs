@@ -304,6 +304,9 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
     });
 
     verification.asked = op.since;
+    if verification.lost > 0 {
+        verification.other_cause = describe_loss_without_failover(model.view());
+    }
     verification.missing_wal = if model.shared.has_external_clients {
         model.missing_wal()
     } else {
@@ -327,6 +330,21 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
     }
 
     model.verification = Some(verification);
+}
+
+/// What may have removed acknowledged writes, if no other node has ever been a primary and no crash can have.
+fn describe_loss_without_failover(model: Model) -> Option<String> {
+    let primary = model.primary.as_ref()?;
+    let had_other_primary = model.timelines.iter().any(|timeline| timeline.node != *primary);
+    if had_other_primary || model.ledger.had_unflushed_commits {
+        return None;
+    }
+
+    Some(if model.timelines.len() > 1 {
+        format!("there was no failover, but {primary} has gone through a restore, which no rule protects against")
+    } else {
+        format!("there was no failover, so the rows were deleted on {primary}, or its files were changed")
+    })
 }
 
 /// The first rows of a query in one line, or the command tag of a statement that has no result columns.

@@ -216,6 +216,10 @@ impl CommandHandler for C {
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
+            (Self::Follow { standby, upstream }, OpOutput::Followed { .. }) => (
+                Tone::Warn,
+                format!("repointed {standby} to {upstream}, but it doesn't stream yet: `why {standby}` says more"),
+            ),
             (Self::Follow { standby, upstream }, _) => (Tone::Plain, format!("repointed {standby} to {upstream}")),
             (Self::FollowAll(upstream), OpOutput::Followed { missed }) if !missed.is_empty() => {
                 let list: Vec<String> = missed.iter().map(|(n, why)| format!("{n} ({why})")).collect();

@@ -302,11 +302,10 @@ impl CommandHandler for C {
         match self {
             Self::PowerAction(PowerAction::Kill, n) => (Tone::Warn, describe_kill(model, n)),
             Self::PowerAction(PowerAction::Stop, n) => (Tone::Warn, describe_stop(model, n)),
-            Self::PowerAction(PowerAction::Start, n) => (Tone::Good, format!("{n} is started")),
-            Self::PowerAction(PowerAction::Restart, n) => (
-                Tone::Good,
-                format!("{n} is restarted, and has reread its configuration files"),
-            ),
+            Self::PowerAction(PowerAction::Start, n) => describe_start(model, n, "is started"),
+            Self::PowerAction(PowerAction::Restart, n) => {
+                describe_start(model, n, "is restarted, and has reread its configuration files")
+            }
             Self::PowerAction(PowerAction::Freeze, n) => (Tone::Warn, describe_freeze(model, n)),
             Self::PowerAction(PowerAction::Thaw, n) => (Tone::Good, format!("{n} is thawed and running again")),
             Self::Raise(n) => (
@@ -424,6 +423,23 @@ fn set_replay_paused(model: &mut ModelMut, name: &NodeName, paused: bool) {
         if let Some(sample) = &mut node.sample {
             sample.replay_paused = paused;
         }
+    }
+}
+
+/// A start is no good news if the server is a second primary now, or will be.
+fn describe_start(model: Model, name: &NodeName, what: &str) -> (Tone, String) {
+    let is_second_primary = model.node(name).is_some_and(Node::is_primary)
+        && model
+            .primary_node()
+            .is_some_and(|primary| primary.name != *name && primary.is_running());
+    let target = model.node(name).and_then(Node::recovery_target);
+    match target {
+        _ if is_second_primary => (Tone::Warn, format!("{name} {what}: it is a second primary")),
+        Some(target) if target.promotes() && !model.is_restored_copy(name) => (
+            Tone::Warn,
+            format!("{name} {what}: at {target} it becomes a second primary"),
+        ),
+        _ => (Tone::Good, format!("{name} {what}")),
     }
 }
 

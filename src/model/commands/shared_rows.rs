@@ -286,8 +286,18 @@ fn outcome_summaries_for_policy<'a>(
 }
 
 fn differences_as_sql_result(copies: &DiffResult, [a, b]: &[GroupName; 2]) -> SqlResult {
-    let row = |row: &OtherRowDifference| vec![Some(copies.row_label(row)), row.sides[0].clone(), row.sides[1].clone()];
-    let columns = ["key".to_owned(), format!("on {a} (columns A to Z)"), format!("on {b}")].into();
+    let row = |row: &OtherRowDifference| {
+        let [on_a, on_b] = row.sides.clone();
+        let names = format!("({})", row.columns.join(","));
+        vec![Some(copies.row_label(row)), on_a, on_b, Some(names)]
+    };
+    let columns = [
+        "key",
+        &format!("on {a} (columns A to Z)"),
+        &format!("on {b}"),
+        "columns",
+    ];
+    let columns = columns.map(str::to_owned).into();
     SqlResult {
         columns,
         rows: copies.other_tables.iter().map(row).collect(),

@@ -67,6 +67,12 @@ impl HistoryPair {
         let common = pair.common_prefix_len();
         Ok(match (pair.node.get(common), pair.source.get(common)) {
             (None, None) => Divergence::Identical,
+            (None, Some(next)) if next.id == node_timeline => {
+                let by = &next.by;
+                return Err(format!(
+                    "{by} became a primary without a new timeline, so pg_rewind would find no fork"
+                ));
+            }
             (None, Some(next)) => Divergence::SourceSwitched(next.fork),
             (Some(own), None) => Divergence::Diverged(own.fork),
             (Some(own), Some(theirs)) => Divergence::Diverged(own.fork.zip(theirs.fork).map(|(a, b)| a.min(b))),

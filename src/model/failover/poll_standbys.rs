@@ -181,6 +181,14 @@ fn poll_again(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
 /// Enough standbys have answered: fences the old primary, and polls once more, since it
 /// may have written on. What it has sent by then still arrives, and nothing more can come.
 fn fence_and_poll(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
+    if let Some(old) = model.primary_node().filter(|node| node.is_responding()) {
+        let text = format!(
+            "{} still answers, so it is fenced: killed before a standby is promoted",
+            old.name
+        );
+        model.log(Actor::Lab, Tone::Warn, text);
+    }
+
     if let Some(h) = model.handover_mut(id) {
         h.purpose = PollPurpose::FenceAndElect;
         h.waits_for.clear();

@@ -90,11 +90,15 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
 /// A standby that is ahead of its upstream's fork only repeats a line in its log (`docs/facts.md`, "Electing safely").
 fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let forked = |l: &LogLine| l.text.contains("forked off current database system timeline");
-    let Some(node) = model.node_mut(name) else { return };
-    if node.reported.forked || !lines.iter().any(forked) {
+    let Some(node) = model.node(name) else { return };
+
+    // A standby that was repointed by hand may log that before a sample shows its new upstream. It logs it again.
+    let has_old_upstream = node.setup().is_some() && model.upstream_of(node).is_some_and(Node::is_down);
+    if node.reported.forked || has_old_upstream || !lines.iter().any(forked) {
         return;
     }
 
+    let Some(node) = model.node_mut(name) else { return };
     node.reported.forked = true;
     let text = wording::describe_standby_past_fork(model.view(), name);
     model.log(Actor::Lab, Tone::Bad, text);

@@ -30,6 +30,11 @@ impl fmt::Display for RecoveryTarget {
 }
 
 impl RecoveryTarget {
+    /// Whether a server ends recovery there by itself.
+    pub fn promotes(&self) -> bool {
+        self.action == "promote"
+    }
+
     /// The commands after which `node` replays all WAL again.
     pub fn removal_advice(&self, node: &NodeName) -> String {
         format!(
@@ -133,6 +138,24 @@ impl Group {
 /// A delay as the setting spells it: `1h`, `500ms`.
 pub fn format_delay(ms: u64) -> String {
     format_exact(ms.saturating_mul(1_000), TIMES)
+}
+
+/// Reports a recovery target that a standby didn't have in its `previous` sample. It may have come with copied files.
+pub(crate) fn report_new_target(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) {
+    let Some(target) = model.node(name).and_then(Node::recovery_target) else {
+        return;
+    };
+    if previous.and_then(Sample::recovery_target) == Some(target) {
+        return;
+    }
+
+    let action = match target.action.as_str() {
+        "promote" => "becomes a second primary",
+        "shutdown" => "shuts down",
+        _ => "pauses replay",
+    };
+    let text = format!("{name} has a recovery target, {target}: there it {action}");
+    model.log(Actor::Lab, Tone::Warn, text);
 }
 
 /// Notes that a standby has paused at its target. SQL shows the same as for any other pause; only the log says which it

@@ -9,15 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::commands::{Command, PrimaryEffect};
 use crate::failover::election::PollAnswer;
-use crate::failover::handover::HandoverKind;
+use crate::failover::handover::{HandoverKind, Timeline};
 use crate::failover::promotion;
 use crate::lab::journal::{Actor, Tone};
 use crate::lab::messages::Effect;
 use crate::lab::wording;
+use crate::nodes::recovery::{self, RecoveryTarget};
 use crate::nodes::sample::{Role, Sample};
 use crate::nodes::setup::{Setup, Source};
 use crate::restore::copies;
-use crate::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
+use crate::{LabStage, Lsn, Model, ModelMut, Node, NodeName, Stamp};
 
 /// For this long after a command's result, a sample that contradicts it may be older than the command, or than its
 /// reload.
@@ -95,6 +96,8 @@ pub fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Option<&Sa
             // A standby's history is found through its new upstream, and a promoted node's through its old one.
             if role == Role::Standby {
                 effects.extend(follow_upstream(model, name, &setup));
+                follow_branch(model, name, previous);
+                recovery::report_new_target(model, name, previous);
             }
             if is_ours {
                 follow_history(model, name, &setup, previous);
@@ -237,10 +240,15 @@ fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setup, previous
         known_timeline.is_some_and(|id| id < timeline) || previous.is_some_and(|old| old.timeline < timeline);
     let as_standby = previous.filter(|old| old.role == Role::Standby);
 
-    // Without `standby.signal` a standby starts as a primary on its old timeline. That counts as a promotion only if
-    // the lab's primary doesn't respond; otherwise it is taken for a mistake.
-    let replaces_primary = as_standby.is_some() && !model.primary_node().is_some_and(Node::is_responding);
-    if (began_timeline || replaces_primary) && model.primary.as_ref() != Some(name) {
+    // A primary that responds loses its clients only to a standby that was promoted. A restore, a recovery target or a
+    // start without `standby.signal` makes a second primary.
+    let promotes_itself = setup.recovery_target.as_ref().is_some_and(RecoveryTarget::promotes);
+    let is_promotion = if model.primary_node().is_some_and(Node::is_responding) {
+        began_timeline && as_standby.is_some() && !promotes_itself
+    } else {
+        began_timeline || as_standby.is_some()
+    };
+    if is_promotion && model.primary.as_ref() != Some(name) {
         let earlier_timelines = [known_timeline, as_standby.map(|old| old.timeline)];
         let standby_timeline = earlier_timelines
             .into_iter()
@@ -268,6 +276,54 @@ fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setup, previous
 
     if began_timeline {
         promotion::start_timeline(model, name, timeline, previous.map(|old| old.timeline), setup.fork);
+    } else {
+        branch_history(model, name, as_standby.map(|old| old.wal), is_copied);
+    }
+}
+
+/// Gives a history of its own to a primary that has begun no timeline, although it writes on another node's or on a copy
+/// of earlier data. `fork` is how much WAL it had before, if that is known.
+fn branch_history(model: &mut ModelMut, name: &NodeName, fork: Option<Lsn>, is_copied: bool) {
+    let Some(node) = model.node(name) else { return };
+    let Some(parent_index) = node.history else { return };
+    let Some(parent) = model.timelines.get(parent_index) else {
+        return;
+    };
+    if (parent.node == *name && !is_copied) || !is_settled(model.view(), node) {
+        return;
+    }
+
+    let branch = Timeline {
+        id: parent.id,
+        parent: Some(parent.id),
+        fork,
+        node: name.clone(),
+        at: model.shared.now,
+        parent_index: Some(parent_index),
+    };
+    let index = model.timelines.len();
+    model.timelines.push(branch);
+    model.set_history(name, Some(index));
+}
+
+/// Moves a standby on to its upstream's history where that has branched off without a new timeline number, once it has
+/// replayed WAL that came from there.
+fn follow_branch(model: &mut ModelMut, name: &NodeName, previous: Option<&Sample>) {
+    let Some(node) = model.node(name) else { return };
+    let Some(branch_index) = model.upstream_of(node).and_then(|upstream| upstream.history) else {
+        return;
+    };
+    let Some(branch) = model.timelines.get(branch_index) else {
+        return;
+    };
+    let Some((previous, sample)) = previous.zip(node.sample.as_ref()) else {
+        return;
+    };
+
+    let is_branch_of_own = branch.parent == Some(branch.id) && branch.parent_index == node.history;
+    let has_replayed_new_wal = previous.setup == sample.setup && sample.replayed > Some(previous.wal);
+    if is_branch_of_own && has_replayed_new_wal && sample.receiver.is_some() {
+        model.set_history(name, Some(branch_index));
     }
 }
 

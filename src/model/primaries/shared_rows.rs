@@ -148,6 +148,9 @@ pub struct OtherRowDifference {
     pub table: String,
     /// Its key, as PostgreSQL writes it.
     pub key: String,
+    /// The names of the values in `sides`, in their order; empty in older recordings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<String>,
     /// The whole row on each side; None if it isn't there.
     pub sides: [Option<String>; 2],
 }
@@ -198,7 +201,11 @@ impl DiffResult {
 
         let row = self.other_tables.first()?;
         let sides = row.sides.each_ref().map(Option::as_deref);
-        Some(describe_row(self.row_label(row), groups, sides))
+        let text = describe_row(self.row_label(row), groups, sides);
+        if row.columns.is_empty() {
+            return Some(text);
+        }
+        Some(format!("{text}, as ({})", row.columns.join(",")))
     }
 
     fn describe_rows(&self, [a, b]: [&GroupName; 2]) -> String {

@@ -60,7 +60,14 @@ pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Samp
             let has_other_recovery =
                 before.role != sample.role || old.fork != setup.fork || old.recovery_target != setup.recovery_target;
             let has_restarted = before.start_epoch_us != sample.start_epoch_us;
-            old.copy != setup.copy || (node.is_restored && has_restarted && has_other_recovery)
+            // Without a label, only its position shows that a standby's data was replaced.
+            let has_gone_back = match sample.role {
+                Role::Primary => setup.fork.zip(before.replayed).is_some_and(|(fork, had)| fork < had),
+                Role::Standby => !node.is_restored,
+            };
+            old.copy != setup.copy
+                || (has_restarted && setup.is_restored && has_gone_back)
+                || (node.is_restored && has_restarted && has_other_recovery)
         }
         None => !node.is_restored,
     };

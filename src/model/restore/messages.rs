@@ -1,12 +1,13 @@
 //! The journal's sentences about restores.
 
 use crate::archive::archiver::ArchiverState;
+use crate::archive::restorable::describe_missing_history;
 use crate::archive::segment::Segment;
-use crate::basics::text::{count_with_noun, joined, singular_or_plural};
+use crate::basics::text::{capitalize, count_with_noun, joined, singular_or_plural};
 use crate::causes::logged_errors::Activity;
 use crate::lab::journal::Tone;
 use crate::restore::target::{RestoreRequest, Target, TargetTimeline, format_lab_time};
-use crate::restore::{BackupName, CopyReading, Restore};
+use crate::restore::{BackupName, CommitRecord, CopyReading, Restore};
 use crate::work::ledger;
 use crate::{Lsn, Model, Node, NodeName};
 
@@ -72,7 +73,23 @@ pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> 
         sentences.extend(explain_missing_writes(model, restore));
     }
 
-    if !restore.locked.is_empty() {
+    if let Some(CommitRecord { xid, time, .. }) = &reading.chosen_drop {
+        sentences.push(format!(
+            "`before drop` chose transaction {xid}, committed at {time}: the last archived one that dropped, truncated or rewrote a table. \
+             It doesn't find DROP DATABASE"
+        ));
+    }
+
+    for (database, why) in &reading.unreadable_databases {
+        tone = Tone::Bad;
+        sentences.push(format!("The database {database} can't be opened: {why}"));
+    }
+
+    if !reading.unreadable_databases.is_empty() {
+        let trap = "If it was dropped later: DROP DATABASE destroys a database before its commit, and recovery to a time stops only at a \
+            commit. Restore to a time before the commit that precedes it";
+        sentences.push(trap.to_owned());
+    } else if !restore.locked.is_empty() {
         let tables = joined(&restore.locked, ", ");
         let them = singular_or_plural(restore.locked.len() as u64, "it", "them");
         sentences.push(format!(
@@ -126,7 +143,7 @@ fn explain_missing_writes(model: Model, restore: &Restore) -> Option<String> {
             .is_some_and(|restorable| restorable.end.number <= Segment::number_at(lsn));
 
     let mut causes = Vec::new();
-    if let Some(cause) = explain_timeline(model, timeline) {
+    if let Some(cause) = explain_timeline(model, timeline).or_else(|| explain_missing_history(model, timeline)) {
         causes.push(cause);
     } else if restore.target.is_none()
         && !is_complete
@@ -162,6 +179,12 @@ fn explain_timeline(model: Model, timeline: u32) -> Option<String> {
     Some(format!(
         "Recovery followed timeline {timeline}{whose}; the cluster is on {current}, and `timeline {current}` follows that"
     ))
+}
+
+/// Explains that recovery stayed on this timeline, because the archive lacks the next one's history file.
+fn explain_missing_history(model: Model, timeline: u32) -> Option<String> {
+    let missing = model.restorable()?.missing_history.filter(|id| *id == timeline + 1)?;
+    Some(capitalize(&describe_missing_history(model.group, missing)))
 }
 
 /// Why recovery found no WAL after this position.

@@ -152,6 +152,9 @@ pub struct Ledger {
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
     #[serde(rename = "ruled")]
     pub had_sync_rule: bool,
+    /// Whether a write was ever acknowledged with `synchronous_commit = off`, so that a crash alone may lose it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_unflushed_commits: bool,
     /// Where in the primary's WAL the latest acknowledged writes are.
     #[serde(default)]
     pub acked_wal: AckedWal,

@@ -133,7 +133,7 @@ impl Verification {
         if self.verdict != Verdict::Sound || self.lost == 0 {
             return None;
         }
-        if let Some(reason) = self.unsafe_election_reason() {
+        if let Some(reason) = self.other_cause.clone().or_else(|| self.unsafe_election_reason()) {
             return Some(reason);
         }
 
@@ -152,7 +152,10 @@ impl Verification {
         match &self.verdict {
             Verdict::Sound => ("No guarantee was broken", self.why_not_guaranteed()),
             Verdict::Unknown(why) => ("Unknown whether a guarantee was broken", Some(why.clone())),
-            Verdict::Broken(why) if self.lost_guaranteed > 0 => ("A guarantee was broken", Some(why.join("; "))),
+            Verdict::Broken(why) if self.lost_guaranteed > 0 => {
+                let reasons = why.iter().chain(&self.other_cause);
+                ("A guarantee was broken", Some(joined(reasons, "; ")))
+            }
             Verdict::Broken(why) => ("The ledger and the servers disagree", Some(why.join("; "))),
         }
     }

@@ -1,5 +1,6 @@
 //! Records the writer's results, and which writes the synchronous rule guarantees.
 
+use crate::basics::terms::CommitLevel;
 use crate::lab::messages::{Effect, WriterPulse};
 use crate::nodes::sample::Role;
 use crate::work::history::{ChartPoint, StandbyLag};
@@ -18,6 +19,7 @@ pub fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
 /// Adds answers to the ledger.
 pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
     model.ledger.record_acks(answers);
+    model.ledger.had_unflushed_commits |= model.writer.plan.level == CommitLevel::Off;
     let target = model.group.writer.plan.target.as_ref();
     model.group.incidents.record_answers(model.shared.now, answers, target);
     for (writes, ack) in answers {
@@ -49,6 +51,7 @@ pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Ef
         stale: model.group.readers.current_stale_percent(),
     });
 
+    model.group.writer.record_failure(model.shared.now, &pulse);
     model.writer.pulse_at = model.shared.now;
     model.writer.pulse = pulse;
     Vec::new()

@@ -10,6 +10,8 @@ use crate::{NodeName, Stamp};
 
 /// A pulse that arrives this long after a moment covers all writes tried before it: pulses come every 250 ms.
 const RECORDED_MS: u64 = 300;
+/// Without another error for this long, the clients don't count as failing any more: they may be paused.
+const FAILURE_MS: u64 = 3_000;
 
 /// Clients of other groups that write here.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,11 +44,38 @@ pub struct Writer {
     pub pulse: WriterPulse,
     /// When `pulse` arrived.
     pub pulse_at: Stamp,
+    /// Why no write succeeds, if the clients get errors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<WriteFailure>,
     /// What one of the clients sent, and the answers.
     pub log: ClientLog,
 }
 
+/// Errors that the clients get, with no commit in between.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteFailure {
+    pub first_at: Stamp,
+    pub last_at: Stamp,
+    /// The last error.
+    pub text: String,
+}
+
 impl Writer {
+    /// Updates [`Self::failure`] from new metrics.
+    pub(super) fn record_failure(&mut self, now: Stamp, pulse: &WriterPulse) {
+        let previous = self.failure.take();
+        let previous = previous.filter(|failure| now.ms_since(failure.last_at) < FAILURE_MS);
+        self.failure = match &pulse.last_error {
+            _ if pulse.commits > 0 => None,
+            None => previous,
+            Some(text) => Some(WriteFailure {
+                first_at: previous.map_or(now, |failure| failure.first_at),
+                last_at: now,
+                text: text.clone(),
+            }),
+        };
+    }
+
     /// Whether the clients write to this node, or would if it accepted writes.
     pub fn writes_to(&self, node: &NodeName) -> bool {
         self.away.is_none() && self.plan.target.as_ref() == Some(node)

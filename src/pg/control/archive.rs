@@ -1,7 +1,7 @@
 //! Samples a server's archiver, and lists the store through a server.
 
 use replab_model::archive::ArchiveMode;
-use replab_model::archive::archiver::ArchiverSample;
+use replab_model::archive::archiver::{ArchiverSample, CommandKind};
 use replab_model::archive::listing::{StoreListing, StoredBackup};
 use replab_model::archive::segment::{SEGMENT_BYTES, Segment};
 use replab_model::escape_control_chars;
@@ -29,9 +29,15 @@ pub(super) async fn sample_archiver(
         .query_one(&session.statement(archive::ARCHIVER).await?, &[])
         .await?;
     let count = |column| column_value::<i64>(&row, column).map(i64::cast_unsigned);
+    let command = command_kind(column_value(&row, 0)?);
+    let last_segment = match column_value::<Option<&str>>(&row, 7)? {
+        Some(file) if command == CommandKind::Other => file.parse().ok(),
+        _ => None,
+    };
     Ok(Some(ArchiverSample {
         mode,
-        command: command_kind(column_value(&row, 0)?),
+        command,
+        last_segment,
         has_timeout: column_value(&row, 1)?,
         archived: count(2)?,
         failed: count(3)?,

@@ -8,6 +8,7 @@ use replab_model::work::ledger::WriteIds;
 use replab_model::work::node_rows::NodeReading;
 use replab_model::{Lsn, escape_control_chars};
 
+use crate::conf::RECOVERY_TARGETS;
 use crate::conf::Setting;
 use crate::control::sample::query_server_identity;
 use crate::control::session::{ControlSession, ServerIdentity};
@@ -105,6 +106,14 @@ impl Control {
         Ok(settings.iter().filter_map(|text| text.parse().ok()).collect())
     }
 
+    /// The recovery target that it was started with, if any. A primary keeps the setting, and passes it on to its copies.
+    pub async fn recovery_target_settings(&self) -> Result<Vec<Setting>, ControlError> {
+        let settings = self
+            .query_column(&sql::select_nonempty_settings(&RECOVERY_TARGETS))
+            .await?;
+        Ok(settings.iter().filter_map(|text| text.parse().ok()).collect())
+    }
+
     /// Sets `synchronous_standby_names`, reloads, and nudges. Commits that wait under the old rule are released only by
     /// a standby's next reply: up to 9.8 s later on an idle primary, 5 ms after a nudge (docs/facts.md, "Lag and
     /// detection").
@@ -160,6 +169,18 @@ impl Control {
             tables.extend(found.iter().map(|table| format!("{table} (database {database})")));
         }
         Ok(tables)
+    }
+
+    /// The other databases that should accept a connection and don't, each with its error.
+    pub async fn unreadable_databases(&self) -> Result<Vec<(String, String)>, ControlError> {
+        let mut unreadable = Vec::new();
+        for database in &self.query_column(sql::restore::OTHER_DATABASES).await? {
+            let log_in = |password| async move { ControlSession::log_in(self.address(), &password, database).await };
+            if let Err(why) = with_timeout(self.deadline, self.try_passwords(log_in)).await {
+                unreadable.push((database.clone(), why.to_string()));
+            }
+        }
+        Ok(unreadable)
     }
 
     /// A checkpoint, on a connection of its own.

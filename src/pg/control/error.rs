@@ -105,6 +105,11 @@ impl ControlError {
         self.sqlstate() == Some("53300")
     }
 
+    /// Whether the server is in recovery with `hot_standby = off`. Its SQLSTATE is that of any server that starts.
+    pub fn is_hot_standby_off(&self) -> bool {
+        matches!(self, Self::Server(error) if error.detail.as_deref() == Some("Hot standby mode is disabled."))
+    }
+
     /// Whether retrying is pointless: the server responds and refuses.
     pub fn is_permanent(&self) -> bool {
         match self {

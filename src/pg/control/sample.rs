@@ -11,6 +11,7 @@ use replab_model::nodes::setup::{SampledSubscription, Setup};
 use replab_model::nodes::standby_settings::AT_LEAST;
 use replab_model::{Lsn, escape_control_chars};
 use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{FromSql, PgLsn};
 
 use crate::control::record::RecordFields;
@@ -226,7 +227,11 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
     let statements = session.prepared_statements().await?;
     let marker = async {
         match &statements.tables {
-            Some(tables) => session.client.query_opt(&tables.marker, &[]).await,
+            Some(tables) => match session.client.query_opt(&tables.marker, &[]).await {
+                // A user has dropped it since the statement was prepared.
+                Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => Ok(None),
+                row => row,
+            },
             None => Ok(None),
         }
     };
@@ -250,7 +255,8 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
         marker: marker.map(|row| sanitized_column(&row, 0)).transpose()?,
         copy: label.map(setup::parse_backup_label),
         restored_timeline: if restores {
-            label.and_then(setup::parse_backup_timeline)
+            // A user may have removed the label.
+            label.map_or(Some(1), setup::parse_backup_timeline)
         } else {
             None
         },

@@ -11,7 +11,7 @@ use crate::quote::literal;
 pub const ARCHIVER: &str = "\
 SELECT current_setting('archive_command'), current_setting('archive_timeout') <> '0', a.archived_count, a.failed_count,
     CASE WHEN a.last_failed_time > coalesce(a.last_archived_time, '-infinity') THEN a.last_failed_wal END,
-    r.files, r.segments * pg_size_bytes(current_setting('wal_segment_size'))
+    r.files, r.segments * pg_size_bytes(current_setting('wal_segment_size')), a.last_archived_wal
 FROM pg_stat_get_archiver() a,
     (SELECT count(*) AS files, count(*) FILTER (WHERE name NOT LIKE '%.history.%' AND name NOT LIKE '%.backup.%') AS segments
         FROM pg_ls_dir('pg_wal/archive_status') name WHERE name LIKE '%.ready') r";

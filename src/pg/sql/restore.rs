@@ -34,6 +34,11 @@ FROM pg_locks l JOIN pg_class c ON c.oid = l.relation JOIN pg_database d ON d.oi
 WHERE pg_is_in_recovery() AND l.mode = 'AccessExclusiveLock' AND l.granted AND d.datname = current_database() AND c.relkind IN ('r', 'p', 'm')
 ORDER BY 1";
 
+/// All databases that allow connections, also those that an unfinished DROP DATABASE has marked as invalid. Templates
+/// are left out: a connection would make CREATE DATABASE fail.
+pub const OTHER_DATABASES: &str =
+    "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate AND datname <> current_database()";
+
 /// The writers' table, as [`LOCKED_TABLES`] names it.
 pub const WRITES_TABLE: &str = "replab.writes";
 

@@ -299,11 +299,13 @@ fn damage_is_never_shown_as_success() {
 #[test]
 fn asynchronous_loss_is_explained_by_guarantees() {
     use replab_model::lab::journal::Tone;
-    for (rule, why) in [
-        ("", "asynchronous commits are not guaranteed"),
-        ("FIRST 1 (s1)", "no rule guaranteed the missing writes"),
+    for (level, rule, why) in [
+        ("off", "", "asynchronous commits are not guaranteed"),
+        ("off", "FIRST 1 (s1)", "no rule guaranteed the missing writes"),
+        ("local", "", "there was no failover, so the rows were deleted on p"),
     ] {
         let mut lab = Lab::with(None);
+        lab.command(&format!("commit {level}"));
         // A rule that was in force for a while, and isn't any more.
         for rule in [rule, ""] {
             lab.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "async", 100)], 0));

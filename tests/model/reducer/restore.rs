@@ -84,6 +84,8 @@ fn reading(clock_us: i64, reached_us: i64, rows: &[(u32, u64, u64)]) -> CopyRead
     }
 
     CopyReading {
+        unreadable_databases: Vec::new(),
+        chosen_drop: None,
         clock_us,
         reached_us: Some(reached_us),
         end: Some((1, Lsn(500))),

@@ -81,6 +81,8 @@ impl Archived {
     fn restore(&mut self, writes: u64, has_target: bool) -> &mut Self {
         self.story.lab.command("restore r");
         let reading = CopyReading {
+            unreadable_databases: Vec::new(),
+            chosen_drop: None,
             clock_us: self.clock_us(),
             reached_us: Some(EPOCH_US + (writes * 50_000).cast_signed()),
             end: Some((1, Lsn(writes * 32 * 1_024))),

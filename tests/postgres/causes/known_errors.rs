@@ -56,10 +56,11 @@ fn new_role(attributes: &str) -> Vec<Step> {
     steps
 }
 
-/// Stops s1 and runs a line of `sh` there, after which it doesn't start.
+/// Stops s1 and runs a line of `sh` there, after which it doesn't start. The exit code of `pg_ctl` says nothing: that
+/// of PostgreSQL 18 is 0 for a standby that fails to start.
 fn break_start(script: &str) -> Vec<Step> {
     run(&[&format!(
-        "shell s1 pg_ctl stop && cd $PGDATA && {script} && ! pg_ctl start"
+        "shell s1 pg_ctl stop && cd $PGDATA && {script} && (pg_ctl start; true)"
     )])
 }
 
@@ -168,6 +169,9 @@ async fn assert_works(harness: &mut Harness, node: &str) {
         "p" => {
             let waiting = "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'";
             harness.until_psql("p", waiting, "0").await;
+            let rows = harness.psql("p", "SELECT count(*) FROM replab.writes").await;
+            let has_more = format!("SELECT count(*) > {rows} FROM replab.writes");
+            harness.until_psql("p", &has_more, "t").await;
         }
         "r" => drop(harness.until_psql("r", "SELECT pg_is_in_recovery()", "f").await),
         "x" => {
@@ -231,7 +235,7 @@ cases! {
     slot_lost: "wal-removed" on "s1",
         run(&["stop s1", "set wal_keep_size 0 on p", "set max_slot_wal_keep_size 3MB on p", WRITE_WAL, "shell s1 pg_ctl start"]);
     other_cluster: "other-cluster" on "s1", run(&[
-        "shell s1 pg_ctl stop && rm -r $PGDATA/* && initdb --no-sync && touch $PGDATA/standby.signal && \
+        "shell s1 pg_ctl stop && initdb --no-sync ~/other && rm -r $PGDATA/* && cp -R ~/other/. $PGDATA && touch $PGDATA/standby.signal && \
          echo \"primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl'\" >> $PGDATA/postgresql.auto.conf && pg_ctl start",
     ]);
     timeline_ahead: "timeline-ahead" on "s1", steps([
@@ -242,7 +246,7 @@ cases! {
     timeline_not_a_child: "timeline-not-a-child" on "s2", steps([
         follow_past_the_fork(),
         vec![Step::Until("s2", "timeline-forked")],
-        run(&["shell s2 ! pg_ctl restart"]),
+        run(&["shell s2 pg_ctl restart; true"]),
     ]);
     standby_ahead: "standby-ahead" on "s1", steps([
         run(&["stop s2", WRITE_WAL, "stop p", "start s2"]),
@@ -282,6 +286,8 @@ cases! {
     hot_standby_off: "hot-standby-off" on "s1", append("s1", "hot_standby = off", "pg_ctl restart");
     hba_no_entry_for_clients: "hba-no-entry-for-clients" on "s1",
         run(&["shell s1 sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl restart"]);
+    read_only: "read-only" on "p", reload("p", "default_transaction_read_only = on");
+    clients_table_missing: "clients-table-missing" on "p", run(&["sql p ALTER TABLE replab.writes RENAME TO writes_old"]);
     archive_command_fails: "archive-command-fails" on "p",
         steps([run(&["archive on", "restart p"]), reload("p", "archive_command = 'cp %p /mnt/server/archivedir/%f'"), run(&[WRITE_WAL])]);
     archive_command_missing: "archive-command-missing" on "p",

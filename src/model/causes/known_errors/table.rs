@@ -23,8 +23,8 @@ const RUNNING: KnownError = KnownError {
     activity: Activity::Running,
     ..STREAMING
 };
-const LOGIN: KnownError = KnownError {
-    activity: Activity::Login,
+const SERVING: KnownError = KnownError {
+    activity: Activity::Serving,
     ..STREAMING
 };
 const ARCHIVING: KnownError = KnownError {
@@ -380,7 +380,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["could not bind {_}Address already in use"],
         explanation: "Another program listens on the port of {node}, most often another PostgreSQL. Find it, and stop it.",
         only_inspects: true,
-        commands: &[(Own, r#"psql -d postgres -c "SHOW data_directory""#)],
+        commands: &[(Own, r#"psql -h localhost -d postgres -c "SHOW data_directory""#)],
         ..RUNNING
     },
     KnownError {
@@ -406,20 +406,36 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..RUNNING
     },
 
-    // The server runs, and refuses the lab.
+    // The server runs, and refuses the lab or its clients.
     KnownError {
         name: "hot-standby-off",
         patterns: &["the database system is not accepting connections"],
         explanation: "With hot_standby = off, a standby replays WAL but accepts no connections.",
         commands: &[(Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf"), (Own, "pg_ctl restart")],
-        ..LOGIN
+        ..SERVING
     },
     KnownError {
         name: "hba-no-entry-for-clients",
         patterns: &["no pg_hba.conf entry for host"],
         explanation: "No line in the pg_hba.conf of {node} admits the lab or its clients.",
         commands: &[(Own, "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
-        ..LOGIN
+        ..SERVING
+    },
+    KnownError {
+        name: "read-only",
+        patterns: &["in a read-only transaction"],
+        explanation: "{node} is a primary, but default_transaction_read_only is on: for the server, the database or the role.",
+        commands: &[(Own, r#"psql -c "ALTER SYSTEM SET default_transaction_read_only = off" -c "SELECT pg_reload_conf()""#)],
+        ..SERVING
+    },
+    KnownError {
+        name: "clients-table-missing",
+        patterns: &[r#"relation "replab.writes" does not exist"#],
+        explanation: "The table that the lab's clients write to was dropped or renamed. Standbys replay that too.",
+        only_inspects: true,
+        commands: &[(Own, r"psql -c '\dt *.write*'")],
+        lab_command: Some("reset"),
+        ..SERVING
     },
 
     // The archiver.

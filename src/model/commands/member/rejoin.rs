@@ -1,6 +1,7 @@
 //! `rejoin`: whether a node may become a standby again, which primary it follows, and what it loses.
 
 use crate::basics::text::{count_with_noun, singular_or_plural};
+use crate::causes::problems::Problem;
 use crate::commands::checks::{
     is_streaming, require_no_handover, require_no_pending_start, require_node, require_running,
 };
@@ -118,7 +119,10 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
         ));
     }
 
-    let healthy = node.is_standby() && is_streaming(model, node) && !model.has_diverged_from_primary(node);
+    // A pause is no reason to rejoin.
+    let is_broken = model.problems_of(node).iter().any(Problem::needs_badge);
+    let healthy =
+        node.is_standby() && is_streaming(model, node) && !is_broken && !model.has_diverged_from_primary(node);
     if healthy {
         let upstream = node.upstream.as_ref().unwrap_or(&primary.name);
         let follow = if *upstream == primary.name {

@@ -1,0 +1,39 @@
+//! Tells an action from a standby's log that it is useless to wait for it to stream.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use replab_model::causes::known_errors::KnownError;
+use replab_model::causes::logged_errors::{Activity, LoggedErrors};
+use replab_model::nodes::sample::LogLine;
+use replab_model::{NodeName, Stamp, lock_ignoring_poison};
+use tokio::time::Instant;
+
+use crate::Context;
+
+/// An error that is read this soon after a wait began may be from before the action's change.
+const SETTLE_TIME: Duration = Duration::from_millis(700);
+
+/// The last error of each node's WAL receiver that won't pass by itself, and when it was read.
+#[derive(Debug, Default)]
+pub struct StreamErrors(Mutex<BTreeMap<NodeName, (&'static KnownError, Instant)>>);
+
+impl StreamErrors {
+    pub fn follow_log(&self, node: &NodeName, lines: &[LogLine]) {
+        let mut errors = LoggedErrors::default();
+        errors.follow_log(Stamp::default(), lines);
+        let known = errors.last(Activity::Streaming).and_then(|error| error.known());
+        if let Some(known) = known.filter(|known| !known.may_pass) {
+            lock_ignoring_poison(&self.0).insert(node.clone(), (known, Instant::now()));
+        }
+    }
+}
+
+impl Context {
+    /// Such an error that a node has logged during a wait that began at `started`.
+    pub(crate) fn lasting_stream_error(&self, node: &NodeName, started: Instant) -> Option<&'static KnownError> {
+        let (known, read_at) = *lock_ignoring_poison(&self.cluster.stream_errors.0).get(node)?;
+        (read_at >= started + SETTLE_TIME).then_some(known)
+    }
+}

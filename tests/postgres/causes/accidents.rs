@@ -1,0 +1,338 @@
+//! Accidents from public reports: what the lab says about them, and that its own commands do no harm afterwards.
+
+use replab_model::Model;
+use replab_model::lab::messages::WriterPlan;
+use replab_model::nodes::sample::Role;
+
+use super::{has_logged, problems, until_cause, until_healthy, until_logged};
+use crate::support::harness::{Harness, name};
+
+everywhere! { WriterPlan::default();
+    standby_that_was_a_primary_has_diverged
+    switchover_after_a_restore_in_place_leaves_one_primary;
+    restore_without_a_label_does_not_take_the_clients
+    restore_over_a_standby_does_not_take_the_clients
+    clone_with_an_inherited_target_does_not_take_the_clients
+    failed_start_is_no_clean_stop
+    panic_is_no_stop_by_hand
+    database_that_a_restore_cannot_open_is_named
+    missing_history_file_ends_what_is_restorable
+    archiver_that_stores_nothing_is_reported
+    rewound_standby_names_the_slot_that_it_waits_for
+    commands_fail_at_once_when_waiting_is_useless
+    rejoin_counts_the_rows_of_a_standby_that_cannot_restart
+    deleted_rows_are_not_blamed_on_replication
+    switchover_works_without_the_labs_schema
+}
+
+const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";
+const ROWS: &str = "SELECT count(*) FROM replab.writes";
+
+async fn run(harness: &mut Harness, commands: &[&str]) {
+    for command in commands {
+        harness.command(command).await;
+    }
+}
+
+async fn take_backup(harness: &mut Harness) {
+    run(harness, &["archive on", "restart p", "backup"]).await;
+}
+
+/// The line of `sh` that replaces a node's data with the backup b1, to be restored with these further settings.
+fn fill_from_backup(settings: &[&str]) -> String {
+    let lines: String = settings.iter().map(|line| format!(" \"{line}\"")).collect();
+    format!(
+        "rm -rf $PGDATA/* && cp -R $BACKUPS/b1/. $PGDATA && cd $PGDATA && touch recovery.signal && \
+         printf '%s\\n' \"restore_command = 'cp $ARCHIVE/%f %p'\"{lines} >> postgresql.auto.conf"
+    )
+}
+
+async fn until_more_writes(harness: &mut Harness) {
+    let acked = harness.model().ledger.counts().acked;
+    let has_more = |model: Model| model.ledger.counts().acked > acked + 10;
+    harness.until_true("more writes", has_more).await;
+}
+
+/// Checks with plain SQL that the clients write to p, and not to `other`.
+async fn assert_clients_stay_on_p(harness: &mut Harness, other: &str) {
+    let has_seen = |model: Model| model.node(&name(other)).unwrap().role() == Some(Role::Primary);
+    harness.until_true("its promotion", has_seen).await;
+    until_more_writes(harness).await;
+
+    let before = [harness.psql("p", ROWS).await, harness.psql(other, ROWS).await];
+    until_more_writes(harness).await;
+    assert_ne!(harness.psql("p", ROWS).await, before[0], "{}", harness.journal());
+    assert_eq!(harness.psql(other, ROWS).await, before[1], "{}", harness.journal());
+    assert_eq!(harness.model().primary, Some(name("p")));
+}
+
+async fn restore_without_a_label_does_not_take_the_clients(mut harness: Harness) {
+    take_backup(&mut harness).await;
+    let fill = fill_from_backup(&["archive_mode = off"]);
+    let restore = format!("shell r {fill} && rm backup_label && pg_ctl start");
+    run(&mut harness, &["archive switch", "add r empty", &restore]).await;
+
+    assert_clients_stay_on_p(&mut harness, "r").await;
+    assert!(harness.model().is_restored_copy(&name("r")), "{}", harness.journal());
+    harness.close().await;
+}
+
+async fn restore_over_a_standby_does_not_take_the_clients(mut harness: Harness) {
+    take_backup(&mut harness).await;
+    harness.command("archive switch").await;
+    until_more_writes(&mut harness).await;
+    let fill = fill_from_backup(&["archive_mode = off"]);
+    let restore = format!("shell s1 pg_ctl stop && {fill} && rm backup_label && pg_ctl start");
+    harness.command(&restore).await;
+
+    assert_clients_stay_on_p(&mut harness, "s1").await;
+    harness.close().await;
+}
+
+async fn clone_with_an_inherited_target_does_not_take_the_clients(mut harness: Harness) {
+    let target =
+        "printf '%s\\n' 'recovery_target_name = once' 'recovery_target_action = promote' >> $PGDATA/postgresql.conf";
+    let clone = "pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast --no-sync && pg_ctl start";
+    let setup = [
+        &format!("shell p {target}"),
+        "restart p",
+        "add c empty",
+        &format!("shell c {clone}"),
+    ];
+    run(&mut harness, &setup).await;
+    until_logged(&mut harness, "c has a recovery target, recovery_target_name = 'once'").await;
+
+    // The lab's own clone doesn't inherit it.
+    run(
+        &mut harness,
+        &["add s3", "sql p SELECT pg_create_restore_point('once')"],
+    )
+    .await;
+    assert_clients_stay_on_p(&mut harness, "c").await;
+    assert_eq!(problems(&harness.session.lab, "c")[0].state, "second primary");
+    assert_eq!(harness.psql("s3", IN_RECOVERY).await, "t");
+    harness.close().await;
+}
+
+async fn switchover_after_a_restore_in_place_leaves_one_primary(mut harness: Harness) {
+    take_backup(&mut harness).await;
+    until_more_writes(&mut harness).await;
+    let time = harness.psql("p", "SELECT now()").await;
+    until_more_writes(&mut harness).await;
+
+    let fill = fill_from_backup(&[
+        &format!("recovery_target_time = '{time}'"),
+        "recovery_target_action = promote",
+    ]);
+    let restore = format!("shell p pg_ctl stop && {fill} && pg_ctl start");
+    run(&mut harness, &["archive switch", "stop s2", &restore]).await;
+    harness.until_psql("p", IN_RECOVERY, "f").await;
+    let has_diverged = |lab: &_| problems(lab, "s1").iter().find(|one| one.state == "diverged").cloned();
+    harness.until_lab("s1 to have diverged", has_diverged).await;
+
+    run(&mut harness, &["rejoin s1", "switchover s1"]).await;
+    until_more_writes(&mut harness).await;
+    let rows = harness.psql("s1", ROWS).await;
+    harness
+        .until_psql("p", &format!("SELECT pg_is_in_recovery() AND ({ROWS}) >= {rows}"), "t")
+        .await;
+    assert_eq!(harness.model().primary, Some(name("s1")));
+    harness.close().await;
+}
+
+async fn failed_start_is_no_clean_stop(mut harness: Harness) {
+    take_backup(&mut harness).await;
+    let fill = fill_from_backup(&["archive_mode = off", "recovery_target = immediate"]);
+    let restore = format!("shell r {fill} && pg_ctl start");
+    run(&mut harness, &["archive switch", "add r empty", &restore]).await;
+    until_logged(&mut harness, "r is a restored copy").await;
+
+    let retarget = "sed -i \"s/^recovery_target .*/recovery_target_time = '2099-01-01'/\" $PGDATA/postgresql.auto.conf";
+    let restart = format!("shell r pg_ctl stop && {retarget}; pg_ctl start; true");
+    harness.command(&restart).await;
+    until_logged(&mut harness, "The WAL ends before the recovery target").await;
+    let journal = harness.journal();
+    assert_eq!(journal.matches("r was shut down").count(), 1, "{journal}");
+    harness.close().await;
+}
+
+async fn panic_is_no_stop_by_hand(mut harness: Harness) {
+    let remove_wal =
+        "shell p pg_ctl restart && rm -r $PGDATA/pg_wal; psql -c 'SELECT pg_switch_wal()' -c CHECKPOINT; true";
+    harness.command(remove_wal).await;
+    let diagnosis = until_cause(&mut harness, "p", "checkpoint-missing").await;
+    assert_eq!(
+        (diagnosis.fix, diagnosis.lab_command),
+        (vec![], None),
+        "p has nobody to copy"
+    );
+    until_logged(&mut harness, "required WAL directory").await;
+    assert!(!has_logged(harness.model(), "immediate mode"), "{}", harness.journal());
+    harness.close().await;
+}
+
+async fn database_that_a_restore_cannot_open_is_named(mut harness: Harness) {
+    harness.command("shell p createdb shop").await;
+    take_backup(&mut harness).await;
+    harness.quiesce_writer().await;
+    run(&mut harness, &["heartbeat off", "sql p CREATE TABLE old (n int)"]).await;
+    let drop = "DROP TABLE old; SELECT pg_current_xact_id()";
+    let xid = harness.psql("p", drop).await.lines().last().unwrap().to_owned();
+    let time = harness.psql("p", "SELECT now()").await;
+    run(&mut harness, &["shell p dropdb shop", "archive switch"]).await;
+
+    harness.command(&format!("restore r to {time}")).await;
+    assert!(harness.psql_in("shop", "r", "SELECT 1", |_| ()).await.is_err());
+    assert!(has_logged(harness.model(), "The database shop can't be opened"));
+    assert!(!has_logged(harness.model(), "It can be read now"));
+
+    harness.command("restore r2 to before drop").await;
+    let chosen = format!("`before drop` chose transaction {xid}, committed at 20");
+    assert!(has_logged(harness.model(), &chosen), "{}", harness.journal());
+    harness.close().await;
+}
+
+async fn missing_history_file_ends_what_is_restorable(mut harness: Harness) {
+    let setup = [
+        "archive on",
+        "restart s1",
+        "restart s2",
+        "restart p",
+        "backup",
+        "archive switch",
+    ];
+    run(&mut harness, &setup).await;
+    let promotions = ["archive fail s1", "kill p", "promote s1", "follow s2 s1"];
+    run(&mut harness, &promotions).await;
+    until_more_writes(&mut harness).await;
+    run(&mut harness, &["kill s1", "promote s2"]).await;
+    until_more_writes(&mut harness).await;
+    harness.quiesce_writer().await;
+    harness.command("archive switch").await;
+
+    until_logged(&mut harness, "the archive lacks 00000002.history").await;
+    assert_ne!(harness.model().unarchived_writes(), Some(0));
+    run(&mut harness, &["restore r", "restore r3 timeline 3"]).await;
+    let rows = harness.psql("s2", ROWS).await;
+    assert_ne!(harness.psql("r", ROWS).await, rows);
+    assert_eq!(harness.psql("r3", ROWS).await, rows);
+    assert!(has_logged(harness.model(), ". The archive lacks 00000002.history"));
+    harness.close().await;
+}
+
+async fn archiver_that_stores_nothing_is_reported(mut harness: Harness) {
+    let set_command = |command: &str| {
+        format!("shell p psql -c \"ALTER SYSTEM SET archive_command = '{command}'\" -c 'SELECT pg_reload_conf()'")
+    };
+    let switch = "sql p SELECT pg_switch_wal()";
+    run(&mut harness, &["archive on", "restart p", &set_command("true"), switch]).await;
+    until_logged(&mut harness, "and the lab's archive has no such file").await;
+    let warning = "the archive gets nothing from p".to_owned();
+    assert!(harness.model().archive_warnings().contains(&warning));
+
+    run(&mut harness, &[&set_command("cp %p $ARCHIVE/%f"), switch]).await;
+    let is_over = |model: Model| !model.archive_warnings().contains(&warning);
+    harness.until_true("the warning to end", is_over).await;
+    harness.close().await;
+}
+
+async fn rewound_standby_names_the_slot_that_it_waits_for(mut harness: Harness) {
+    run(&mut harness, &["remove s2", "refuse p s1"]).await;
+    until_more_writes(&mut harness).await;
+    run(
+        &mut harness,
+        &["stop p", "heal p s1", "promote s1", "sql s1 CHECKPOINT"],
+    )
+    .await;
+    until_more_writes(&mut harness).await;
+    let rewind = "pg_rewind -D $PGDATA -R --source-server \"host=$S1_HOST port=$S1_PORT\"";
+    harness
+        .command(&format!("shell p {rewind} && ! pg_ctl start -t 2"))
+        .await;
+
+    until_logged(
+        &mut harness,
+        "The primary_slot_name of p is s1, and s1 has no such slot",
+    )
+    .await;
+    for line in until_cause(&mut harness, "p", "slot-missing").await.fix {
+        harness.command(&format!("shell {} {}", line.node, line.script)).await;
+    }
+    until_healthy(&mut harness, "p").await;
+    harness.close().await;
+}
+
+/// Without the checks, each of these would end in a timeout, whose message differs.
+async fn commands_fail_at_once_when_waiting_is_useless(mut harness: Harness) {
+    harness
+        .command("shell s2 sed -i /replication/d $PGDATA/pg_hba.conf; pg_ctl reload")
+        .await;
+    let why = harness.try_command("follow s1 s2").await.unwrap_err();
+    assert!(
+        why.contains("s1 can't stream from s2") && why.contains("no pg_hba.conf entry"),
+        "{why}"
+    );
+
+    harness.command("file s1 postgresql.conf hot_standby = off").await;
+    let why = harness.try_command("restart s1").await.unwrap_err();
+    assert!(why.contains("Hot standby mode is disabled"), "{why}");
+
+    harness.command("rejoin s1").await;
+    until_healthy(&mut harness, "s1").await;
+    harness.close().await;
+}
+
+async fn standby_that_was_a_primary_has_diverged(mut harness: Harness) {
+    harness
+        .command("shell s1 pg_ctl stop && rm $PGDATA/standby.signal && pg_ctl start")
+        .await;
+    until_logged(&mut harness, "s1 is a primary too").await;
+    harness.psql("s1", "CREATE TABLE public.own ()").await;
+    harness
+        .command("shell s1 pg_ctl stop && touch $PGDATA/standby.signal && pg_ctl start")
+        .await;
+
+    until_logged(&mut harness, "s1 has diverged from p").await;
+    assert_eq!(problems(&harness.session.lab, "s1")[0].state, "diverged");
+    harness.command("rejoin s1").await;
+    assert_eq!(
+        harness.psql("s1", "SELECT to_regclass('public.own') IS NULL").await,
+        "t"
+    );
+    until_healthy(&mut harness, "s1").await;
+    harness.close().await;
+}
+
+async fn rejoin_counts_the_rows_of_a_standby_that_cannot_restart(mut harness: Harness) {
+    harness.command("stop s1").await;
+    until_more_writes(&mut harness).await;
+    harness.quiesce_writer().await;
+    run(&mut harness, &["stop p", "start s1", "promote s1"]).await;
+    let mut rows = Vec::new();
+    for node in ["s2", "s1"] {
+        rows.push(harness.psql(node, ROWS).await.parse::<u64>().unwrap());
+    }
+
+    run(&mut harness, &["shell s2 rm -r $PGDATA/pg_twophase", "rejoin s2"]).await;
+    let discarded = harness.model().rejoins[0].2.discarded_rows.clone().unwrap();
+    assert_eq!(replab_model::work::ledger::count(&discarded), rows[0] - rows[1]);
+    harness.close().await;
+}
+
+async fn deleted_rows_are_not_blamed_on_replication(mut harness: Harness) {
+    until_more_writes(&mut harness).await;
+    run(&mut harness, &["sql p DELETE FROM replab.writes", "verify"]).await;
+    let journal = harness.journal();
+    assert!(journal.contains("the rows were deleted on p"), "{journal}");
+    assert!(!journal.contains("asynchronous commits"), "{journal}");
+    harness.close().await;
+}
+
+async fn switchover_works_without_the_labs_schema(mut harness: Harness) {
+    harness.command("sql p DROP SCHEMA replab CASCADE").await;
+    until_cause(&mut harness, "p", "clients-table-missing").await;
+    harness.command("switchover s1").await;
+    assert_eq!(harness.psql("s1", IN_RECOVERY).await, "f");
+    assert_eq!(harness.psql("p", IN_RECOVERY).await, "t");
+    harness.close().await;
+}
