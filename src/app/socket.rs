@@ -128,7 +128,7 @@ pub struct Reply {
     /// The result of `trace`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<Box<TraceReport>>,
-    /// The answer to [`STATUS`].
+    /// The answer to `status`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<ClusterStatus>,
 }

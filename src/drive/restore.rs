@@ -116,9 +116,10 @@ async fn restore_node(op: &Operation, plan: &RestorePlan, started: Instant) -> R
     let files = [conf::passfile(&lab.passwords.replication)];
     boxed(|| lab.runtime.create(name, DataOrigin::Empty, &files)).await?;
 
-    let chosen_drop = match plan.request.target {
-        Target::BeforeDrop => Some(boxed(|| find_last_drop(op, name)).await?),
-        _ => None,
+    let chosen_drop = if plan.request.target == Target::BeforeDrop {
+        Some(boxed(|| find_last_drop(op, name)).await?)
+    } else {
+        None
     };
     let (backup, target) = resolve_target(plan, chosen_drop.as_ref())?;
     let lines = restore::recovery_settings(plan, &target, &lab.runtime.store_path());

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use replab_model::causes::known_errors::KnownError;
-use replab_model::causes::logged_errors::{Activity, LoggedErrors};
+use replab_model::causes::logged_errors::{Activity, LoggedError, LoggedErrors};
 use replab_model::nodes::sample::LogLine;
 use replab_model::{NodeName, Stamp, lock_ignoring_poison};
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ impl StreamErrors {
     pub fn follow_log(&self, node: &NodeName, lines: &[LogLine]) {
         let mut errors = LoggedErrors::default();
         errors.follow_log(Stamp::default(), lines);
-        let known = errors.last(Activity::Streaming).and_then(|error| error.known());
+        let known = errors.last(Activity::Streaming).and_then(LoggedError::known);
         if let Some(known) = known.filter(|known| !known.may_pass) {
             lock_ignoring_poison(&self.0).insert(node.clone(), (known, Instant::now()));
         }

@@ -392,11 +392,10 @@ impl<'a> Model<'a> {
             return explained("own-history", format!("{name} has a history of its own."));
         };
 
-        let why = match problem.state {
-            ProblemState::SecondPrimary => {
-                format!("{name} and {source} both accept writes, and neither gets the other's")
-            }
-            _ => wording::describe_divergence(self, name, &source),
+        let why = if problem.state == ProblemState::SecondPrimary {
+            format!("{name} and {source} both accept writes, and neither gets the other's")
+        } else {
+            wording::describe_divergence(self, name, &source)
         };
         let text = format!("{why}. As a standby of {source}, {name} loses the rows that only it has.");
         Diagnosis {

@@ -6,6 +6,7 @@ use crate::causes::known_errors::find_client_error;
 use crate::causes::logged_errors::{Activity, LoggedError};
 use crate::causes::problems::{Cause, Problem, ProblemState, RECENT_ERROR_MS};
 use crate::lab::journal::{Actor, Tone};
+use crate::lessons::script::Script;
 use crate::nodes::sample::Sample;
 use crate::{Lab, Model, ModelMut, Node, NodeName, Stamp};
 
@@ -94,7 +95,7 @@ fn describe_new_cause(model: Model, problem: &Problem, record: &mut OngoingProbl
 
     let was_expected = record.expected_at.is_some_and(|at| read_at.ms_since(at) < LOG_DELAY_MS);
     let has_lasted = now.ms_since(record.expected_at.unwrap_or(record.since)) >= LASTING_MS;
-    let is_hidden = model.shared.lesson().is_some_and(|lesson| lesson.hides_causes());
+    let is_hidden = model.shared.lesson().is_some_and(Script::hides_causes);
     if was_expected || !has_lasted || is_hidden || model.replab_recently_stalled() {
         return None;
     }

@@ -6,6 +6,7 @@ use replab_model::Model;
 use replab_model::causes::diagnosis::{Diagnosis, NodeStatus};
 use replab_model::commands::WhyCommand;
 use replab_model::commands::admit::check_admission;
+use replab_model::lessons::script::Script;
 
 use crate::keys::{Intent, Key};
 use crate::theme::Theme;
@@ -123,7 +124,7 @@ impl Window for WhyWindow {
 }
 
 fn hides_causes(model: Model) -> bool {
-    model.shared.lesson().is_some_and(|lesson| lesson.hides_causes())
+    model.shared.lesson().is_some_and(Script::hides_causes)
 }
 
 fn problem_lines(problem: &Diagnosis, width: usize, theme: &Theme) -> Vec<Line<'static>> {

@@ -174,13 +174,17 @@ async fn check_status(harness: &mut Harness) {
 
 async fn find_untrue(harness: &mut Harness) -> Option<String> {
     let states = recovery_states(harness).await;
-    let status = harness.session.lab.status();
-    if let Some(untrue) = status.nodes.iter().find_map(|node| find_stale_evidence(harness, node)) {
+    let reported = harness.session.lab.status();
+    if let Some(untrue) = reported
+        .nodes
+        .iter()
+        .find_map(|node| find_stale_evidence(harness, node))
+    {
         return Some(untrue);
     }
 
     let mut healthy_primaries = 0;
-    for node in status.nodes.iter().filter(|node| node.healthy) {
+    for node in reported.nodes.iter().filter(|node| node.healthy) {
         let name = node.name.as_str();
         let works = match (node.role.as_deref(), states.get(name)) {
             (Some("restored copy"), Some(_)) => true,
