@@ -122,8 +122,8 @@ async fn a_standby_that_starts_with_too_low_a_setting(mut harness: Harness) {
     let why = format!("max_wal_senders {old} < {new} on p");
     let failed = harness.try_command("start s1").await.unwrap_err();
     assert!(failed.contains("ended while it started"), "{failed}");
-    let text = format!("(s1: recovery aborted because of insufficient parameter settings: {why}; `raise s1` fixes it)");
-    assert!(harness.journal().contains(&text), "{}", harness.journal());
+    let text = format!("where its value was {new}; `raise s1` fixes it)");
+    assert!(failed.contains(&text), "{failed}");
     let text = format!("s1 shuts down, because it can't replay: {why}. `raise s1`");
     assert!(harness.journal().contains(&text), "{}", harness.journal());
     harness.command("raise s1").await;
