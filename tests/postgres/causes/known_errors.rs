@@ -236,6 +236,7 @@ cases! {
         run(&["stop s1", "set wal_keep_size 0 on p", "set max_slot_wal_keep_size 3MB on p", WRITE_WAL, "shell s1 pg_ctl start"]);
     other_cluster: "other-cluster" on "s1", run(&[
         "shell s1 pg_ctl stop && initdb --no-sync ~/other && rm -r $PGDATA/* && cp -R ~/other/. $PGDATA && touch $PGDATA/standby.signal && \
+         echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf && \
          echo \"primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl'\" >> $PGDATA/postgresql.auto.conf && pg_ctl start",
     ]);
     timeline_ahead: "timeline-ahead" on "s1", steps([
