@@ -255,7 +255,11 @@ impl<'a> Model<'a> {
 
         // A new standby accepts connections only once it has received the WAL up to the end of its backup.
         let has_answered = node.sampled_at >= Some(node.state_since);
-        let stream_error = node.errors.last(Activity::Streaming).filter(|_| !has_answered);
+        let stream_error = if has_answered {
+            None
+        } else {
+            node.errors.last(Activity::Streaming)
+        };
         if let Some(error) = stream_error.or(node.errors.last(Activity::Running)) {
             return Some((ProblemState::NoAnswer, Cause::Logged(error)));
         }
