@@ -132,8 +132,8 @@ fi
 [ -t 0 ] || exec sh
 # In a small pane psql would page an answer of three rows. An empty value turns its pager off.
 case $(stty size) in ?\ * | 1?\ *) export PSQL_PAGER= ;; esac
-# `less` leaves its text on the screen, ends at once if that fits, and otherwise says how to quit.
-export LESS='-FXPsSpace shows more, q quits'
+# `less` shows colours, leaves its text on the screen, ends at once if that fits, and otherwise says how to quit.
+export LESS='-FRXPsSpace shows more, q quits'
 export PS1="$node\$ " BASH_SILENCE_DEPRECATION_WARNING=1
 command -v bash >/dev/null && exec bash --norc -i
 exec sh -i

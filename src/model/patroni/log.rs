@@ -47,7 +47,9 @@ fn split_line(line: &str) -> Option<(&str, &str)> {
 pub fn message_in(line: &str) -> Option<String> {
     let (_, message) = split_line(line)?;
     let message = message.trim_end_matches(" in progress");
-    let is_noise = message.is_empty() || NOISE.iter().any(|start| message.starts_with(start));
+    // It logs that about the settings that it finds when it takes a server over.
+    let is_takeover = message.contains("' to 'None'");
+    let is_noise = message.is_empty() || is_takeover || NOISE.iter().any(|start| message.starts_with(start));
     (!is_noise).then(|| clip_chars(message, MESSAGE_CHARS))
 }
 

@@ -420,15 +420,34 @@ const NO_FAILOVER: &[Detour] = &[
     ),
 ];
 
+const HAPROXY: &[Detour] = &[(
+    "shutdown-sessions",
+    &[
+        Shell(
+            "s2",
+            "cp haproxy.cfg saved; sed -i 's/rise 1/& on-marked-down shutdown-sessions/' haproxy.cfg",
+        ),
+        Shell(
+            "s2",
+            "haproxy -D -f haproxy.cfg -p haproxy.pid 2>&1 | grep -o 'cannot b... socket'",
+        ),
+        Sees("cannot bind socket"),
+        Sees("the old HAProxy still runs"),
+        Shell("s2", "cp saved haproxy.cfg"),
+    ],
+)];
+
 const RESTART_ALL: &[Detour] = &[
     (
         "Change the setting",
         &[
             Shell("p", "psql -c 'ALTER SYSTEM SET max_connections = 200'"),
             Sees("ALTER SYSTEM has no effect"),
-            Shell("p", "psql -c 'ALTER SYSTEM RESET max_connections'"),
             Shell("p", "patronictl edit-config -q --force -s max_connections=200"),
             Sees("-p, not -s"),
+            Shell("p", "psql -c 'ALTER SYSTEM RESET max_connections'"),
+            Shell("p", "patronictl edit-config -q --force -p max_connections=300"),
+            Sees("a new value, but not 200"),
         ],
     ),
     (
@@ -510,7 +529,7 @@ lessons! {
     lesson_67: "67", &[], [under_patroni];
     lesson_68: "68", NO_FAILOVER, [under_patroni];
     lesson_69: "69", RESTART_ALL, [under_patroni];
-    lesson_70: "70", &[], [under_patroni];
+    lesson_70: "70", HAPROXY, [under_patroni];
 }
 
 #[lab_test]

@@ -220,7 +220,10 @@ impl ManagedCommand {
 fn require_leader(model: Model<'_>) -> Result<&NodeName, String> {
     require_api(model)?;
     let patroni = require_patroni(model)?;
-    let lease = patroni.lease().ok_or("there is no leader; `why` says why")?;
+    let keys = patroni
+        .current_keys()
+        .ok_or("etcd doesn't answer, so the leader is unknown; try again")?;
+    let lease = keys.lease.as_ref().ok_or("there is no leader; `why` says why")?;
     if patroni.manages(&lease.holder) {
         Ok(&lease.holder)
     } else {
