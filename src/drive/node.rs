@@ -28,6 +28,8 @@ const LIVENESS_INTERVAL: Duration = Duration::from_millis(400);
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// A restarted standby connects at once, and tries again twice a second.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
+/// A standby that still can't stream logs its error again within this time.
+const NEXT_ERROR_TIMEOUT: Duration = Duration::from_secs(2);
 /// A healthy server answers in some milliseconds.
 const FINAL_SAMPLE_TIMEOUT: Duration = Duration::from_millis(50);
 
@@ -92,7 +94,13 @@ async fn is_left_without_stream(lab: &Context, node: &NodeName) -> bool {
         return false;
     };
     let last = poll_until_accepted(STREAM_TIMEOUT, POLL_INTERVAL, || control.sample(), needs_no_wait).await;
-    last.is_ok_and(|sample| !needs_no_wait(&sample))
+    if last.is_ok_and(|sample| !needs_no_wait(&sample)) {
+        return true;
+    }
+
+    // One that asks for removed WAL streams for a moment at each attempt.
+    let next_error = timeout(NEXT_ERROR_TIMEOUT, wait_for_lasting_stream_error(lab, node));
+    lab.has_recent_stream_error(node) && next_error.await.is_ok()
 }
 
 /// Samples a node before a fault: its position is needed later, when it can't answer any more. A node that doesn't

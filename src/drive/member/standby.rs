@@ -150,7 +150,7 @@ pub async fn wait_for_streaming(lab: &Context, standby: &NodeName, upstream: &No
 
         if let Some(error) = lab.lasting_stream_error(standby, started) {
             let why = format!("{standby} can't stream from {upstream}");
-            // A history that has forked is an expected result of a failover, which lessons show.
+            // A forked history and removed WAL are expected results of a failover, which lessons show.
             return Err(if error.needs_rebuild() {
                 Failure::Other(why)
             } else {

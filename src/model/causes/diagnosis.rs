@@ -12,7 +12,7 @@ use crate::commands::by_hand::REPLICATION_ROLE;
 use crate::commands::{ArchiveCommand, Command, MemberCommand, NodeCommand, PowerAction, ShellLine};
 use crate::lab::wording;
 use crate::nodes::standby_settings::PauseReason;
-use crate::{Lab, Model, Node, NodeName};
+use crate::{Lab, LabStage, Model, Node, NodeName};
 
 /// The `cause` of a problem that nothing explains.
 const UNKNOWN: &str = "unknown";
@@ -22,7 +22,7 @@ const OTHER_ERROR: &str = "other-error";
 /// The state of the whole lab: `replab status --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// Whether all nodes are healthy, apart from empty ones.
+    /// Whether the lab has started and all nodes are healthy, apart from empty ones.
     pub healthy: bool,
     pub nodes: Vec<NodeStatus>,
 }
@@ -134,7 +134,8 @@ impl Lab {
 
         let mut problems = nodes.iter().flat_map(|node| &node.problems);
         ClusterStatus {
-            healthy: problems.all(|problem| problem.state == ProblemState::Empty.word()),
+            healthy: self.shared.stage == LabStage::Live
+                && problems.all(|problem| problem.state == ProblemState::Empty.word()),
             nodes,
         }
     }

@@ -130,7 +130,7 @@ impl<'a> Model<'a> {
         }
 
         let why = node.unreachable.as_ref().map(|(_, why)| why.as_str());
-        if let Some(why) = why.filter(|why| find_client_error(why).is_some()) {
+        if let Some(why) = why.filter(|why| find_client_error(why).is_some_and(|known| !known.may_pass)) {
             return Some((ProblemState::NoAnswer, Cause::ClientError(why)));
         }
 
@@ -270,17 +270,17 @@ impl<'a> Model<'a> {
     }
 
     fn archiver_problem(self, node: &'a Node) -> Option<(ProblemState, Cause<'a>)> {
-        if !matches!(node.archiver_state()?, ArchiverState::Failing | ArchiverState::Stalled) {
+        // `pg_stat_archiver` doesn't count a failure that ends the archiver.
+        let error = node.errors.last(Activity::Archiving);
+        let has_ended = error.is_some_and(LoggedError::is_fatal) && node.archiver()?.waiting > 0;
+        if !has_ended && !matches!(node.archiver_state()?, ArchiverState::Failing | ArchiverState::Stalled) {
             return None;
         }
 
         let cause = match node.archive_command()? {
             CommandKind::Broken => Cause::ArchiveFault,
             CommandKind::Lab if self.archive.is_full => Cause::ArchiveFull,
-            CommandKind::Lab | CommandKind::Other => {
-                let error = node.errors.last(Activity::Archiving);
-                error.map_or(Cause::Unknown, Cause::Logged)
-            }
+            CommandKind::Lab | CommandKind::Other => error.map_or(Cause::Unknown, Cause::Logged),
         };
         Some((ProblemState::NotArchiving, cause))
     }

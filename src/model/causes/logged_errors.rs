@@ -70,6 +70,10 @@ impl LoggedError {
         self.message.severity == "WARNING"
     }
 
+    pub(super) fn is_fatal(&self) -> bool {
+        self.message.severity == "FATAL"
+    }
+
     /// None where `log_line_prefix` doesn't have it, and for a LOG or a WARNING.
     pub fn sqlstate(&self) -> Option<&str> {
         self.message.origin.as_ref()?.sqlstate.as_deref()

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::archive::archiver::ArchiverState;
 use crate::basics::terms::worded;
 use crate::causes::logged_errors::{LoggedError, ShutdownRequest};
 use crate::commands::Command;
@@ -138,10 +139,10 @@ impl Problem<'_> {
             | ProblemState::Starting
             | ProblemState::Frozen
             | ProblemState::SecondPrimary
-            | ProblemState::NotArchiving
             | ProblemState::CommitsWait
             | ProblemState::NoPatroni
             | ProblemState::NoLeader => false,
+            ProblemState::NotArchiving => !self.node.archiver_state().is_some_and(ArchiverState::is_warning),
             // A server that has never started is no fault.
             ProblemState::Down => !self.node.is_down(),
             ProblemState::NoAnswer

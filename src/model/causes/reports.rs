@@ -146,7 +146,9 @@ pub fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Option<&Sa
     let is_replay_stalled = !has_replayed && sample.replayed.is_some_and(|replayed| replayed < sample.wal);
     let has_error = |activity| node.errors.last(activity).is_some();
     let is_streaming = has_error(Activity::Streaming) && model.view().is_seen_streaming(node);
-    let is_archiving = sample.archiver.as_ref().is_none_or(|archiver| archiver.waiting == 0);
+    let archived = |sample: &Sample| sample.archiver.as_ref().map(|archiver| archiver.archived);
+    let has_archived = previous.is_some_and(|old| archived(old) < archived(sample));
+    let is_archiving = has_archived || sample.archiver.as_ref().is_none_or(|archiver| archiver.waiting == 0);
     let seen_working = [
         (Activity::Streaming, is_streaming),
         (Activity::Replay, has_replayed),

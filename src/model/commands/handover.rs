@@ -305,7 +305,7 @@ fn advice_to_resume_streaming(model: Model, node: &Node, from: &NodeName) -> Str
         return format!("`rejoin {name}` first");
     }
 
-    format!("the log of {name} says why; `rejoin {name}` brings {name} back")
+    format!("`why {name}` shows the cause and the next step")
 }
 
 /// Whether the standby still counts as connected although its link is cut, noticed yet or not. A shutdown waits until

@@ -2,6 +2,7 @@
 //! a primary.
 
 use crate::causes::logged_errors::Activity;
+use crate::causes::problems::{Cause, Problem, ProblemState};
 use crate::commands::action::Action;
 use crate::commands::patroni::repair_command;
 use crate::commands::requests::{Accepted, start_or_defer_command};
@@ -94,7 +95,7 @@ pub(super) fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Ac
 
     let entry = model.shared.journal.total_entries_written().checked_sub(1);
     if model.number == 0 && model.view().lab_faults().is_empty() {
-        let (tone, text) = match model.view().problem_badges().first() {
+        let (tone, text) = match describe_remaining_problem(model.view()) {
             Some(problem) => (
                 Tone::Warn,
                 format!("there is no fault to heal, but {problem}: `why` says more"),
@@ -184,4 +185,12 @@ impl Group {
     fn restarts_as_standby(&self, name: &NodeName) -> bool {
         self.node(name).is_some_and(Node::is_standby)
     }
+}
+
+/// A problem of the lab that no command in progress explains.
+fn describe_remaining_problem(model: Model) -> Option<String> {
+    let remains =
+        |problem: &Problem| problem.state != ProblemState::Empty && !matches!(problem.cause, Cause::Command(_));
+    let own = model.problems().into_iter().find(remains);
+    own.map(|problem| problem.summary()).or(model.problem_badges().pop())
 }

@@ -276,3 +276,8 @@ fn task_hides_causes_until_why_is_asked_and_that_counts_as_one_hint() {
         assert_eq!((script.hints_taken, recorded), (hints, hints));
     }
 }
+
+#[test]
+fn lab_that_is_starting_is_not_healthy() {
+    assert!(!Lab::open(None).model.status().healthy);
+}

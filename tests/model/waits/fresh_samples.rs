@@ -86,8 +86,7 @@ fn waiting_for_a_sample_times_out_after_two_seconds() {
     assert!(lab.model.shared.ops.is_empty());
     assert_eq!(
         lab.last_message(),
-        "switchover p: p doesn't stream from s1, so it can't receive all WAL; the log of p says why; `rejoin p` brings \
-         p back"
+        "switchover p: p doesn't stream from s1, so it can't receive all WAL; `why p` shows the cause and the next step"
     );
     assert!(lab.model.shared.finished_ops[&OpId(begun)].is_some());
 }

@@ -1,9 +1,11 @@
 //! Accidents from public reports: what the lab says about them, and that its own commands do no harm afterwards.
 
 use replab_model::Model;
+use replab_model::archive::archiver::ArchiverState;
 use replab_model::lab::messages::WriterPlan;
 use replab_model::nodes::sample::Role;
 
+use super::known_errors::WRITE_WAL;
 use super::{has_logged, problems, until_cause, until_healthy, until_logged};
 use crate::support::harness::{Harness, name};
 
@@ -18,6 +20,8 @@ everywhere! { WriterPlan::default();
     database_that_a_restore_cannot_open_is_named
     missing_history_file_ends_what_is_restorable
     archiver_that_stores_nothing_is_reported
+    archiver_that_has_ended_is_broken_before_it_counts_as_stalled
+    restart_warns_of_a_standby_that_streams_only_for_moments
     rewound_standby_names_the_slot_that_it_waits_for
     commands_fail_at_once_when_waiting_is_useless
     role_changes_fail_if_the_new_upstream_refuses_its_standbys
@@ -526,5 +530,45 @@ async fn restore_that_pauses_at_a_raised_setting_is_not_healthy(mut harness: Har
     let has_table = "SELECT to_regclass('public.later') IS NOT NULL";
     harness.until_psql("r", has_table, "t").await;
     until_healthy(&mut harness, "r").await;
+    harness.close().await;
+}
+
+async fn archiver_that_has_ended_is_broken_before_it_counts_as_stalled(mut harness: Harness) {
+    let commands = [
+        "archive on",
+        "restart p",
+        "shell p echo \"archive_command = 'exit 139'\" >> $PGDATA/postgresql.auto.conf; pg_ctl restart",
+        "sql p CREATE TABLE public.t (); SELECT pg_switch_wal()",
+    ];
+    run(&mut harness, &commands).await;
+    let has_badge = |model: Model| model.problem_badges().contains(&"p doesn't archive".to_owned());
+    harness.until_true("the badge", has_badge).await;
+
+    let is_stalled = |model: Model| model.node(&name("p")).unwrap().archiver_state() == Some(ArchiverState::Stalled);
+    harness.until_true("a stalled archiver", is_stalled).await;
+    harness.command("heal").await;
+    assert!(has_logged(harness.model(), "no fault to heal, but p doesn't archive"));
+    harness.close().await;
+}
+
+async fn restart_warns_of_a_standby_that_streams_only_for_moments(mut harness: Harness) {
+    let commands = [
+        "shell s1 echo \"primary_slot_name = ''\" >> $PGDATA/postgresql.auto.conf",
+        "stop s1",
+        "set wal_keep_size 0 on p",
+        "sql p SELECT pg_drop_replication_slot('s1')",
+        WRITE_WAL,
+        "start s1",
+    ];
+    run(&mut harness, &commands).await;
+    until_cause(&mut harness, "s1", "wal-removed").await;
+
+    run(&mut harness, &["restart s1"; 5]).await;
+    let journal = harness.journal();
+    assert_eq!(
+        journal.matches("s1 is restarted, but doesn't stream").count(),
+        5,
+        "{journal}"
+    );
     harness.close().await;
 }

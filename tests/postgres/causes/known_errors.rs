@@ -12,7 +12,7 @@ use crate::support::harness::{Harness, name};
 /// Makes s1 connect again.
 const RECONNECT: &str = "sql p SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 's1'";
 /// Several segments of WAL.
-const WRITE_WAL: &str = "shell p for n in 1 2 3 4 5 6; do psql -c \"CREATE TABLE wal$n ()\" -c 'SELECT pg_switch_wal()' \
+pub(super) const WRITE_WAL: &str = "shell p for n in 1 2 3 4 5 6; do psql -c \"CREATE TABLE wal$n ()\" -c 'SELECT pg_switch_wal()' \
     -c CHECKPOINT; done";
 
 /// One step of a test.
@@ -293,6 +293,8 @@ cases! {
     };
     other_version: "other-version" on "s1", break_start("echo 12 > PG_VERSION");
     hot_standby_off: "hot-standby-off" on "s1", append("s1", "hot_standby = off", "pg_ctl restart");
+    still_recovering: "still-recovering" on "s1",
+        append("s1", "restore_command = 'sleep 300'", "pg_ctl stop && pg_ctl -W start");
     hba_no_entry_for_clients: "hba-no-entry-for-clients" on "s1",
         run(&["shell s1 sed -i '/^host  all/d' $PGDATA/pg_hba.conf; pg_ctl restart"]);
     read_only: "read-only" on "p", reload("p", "default_transaction_read_only = on");
@@ -303,6 +305,8 @@ cases! {
     clients_table_missing: "clients-table-missing" on "p", run(&["sql p ALTER TABLE replab.writes RENAME TO writes_old"]);
     archive_command_fails: "archive-command-fails" on "p",
         steps([run(&["archive on", "restart p"]), reload("p", "archive_command = 'cp %p /mnt/server/archivedir/%f'"), run(&[WRITE_WAL])]);
+    archiver_ends: "archiver-ends" on "p",
+        steps([run(&["archive on", "restart p"]), reload("p", "archive_command = 'no-such-program %p'"), run(&[WRITE_WAL])]);
     archive_command_missing: "archive-command-missing" on "p",
         steps([run(&["archive on", "restart p"]), reload("p", "archive_command = ''"), run(&[WRITE_WAL])]);
     column_missing: "column-missing" on "x",
@@ -312,6 +316,10 @@ cases! {
     replica_identity_missing: "replica-identity-missing" on "x",
         subscribe("ALTER TABLE notes DROP CONSTRAINT notes_pkey", "UPDATE notes SET note = 'new'");
     duplicate_key: "duplicate-key" on "x", subscribe("INSERT INTO notes VALUES (2, 'own')", "INSERT INTO notes VALUES (2, 'b')");
+    duplicate_key_in_copy: "duplicate-key-in-copy" on "x", {
+        let tags = "CREATE TABLE tags (id int PRIMARY KEY); INSERT INTO tags VALUES (1)";
+        steps([subscribe(tags, tags), run(&["shell x psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'"])])
+    };
     not_null_violation: "not-null-violation" on "x",
         subscribe("ALTER TABLE notes ALTER note SET NOT NULL", "INSERT INTO notes VALUES (2, NULL)");
     check_violation: "check-violation" on "x",

@@ -140,7 +140,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "no-free-wal-sender",
         patterns: &["number of requested standby connections exceeds"],
-        explanation: "All WAL senders of {upstream} are in use. Each standby, subscription and base backup needs one, and raising \
+        explanation: "{upstream} has no free WAL sender. Each standby, subscription and base backup needs one, and raising \
             max_wal_senders needs a restart.",
         commands: &[(Upstream, r#"psql -c "ALTER SYSTEM SET max_wal_senders = 40""#), (Upstream, "pg_ctl restart")],
         ..STREAMING
@@ -333,8 +333,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         name: "checkpoint-missing",
         patterns: &["could not locate required checkpoint record", "could not locate a valid checkpoint record", "required WAL directory"],
-        explanation: "The WAL that {node} needs to start is not in pg_wal: it was deleted, or the backup was taken without it. Removing \
-            backup_label or running pg_resetwal would start {node} with damaged data.",
+        explanation: "The WAL that {node} needs to start is not in pg_wal: it was deleted, or the backup was taken without it and no \
+            restore_command finds it. Removing backup_label or running pg_resetwal would start {node} with damaged data.",
         commands: REBUILD,
         lab_command: REJOIN,
         ..RUNNING
@@ -439,6 +439,16 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         ..SERVING
     },
     KnownError {
+        name: "still-recovering",
+        patterns: &["the database system is starting up", "the database system is not yet accepting connections"],
+        may_pass: true,
+        explanation: "{node} accepts connections once recovery has reached a consistent state. It has much WAL to replay, or waits for \
+            WAL. A restore_command that hangs logs nothing, and has no timeout.",
+        only_inspects: true,
+        commands: &[(Own, "postgres -C restore_command; pg_controldata | grep -E 'state|REDO location|recovery ending location'")],
+        ..SERVING
+    },
+    KnownError {
         name: "hba-no-entry-for-clients",
         patterns: &["no pg_hba.conf entry for host"],
         explanation: "No line in the pg_hba.conf of {node} admits the lab or its clients.",
@@ -468,6 +478,14 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
     },
 
     // The archiver.
+    KnownError {
+        name: "archiver-ends",
+        patterns: &["FATAL: archive command "],
+        explanation: "archive_command isn't found, can't be run or has crashed. That ends the archiver, and pg_stat_archiver counts no \
+            failure. {node} keeps its WAL, and starts a new archiver within about a minute.",
+        commands: SET_ARCHIVE_COMMAND,
+        ..ARCHIVING
+    },
     KnownError {
         name: "archive-command-fails",
         notices: &["archive command failed with exit code", "archive command was terminated"],
@@ -515,6 +533,16 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "{table} has no key on {node} by which to find the row of an UPDATE or a DELETE. Give it the key that it has on {upstream}.",
         only_inspects: true,
         commands: &[(Upstream, r"psql -d {source_database} -c '\d {table}'")],
+        ..APPLY
+    },
+    KnownError {
+        name: "duplicate-key-in-copy",
+        sqlstate: Some("23505"),
+        patterns: &["duplicate key{_}CONTEXT: COPY {table}, line"],
+        explanation: "The subscription copies all rows of {table} first, and {node} has one of their keys already. There is no transaction \
+            to skip. Delete those rows on {node}, or TRUNCATE the table there, and the copy starts again.",
+        only_inspects: true,
+        commands: &[(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
         ..APPLY
     },
     KnownError {
