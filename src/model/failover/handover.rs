@@ -1,5 +1,7 @@
 //! Handovers (failovers and switchovers): the duration of each phase, and the resulting timelines.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::basics::text::joined;
@@ -83,6 +85,9 @@ pub struct Handover {
     pub purpose: PollPurpose,
     /// Whether no standby has followed the new primary.
     pub alone: bool,
+    /// The standbys that didn't stream from the new primary when it ended.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub not_following: BTreeSet<NodeName>,
     /// Why it ended without a new primary, if so.
     pub failed: Option<String>,
     /// Whether that was because the old primary recovered, or another was promoted manually.
@@ -168,10 +173,15 @@ impl Handover {
             HandoverKind::Failover(_) => "from the last good probe",
         };
 
+        let followers = if self.not_following.is_empty() {
+            "the others".to_owned()
+        } else {
+            format!("all but {}", joined(&self.not_following, ", "))
+        };
         let others = if self.alone {
             String::new()
         } else {
-            format!("; the others followed {:.0} ms after the promotion", times.repoint_ms?)
+            format!("; {followers} followed {:.0} ms after the promotion", times.repoint_ms?)
         };
         let parts = joined(parts, ", ");
         if self.idle {

@@ -224,8 +224,15 @@ pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, result: &HandoverRe
     for name in &result.followed {
         roles::set_standby_of(model, name, &new);
     }
+
+    let mut not_following: Vec<NodeName> = result.missed.iter().map(|(name, _)| name.clone()).collect();
     if let Some(old) = old {
+        let behind = model.standbys_of(&old).filter(|node| node.name != new);
+        not_following.extend(behind.map(|node| node.name.clone()));
         late_standbys::record_unrepointed_standbys(model, &old, &new, &result.missed);
+    }
+    if let Some(h) = model.group.handover_mut(id) {
+        h.not_following.extend(not_following);
     }
 
     report_handover_timings(model);

@@ -184,15 +184,19 @@ fn heal_undoes_a_recent_pause() {
     );
 }
 
-/// "The others followed" is reported only if there are others.
 #[test]
-fn repointing_is_not_reported_without_other_standbys() {
-    for (others, reported) in [(&[][..], false), (&["s2"][..], true)] {
-        let mut lab = Lab::live(1 + u32::try_from(others.len()).unwrap());
+fn timings_say_which_standbys_followed() {
+    for (standbys, others, followers) in [
+        (1, &[][..], None),
+        (2, &["s2"][..], Some("the others followed")),
+        (3, &["s2"][..], Some("all but s3 followed")),
+    ] {
+        let reported = followers.is_some();
+        let mut lab = Lab::live(standbys);
         lab.command_ok("kill p");
         lab.command("failover");
         let id = lab.model.shared.next_op - 1;
-        let answers = ["s1", "s2"][..=others.len()].iter();
+        let answers = ["s1", "s2", "s3"][..standbys as usize].iter();
         let answers = answers
             .map(|n| PollAnswer {
                 node: name(n),
@@ -219,7 +223,7 @@ fn repointing_is_not_reported_without_other_standbys() {
             "{}",
             lab.last_message()
         );
-        assert_eq!(lab.logged("the others followed"), reported, "{others:?}");
+        assert_eq!(lab.logged(followers.unwrap_or("followed")), reported, "{others:?}");
         assert_eq!(
             lab.model.first_group().handovers[0].phase_times().repoint_ms.is_some(),
             reported
