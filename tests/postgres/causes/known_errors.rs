@@ -320,6 +320,10 @@ cases! {
         let tags = "CREATE TABLE tags (id int PRIMARY KEY); INSERT INTO tags VALUES (1)";
         steps([subscribe(tags, tags), run(&["shell x psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'"])])
     };
+    own_unique_index_in_copy: "duplicate-key-in-copy" on "x", steps([
+        subscribe("CREATE TABLE tags (id int UNIQUE)", "CREATE TABLE tags (id int); INSERT INTO tags VALUES (1), (1)"),
+        run(&["shell x psql -c 'ALTER SUBSCRIPTION sub REFRESH PUBLICATION'"]),
+    ]);
     not_null_violation: "not-null-violation" on "x",
         subscribe("ALTER TABLE notes ALTER note SET NOT NULL", "INSERT INTO notes VALUES (2, NULL)");
     check_violation: "check-violation" on "x",

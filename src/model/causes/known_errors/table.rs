@@ -540,7 +540,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         sqlstate: Some("23505"),
         patterns: &["duplicate key{_}CONTEXT: COPY {table}, line"],
         explanation: "The subscription copies all rows of {table} first, and {node} has one of their keys already. There is no transaction \
-            to skip. Delete those rows on {node}, or TRUNCATE the table there, and the copy starts again.",
+            to skip. Delete those rows on {node}, or TRUNCATE the table there, and the copy starts again. If the table is empty, \
+            it has a unique index that {upstream} lacks: drop that.",
         only_inspects: true,
         commands: &[(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
         ..APPLY
