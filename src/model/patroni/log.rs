@@ -47,9 +47,9 @@ fn split_line(line: &str) -> Option<(&str, &str)> {
 pub fn message_in(line: &str) -> Option<String> {
     let (_, message) = split_line(line)?;
     let message = message.trim_end_matches(" in progress");
-    // It logs that about the settings that it finds when it takes a server over.
-    let is_takeover = message.contains("' to 'None'");
-    let is_noise = message.is_empty() || is_takeover || NOISE.iter().any(|start| message.starts_with(start));
+    // A setting is not in its configuration. It logs that for those that it finds when it takes a server over.
+    let is_unset = message.starts_with("Changed ") && message.contains("' to 'None'");
+    let is_noise = message.is_empty() || is_unset || NOISE.iter().any(|start| message.starts_with(start));
     (!is_noise).then(|| clip_chars(message, MESSAGE_CHARS))
 }
 
@@ -88,6 +88,11 @@ mod tests {
                 Some("Error communicating with DCS"),
             ),
             ("2026-01-02 03:04:05,678 INFO: Lock owner: p; I am s1", None),
+            ("2026-01-02 03:04:05,678 INFO: Changed fsync from 'on' to 'None'", None),
+            (
+                "2026-01-02 03:04:05,678 INFO: Changed fsync from 'on' to 'off'",
+                Some("Changed fsync from 'on' to 'off'"),
+            ),
             ("etcd.EtcdConnectionFailed: No more machines in the cluster", None),
             ("  Database cluster state: in production", None),
         ] {
