@@ -326,6 +326,12 @@ pub(super) fn draw_long_message(
         return;
     }
 
+    // The status has the message's beginning, which would be shown twice.
+    if model.shared.engine_down.is_none() && screen.status.height > 1 {
+        widgets::clear_area(buf, screen.status, &view.theme);
+        widgets::lines(buf, screen.status, wrap_status(&spans, None, width));
+    }
+
     let lines = prose::wrap_spans(&[span!(message.style; " {}", message.text)], width.saturating_sub(1), 1);
     let top = widgets::top_rows(screen.body, lines.len() as u16);
     let is_free = |area: Rect| !highlighted_areas.iter().any(|marked| marked.intersects(area));

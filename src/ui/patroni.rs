@@ -13,7 +13,7 @@ use replab_model::patroni::{Member, Patroni, ServiceState};
 use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets::{self, Cell};
-use crate::{node_badge, prose};
+use crate::{node_badge, prose, rows};
 
 /// The panel's lines with its frame: the lease, etcd, the table with its heading, and the modes.
 pub(super) const NEEDED_HEIGHT: u16 = 9;
@@ -126,7 +126,8 @@ fn modes_line(patroni: &Patroni, hides_causes: bool, width: usize, theme: &Theme
     ]
 }
 
-/// Draws a row for each node, below a heading if that fits. Returns the area below them.
+/// Draws a row for each node, below a heading if that fits. Where rows don't fit, healthy members are left out first.
+/// Returns the area below them.
 fn draw_members(buf: &mut Buffer, mut area: Rect, model: Model, hides_causes: bool, theme: &Theme) -> Rect {
     let Some(patroni) = &model.patroni else { return area };
     if usize::from(area.height) > patroni.members.len() {
@@ -139,7 +140,8 @@ fn draw_members(buf: &mut Buffer, mut area: Rect, model: Model, hides_causes: bo
         area = widgets::skip_top_rows(area, 1);
     }
 
-    for (member, row) in patroni.members.iter().zip(area.rows()) {
+    let needs_attention = |member: &Member| !["leader", "replica"].contains(&member.belief());
+    for (member, row) in rows::lay_out_visible_items(buf, area, &patroni.members, (1, 0), needs_attention, theme) {
         let Some(node) = model.node(&member.name) else { continue };
         let badge = node_badge::badge_for_node(model, node, theme);
         let remark_width = area.width.saturating_sub(TABLE_WIDTH);

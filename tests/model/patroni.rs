@@ -1,6 +1,7 @@
 //! A lab under Patroni, by messages alone: the lease, observed handovers, the screen, and what a lesson may contain.
 
 use replab_model::commands::admit::check_admission;
+use replab_model::lab::journal::Tone;
 use replab_model::lab::messages::Msg;
 use replab_model::nodes::sample::{Observation, Role, Sample};
 use replab_model::nodes::setup::Setup;
@@ -8,6 +9,8 @@ use replab_model::nodes::topology::Topology;
 use replab_model::patroni::observations::PatroniObservation;
 use replab_model::patroni::{DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState};
 use replab_report::Report;
+use replab_ui::shell::ShellScreen;
+use replab_ui::view::Panel;
 
 use crate::support::screen::{picture, view};
 use crate::support::simulated::{Lab, name, primary_with_rule, sample, sender, standby};
@@ -100,6 +103,41 @@ fn lease_is_unknown_without_a_quorum() {
         "{screen}"
     );
     assert!(refusal(&lab, "switchover s1").unwrap().contains("no quorum"));
+}
+
+#[test]
+fn switchover_is_refused_while_etcd_does_not_answer() {
+    let mut lab = healthy_lab();
+    observe(&mut lab, PatroniObservation::Keys(Err("timeout".to_owned())));
+    let why = refusal(&lab, "switchover s1").unwrap();
+    assert!(why.contains("etcd doesn't answer"), "{why}");
+
+    observe_lease(&mut lab, Some(("p", 19)));
+    assert_eq!(refusal(&lab, "switchover s1"), None);
+}
+
+#[test]
+fn small_panel_shows_the_broken_member_first() {
+    let mut lab = healthy_lab();
+    end_service(&mut lab, Service::Patroni(name("s2")));
+    let mut view = view();
+    view.focus_on(Panel::Patroni);
+    view.shell.screens.push(ShellScreen::new(name("p")));
+    view.enter_shell(name("p"));
+
+    let screen = picture(&lab.model, &view, (80, 19));
+    assert!(screen.contains("s2    down") && screen.contains("▼ 2 more"), "{screen}");
+}
+
+#[test]
+fn long_refusal_is_shown_once() {
+    let lab = healthy_lab();
+    let mut view = view();
+    view.show_toast(Tone::Bad, refusal(&lab, "sync first 1 (s1)").unwrap().repeat(2));
+
+    let screen = picture(&lab.model, &view, (80, 24));
+    assert_eq!(screen.matches("✖ Patroni chooses").count(), 1, "{screen}");
+    assert!(screen.contains("no faults"), "{screen}");
 }
 
 #[test]
