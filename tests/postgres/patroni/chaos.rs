@@ -123,6 +123,13 @@ async fn play(seed: u64) {
             before.roles.remove(node.name.as_str());
         }
 
+        // Likewise, etcd may have failed and recovered between them. The screen then rightly shows no holder.
+        let mut journal = lab.model().shared.journal.entries();
+        let has_etcd_changed = journal.any(|entry| entry.at >= began && entry.text.starts_with("etcd "));
+        if has_etcd_changed && panel.contains("lease ? unknown") {
+            before.leader_key.clear();
+        }
+
         let [more_roles, more_keys] = compare(&panel, &before, &after);
         roles += more_roles;
         keys += more_keys;
