@@ -19,6 +19,9 @@ use tokio::net::TcpStream;
 use super::http::{Request, Response};
 use crate::{Failure, Result};
 
+/// The file with the key that signs tokens, in the members' working directory.
+pub const TOKEN_KEY_FILE: &str = "token.key";
+
 /// A member without a quorum never answers.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Patroni's defaults.
@@ -56,14 +59,22 @@ impl Etcd {
         let cluster = joined(numbers.map(|number| format!("etcd{number}={}", peer_url(number))), ",");
         let client_url = client_url(self.addresses[usize::from(number) - 1]);
         // A new member waits for up to one election timeout. Where it is the only one, a short one does no harm.
+        // With three, Patroni gives each member a third of `retry_timeout`. An election must end within that second, or
+        // the loss of one member may demote the primary.
         let (heartbeat_ms, election_ms) = if self.addresses.len() == 1 {
             (20, 100)
         } else {
-            (100, 1_000)
+            (50, 300)
         };
+        // A member forgets simple tokens when it restarts, and a new login during an election may outlast
+        // `retry_timeout`. Signed tokens stay valid.
+        let tokens = format!("jwt,sign-method=HS256,priv-key={TOKEN_KEY_FILE},ttl=720h");
         vec![
+            ("ETCD_AUTH_TOKEN", tokens),
             ("ETCD_HEARTBEAT_INTERVAL", heartbeat_ms.to_string()),
             ("ETCD_ELECTION_TIMEOUT", election_ms.to_string()),
+            // A member that has stalled starts no election, which would renew every lease. The default since etcd 3.5.
+            ("ETCD_PRE_VOTE", "true".to_owned()),
             ("ETCD_NAME", format!("etcd{number}")),
             ("ETCD_LISTEN_CLIENT_URLS", client_url.clone()),
             ("ETCD_ADVERTISE_CLIENT_URLS", client_url),
@@ -164,7 +175,7 @@ impl Etcd {
         Ok(answer["kvs"].as_array().cloned().unwrap_or_default())
     }
 
-    /// Calls a method as the lab's user. A token ends with its member's run, or after a while.
+    /// Calls a method as the lab's user. A token ends when etcd's users change, or after a while.
     async fn call(&self, path: &str, body: &Value) -> Result<Value> {
         let token = lock_ignoring_poison(&self.token).clone();
         if !token.is_empty()

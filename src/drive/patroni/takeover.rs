@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::api::Api;
-use super::etcd::Etcd;
+use super::etcd::{Etcd, TOKEN_KEY_FILE};
 use super::network::Network;
 use super::{Member, Patroni, observe, watchdog};
 use crate::{Context, Failure, Operation, Result};
@@ -97,6 +97,8 @@ async fn prepare(lab: &Context, plan: PatroniPlan) -> Result<Patroni> {
 }
 
 async fn start_etcd(lab: &Context, patroni: &Patroni, members: u8) -> Result<()> {
+    let services = lab.runtime.services()?;
+    services.create_etcd_dir(TOKEN_KEY_FILE, &lab.passwords.control)?;
     for number in 1..=members {
         patroni.start(lab, &Service::Etcd(number)).await?;
     }

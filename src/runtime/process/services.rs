@@ -13,6 +13,7 @@ use replab_model::NodeName;
 use replab_model::basics::text::{escape_each_line, shell_quote};
 use replab_model::patroni::log::fatal_error_in;
 use replab_model::patroni::{Service, ServiceState};
+use replab_pg::secret::Secret;
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::net::unix::pipe;
@@ -112,6 +113,16 @@ impl Services {
         self.lab.join("etcd")
     }
 
+    /// Creates the working directory of etcd's members, with their key in the file `key_file`. No member can start
+    /// before that.
+    pub fn create_etcd_dir(&self, key_file: &str, key: &Secret) -> Result<()> {
+        let what = "create etcd's directory";
+        let dir = self.etcd_dir();
+        let account = &self.machine.account;
+        create_private_dir(&dir, account).failed(what)?;
+        directories::write_atomic(&dir.join(key_file), key.reveal().as_bytes(), 0o600, Some(account)).failed(what)
+    }
+
     fn log_path(&self, service: &Service) -> PathBuf {
         match service {
             Service::Patroni(node) => NodeDirs::in_lab_dir(&self.lab, node).private.join(PATRONI_LOG),
@@ -179,11 +190,7 @@ impl Services {
 
         match service {
             Service::Etcd(_) => {
-                let dir = self.etcd_dir();
-                if !dir.exists() {
-                    create_private_dir(&dir, &account)?;
-                }
-                let mut command = in_dir(&dir);
+                let mut command = in_dir(&self.etcd_dir());
                 command.arg(self.tools.etcd());
                 Ok(command)
             }

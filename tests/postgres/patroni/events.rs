@@ -25,6 +25,7 @@ on_both_versions! {
     leader_that_is_cut_from_etcd_demotes_itself_first: 1,
     frozen_etcd_makes_the_cluster_read_only: 1,
     etcd_needs_two_of_three_members: 3,
+    election_in_etcd_demotes_no_primary: 3,
     failsafe_mode_needs_every_member: 1,
     killed_patroni_leaves_two_primaries: 1,
     watchdog_kills_the_node_before_its_lease_ends: 1,
@@ -133,6 +134,22 @@ async fn etcd_needs_two_of_three_members(lab: &mut Harness) {
     until(lab, "role(p) = standby").await;
     lab.command("heal").await;
     until_writes(lab, 20).await;
+    assert_eq!(count_lost_soundly(lab).await, 0);
+}
+
+/// An election takes a random time. With etcd's default timeout, about one in five takes too long.
+async fn election_in_etcd_demotes_no_primary(lab: &mut Harness) {
+    for _ in 0..12 {
+        let status = shell(lab, "p", "etcdctl endpoint status -w json").await;
+        let members: Vec<serde_json::Value> = serde_json::from_str(&status).unwrap();
+        let mut statuses = members.iter().map(|member| &member["Status"]);
+        let leader = statuses.position(|status| status["leader"] == status["header"]["member_id"]);
+
+        lab.command(&format!("etcd kill {}", leader.unwrap() + 1)).await;
+        assert_holds_for(lab, "patroni(p) = leader", 4).await;
+        lab.command("heal").await;
+    }
+    assert_holds(lab, "timeline(p) = 1");
     assert_eq!(count_lost_soundly(lab).await, 0);
 }
 
