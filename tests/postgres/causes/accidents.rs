@@ -259,8 +259,10 @@ async fn rewound_standby_names_the_slot_that_it_waits_for(mut harness: Harness) 
     .await;
     until_more_writes(&mut harness).await;
     let rewind = "pg_rewind -D $PGDATA -R --source-server \"host=$S1_HOST port=$S1_PORT\"";
+    // To become consistent, p must stream what s1 wrote after its WAL was copied. That may be nothing.
+    let remove_new_wal = "rm $PGDATA/pg_wal/000000020*";
     harness
-        .command(&format!("shell p {rewind} && ! pg_ctl start -t 2"))
+        .command(&format!("shell p {rewind} && {remove_new_wal} && ! pg_ctl start -t 2"))
         .await;
 
     until_logged(
