@@ -137,7 +137,7 @@ impl Services {
         }
 
         let what = format!("start {service}");
-        let mut command = self.command_for(service).failed(&what)?;
+        let mut command = self.command_for(service);
         command.args(arguments).envs(env.iter().cloned());
         command.stdin(Stdio::piped()).stdout(Stdio::null());
         let log = self.open_log(service).failed(&what)?;
@@ -180,7 +180,7 @@ impl Services {
         Ok(())
     }
 
-    fn command_for(&self, service: &Service) -> io::Result<Command> {
+    fn command_for(&self, service: &Service) -> Command {
         let account = self.machine.account;
         let in_dir = |dir: &Path| {
             let mut command = account.command(Path::new("/bin/sh"), dir);
@@ -192,7 +192,7 @@ impl Services {
             Service::Etcd(_) => {
                 let mut command = in_dir(&self.etcd_dir());
                 command.arg(self.tools.etcd());
-                Ok(command)
+                command
             }
             // In the node's shell, so that a server that Patroni starts gets its address and its log as any other does.
             Service::Patroni(node) => {
@@ -201,7 +201,7 @@ impl Services {
                 command.arg("/bin/sh").arg(home.join(SCRIPT)).arg(self.tools.patroni());
                 command.envs(self.machine.programs.environment());
                 command.env("REPLAB_DETACHED", "1");
-                Ok(command)
+                command
             }
         }
     }
