@@ -6,6 +6,12 @@ use crate::lab::journal::{Actor, Tone};
 use crate::nodes::roles;
 use crate::{Model, ModelMut, Node, NodeName};
 
+/// The standbys that still follow the old primary after a handover.
+pub(super) fn unrepointed_standbys(model: Model, old: &NodeName, new: &NodeName) -> Vec<NodeName> {
+    let names = model.standbys_of(old).map(|node| node.name.clone());
+    names.filter(|name| name != new).collect()
+}
+
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or
 /// didn't follow in time, and why.
 pub fn record_unrepointed_standbys(
@@ -19,12 +25,7 @@ pub fn record_unrepointed_standbys(
         model.log(Actor::Lab, Tone::Warn, text);
     }
 
-    let behind: Vec<NodeName> = model
-        .standbys_of(old)
-        .map(|n| n.name.clone())
-        .filter(|n| n != new)
-        .collect();
-    for name in behind {
+    for name in unrepointed_standbys(model.view(), old, new) {
         let why = match (missed.iter().find(|(n, _)| *n == name), model.node(&name)) {
             (Some((_, why)), _) => why.as_str(),
             (None, Some(node)) if node.is_frozen() => "it is frozen",

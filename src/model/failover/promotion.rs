@@ -227,8 +227,7 @@ pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, result: &HandoverRe
 
     let mut not_following: Vec<NodeName> = result.missed.iter().map(|(name, _)| name.clone()).collect();
     if let Some(old) = old {
-        let behind = model.standbys_of(&old).filter(|node| node.name != new);
-        not_following.extend(behind.map(|node| node.name.clone()));
+        not_following.extend(late_standbys::unrepointed_standbys(model.view(), &old, &new));
         late_standbys::record_unrepointed_standbys(model, &old, &new, &result.missed);
     }
     if let Some(h) = model.group.handover_mut(id) {

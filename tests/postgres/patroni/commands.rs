@@ -57,6 +57,10 @@ async fn type_shown_line(lab: &mut Harness, command: &str) {
 }
 
 async fn shown_patronictl_lines_work(lab: &mut Harness) {
+    // From docs/patroni.md.
+    let list = shell(lab, "p", "patronictl list | cut -c-73").await;
+    assert!(list.contains("| Leader") && list.contains("| Lag"), "{list}");
+
     for (command, query, value) in [
         ("set work_mem 7MB", "SHOW work_mem", "7MB"),
         ("set DateStyle 'SQL, DMY'", "SHOW DateStyle", "SQL, DMY"),

@@ -541,7 +541,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["duplicate key{_}CONTEXT: COPY {table}, line"],
         explanation: "The subscription copies all rows of {table} first, and {node} has one of their keys already. There is no transaction \
             to skip. Delete those rows on {node}, or TRUNCATE the table there, and the copy starts again. If the table is empty, \
-            it has a unique index that {upstream} lacks: drop that.",
+            look for a unique index on it that {upstream} lacks.",
         only_inspects: true,
         commands: &[(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
         ..APPLY
