@@ -14,6 +14,7 @@ use replab_model::commands::Command;
 use replab_model::work::exam::{Grade, Trial};
 use replab_model::{Lab, NodeName, escape_control_chars};
 use replab_pg::sql;
+use replab_relay::packet_drop;
 use tokio::time::{Instant, sleep};
 use trials::TrialRoles;
 
@@ -225,6 +226,15 @@ impl<'a> Examiner<'a> {
             .await;
         }
 
+        if trial == Trial::Cut
+            && let Err(why) = packet_drop::probe().await
+        {
+            return Ok(TrialReport::skipped(
+                trial,
+                format!("Packets can't be dropped here: {why}."),
+            ));
+        }
+
         let primary = self.wait_for_next_commit().await?;
         let lab = self.cluster.lab();
         let standby_being_read = standby_read_from_since(&lab, &taps.evidence(), since);
@@ -258,6 +268,9 @@ impl<'a> Examiner<'a> {
         taps.evidence()
             .record_cluster_writable(taps.now_ms(), &roles.new, roles.takeover);
         let mut report = self.wait_for_recovery(trial, limit_ms).await?;
+        if let Some(why) = taps.take_cut_error() {
+            return Err(format!("can't drop the program's packets: {why}").into());
+        }
         if let Some((why, advice)) = injected.missed {
             report.mark_inconclusive(&format!("The fault never reached the program: {why}."), advice);
         }

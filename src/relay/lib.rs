@@ -26,6 +26,7 @@ mod dial;
 mod faults;
 pub mod helper;
 mod listener;
+pub mod packet_drop;
 mod protocol;
 pub mod proxy;
 mod pump;

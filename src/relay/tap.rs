@@ -9,6 +9,7 @@ use std::future::pending;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -25,7 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::listener::{ListenAddress, Listener};
 use super::sockets::{self, SocketEntry};
-use super::{faults, lock_ignoring_poison};
+use super::{faults, lock_ignoring_poison, packet_drop};
 
 /// The tap that leads to a standby. A tap has the name of its environment variable.
 pub const STANDBY: &str = "REPLAB_STANDBY";
@@ -71,6 +72,8 @@ pub struct Taps {
     /// Changes apply immediately.
     pub network: watch::Sender<TapNetwork>,
     evidence: Mutex<Evidence>,
+    /// Why the last cut could not be applied to a socket.
+    cut_error: Mutex<Option<io::Error>>,
     started: Instant,
     connections: AtomicU64,
     /// The last snapshot of this machine's sockets, which all connections behind a cut share.
@@ -82,6 +85,7 @@ impl Default for Taps {
         Self {
             network: watch::Sender::default(),
             evidence: Mutex::default(),
+            cut_error: Mutex::default(),
             started: Instant::now(),
             connections: AtomicU64::default(),
             sockets: Mutex::default(),
@@ -98,6 +102,20 @@ impl Taps {
     /// The clock of the evidence, in milliseconds.
     pub fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
+    }
+
+    /// Why a cut has failed since the last call. What the application did during such a cut proves nothing.
+    pub fn take_cut_error(&self) -> Option<io::Error> {
+        lock_ignoring_poison(&self.cut_error).take()
+    }
+
+    fn set_packet_dropping(&self, socket: &impl AsFd, drops: bool) {
+        // A socket that refuses the option has never dropped anything, so failing to stop does no harm.
+        if let Err(error) = packet_drop::set_dropping(socket, drops)
+            && drops
+        {
+            *lock_ignoring_poison(&self.cut_error) = Some(error);
+        }
     }
 
     /// The application's end of a connection, while it keeps that open.
@@ -140,7 +158,7 @@ impl Taps {
                     listener.close();
                     return pending().await;
                 }
-                set_packet_dropping(&listener.reopen().await.into(), is_cut);
+                self.set_packet_dropping(listener.reopen().await, is_cut);
                 listener.accept_forever(forward).await;
             };
 
@@ -152,22 +170,6 @@ impl Taps {
         }
     }
 }
-
-/// Starts or stops dropping all packets that reach a socket. It uses a socket filter, which needs no privileges and
-/// touches no firewall.
-#[cfg(target_os = "linux")]
-fn set_packet_dropping(socket: &SockRef<'_>, drops: bool) {
-    const RETURN: u16 = 0x06;
-    let keep_nothing = [socket2::SockFilter::new(RETURN, 0, 0, 0)];
-    let _ = if drops {
-        socket.attach_filter(&keep_nothing)
-    } else {
-        socket.detach_filter()
-    };
-}
-
-#[cfg(not(target_os = "linux"))]
-fn set_packet_dropping(_: &SockRef<'_>, _: bool) {}
 
 /// Whether bytes have arrived that the tap hasn't read. The kernel has acknowledged them, if they came before the cut.
 fn has_unread_bytes(stream: &TcpStream) -> bool {
@@ -216,12 +218,12 @@ impl TapConnection {
         self.record(ended);
 
         if is_cut(&self.taps.network.borrow()) {
-            set_packet_dropping(&(&client_stream).into(), true);
+            self.taps.set_packet_dropping(&client_stream, true);
             tokio::select! {
                 () = self.wait_for_application_close(&client_stream) => {}
                 () = self.wait_for_network(|network| !is_cut(network)) => {}
             }
-            set_packet_dropping(&(&client_stream).into(), false);
+            self.taps.set_packet_dropping(&client_stream, false);
             faults::close_with_reset(client_stream);
         }
 
@@ -294,7 +296,7 @@ impl TapConnection {
                 match self.trigger_trap(events) {
                     None if is_committing => continue,
                     None => {}
-                    Some(Trap::CutAfterCommit) => set_packet_dropping(&to_program.as_ref().into(), true),
+                    Some(Trap::CutAfterCommit) => self.taps.set_packet_dropping(to_program.as_ref(), true),
                     Some(Trap::HoldTransaction | Trap::HoldRequest) => {
                         self.wait_for_network(|network| !network.holds).await;
                     }

@@ -58,7 +58,6 @@ impl TrialRoles {
         // The last standby takes over, so that a program that takes the first host which answers can't pass by luck.
         let last_standby = standbys.last().copied();
         let new = match trial {
-            Trial::Cut if !cfg!(target_os = "linux") => Err("Only Linux lets replab drop packets."),
             Trial::Full | Trial::Restart | Trial::Disconnect => Ok(&old),
             Trial::Switchover | Trial::Promotion if last_standby.is_none() => Err("The primary has no standby."),
             Trial::Promotion => standby_being_read

@@ -70,8 +70,8 @@ async fn act_on_service(op: &Operation, patroni: &Patroni, action: ServiceAction
     match action {
         ServiceAction::Kill => services.kill(service).await?,
         ServiceAction::Stop => services.stop(service, node::STOP_TIMEOUT).await?,
-        ServiceAction::Freeze => services.set_frozen(service, true).await,
-        ServiceAction::Thaw => services.set_frozen(service, false).await,
+        ServiceAction::Freeze => services.set_frozen(service, true).await?,
+        ServiceAction::Thaw => services.set_frozen(service, false).await?,
         ServiceAction::Start => return start_service(lab, patroni, service).await,
     }
 

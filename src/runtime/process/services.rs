@@ -284,19 +284,23 @@ impl Services {
         Ok(())
     }
 
-    /// Freezes a service, or thaws it; does nothing if it is down.
-    pub async fn set_frozen(&self, service: &Service, is_frozen: bool) {
+    /// Freezes a service, or thaws it; does nothing if it is down. Fails if the signal is refused.
+    pub async fn set_frozen(&self, service: &Service, is_frozen: bool) -> Result<()> {
         let (signal, state) = if is_frozen {
             (Signal::STOP, ServiceState::Frozen)
         } else {
             (Signal::CONT, ServiceState::Running)
         };
-        if self
-            .running(service)
-            .is_some_and(|started| started.process.try_signal(signal))
-        {
+        let Some(started) = self.running(service) else {
+            return Ok(());
+        };
+
+        if started.process.try_signal(signal) {
             self.report(service, state).await;
+        } else if started.process.is_alive() {
+            return Err(runtime_error(format!("signal {service}"), "the system refused it"));
         }
+        Ok(())
     }
 
     async fn report(&self, service: &Service, state: ServiceState) {
