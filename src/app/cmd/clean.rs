@@ -116,6 +116,13 @@ pub async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
     };
     let (engine, engine_error) = match Engine::connect_if_any().await {
         Ok(engine) => (engine, None),
+        // The labs of such a user run as processes, so cleaning them is a success.
+        Err(_) if Engine::is_forbidden() => {
+            if !common.quiet {
+                print_message("the Docker engine was not checked: you have no permission to use it")?;
+            }
+            (None, None)
+        }
         Err(e) => (None, Some(format!("{}{}", e.why, format_hint_suffix(&e)))),
     };
     let mut cleanup = Cleanup {

@@ -38,8 +38,18 @@ impl Engine {
 
     /// Whether there is no Docker: no setting names an engine, and the usual socket doesn't exist.
     pub fn is_absent() -> bool {
-        let is_usual = |host| host == EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET));
-        host::configured_engine_host().is_ok_and(is_usual) && !Path::new(DEFAULT_SOCKET).exists()
+        Self::has_usual_socket() && !Path::new(DEFAULT_SOCKET).exists()
+    }
+
+    /// Whether the machine has Docker, but not for this user: no setting names an engine, and the usual socket is
+    /// closed to the user.
+    pub fn is_forbidden() -> bool {
+        let access = rustix::fs::access(DEFAULT_SOCKET, rustix::fs::Access::WRITE_OK);
+        Self::has_usual_socket() && access == Err(rustix::io::Errno::ACCESS)
+    }
+
+    fn has_usual_socket() -> bool {
+        host::configured_engine_host().is_ok_and(|host| host == EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET)))
     }
 
     /// Like `connect`, but None if there is no Docker.
