@@ -23,7 +23,12 @@ pub fn find_local_tool(common: &GlobalOptions, tool: Tool, dirs: &Dirs) -> Resul
     if let Some(installed) = tool.find(dirs) {
         return Ok(LocalTool::Installed(installed));
     }
-    source_of(common, tool).map(LocalTool::Fetchable)
+    source_of(common, tool)
+        .map(LocalTool::Fetchable)
+        .map_err(|error| match tool.why_installed_is_unusable(dirs) {
+            Some(why) => tool.not_found(&why),
+            None => error,
+        })
 }
 
 fn source_of(common: &GlobalOptions, tool: Tool) -> Result<Source, RuntimeError> {

@@ -1,6 +1,8 @@
 //! Finds or fetches the programs that a lab under Patroni needs besides PostgreSQL. Each is an installation of its own
 //! in the cache.
 
+mod patroni;
+
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -13,8 +15,10 @@ use crate::process::runtime_error;
 use crate::{Dirs, Owner, ProgressSender, Result, RuntimeError, install};
 
 /// What is fetched from PyPI and from conda-forge. From Debian comes the version of the machine's release.
-const PATRONI_PACKAGE: &str = "patroni[etcd3,psycopg3]==4.1.5";
+const PATRONI_REQUIREMENTS: &str = include_str!("../../assets/patroni-requirements.txt");
 const ETCD_PACKAGE: &str = "etcd=3.4.16";
+/// conda-forge builds etcd for no other architecture.
+const CONDA_FORGE_HAS_ETCD: bool = cfg!(target_arch = "x86_64");
 /// For a machine whose own Python can't create a virtual environment.
 const PYTHON_PACKAGES: [&str; 2] = ["python=3.12", "pip"];
 
@@ -32,6 +36,13 @@ pub struct InstalledTool {
     pub program: PathBuf,
     /// Such as "4.1.5".
     pub version: String,
+}
+
+impl InstalledTool {
+    /// The parts of its version, such as `[4, 1, 5]`.
+    fn numbers(&self) -> Vec<u32> {
+        self.version.split('.').map_while(|part| part.parse().ok()).collect()
+    }
 }
 
 /// The tools of a lab.
@@ -111,29 +122,68 @@ impl Tool {
         }
     }
 
-    /// The program at this path, if the servers' user can run it and it isn't too old.
-    fn at(self, program: PathBuf) -> Option<InstalledTool> {
-        if !program.is_file() {
-            return None;
+    /// The program at this path. The error says why the servers' user can't use it, as in "doesn't start".
+    fn at(self, program: &Path) -> std::result::Result<InstalledTool, String> {
+        let tool = InstalledTool {
+            program: program.to_owned(),
+            version: self.version_of(program).ok_or("doesn't start")?,
+        };
+        let (oldest, _) = self.oldest_version_and_option();
+        if tool.numbers()[..] < oldest[..] {
+            return Err(format!("has version {}", tool.version));
         }
-
-        let (oldest, option) = self.oldest_version_and_option();
-        let mut command = as_servers_user(&program)?;
-        command.envs(libraries_of_unpacked(&program).map(|path| ("LD_LIBRARY_PATH", path)));
-        let output = command.arg(option).stdin(Stdio::null()).output().ok()?;
-        let version = version_in(&String::from_utf8_lossy(&output.stdout))?;
-        let numbers: Vec<u32> = version.split('.').map_while(|part| part.parse().ok()).collect();
-        (numbers[..] >= oldest[..]).then_some(InstalledTool { program, version })
+        Ok(tool)
     }
 
-    /// The tool, if it is installed or was fetched earlier.
-    pub fn find(self, dirs: &Dirs) -> Option<InstalledTool> {
+    fn version_of(self, program: &Path) -> Option<String> {
+        let (_, option) = self.oldest_version_and_option();
+        let mut command = as_servers_user(program)?;
+        command.envs(libraries_of_unpacked(program).map(|path| ("LD_LIBRARY_PATH", path)));
+        let output = command.arg(option).stdin(Stdio::null()).output().ok()?;
+        if !output.status.success() {
+            return None;
+        }
+        version_in(&String::from_utf8_lossy(&output.stdout))
+    }
+
+    /// Like [`Self::at`], for a program that replab hasn't fetched, and that may lack parts.
+    fn installed_at(self, program: &Path, dirs: &Dirs) -> std::result::Result<InstalledTool, String> {
+        let tool = self.at(program)?;
+        if self == Self::Patroni {
+            patroni::validate(&tool, dirs)?;
+        }
+        Ok(tool)
+    }
+
+    fn installed_programs(self) -> Vec<PathBuf> {
         let name = self.file_name();
-        let installed = install::find_all_in_path(&name)
+        let mut programs = install::find_all_in_path(&name);
+        programs.push(Path::new("/usr/sbin").join(&name));
+        programs.retain(|program| program.is_file());
+        programs
+    }
+
+    /// The tool, if one that works is installed or was fetched earlier.
+    pub fn find(self, dirs: &Dirs) -> Option<InstalledTool> {
+        for program in self.installed_programs() {
+            if let Ok(tool) = self.installed_at(&program, dirs) {
+                return Some(tool);
+            }
+        }
+
+        let fetched = installed_bin_dirs(dirs)
             .into_iter()
-            .chain([Path::new("/usr/sbin").join(&name)]);
-        let fetched = installed_bin_dirs(dirs).into_iter().map(|dir| dir.join(&name));
-        installed.chain(fetched).find_map(|program| self.at(program))
+            .map(|dir| dir.join(self.file_name()));
+        fetched
+            .filter(|program| program.is_file())
+            .find_map(|program| self.at(&program).ok())
+    }
+
+    /// Why [`Self::find`] has passed over an installed program; None if there is no such program.
+    pub fn why_installed_is_unusable(self, dirs: &Dirs) -> Option<String> {
+        let program = self.installed_programs().into_iter().next()?;
+        let why = self.installed_at(&program, dirs).err()?;
+        Some(format!("{} {why}", program.display()))
     }
 
     /// How it can be fetched here; the error says what to install instead.
@@ -142,10 +192,10 @@ impl Tool {
             Self::Patroni => python_with_venv()
                 .map(Source::Pip)
                 .or_else(|| PackageClient::find_for_conda_forge().map(Source::PipWithPythonOf)),
-            Self::Etcd => PackageClient::find_for_conda_forge()
+            Self::Etcd if CONDA_FORGE_HAS_ETCD => PackageClient::find_for_conda_forge()
                 .or_else(PackageClient::find_apt)
                 .map(Source::Package),
-            Self::HaProxy => PackageClient::find_apt().map(Source::Package),
+            Self::Etcd | Self::HaProxy => PackageClient::find_apt().map(Source::Package),
         };
         source.ok_or_else(|| self.not_found("it isn't installed, and nothing here can fetch it"))
     }
@@ -155,7 +205,9 @@ impl Tool {
         let ([major, minor], _) = self.oldest_version_and_option();
         let hint = match self {
             Self::Patroni => "install python3-venv or micromamba, or: pipx install 'patroni[etcd3,psycopg3]'",
-            Self::Etcd => "install micromamba, or the package etcd",
+            Self::Etcd if cfg!(target_os = "macos") => "brew install etcd",
+            Self::Etcd if CONDA_FORGE_HAS_ETCD => "install micromamba, or the package etcd",
+            Self::Etcd => "install the package etcd",
             Self::HaProxy => "install the package haproxy",
         };
         runtime_error(format!("find {} {major}.{minor} or newer", self.name()), why).with_hint(hint)
@@ -192,10 +244,10 @@ impl Tool {
         let mut pending = cache.begin_installation(&self.file_name(), owner)?;
         let download = self.download(source, &cache.lock, &pending.dir);
         let bin_dir = await_reporting_dir_size(&pending.dir, self.name(), progress, download).await?;
-        let Some(tool) = self.at(pending.dir.join(&bin_dir).join(self.file_name())) else {
-            let why = format!("{} fetched one that is too old, or doesn't start", source.name());
-            return Err(runtime_error(OPERATION, why));
-        };
+        let program = pending.dir.join(&bin_dir).join(self.file_name());
+        let tool = self
+            .at(&program)
+            .map_err(|why| runtime_error(OPERATION, format!("{} fetched one that {why}", source.name())))?;
 
         pending.register(
             &bin_dir,
@@ -232,6 +284,10 @@ impl Tool {
         create.args(["-m", "venv"]).arg(&environment);
         clients::run(create, "python", lock).await?;
 
+        let requirements = dir.join("requirements.txt");
+        let written = tokio::fs::write(&requirements, PATRONI_REQUIREMENTS).await;
+        written.map_err(|why| runtime_error(OPERATION, format!("can't write {}: {why}", requirements.display())))?;
+
         let mut install = clients::readable_command(&environment.join("bin/python"));
         install.args([
             "-m",
@@ -239,8 +295,9 @@ impl Tool {
             "install",
             "--no-cache-dir",
             "--disable-pip-version-check",
-            PATRONI_PACKAGE,
+            "--requirement",
         ]);
+        install.arg(requirements);
         clients::run(install, "pip", lock).await?;
         Ok("venv/bin".into())
     }
@@ -252,7 +309,9 @@ fn python_with_venv() -> Option<PathBuf> {
         let Some(mut check) = as_servers_user(python) else {
             return false;
         };
-        let output = check.args(["-c", "import ensurepip, venv"]).output();
+        let output = check
+            .args(["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 9))"])
+            .output();
         output.is_ok_and(|output| output.status.success())
     };
     install::find_all_in_path("python3").into_iter().find(has_venv)
