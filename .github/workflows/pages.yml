@@ -13,7 +13,9 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - run: rustup toolchain install stable --profile minimal
-      - run: cargo run --release --locked -- course site --runtime docker --image postgres:18
+      # Most lessons then use this image. Those under Patroni run as processes, so no option may force a runtime.
+      - run: docker pull postgres:18
+      - run: cargo run --release --locked -- course site
       - uses: actions/upload-pages-artifact@v4
         with:
           path: site

@@ -6,5 +6,6 @@ mod support;
 
 mod grading;
 mod page;
+mod portability;
 mod released;
 mod setup_cases;

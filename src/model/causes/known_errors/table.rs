@@ -50,7 +50,7 @@ const FOLLOW: Option<&str> = Some("follow {node} {source}");
 /// `mv` can bring back the files of a container's image.
 pub const REBUILD: &[(Shell, &str)] = &[
     (OwnIfRunning, "pg_ctl stop"),
-    (Own, "cp -R $PGDATA $(mktemp -d ~/old.XXXX) && rm -r $PGDATA/*"),
+    (Own, "cp -R $PGDATA $(mktemp -d ~/old.XXXXXX) && rm -r $PGDATA/*"),
     (
         Own,
         "pg_basebackup -h ${SOURCE}_HOST -p ${SOURCE}_PORT -d application_name={node} -D $PGDATA -R -c fast",
