@@ -15,6 +15,7 @@ use replab_runtime::{ShellInput, ShellOutput};
 use source::Script;
 use tokio::sync::mpsc;
 
+use crate::app::print::print_message;
 use crate::app::socket::ShellRequest;
 use crate::app::socket_client::open_shell;
 use crate::cli::{UsageError, exit};
@@ -94,11 +95,18 @@ struct ProgramOutput {
 }
 
 impl Schema {
-    /// Reads the file and those that it includes, so that an error is reported before any server starts.
-    pub fn read(path: &Path) -> Result<Self, UsageError> {
+    /// Reads the file and those that it includes, so that an error is reported before any server starts. Prints
+    /// a warning for each that may be incomplete.
+    pub fn read(path: &Path) -> color_eyre::Result<Self> {
         let unreadable = |error| UsageError(input::describe_read_error(path, &error));
         let form = match input::open(path).map_err(unreadable)? {
-            Content::Sql(lines) => Form::Script(Script::scan(path, lines).map_err(UsageError)?),
+            Content::Sql(lines) => {
+                let script = Script::scan(path, lines).map_err(UsageError)?;
+                for warning in &script.warnings {
+                    print_message(&format!("warning: {warning}"))?;
+                }
+                Form::Script(script)
+            }
             Content::Archive(stream, format) => {
                 if format == "tar" {
                     input::validate_tar(stream).map_err(unreadable)?;

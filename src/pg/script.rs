@@ -81,6 +81,7 @@ impl Roles {
 #[derive(Clone, Debug, Default)]
 pub struct Scanner {
     state: State,
+    ends_in_statement: bool,
 }
 
 /// What is open at a position between two statements.
@@ -101,13 +102,15 @@ pub struct Scanned {
     pub directives: Vec<(Range<usize>, Directive)>,
 }
 
-/// Why a script that has been scanned to its end is not complete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EarlyEnd {
+/// What is still open at the end of a script.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unfinished {
     /// The rows of a `COPY` have no `\.` after them.
-    InCopyData,
+    pub copy_data: bool,
+    /// The last statement has no semicolon.
+    pub statement: bool,
     /// A dump lacks pg_dump's last lines.
-    InDump,
+    pub dump: bool,
 }
 
 impl Scanner {
@@ -178,6 +181,7 @@ impl Scanner {
 
         if is_last {
             roles.note_statement(&tokens);
+            self.ends_in_statement = !tokens.is_empty();
             complete_length = text.len();
             self.state = state;
         }
@@ -189,14 +193,12 @@ impl Scanner {
         }
     }
 
-    /// After the last part: why the script is not complete, if that can be seen.
-    pub fn early_end(&self) -> Option<EarlyEnd> {
-        if self.state.is_restricted || self.state.open_dumps > 0 {
-            Some(EarlyEnd::InDump)
-        } else if self.state.is_in_copy_data {
-            Some(EarlyEnd::InCopyData)
-        } else {
-            None
+    /// What is open after the last part.
+    pub fn unfinished(&self) -> Unfinished {
+        Unfinished {
+            copy_data: self.state.is_in_copy_data,
+            statement: self.ends_in_statement,
+            dump: self.state.is_restricted || self.state.open_dumps > 0,
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use std::ops::Range;
 
-use replab_pg::script::{Directive, EarlyEnd, Roles, Scanner};
+use replab_pg::script::{Directive, Roles, Scanner, Unfinished};
 
 fn scan(script: &[u8], roles: &mut Roles) -> Vec<(Range<usize>, Directive)> {
     Scanner::default().scan(script, true, roles).directives
 }
 
 /// The same, with one more line for each call.
-fn scan_by_lines(script: &[u8], roles: &mut Roles) -> (Vec<(Range<usize>, Directive)>, Option<EarlyEnd>) {
+fn scan_by_lines(script: &[u8], roles: &mut Roles) -> (Vec<(Range<usize>, Directive)>, Unfinished) {
     let mut scanner = Scanner::default();
     let mut directives = Vec::new();
     let mut start = 0;
@@ -25,7 +25,7 @@ fn scan_by_lines(script: &[u8], roles: &mut Roles) -> (Vec<(Range<usize>, Direct
         start += complete.length;
     }
 
-    (directives, scanner.early_end())
+    (directives, scanner.unfinished())
 }
 
 #[test]
@@ -129,12 +129,13 @@ fn any_sequence_of_tokens_is_scanned_the_same_in_parts() {
 fn a_dump_that_is_cut_after_any_line_ends_early() {
     let dump = "-- PostgreSQL database dump\nCREATE TABLE t (\n a text\n);\nCOPY t FROM stdin;\n\
                 -- PostgreSQL database dump complete\n\\.\n\n-- PostgreSQL database dump complete\n";
-    let early_end = |text: &str| scan_by_lines(text.as_bytes(), &mut Roles::default()).1;
+    let unfinished = |text: &str| scan_by_lines(text.as_bytes(), &mut Roles::default()).1;
     for (at, _) in dump.trim_end().match_indices('\n') {
-        assert_eq!(early_end(&dump[..=at]), Some(EarlyEnd::InDump), "{}", &dump[..=at]);
+        assert!(unfinished(&dump[..=at]).dump, "{}", &dump[..=at]);
     }
-    assert_eq!(early_end(dump), None);
-    assert_eq!(early_end("COPY t FROM stdin;\n1\n"), Some(EarlyEnd::InCopyData));
+    assert_eq!(unfinished(dump), Unfinished::default());
+    assert!(unfinished("COPY t FROM stdin;\n1\n").copy_data);
+    assert!(unfinished("DELETE FROM t\n").statement);
 }
 
 #[test]

@@ -53,6 +53,7 @@ pub(super) fn open(path: &Path) -> io::Result<Content> {
         stream,
         encoding,
         is_at_start: true,
+        ends_within_line: false,
     }))
 }
 
@@ -88,6 +89,8 @@ pub(super) struct Lines {
     stream: Stream,
     encoding: Encoding,
     is_at_start: bool,
+    /// Whether the last line that was read has no line break in the file.
+    pub ends_within_line: bool,
 }
 
 impl Lines {
@@ -124,6 +127,7 @@ impl Lines {
             return Ok(false);
         }
 
+        self.ends_within_line = !text.ends_with(b"\n");
         for line_end in [b'\n', b'\r'] {
             if text[start..].last() == Some(&line_end) {
                 text.pop();

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use replab_pg::script::{Directive, EarlyEnd, Roles, Scanned, Scanner};
+use replab_pg::script::{Directive, Roles, Scanned, Scanner, Unfinished};
 
 use super::input::{self, Content, Lines};
 
@@ -19,6 +19,8 @@ const RESTRICT_SINCE: [(&str, u32); 3] = [("15", 14), ("16", 10), ("17", 6)];
 pub(super) struct Script {
     origins: Vec<Origin>,
     pub roles: Roles,
+    /// One for each file that may be incomplete.
+    pub warnings: Vec<String>,
 }
 
 /// From `script_line` on, the script continues with `file_line` of a file. Both count from 1.
@@ -30,7 +32,7 @@ struct Origin {
 }
 
 impl Script {
-    /// Reads a script to its end. The error says which file can't be read, or ends early.
+    /// Reads a script to its end. The error says which file can't be read, or is cut off.
     pub fn scan(path: &Path, lines: Lines) -> Result<Self, String> {
         Self::write(path, lines, "", &mut |_| Ok(()))
     }
@@ -48,6 +50,7 @@ impl Script {
             script: Self::default(),
             written_lines: 0,
             knows_restrict,
+            restrict_key: None,
             output,
         };
         writer.append_file(path, lines, 0)?;
@@ -65,6 +68,7 @@ impl Script {
                 file_line: 1,
             }],
             roles,
+            warnings: Vec::new(),
         }
     }
 
@@ -87,6 +91,8 @@ struct Writer<'a> {
     /// The number of complete lines that `output` has got.
     written_lines: usize,
     knows_restrict: bool,
+    /// The argument of a `\restrict` that psql has got, until its `\unrestrict`.
+    restrict_key: Option<Vec<u8>>,
     output: Output<'a>,
 }
 
@@ -130,17 +136,38 @@ impl Writer<'_> {
             text.drain(..complete.length);
         }
 
-        let why = match scanner.early_end() {
-            None => return Ok(lines_before),
-            Some(EarlyEnd::InCopyData) => {
-                "the file ends early, in the rows of a COPY. If they are complete, add a line with \\."
-            }
-            Some(EarlyEnd::InDump) => {
-                "the file ends early: pg_dump's last lines are missing. Copy it again; if you shortened it, remove its \
-                 first comment and its \\restrict too"
-            }
-        };
-        Err(format!("{}:{lines_before}: {why}", path.display()))
+        let position = format!("{}:{lines_before}", path.display());
+        self.finish_file(&position, scanner.unfinished(), lines.ends_within_line)?;
+        Ok(lines_before)
+    }
+
+    /// Closes what a file has left open, with a warning. Only a dump that breaks off within a line of a row or of a
+    /// statement is refused: people who shorten one remove whole lines.
+    fn finish_file(&mut self, position: &str, unfinished: Unfinished, ends_within_line: bool) -> Result<(), String> {
+        if unfinished.dump && ends_within_line && (unfinished.copy_data || unfinished.statement) {
+            return Err(format!(
+                "{position}: the file ends early, in the middle of a line. Copy it again; if that line is complete, \
+                 add a line break after it"
+            ));
+        }
+
+        if unfinished.dump {
+            self.script.warnings.push(format!(
+                "{position}: pg_dump's last lines are missing. Unless you shortened the file, copy it again"
+            ));
+        } else if unfinished.copy_data {
+            self.script.warnings.push(format!(
+                "{position}: the file ends in the rows of a COPY. If they are complete, add a line with \\."
+            ));
+        }
+
+        if unfinished.copy_data {
+            self.append(b"\\.\n")?;
+        }
+        if let Some(key) = self.restrict_key.take() {
+            self.append(&[b"\\unrestrict", &key[..], b"\n"].concat())?;
+        }
+        Ok(())
     }
 
     fn append_part(&mut self, part: Part<'_>, scanned: &Scanned) -> Result<(), String> {
@@ -156,7 +183,10 @@ impl Writer<'_> {
 
             let text = &part.text[range.clone()];
             match directive {
-                Directive::Restrict if self.knows_restrict => self.append(text)?,
+                Directive::Restrict if self.knows_restrict => {
+                    self.restrict_key = text.strip_prefix(b"\\restrict").map(<[u8]>::to_vec);
+                    self.append(text)?;
+                }
                 Directive::Restrict | Directive::NoTransactionTimeout => {
                     self.append(&b"\n".repeat(count_lines(text)))?;
                 }

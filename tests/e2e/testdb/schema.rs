@@ -81,6 +81,33 @@ fn dump_saved_by_powershell_is_loaded_and_errors_have_file_and_line() {
 }
 
 #[lab_test]
+fn file_that_psql_loads_gets_only_a_warning() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+
+    write(&env, "by-hand.sql", "CREATE TABLE t (a int);\nCOPY t FROM stdin;\n1\n2");
+    write(&env, "head.sql", &DUMP[..DUMP.find("-2").unwrap()]);
+    write(
+        &env,
+        "trimmed.sql",
+        "-- PostgreSQL database dump\nINSERT INTO public.t VALUES (3);",
+    );
+    write(
+        &env,
+        "all.sql",
+        "\\ir by-hand.sql\n\\ir head.sql\n\\ir trimmed.sql\nCOPY public.t FROM stdin;\n4\n",
+    );
+
+    let query = r#"sql "$REPLICA_DATABASE_URL" -c "SELECT sum(a), (SELECT count(*) FROM shop.orders) FROM t""#;
+    let (code, out, err) = output(&mut testdb(&env, "--schema all.sql", query));
+    assert_eq!((code, out.as_str()), (0, "10|1"), "{err}");
+    for position in ["by-hand.sql:4", "head.sql:9", "trimmed.sql:2", "all.sql:5"] {
+        assert!(err.contains(&format!("warning: {position}")), "{err}");
+    }
+}
+
+#[lab_test]
 fn unreadable_file_is_refused_before_a_server_starts() {
     let env = TestEnv::prepared(Backend::Process);
     write(&env, "picture.sql", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR");
@@ -91,7 +118,7 @@ fn unreadable_file_is_refused_before_a_server_starts() {
     write(&env, "directory/toc.dat", "PGDMP");
     let cut_in_rows = &DUMP[..DUMP.find("tea").unwrap()];
     write(&env, "short.sql", cut_in_rows);
-    write(&env, "rows.sql", cut_in_rows.replace("\\restrict abc123", ""));
+    write(&env, "grant.sql", &DUMP[..DUMP.find("ports;").unwrap()]);
 
     for (file, message) in [
         ("absent.sql", "can't read absent.sql"),
@@ -99,7 +126,7 @@ fn unreadable_file_is_refused_before_a_server_starts() {
         ("cut.sql", "not valid UTF-16"),
         ("cut.sql.gz", "can't read cut.sql.gz: the file ends early"),
         ("short.sql", "short.sql:10: the file ends early"),
-        ("rows.sql", "rows.sql:10: the file ends early, in the rows of a COPY"),
+        ("grant.sql", "grant.sql:12: the file ends early"),
         ("cycle.sql", "cycle.sql:2: the files include each other"),
         ("parent.sql", "parent.sql:2: can't read absent.sql"),
         ("directory", "pg_restore --file"),
