@@ -45,12 +45,15 @@ async fn repoint(op: &Operation, standby: &NodeName, upstream: &NodeName) -> Res
 }
 
 pub async fn follow_upstream(op: &Operation, standby: &NodeName, upstream: &NodeName) -> ActionResult {
-    let streams = repoint(op, standby, upstream).await?;
-    Ok(if streams {
-        OpOutput::Plain
-    } else {
-        OpOutput::NotStreaming
-    })
+    match repoint(op, standby, upstream).await {
+        Ok(true) => Ok(OpOutput::Plain),
+        Ok(false) => Ok(OpOutput::NotStreaming),
+        Err(why @ Failure::BrokenStandby(_)) => Ok(standby::checked_output(
+            OpOutput::NotStreaming,
+            &[(standby.clone(), why)],
+        )),
+        Err(why) => Err(why),
+    }
 }
 
 pub async fn make_standbys_follow(op: &Operation, standbys: &[NodeName], upstream: &NodeName) -> ActionResult {

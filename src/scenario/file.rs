@@ -176,7 +176,7 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
         let value = scalar_as_setting_text(value.get_ref()).unwrap_or_default();
         if reader.is_error_limit_reached() && !settings::is_setting_allowed(name) {
             reader.count_omitted_diagnostic();
-        } else if let Err(why) = settings::check_name(name) {
+        } else if let Err(why) = settings::check_name(name, reader.allows_shell) {
             reader.error(key.span(), why);
         } else if value.contains('\n') {
             reader.error(span.clone(), "the value of a setting has one line");

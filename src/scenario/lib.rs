@@ -24,6 +24,7 @@ mod flow;
 pub mod markdown;
 pub mod recipes;
 pub mod regular_file;
+pub mod released;
 mod schema;
 mod settings;
 mod spanned;
@@ -148,10 +149,10 @@ pub enum Consent {
     Given,
 }
 
-/// Whether a lesson needs no [`Consent`]: it has the text of a shipped one, or is its student's copy. Its name proves
-/// nothing.
+/// Whether a lesson needs no [`Consent`]: it has the text of a lesson that is shipped or was in a release, or is its
+/// student's copy. Its name proves nothing.
 fn is_trusted(text: &str) -> bool {
-    SHIPPED.iter().any(|(_, shipped)| *shipped == text) || student_copy::is_copy_of_shipped_lesson(text)
+    released::current_and_released().any(|(_, known)| known == text) || student_copy::is_copy_of_shipped_lesson(text)
 }
 
 /// Reads a lesson from its text, without [`Consent`]; `name` is for messages and becomes the script's name. The error
@@ -309,6 +310,10 @@ fn read(path: &Path, what: &str) -> Result<String, LoadError> {
             omitted_count: 0,
         })
     };
+
+    if let Some(why) = regular_file::describe_other_format(&bytes) {
+        return Err(invalid("", 0..0, why.to_owned()));
+    }
 
     if bytes.len() as u64 > SIZE_MAX {
         return Err(invalid(

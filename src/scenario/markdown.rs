@@ -1,6 +1,6 @@
 //! The Markdown of lessons, as both the screen and the pages read it: CommonMark with tables.
 
-use pulldown_cmark::{Event, LinkType, Options, Parser, Tag};
+use pulldown_cmark::{CodeBlockKind, Event, LinkType, Options, Parser, Tag};
 use replab_model::basics::text::is_terminal_control_char;
 
 use crate::table::TomlTable;
@@ -74,12 +74,32 @@ pub(super) fn remove_common_indentation(text: &str) -> String {
         .collect()
 }
 
-/// Warns of the images and links that learners won't get.
+/// Whether a text is indented like a code block, and loses characters when it is read as prose, as `2*3*4` does.
+fn is_code_without_fences(text: &str) -> bool {
+    if !matches!(
+        events(text).next(),
+        Some(Event::Start(Tag::CodeBlock(CodeBlockKind::Indented)))
+    ) {
+        return false;
+    }
+
+    let prose = remove_common_indentation(text);
+    events(&prose).into_offset_iter().any(|(event, range)| {
+        event == Event::Start(Tag::Emphasis) && prose[..range.start].ends_with(|c: char| !c.is_whitespace())
+    })
+}
+
+/// Warns of the images, links and characters that learners won't get.
 pub(super) fn check_steps(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) {
     let texts = steps
         .iter()
         .flat_map(|step| FIELDS.into_iter().flat_map(move |field| step.texts(field)));
-    for text in texts.filter(|text| text.text.contains([']', '<'])) {
+    for text in texts.filter(|text| text.text.contains([']', '<', '*'])) {
+        if is_code_without_fences(&text.text) {
+            let message = "indented text is no code block, so its stars become emphasis: put it between lines of ```";
+            reader.warning(text.span.clone(), message);
+        }
+
         for event in events(&text.text) {
             let Event::Start(tag) = event else { continue };
             let (address, message) = if let Tag::Image { dest_url, .. } = &tag {

@@ -93,12 +93,20 @@ pub fn is_setting_allowed(name: &str) -> bool {
 }
 
 /// Refuses settings that PostgreSQL doesn't have or a lesson may not change. A name with a dot belongs to an extension.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str, allows_shell: bool) -> Result<(), String> {
     if is_setting_allowed(name) {
         return Ok(());
     }
 
     let lower = name.to_ascii_lowercase();
+    if lower == "promote_trigger_file" {
+        if allows_shell {
+            return Ok(());
+        }
+        return Err(format!(
+            "the server deletes the file that `{name}` names; if you trust the lesson, pass --allow-shell"
+        ));
+    }
     if FORBIDDEN_SETTINGS.contains(&lower.as_str()) {
         return Err(format!(
             "`{name}` can't be set by a lesson: it runs programs, loads code or moves the server"

@@ -382,7 +382,7 @@ impl StepParser<'_, '_> {
 
     fn check_setting(&mut self, span: &Span, (name, value, when): (&str, &str, SettingContext)) {
         let may_be_wrong = self.table.has("refused") || self.table.has("may_fail");
-        if let Err(why) = settings::check_name(name) {
+        if let Err(why) = settings::check_name(name, self.reader.allows_shell) {
             self.reader.error(self.reader.span_of_word_within(span, name), why);
         } else if !may_be_wrong && let Err((severity, why)) = settings::check_value(name, value, when) {
             self.reader

@@ -8,7 +8,7 @@ use toml::{Table, Value};
 use crate::fields::LESSON;
 use crate::table::scalar_as_setting_text;
 use crate::tree::FileReader;
-use crate::{Consent, Diagnostics, Edition, LoadError, SHIPPED, find_lesson_name_and_text, parse_with};
+use crate::{Consent, Diagnostics, Edition, LoadError, find_lesson_name_and_text, parse_with, released};
 
 pub(super) mod answers;
 mod hints;
@@ -70,8 +70,8 @@ impl StudentCopy {
     }
 }
 
-/// Whether a text is the copy of a lesson that is shipped, or was in a release. Only its hints may differ: nothing runs
-/// them.
+/// Whether a text is the copy of a lesson that is shipped, or was in a release. Only its hints and points may differ:
+/// nothing runs them.
 pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
     if !text.contains(FIELD) {
         return false;
@@ -79,16 +79,15 @@ pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
 
     let mut copy = read_values(text);
     copy.retain(|field, _| field != FIELD && field != SQL_FIELD);
-    let digest = digest_of(&copy);
-    let released_digests = include_str!("assets/released-lessons.txt");
-    if released_digests.lines().any(|line| line.starts_with(&digest)) {
-        return true;
-    }
-
     let copy = without_hints(copy);
-    let title = copy.get("title").and_then(Value::as_str).unwrap_or_default();
-    let mut candidates = SHIPPED.iter().filter(|(_, shipped)| shipped.contains(title));
-    candidates.any(|(_, shipped)| without_hints(without_solutions(read_values(shipped))) == copy)
+    let digest = digest_of(&copy);
+    let Some(title) = copy.get("title").and_then(Value::as_str) else {
+        return false;
+    };
+
+    let quoted_title = format!("\"{title}\"");
+    let mut candidates = released::current_and_released().filter(|(_, known)| known.contains(&quoted_title));
+    candidates.any(|(_, known)| digest_of(&without_hints(without_solutions(read_values(known)))) == digest)
 }
 
 /// The values of a lesson, under their standard names; empty if it isn't TOML.

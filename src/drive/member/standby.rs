@@ -189,6 +189,7 @@ pub fn checked_output(output: OpOutput, failures: &[(NodeName, Failure)]) -> OpO
     OpOutput::Incomplete {
         output: Box::new(output),
         broken,
+        continues_lesson: true,
     }
 }
 

@@ -9,6 +9,7 @@ use crate::failover::{poll_standbys, promotion};
 use crate::lab::journal::{Actor, Tone};
 use crate::lab::messages::{Effect, OpOutcome, OpOutput};
 use crate::lab::{initial_state, wording};
+use crate::lessons::script::Script;
 use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// Handles the end of an operation.
@@ -19,12 +20,19 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
 
     // Why the command fails, although its change was made.
     let mut incomplete = None;
+    let mut is_tolerated = false;
     let outcome = match outcome {
         OpOutcome {
-            result: Ok(OpOutput::Incomplete { output, broken }),
+            result:
+                Ok(OpOutput::Incomplete {
+                    output,
+                    broken,
+                    continues_lesson,
+                }),
             steps,
         } => {
             incomplete = Some(describe_broken_standbys(model.view(), &op, &broken));
+            is_tolerated = continues_lesson && lesson_tolerates_broken_standbys(model.view(), &op);
             OpOutcome {
                 result: Ok(*output),
                 steps,
@@ -65,8 +73,12 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
         outcome => outcome,
     };
 
-    let failure = outcome.result.as_ref().err().or(incomplete.as_ref());
-    model.shared.record_result(id, failure.cloned());
+    let failure = match &outcome.result {
+        Err(why) => Some(why.clone()),
+        Ok(_) if is_tolerated => None,
+        Ok(_) => incomplete.clone(),
+    };
+    model.shared.record_result(id, failure);
     record_sql_result(model, id, &outcome);
     record_for_lesson(model, &op, &outcome);
 
@@ -107,11 +119,22 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
             model.log_command(command, Actor::Lab, tone, sentence, outcome.steps.clone());
             model.shared.journal.link_result(op.entry);
             if let Some(why) = incomplete {
-                model.log(Actor::Lab, Tone::Bad, format!("{command}: {why}"));
+                let tone = if is_tolerated { Tone::Warn } else { Tone::Bad };
+                model.log(Actor::Lab, tone, format!("{command}: {why}"));
             }
             effects
         }
     }
+}
+
+/// A lesson may leave a standby broken on purpose, to prepare a task. The command still fails for `replab do`, and for
+/// a step that expects it to.
+fn lesson_tolerates_broken_standbys(model: Model, op: &Op) -> bool {
+    let Some(step) = model.shared.lesson().and_then(Script::current_step) else {
+        return false;
+    };
+    let is_from_step = op.origin == CommandOrigin::Script || (op.origin == CommandOrigin::User && step.by_learner);
+    is_from_step && step.refused.is_none()
 }
 
 fn record_sql_result(model: &mut ModelMut, id: OpId, outcome: &OpOutcome) {

@@ -188,6 +188,9 @@ pub enum OpOutput {
         output: Box<Self>,
         /// Those standbys, and what is wrong with each.
         broken: Vec<(NodeName, String)>,
+        /// Whether a lesson takes it for a success. It is false only in recordings of 7f14deec.
+        #[serde(default)]
+        continues_lesson: bool,
     },
     /// A node is a standby again.
     Rejoined(Rejoined),
