@@ -7,6 +7,7 @@ use color_eyre::eyre::{Result, WrapErr, bail};
 use replab_model::escape_control_chars;
 use replab_runtime::{ShellInput, ShellOutput};
 use replab_ui::notes::Notes;
+use rustix::process::{Pid, test_kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines, Take};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -30,6 +31,8 @@ pub struct LabConnection {
     pub lab: String,
     description: String,
     started: jiff::Timestamp,
+    /// The lab's replab; None if the system doesn't name it.
+    process: Option<Pid>,
     lines: Lines<BufReader<Take<OwnedReadHalf>>>,
     /// Held open: dropping it would shut down the sending half of the connection.
     out: Option<OwnedWriteHalf>,
@@ -57,10 +60,39 @@ impl LabConnection {
         Self::connect(&lab, &path, body).await
     }
 
+    /// Connects to the notes of the lab that continues this one, which ended at `ended`. That is the next lab of the
+    /// same replab, or after its exit the only lab that has started since. Others in this account may be students' labs.
+    pub async fn open_next_notes(&self, ended: jiff::Timestamp) -> Result<Self> {
+        let is_replab_running = self.process.is_some_and(|pid| test_kill_process(pid).is_ok());
+        let mut candidates = Vec::new();
+        for (lab, path) in socket::list_reachable_labs(&paths::sockets_dir()?) {
+            let Ok(next) = Self::connect(&lab, &path, RequestBody::Notes).await else {
+                continue;
+            };
+
+            let is_next = if is_replab_running {
+                next.process == self.process
+            } else {
+                next.started >= ended
+            };
+            if is_next {
+                let description = escape_control_chars(&next.description);
+                candidates.push((lab, next, description));
+            }
+        }
+
+        if candidates.is_empty() {
+            bail!("lab {} has ended", escape_control_chars(&self.lab));
+        }
+        let (_, next) = choose_lab(None, true, candidates)?;
+        Ok(next)
+    }
+
     async fn connect(lab: &str, path: &Path, body: RequestBody) -> Result<Self> {
         let stream = UnixStream::connect(path)
             .await
             .wrap_err_with(|| format!("can't reach lab {lab}"))?;
+        let process = stream.peer_cred().ok().and_then(|peer| Pid::from_raw(peer.pid()?));
         let (input, mut out) = stream.into_split();
         let request = SocketRequest {
             replab_socket: VERSION,
@@ -85,6 +117,7 @@ impl LabConnection {
             lab: greeting.lab,
             description: greeting.description,
             started,
+            process,
             lines,
             out: Some(out),
         })
@@ -202,8 +235,7 @@ fn choose_lab<T>(
         lessons[0]
     } else {
         return Err(UsageError(format!(
-            "several labs are running: {all}; choose one: --lab {}",
-            running[0].0
+            "several labs are running: {all}; choose one: --lab ID. The key ? on a lab's screen shows its ID"
         )));
     };
 
@@ -272,7 +304,8 @@ mod tests {
         let two = ["a a sandbox of 4 nodes", "b lesson 08"];
         assert_eq!(
             why(None, &two),
-            "several labs are running: a (a sandbox of 4 nodes), b (lesson 08); choose one: --lab a"
+            "several labs are running: a (a sandbox of 4 nodes), b (lesson 08); choose one: --lab ID. The key ? on a \
+             lab's screen shows its ID"
         );
         assert_eq!(found(None, true, &two).unwrap(), "b", "only one has notes");
         assert!(found(None, true, &["a lesson 07", "b lesson 08"]).is_err());

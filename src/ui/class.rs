@@ -189,11 +189,14 @@ impl ClassStatus {
         }
     }
 
-    fn stuck_pairs(&self) -> impl Iterator<Item = &PairProgress> {
-        self.pairs.iter().filter(|pair| pair.is_stuck && !pair.is_away)
+    /// Each with its number.
+    fn stuck_pairs(&self) -> impl Iterator<Item = (usize, &PairProgress)> {
+        (1..)
+            .zip(&self.pairs)
+            .filter(|(_, pair)| pair.is_stuck && !pair.is_away)
     }
 
-    /// The teacher's list: who is stuck, as numbers alone, then each pair.
+    /// The teacher's list: how many viewers and which pairs are stuck, then each pair.
     pub fn teacher_overview_lines(&self) -> Vec<String> {
         let stuck = |count: usize, who: &str, text: usize| {
             let position = if text == 0 {
@@ -208,15 +211,22 @@ impl ClassStatus {
             )
         };
 
-        let mut positions: BTreeMap<(&str, usize), usize> = BTreeMap::new();
-        for pair in self.stuck_pairs() {
-            *positions.entry((&pair.lesson, pair.text)).or_default() += 1;
+        let mut positions: BTreeMap<(&str, usize), Vec<String>> = BTreeMap::new();
+        for (number, pair) in self.stuck_pairs() {
+            positions
+                .entry((&pair.lesson, pair.text))
+                .or_default()
+                .push(format!("pair {number}"));
         }
 
         let viewers = self.stuck.iter().map(|(text, count)| stuck(*count, "viewer", *text));
-        let pairs = positions
-            .iter()
-            .map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
+        let pairs = positions.iter().map(|((lesson, text), names)| {
+            format!(
+                "{} of {lesson}: {}",
+                stuck(names.len(), "pair", *text),
+                names.join(", ")
+            )
+        });
         viewers
             .chain(pairs)
             .chain(self.pair_lines())

@@ -53,6 +53,14 @@ enum NotesEnd {
     LabEnded,
 }
 
+/// `previous` is the lab that the notes have followed, and the time at which it ended.
+async fn connect_to_next_lab(previous: Option<&(LabConnection, jiff::Timestamp)>) -> Result<LabConnection> {
+    match previous {
+        Some((lab, ended)) => lab.open_next_notes(*ended).await,
+        None => LabConnection::open(None, RequestBody::Notes).await,
+    }
+}
+
 /// Shows the notes until the user quits, or until the lab that the user named ends. Without such a name it waits for
 /// the next lab.
 async fn show_notes_until_quit_or_end(
@@ -67,6 +75,7 @@ async fn show_notes_until_quit_or_end(
     };
     let mut screen = Screen::enter(common)?;
     let mut notes = None::<Notes>;
+    let mut previous = None;
     let mut connect_error = String::new();
     let mut clock = interval(Duration::from_secs(1));
     let mut polls = interval(POLL_INTERVAL);
@@ -86,11 +95,11 @@ async fn show_notes_until_quit_or_end(
                 Some(latest) => notes = latest,
                 None if lab.is_some() => return Ok(NotesEnd::LabEnded),
                 None => {
-                    connection = None;
+                    previous = connection.take().map(|ended| (ended, jiff::Timestamp::now()));
                     notes = None;
                 }
             },
-            _ = polls.tick(), if !is_connected => match LabConnection::open(None, RequestBody::Notes).await {
+            _ = polls.tick(), if !is_connected => match connect_to_next_lab(previous.as_ref()).await {
                 Ok(next) => connection = Some(next),
                 Err(error) => connect_error = error.to_string(),
             },

@@ -147,7 +147,11 @@ impl Window for HelpWindow {
 
         let size = (104, buf.area.height.saturating_sub(2));
         let foot = format!("Tab {other}   type to search   ↑↓ scroll   Esc closes");
-        let inner = draw_window_frame(buf, size, title, &foot, theme);
+        let title = match model.shared.lab.as_str() {
+            "" => title.to_owned(),
+            id => format!("{title} (lab {id})"),
+        };
+        let inner = draw_window_frame(buf, size, &title, &foot, theme);
         filter.draw(buf, inner, "search: ", theme);
 
         let query = filter.text.to_lowercase();
