@@ -482,7 +482,7 @@ impl Launch<'_> {
         // Test runs are frequent, and would displace the recordings of lessons.
         let is_recorded = common.record.is_some() || !spec.topology.test_database;
         let recorder = if is_recorded {
-            Recorder::for_lab(common, &lab_config, seed)
+            Recorder::for_lab(common, spec.recording.as_ref(), &lab_config, seed)
         } else {
             Ok(None)
         };

@@ -9,6 +9,7 @@ use replab_model::nodes::topology::Topology;
 use replab_scenario::{Edition, LoadError, Scenario};
 
 use crate::app::cmd::{chaos, exam, testdb};
+use crate::app::recorder::RecordingTarget;
 use crate::app::setup::{RuntimeInfo, RuntimeNeeds};
 use crate::cli::GlobalOptions;
 
@@ -20,6 +21,8 @@ pub(super) struct LabSpec {
     pub script: Option<Script>,
     pub writer: WriterPlan,
     pub purpose: Purpose,
+    /// Where the lab is recorded, if the options don't decide that.
+    pub recording: Option<RecordingTarget>,
 }
 
 pub(super) enum Purpose {
@@ -48,6 +51,7 @@ impl LabSpec {
             script: None,
             writer: WriterPlan::default(),
             purpose: Purpose::Learning,
+            recording: None,
         }
     }
 

@@ -26,10 +26,12 @@ const RETAINED_BYTES: u64 = 500 << 20;
 
 const MAX_HEADER_BYTES: u64 = 64 << 10;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum RecordingTarget {
     /// Into this file, without a size limit.
     File(PathBuf),
+    /// The same for an empty file that is open for reading and writing.
+    Open(PathBuf, File),
     /// Into this directory of recent recordings.
     Recent(PathBuf),
 }
@@ -57,9 +59,14 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Starts a lab's recording, in the `--record` file or among the recent recordings. Only a failure with `--record`
-    /// is an error.
-    pub fn for_lab(common: &GlobalOptions, lab_config: &LabConfig, seed: Option<u64>) -> Result<Option<Self>> {
+    /// Starts a lab's recording: in `target`, else in the `--record` file, else among the recent recordings. A failure
+    /// of the last is no error.
+    pub fn for_lab(
+        common: &GlobalOptions,
+        target: Option<&RecordingTarget>,
+        lab_config: &LabConfig,
+        seed: Option<u64>,
+    ) -> Result<Option<Self>> {
         let header = Header {
             replab_recording: FORMAT,
             replab: env!("CARGO_PKG_VERSION").to_owned(),
@@ -71,6 +78,9 @@ impl Recorder {
             seed,
         };
 
+        if let Some(target) = target {
+            return Self::start(target, header).map(Some).wrap_err("can't record the lab");
+        }
         if let Some(path) = &common.record {
             let started = Self::start(&RecordingTarget::File(path.clone()), header);
             return started
@@ -92,28 +102,16 @@ impl Recorder {
     pub fn start(target: &RecordingTarget, mut header: Header) -> io::Result<Self> {
         let home = home_directory();
         header.source = home.hide(&header.source).into_owned();
-        let (path, limit) = match target {
-            RecordingTarget::File(path) => (path.clone(), u64::MAX),
+        let (mut file, path, limit) = match target {
+            RecordingTarget::File(path) => (create_locked(path)?, path.clone(), u64::MAX),
+            RecordingTarget::Open(path, file) => (file.try_clone()?, path.clone(), u64::MAX),
             RecordingTarget::Recent(dir) => {
                 fs::create_dir_all(dir)?;
                 prune_old_recordings(dir)?;
-                (dir.join(format!("{}.{EXTENSION}", header.lab)), MAX_FILE_BYTES)
+                let path = dir.join(format!("{}.{EXTENSION}", header.lab));
+                (create_locked(&path)?, path, MAX_FILE_BYTES)
             }
         };
-
-        // Only the owner may read it: the user's own SQL may be in it.
-        let mut file = File::options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&path)?;
-
-        // The lock keeps other labs from pruning this file. Some file systems don't support locks.
-        if let Err(error) = file.try_lock() {
-            tracing::debug!(%error, "the recording is not locked");
-        }
 
         let bytes = encode_header(&header);
         file.write_all(&bytes)?;
@@ -210,6 +208,28 @@ impl Recorder {
     }
 }
 
+/// Creates or empties a file, unless another lab is recording into it.
+fn create_locked(path: &Path) -> io::Result<File> {
+    if is_in_use(path) {
+        return Err(io::Error::other("a running lab is writing it; choose another name"));
+    }
+
+    // Only the owner may read it: the user's own SQL may be in it.
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)?;
+
+    // The lock keeps other labs from pruning or overwriting this file. Some file systems don't support locks.
+    if let Err(error) = file.try_lock() {
+        tracing::debug!(%error, "the recording is not locked");
+    }
+    Ok(file)
+}
+
 /// The user's home directory, as `HOME` names it and with its symbolic links resolved.
 fn home_directory() -> Home {
     let named = std::env::home_dir();
@@ -264,8 +284,8 @@ fn prune_old_recordings(dir: &Path) -> io::Result<()> {
 }
 
 /// A running lab holds a lock on its recording.
-fn is_in_use(path: &Path) -> bool {
-    File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
+pub fn is_in_use(path: &Path) -> bool {
+    regular_file::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Collects graded files into the results of a class: one row for each student, whose attempts are compared.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use replab_model::basics::text::{clip_chars, joined};
+use replab_model::basics::text::{clip_chars, count_with_noun, joined};
 use replab_report::learner::QuestionReport;
 use serde::Serialize;
 use unicode_normalization::UnicodeNormalization as _;
@@ -11,7 +11,7 @@ use unicode_normalization::UnicodeNormalization as _;
 use crate::submitter::{Submitter, is_placeholder_name};
 use crate::{
     Flag, FlagKind, GradedHandIn, Grades, LessonResults, QuestionResults, ReplayedHandIn, SkippedFile, Student,
-    TeacherLesson,
+    TeacherLesson, students,
 };
 
 /// A flag names at most so many other files.
@@ -42,14 +42,14 @@ impl AttemptRule {
 }
 
 /// One file's result, before it is compared with the others.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct GradedFile {
     /// The name that was typed.
-    student: String,
-    submitter: Option<Submitter>,
+    pub(super) student: String,
+    pub(super) submitter: Option<Submitter>,
     started: Option<jiff::Timestamp>,
     identity: Vec<u8>,
-    result: GradedHandIn,
+    pub(super) result: GradedHandIn,
 }
 
 impl GradedFile {
@@ -94,6 +94,7 @@ impl GradedFile {
             file,
             lesson: lesson.map(|lesson| lesson.name.clone()),
             started: played.started.map(|at| at.to_string()).unwrap_or_default(),
+            replab: played.version.clone(),
             counts: false,
             flags,
             learner,
@@ -108,56 +109,34 @@ impl GradedFile {
         }
     }
 
-    /// Equal for the files of one student. The students are sorted by it.
-    fn student_key(&self) -> [String; 3] {
-        let typed = comparable_name(&self.student);
-        let is_flagged = |kind| self.result.flags.iter().any(|flag| flag.kind == kind);
-        match &self.submitter {
-            Some(submitter) if submitter.is_certain => {
-                [comparable_name(&submitter.name), submitter.id.clone(), String::new()]
-            }
-            Some(submitter) => [comparable_name(&submitter.name), submitter.id.clone(), typed],
-            None if is_flagged(FlagKind::NoName) => [typed, String::new(), self.result.file.clone()],
-            None if is_flagged(FlagKind::SameName) => [typed, String::new(), self.folder().to_owned()],
-            None => [typed, String::new(), String::new()],
-        }
+    /// Flags a hand-in of a built-in lesson that the teacher didn't name.
+    pub fn flag_as_unassigned(&mut self, lesson: &TeacherLesson) {
+        let why = format!(
+            "{} adds {} to everybody's maximum. If you assigned it, name it with --lesson; otherwise remove this file",
+            lesson.name,
+            count_with_noun(lesson.max_points().into(), "point")
+        );
+        self.add_flag(FlagKind::UnassignedLesson, why);
     }
 
-    fn folder(&self) -> &str {
-        self.result.file.rsplit_once('/').map_or("", |(folder, _)| folder)
-    }
-}
-
-/// A name in lower case and decomposed, so that Émile sorts with E.
-fn comparable_name(name: &str) -> String {
-    name.to_lowercase().nfd().collect()
-}
-
-/// Flags the files of a name that has hand-ins for one lesson in two folders. They may be from two people, since many
-/// platforms give each student a folder.
-fn flag_same_names(files: &mut [GradedFile]) {
-    let has_only_typed_name = |file: &GradedFile| file.submitter.is_none() && !is_placeholder_name(&file.student);
-    let mut first_folders = BTreeMap::new();
-    let mut ambiguous = BTreeSet::new();
-    for file in files.iter().filter(|file| has_only_typed_name(file)) {
-        let name = comparable_name(&file.student);
-        let first_folder = *first_folders
-            .entry((name.clone(), &file.result.lesson))
-            .or_insert(file.folder());
-        if first_folder != file.folder() {
-            ambiguous.insert(name);
-        }
+    pub(super) fn add_flag(&mut self, kind: FlagKind, why: impl Into<String>) {
+        self.result.flags.push(Flag { kind, why: why.into() });
     }
 
-    for file in files {
-        if has_only_typed_name(file) && ambiguous.contains(&comparable_name(&file.student)) {
-            let why =
-                "another folder has this name too. If it is one student, put the files into one folder".to_owned();
-            file.result.flags.push(Flag {
-                kind: FlagKind::SameName,
-                why,
-            });
-        }
+    pub(super) fn has_flag(&self, kind: FlagKind) -> bool {
+        self.result.flags.iter().any(|flag| flag.kind == kind)
+    }
+
+    /// Stands for a file that a platform's student has uploaded in place of a hand-in.
+    pub(super) fn without_hand_in(file: &SkippedFile, student: String, submitter: Submitter) -> Self {
+        let mut stand_in = Self {
+            student,
+            submitter: Some(submitter),
+            ..Self::default()
+        };
+        stand_in.result.file.clone_from(&file.file);
+        stand_in.add_flag(FlagKind::NoHandIn, &file.why);
+        stand_in
     }
 }
 
@@ -171,23 +150,11 @@ impl Grades {
     ) -> Self {
         files.sort_by(|a, b| (a.started, &a.result.file).cmp(&(b.started, &b.result.file)));
         flag_identical_recordings(&mut files);
-        flag_same_names(&mut files);
-
-        let mut by_key = BTreeMap::new();
-        for file in files {
-            let key = file.student_key();
-            let (platform_name, platform_id) = file.submitter.map(|submitter| (submitter.name, submitter.id)).unzip();
-            let student = Student {
-                name: file.student,
-                platform_name,
-                platform_id,
-                points: 0,
-                hand_ins: Vec::new(),
-            };
-            by_key.entry(key).or_insert(student).hand_ins.push(file.result);
+        for lesson in lessons {
+            flag_other_editions(&mut files, lesson);
         }
 
-        let mut students: Vec<Student> = by_key.into_values().collect();
+        let mut students = students::collect(files, &skipped);
         for student in &mut students {
             for lesson in lessons {
                 student.points += choose_attempt(student, &lesson.name, attempt);
@@ -212,12 +179,23 @@ impl Grades {
             skipped,
         }
     }
+}
 
-    /// Whether a lesson has hand-ins among these files.
-    pub fn is_played(lesson: &TeacherLesson, files: &[GradedFile]) -> bool {
-        files
-            .iter()
-            .any(|file| file.result.lesson.as_ref() == Some(&lesson.name))
+/// Flags the hand-ins of a built-in lesson whose edition has another maximum than the lesson's column.
+fn flag_other_editions(files: &mut [GradedFile], column: &TeacherLesson) {
+    let maximum = column.max_points();
+    for file in files {
+        if column.is_built_in()
+            && file.result.lesson.as_ref() == Some(&column.name)
+            && let Some(learner) = &file.result.learner
+            && learner.max_points != maximum
+        {
+            let why = format!(
+                "in this student's release, the lesson's maximum is {}, not {maximum}",
+                learner.max_points
+            );
+            file.add_flag(FlagKind::OtherEdition, why);
+        }
     }
 }
 

@@ -4,11 +4,13 @@
 //! results count for the questions and tasks that the teacher's lesson still has, with the teacher's right answers and
 //! points.
 
+use std::cmp::Reverse;
+
 use replab_model::Stamp;
 use replab_model::basics::text::clip_chars;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_report::learner::LearnerReport;
-use replab_scenario::{Consent, Edition, LoadError, Scenario, StudentCopy};
+use replab_scenario::{Consent, Edition, LoadError, SHIPPED, Scenario, StudentCopy};
 
 use crate::ReplayedHandIn;
 use crate::pairing::{pair_goals, pair_questions, shared_steps, translate_choice};
@@ -34,8 +36,23 @@ impl TeacherLesson {
         })
     }
 
+    /// A built-in lesson of this release or an earlier one; None if the text isn't valid.
+    pub fn built_in(name: &str, text: &str) -> Option<Self> {
+        Some(Self {
+            name: name.to_owned(),
+            scenario: replab_scenario::parse(name, text).ok()?,
+            fingerprint: StudentCopy::of_text(name, text, None).ok()?.fingerprint,
+        })
+    }
+
+    /// Whether it comes with replab, and not from a teacher's file.
+    pub fn is_built_in(&self) -> bool {
+        SHIPPED.iter().any(|(name, _)| *name == self.scenario.script.name)
+    }
+
     /// The lesson that a hand-in belongs to: one with the same steps, else with its fingerprint, else with its title.
-    pub fn find<'a>(lessons: &'a [Self], played: &ReplayedHandIn) -> Option<&'a Self> {
+    /// Of several that fit equally well, it is the first that has the played points.
+    pub fn find<'a>(lessons: impl Iterator<Item = &'a Self>, played: &ReplayedHandIn) -> Option<&'a Self> {
         let likeness = |lesson: &Self| {
             let has_fingerprint = lesson.fingerprint == played.hand_in.fingerprint;
             [
@@ -44,14 +61,15 @@ impl TeacherLesson {
                 lesson.scenario.script.title == played.script.title,
             ]
         };
-        let rated = lessons.iter().rev().map(|lesson| (likeness(lesson), lesson));
-        rated
+        let has_points = |lesson: &Self| points_of(lesson.script_for(played)).eq(points_of(&played.script));
+        lessons
+            .map(|lesson| (likeness(lesson), lesson))
             .filter(|(likeness, _)| likeness.contains(&true))
-            .max_by_key(|(likeness, _)| *likeness)
+            .min_by_key(|(likeness, lesson)| Reverse((*likeness, has_points(lesson))))
             .map(|(_, best)| best)
     }
 
-    pub(super) fn max_points(&self) -> u32 {
+    pub fn max_points(&self) -> u32 {
         LearnerReport::from_script(&self.scenario.script, Stamp(0)).max_points
     }
 
@@ -138,6 +156,14 @@ impl TeacherLesson {
             .map(|what| format!("it differs from {} in {what}; {effect}", self.name));
         (report, change)
     }
+}
+
+fn points_of(script: &Script) -> impl Iterator<Item = Option<u32>> {
+    let graded = script
+        .steps
+        .iter()
+        .filter(|step| matches!(step.kind, StepKind::Ask(_) | StepKind::Task(_)));
+    graded.map(|step| step.points)
 }
 
 /// Whether the student played our step. A student's copy may lack the last hints, and the texts of older hand-ins have

@@ -9,12 +9,13 @@ mod lesson;
 mod pairing;
 pub mod render;
 mod replay;
+mod students;
 mod submitter;
 
 pub use class::{AttemptRule, GradedFile};
 pub use lesson::TeacherLesson;
 use replab_report::learner::LearnerReport;
-pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, replay_hand_in};
+pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, normalize_name, replay_hand_in};
 use serde::Serialize;
 pub use submitter::is_placeholder_name;
 
@@ -57,16 +58,25 @@ pub struct QuestionResults {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Student {
-    /// What they typed after `--name`, in their first hand-in.
+    /// What they typed after `--name`, in their first hand-in. Without a hand-in it is the platform's name.
     pub name: String,
     /// Their name on the course platform, from the name of a folder or file; None if there is none.
     pub platform_name: Option<String>,
-    /// Their number there.
+    /// Their number there. Moodle has one for each assignment, and this is the first.
     pub platform_id: Option<String>,
     /// The sum over the hand-ins that count.
     pub points: u32,
     /// Oldest first.
     pub hand_ins: Vec<GradedHandIn>,
+    /// What they uploaded in assignments for which they have no hand-in.
+    pub ungraded: Vec<UngradedUpload>,
+}
+
+/// A file that a student has uploaded in place of a hand-in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct UngradedUpload {
+    pub file: String,
+    pub flags: Vec<Flag>,
 }
 
 impl Student {
@@ -99,13 +109,15 @@ impl Student {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct GradedHandIn {
     pub file: String,
     /// [`LessonResults::lesson`]; None if the lesson is unknown.
     pub lesson: Option<String>,
     /// When its lab started, by the student's clock, in RFC 3339.
     pub started: String,
+    /// The version of replab that wrote it.
+    pub replab: String,
     /// Whether it is the student's attempt that counts for the lesson.
     pub counts: bool,
     pub flags: Vec<Flag>,
@@ -130,6 +142,10 @@ pub enum FlagKind {
     SeveralAttempts,
     NoName,
     SameName,
+    SeveralNames,
+    NoHandIn,
+    UnassignedLesson,
+    OtherEdition,
 }
 
 impl FlagKind {
@@ -142,6 +158,10 @@ impl FlagKind {
             Self::SeveralAttempts => "several attempts",
             Self::NoName => "no name",
             Self::SameName => "same name",
+            Self::SeveralNames => "several names",
+            Self::NoHandIn => "no hand-in",
+            Self::UnassignedLesson => "unassigned lesson",
+            Self::OtherEdition => "other edition",
         }
     }
 }

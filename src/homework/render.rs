@@ -69,11 +69,23 @@ fn result_cell(result: Option<&GradedHandIn>) -> String {
     }
 }
 
-fn flags(student: &Student) -> impl Iterator<Item = (&GradedHandIn, &Flag)> {
-    student
+/// The path and the flags of each of a student's files.
+fn files(student: &Student) -> impl Iterator<Item = (&str, &Vec<Flag>)> {
+    let hand_ins = student
         .hand_ins
         .iter()
-        .flat_map(|hand_in| hand_in.flags.iter().map(move |flag| (hand_in, flag)))
+        .map(|hand_in| (hand_in.file.as_str(), &hand_in.flags));
+    hand_ins.chain(
+        student
+            .ungraded
+            .iter()
+            .map(|upload| (upload.file.as_str(), &upload.flags)),
+    )
+}
+
+/// Each of a student's flags, with the path of its file.
+fn flags(student: &Student) -> impl Iterator<Item = (&str, &Flag)> {
+    files(student).flat_map(|(file, flags)| flags.iter().map(move |flag| (file, flag)))
 }
 
 fn questions(grades: &Grades) -> impl Iterator<Item = (&LessonResults, &QuestionResults)> {
@@ -155,11 +167,11 @@ fn mostly_wrong_question_lines(grades: &Grades) -> Vec<String> {
 fn flag_lines(grades: &Grades) -> Vec<String> {
     let mut lines = Vec::new();
     for student in &grades.students {
-        for (hand_in, flag) in flags(student) {
+        for (file, flag) in flags(student) {
             lines.push(format!(
                 "{}, {}: {}: {}",
                 student.label(),
-                hand_in.file,
+                file,
                 flag.kind.label(),
                 flag.why
             ));
@@ -228,7 +240,7 @@ fn csv_row(grades: &Grades, student: &Student) -> Vec<String> {
     }
 
     let flagged = joined(flags(student).map(|(_, flag)| flag.kind.label()), " | ");
-    let files = joined(student.hand_ins.iter().map(|hand_in| &hand_in.file), " | ");
+    let files = joined(files(student).map(|(file, _)| file), " | ");
     cells.extend([
         student.points.to_string(),
         csv_text(&flagged),
@@ -296,13 +308,8 @@ pub fn render_html(grades: &Grades) -> String {
     let mut flagged = Vec::new();
     for student in &grades.students {
         let label = student.label();
-        for (hand_in, flag) in flags(student) {
-            let cells = [
-                label.as_str(),
-                hand_in.file.as_str(),
-                flag.kind.label(),
-                flag.why.as_str(),
-            ];
+        for (file, flag) in flags(student) {
+            let cells = [label.as_str(), file, flag.kind.label(), flag.why.as_str()];
             flagged.push(ReportRow::new(Tone::Warn, cells));
         }
     }

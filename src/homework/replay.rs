@@ -5,8 +5,8 @@ use replab_model::lab::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::lessons::script::{HandIn, Script};
 use replab_model::nodes::topology::Topology;
 use replab_model::{Lab, Stamp, escape_control_chars, update};
-use replab_recording::RecordingError;
 use replab_recording::bounded::{self, ReadError};
+use replab_recording::{Header, RecordingError};
 use sha2::{Digest as _, Sha256};
 
 /// No more of a file is read: some five hours of a lesson.
@@ -26,6 +26,8 @@ pub struct ReplayedHandIn {
     pub hand_in: HandIn,
     /// When its lab started, by the student's clock.
     pub started: Option<jiff::Timestamp>,
+    /// The version of replab that wrote it.
+    pub version: String,
     /// The lesson as the student had it, with what the student did.
     pub script: Script,
     pub topology: Topology,
@@ -68,7 +70,7 @@ pub fn replay_hand_in(bytes: &[u8], is_overdue: impl Fn() -> bool) -> Option<Res
         Ok((_, Some(ReadError::Refused(plain @ ReplayError::PlainRecording)))) => Some(Err(plain.to_string())),
         Ok((header, error)) => {
             let damage = error.map(|error| error.to_string());
-            Some(replay.finish(header.started.parse().ok(), damage))
+            Some(replay.finish(&header, damage))
         }
         Err(RecordingError::Foreign) => None,
         Err(newer @ RecordingError::Newer(_)) => Some(Err(newer.to_string())),
@@ -124,7 +126,7 @@ impl Replay {
         Ok(config)
     }
 
-    fn finish(self, started: Option<jiff::Timestamp>, damage: Option<String>) -> Result<ReplayedHandIn, String> {
+    fn finish(self, header: &Header, damage: Option<String>) -> Result<ReplayedHandIn, String> {
         let shared = self.lab.shared;
         let script = shared.script.or(shared.suspended_script);
         let Some((mut hand_in, script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
@@ -134,16 +136,15 @@ impl Replay {
             ));
         };
 
-        let name = hand_in.name.split_whitespace().collect::<Vec<_>>().join(" ");
-        let name = if name.is_empty() { "(no name)" } else { &name };
-        hand_in.name = escape_control_chars(&clip_chars(name, NAME_CHARS));
+        hand_in.name = normalize_name(&hand_in.name);
 
         let major_digits = shared.postgres.split(|c: char| !c.is_ascii_digit()).next();
         let major = major_digits.and_then(|digits| digits.parse().ok());
 
         Ok(ReplayedHandIn {
             hand_in,
-            started,
+            started: header.started.parse().ok(),
+            version: clip_chars(&header.replab, NAME_CHARS),
             script,
             topology: shared.topology,
             writer: self.writer,
@@ -153,4 +154,11 @@ impl Replay {
             damage,
         })
     }
+}
+
+/// A typed name as one short line without control characters.
+pub fn normalize_name(typed: &str) -> String {
+    let name = typed.split_whitespace().collect::<Vec<_>>().join(" ");
+    let name = if name.is_empty() { "(no name)" } else { &name };
+    escape_control_chars(&clip_chars(name, NAME_CHARS))
 }

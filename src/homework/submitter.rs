@@ -17,9 +17,10 @@ pub(super) struct Submitter {
     pub name: String,
     /// Moodle's participant number in this assignment, or Canvas's user ID.
     pub id: String,
-    /// Whether only a platform writes such a name. Canvas's form may also be a student's own, such as
-    /// `hw_1_2026_ada.replab`.
-    pub is_certain: bool,
+    /// Canvas's number of the file, if the name has Canvas's usual form.
+    pub file_id: Option<String>,
+    /// The folder or zip file that has the platform's names in it. It is usually one assignment.
+    pub export: String,
 }
 
 impl Submitter {
@@ -27,18 +28,53 @@ impl Submitter {
     /// ones. Canvas names only files, which may be zip files.
     pub(super) fn from_path(path: &str) -> Option<Self> {
         let parts: Vec<&str> = path.split(['/', '\\']).collect();
-        parts.iter().enumerate().find_map(|(at, part)| {
-            let is_file = at + 1 == parts.len() || part.to_lowercase().rsplit('.').next() == Some("zip");
-            let canvas = if is_file { Self::from_canvas(part) } else { None };
-            canvas.or_else(|| Self::from_moodle(part))
-        })
+        let mut found = Vec::new();
+        for (at, part) in parts.iter().enumerate() {
+            let is_file = at + 1 == parts.len() || is_zip(part);
+            let canvas = if is_file {
+                Self::from_anonymous_canvas(part).or_else(|| Self::from_canvas(part))
+            } else {
+                None
+            };
+            if let Some(mut submitter) = canvas.or_else(|| Self::from_moodle(part)) {
+                submitter.export = parts[..at].join("/");
+                found.push(submitter);
+            }
+        }
+
+        // Moodle names its zip file after the course, which may look like Canvas's form: `cs_145_2026_fall-Homework`.
+        found
+            .iter()
+            .find(|submitter| submitter.is_certain())
+            .or(found.first())
+            .cloned()
+    }
+
+    /// Whether only a platform writes such a name. Canvas's usual form may also be a student's own, such as
+    /// `hw_1_2026_ada.replab`.
+    pub(super) fn is_certain(&self) -> bool {
+        self.file_id.is_none()
+    }
+
+    /// Whether the platform hides the name, so that all students have the same.
+    pub(super) fn is_anonymous(&self) -> bool {
+        self.name == "anon" || self.name == "Participant"
+    }
+
+    /// `anon_Xk3pQ_98765_hw.replab`, which Canvas writes with anonymous grading.
+    fn from_anonymous_canvas(part: &str) -> Option<Self> {
+        let words: Vec<&str> = part.split('_').filter(|word| *word != "LATE").collect();
+        let ["anon", id, file_id, _, ..] = words[..] else {
+            return None;
+        };
+        is_number(file_id).then(|| Self::new("anon", id, None))
     }
 
     /// `Ada Lovelace_4711_assignsubmission_file`, as a folder or as the start of a file's name.
     fn from_moodle(part: &str) -> Option<Self> {
         let (student, _) = part.split_once("_assignsubmission_")?;
         let (name, id) = student.rsplit_once('_')?;
-        is_number(id).then(|| Self::new(name, id, true))
+        is_number(id).then(|| Self::new(name, id, None))
     }
 
     /// `lovelaceada_4711_98765_hw.replab`, with `LATE` before the numbers if it was late. The second number is the
@@ -55,16 +91,21 @@ impl Submitter {
         // A second number of only two digits is more likely the month of a date.
         let is_canvas =
             is_number(file_id) && file_id.len() > 2 && !name.is_empty() && !name.contains(char::is_uppercase);
-        is_canvas.then(|| Self::new(&name, id, false))
+        is_canvas.then(|| Self::new(&name, id, Some(file_id)))
     }
 
-    fn new(name: &str, id: &str, is_certain: bool) -> Self {
+    fn new(name: &str, id: &str, file_id: Option<&str>) -> Self {
         Self {
             name: name.trim().nfc().collect(),
             id: id.to_owned(),
-            is_certain,
+            file_id: file_id.map(str::to_owned),
+            export: String::new(),
         }
     }
+}
+
+pub(super) fn is_zip(path: &str) -> bool {
+    path.to_lowercase().rsplit('.').next() == Some("zip")
 }
 
 fn is_number(word: &str) -> bool {
@@ -104,6 +145,12 @@ mod tests {
                 "cs_145_2026_fall/Ada_7_assignsubmission_file/hw.replab",
                 Some(("Ada", "7")),
             ),
+            (
+                "cs_145_2026_fall-Homework 1-77.zip/Ada_7_assignsubmission_file/hw.replab",
+                Some(("Ada", "7")),
+            ),
+            ("anon_Xk3pQ_98765_hw.replab", Some(("anon", "Xk3pQ"))),
+            ("LATE_anon_Xk3pQ_98765_hw.replab", Some(("anon", "Xk3pQ"))),
             ("hw_2026_12_26.replab", None),
             ("hw_20261226_1015.replab", None),
             ("in/ada_4711.replab", None),

@@ -149,7 +149,7 @@ impl LearnerReport {
 
         Self {
             name: script.hand_in.as_ref().map(|hand_in| hand_in.name.clone()),
-            finished: learner.finished_at.is_some(),
+            finished: learner.finished_at.is_some() || learner.has_reached_last_text,
             ms: learner.finished_at.unwrap_or(now).0 / 1_000,
             hints: learner.steps.values().map(|record| record.hints).sum(),
             points,

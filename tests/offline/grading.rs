@@ -1,5 +1,8 @@
 //! `replab grade` on simulated hand-ins: results, flags, folders as course platforms export them, and hostile files.
 
+mod editions;
+mod students;
+
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::symlink;
@@ -42,11 +45,15 @@ impl Desk {
         let desk = Self(tempfile::tempdir().unwrap());
         fs::write(desk.path().join("hw.toml"), LESSON).unwrap();
         for (name, bytes) in files {
-            let path = desk.path().join("in").join(name);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, bytes).unwrap();
+            desk.add(name, bytes);
         }
         desk
+    }
+
+    fn add(&self, name: &str, bytes: &[u8]) {
+        let path = self.path().join("in").join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
     }
 
     fn path(&self) -> &Path {
@@ -67,13 +74,18 @@ impl Desk {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    fn grades(&self, options: &str) -> Value {
+        serde_json::from_str(&self.stdout(&format!("grade in --json{options}"))).unwrap()
+    }
+
     /// Each student's name, points and flags.
     fn results(&self, options: &str) -> Value {
-        let grades: Value = serde_json::from_str(&self.stdout(&format!("grade in --json{options}"))).unwrap();
+        let grades = self.grades(options);
         let list = |value: &Value| value.as_array().unwrap().clone();
         let row = |student: Value| {
             let flags = list(&student["hand_ins"])
                 .into_iter()
+                .chain(list(&student["ungraded"]))
                 .flat_map(|one| list(&one["flags"]));
             let kinds: Vec<Value> = flags.map(|flag| flag["kind"].clone()).collect();
             json!([student["name"], student["points"], kinds])
@@ -504,4 +516,39 @@ fn an_indented_text_in_an_older_hand_in_is_no_changed_lesson() {
         Desk::new(&[("a", hand_in("A", 1, &lab))]).results(HW),
         json!([["A", 5, []]])
     );
+}
+
+#[test]
+fn a_student_who_quits_on_the_last_text_has_finished() {
+    let mut lab = Lab::of_file(LESSON, true);
+    lab.keys(&[Playback::Answer(1), Playback::Next]);
+    lab.wait(10_000);
+    assert!(!lab.learner().finished);
+
+    lab.frozen("s1");
+    assert!(!lab.script().is_over());
+    let grades = Desk::new(&[("a", hand_in("A", 1, &lab))]).grades(HW);
+    assert_eq!(grades["students"][0]["hand_ins"][0]["learner"]["finished"], true);
+}
+
+#[test]
+fn a_file_of_the_wrong_kind_is_named() {
+    let desk = Desk::new(&[
+        ("a.replab", played("A", 1, 1)),
+        ("a.zip", zip_of(&[("x/a.replab".to_owned(), played("A", 1, 1))])),
+        ("b.toml", b"{\\rtf1\\ansi title = \"x\"}".to_vec()),
+        ("c.toml", b"\n<!DOCTYPE html>\n<title>Log in</title>".to_vec()),
+    ]);
+
+    for (args, code, word) in [
+        ("play in/a.replab", 3, "replab replay"),
+        ("play in/a.zip", 3, "zip archive"),
+        ("play in/b.toml", 3, "RTF"),
+        ("play in/c.toml", 3, "HTML"),
+        ("replay in/a.zip/x/a.replab", 2, "unpack"),
+    ] {
+        let output = desk.run(args);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(word), "{output:?}");
+    }
 }

@@ -16,14 +16,16 @@ use replab_model::work::exam::Trial;
 use replab_recording::RecordingIndex;
 use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
 use replab_report::{Report, SideReport};
+use replab_scenario::{Consent, Edition, Severity, StudentCopy, released};
 use replab_ui::notes::Notes;
 use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const RELEASES: [&str; 5] = ["516ff45", "07995cf", "c484044b", "015e2af0", "7f14deec"];
 
 /// Asserts that every released name of this kind still exists.
 fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
-    for commit in ["516ff45", "07995cf", "c484044b", "015e2af0"] {
+    for commit in RELEASES {
         let released = fs::read_to_string(format!("{ROOT}/tests/released/{commit}/{kind}.txt")).unwrap();
         let gone: Vec<&str> = released.lines().filter(|line| !exists(line)).collect();
         assert!(
@@ -36,6 +38,65 @@ fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
 #[test]
 fn lessons_have_their_names() {
     assert_kept("lessons", |name| replab_scenario::load(name).is_ok());
+}
+
+#[test]
+fn every_lesson_file_of_every_release_is_valid_without_consent() {
+    for release in RELEASES {
+        let names = fs::read_to_string(format!("{ROOT}/tests/released/{release}/lessons.txt")).unwrap();
+        for name in names.lines().map(replab_scenario::resolve_renamed_lesson) {
+            let mut lessons = released::lessons().iter();
+            let lesson = lessons.find(|lesson| lesson.release == release && lesson.name == name);
+            let text = &lesson.unwrap_or_else(|| panic!("{release} lacks {name}")).text;
+
+            let parsed = replab_scenario::parse(name, text).unwrap_or_else(|why| panic!("{release}: {why}"));
+            assert!(!parsed.script.limits_learner_sql, "{release}: {name}");
+        }
+    }
+}
+
+#[test]
+fn a_released_lesson_and_its_copy_need_consent_once_they_are_edited() {
+    for lesson in released::lessons()
+        .iter()
+        .filter(|lesson| lesson.name.starts_with("58"))
+    {
+        let copy = StudentCopy::of_text("copy", &lesson.text, None).unwrap();
+        for text in [&lesson.text, &copy.text] {
+            replab_scenario::parse("unedited", text).unwrap();
+            let edited = format!("{text}\n[[step]]\ndo = 'shell p true'\n");
+            assert!(replab_scenario::parse("edited", &edited).is_err());
+            replab_scenario::parse_with("edited", &edited, Edition::default(), Consent::Given).unwrap();
+        }
+    }
+}
+
+#[test]
+fn consent_allows_promote_trigger_file_and_no_other_forbidden_setting() {
+    for (setting, is_allowed) in [("promote_trigger_file", true), ("data_directory", false)] {
+        for body in [
+            format!("[[step]]\ndo = 'set {setting} now on s1'"),
+            format!("[settings]\n{setting} = 'now'\n[[step]]\nsay = 'x'"),
+        ] {
+            let text = format!("title = 't'\nsummary = 's'\n{body}");
+            let is_valid = |consent| replab_scenario::parse_with("t", &text, Edition::default(), consent).is_ok();
+            assert_eq!(is_valid(Consent::Given), is_allowed, "{body}");
+            assert!(!is_valid(Consent::Withheld), "{body}");
+        }
+    }
+}
+
+#[test]
+fn indented_code_that_loses_its_stars_gets_a_warning() {
+    for (text, expected) in [
+        ("    SELECT 16*1024*1024;", &[Severity::Warning][..]),
+        ("    This is *prose* with `2*3*4`.", &[]),
+        ("Code:\n\n    SELECT 16*1024*1024;", &[]),
+    ] {
+        let lesson = format!("title = 't'\nsummary = 's'\n[[step]]\nsay = \"\"\"\n{text}\n\"\"\"");
+        let found = replab_scenario::check("t", &lesson).shown;
+        assert!(found.iter().map(|one| &one.severity).eq(expected), "{text}: {found:?}");
+    }
 }
 
 #[test]
@@ -177,6 +238,7 @@ fn json_has_its_fields() {
         ("report", report("23-split-brain")),
         ("report", report("31-one-database-per-region")),
         ("report", report("32-chatty-protocols")),
+        ("report", report("format-2/sandbox-patroni")),
         ("report", report("36-what-the-archive-lacks")),
         (
             "exam",
@@ -230,14 +292,7 @@ fn lessons_with_released_field_names_parse_identically() {
         }
 
         if released != *text {
-            let parse = |text| {
-                replab_scenario::parse_with(
-                    name,
-                    text,
-                    replab_scenario::Edition::default(),
-                    replab_scenario::Consent::Given,
-                )
-            };
+            let parse = |text| replab_scenario::parse_with(name, text, Edition::default(), Consent::Given);
             let [old, new] = [released.as_str(), text].map(|text| parse(text).unwrap());
             assert!(
                 old.script.steps == new.script.steps && old.topology == new.topology,
@@ -328,6 +383,7 @@ fn released_recordings_give_the_same_values() {
         "lesson-28",
         "lesson-08-learner",
         "sandbox-expire-failover",
+        "sandbox-patroni",
         "sandbox-trace-watch-archive-shell-failover",
     ] {
         assert_same_values(
@@ -337,9 +393,9 @@ fn released_recordings_give_the_same_values() {
     }
 }
 
-/// What the program prints as JSON in the folder with the homework of 015e2af0.
-fn printed_for_homework(words: &str) -> Value {
-    let folder = format!("{ROOT}/tests/released/015e2af0/homework");
+/// What the program prints as JSON in the folder with the homework of a release.
+fn printed_for_homework(release: &str, words: &str) -> Value {
+    let folder = format!("{ROOT}/tests/released/{release}/homework");
     let mut program = Program::new(env!("CARGO_BIN_EXE_replab"));
     program
         .args(words.split(' '))
@@ -355,10 +411,10 @@ fn printed_for_homework(words: &str) -> Value {
 
 #[test]
 fn a_released_hand_in_gets_the_same_grades() {
-    let grades = printed_for_homework("grade zoe.replab --lesson course/01-grades.toml");
+    let grades = printed_for_homework("015e2af0", "grade zoe.replab --lesson course/01-grades.toml");
     assert_same_values(&format!("{ROOT}/tests/released/015e2af0/homework/grade.json"), &grades);
     for lesson in ["01-grades-students.toml", "corrected-wording.toml"] {
-        let grades = printed_for_homework(&format!("grade zoe.replab --lesson {lesson}"));
+        let grades = printed_for_homework("015e2af0", &format!("grade zoe.replab --lesson {lesson}"));
         assert_eq!(
             (&grades["students"][0]["points"], &grades["max_points"]),
             (&json!(5), &json!(7)),
@@ -368,8 +424,16 @@ fn a_released_hand_in_gets_the_same_grades() {
 }
 
 #[test]
+fn a_hand_in_of_a_copy_with_encoded_answers_gets_the_same_grades() {
+    let grades = printed_for_homework("7f14deec", "grade emile.replab --lesson slots.toml");
+    assert_same_values(&format!("{ROOT}/tests/released/7f14deec/homework/grade.json"), &grades);
+    assert_eq!(grades["students"][0]["hand_ins"][0]["replab"], "0.1.0");
+    replab_scenario::load(&format!("{ROOT}/tests/released/7f14deec/homework/slots-students.toml")).unwrap();
+}
+
+#[test]
 fn a_released_progress_file_is_read() {
-    let listed = printed_for_homework("list --course course");
+    let listed = printed_for_homework("015e2af0", "list --course course");
     let progress = &listed[0]["progress"];
     assert!(
         progress["done"].is_string() && progress["right"] == 2 && progress["questions"] == 3,

@@ -3,20 +3,20 @@
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, WrapErr, bail};
 use files::{FoundFile, find_files, skip};
+use lessons::Lessons;
 use replab_homework::render::{render_csv, render_html, render_text};
-use replab_homework::{GradedFile, Grades, MAX_FILE_BYTES, ReplayedHandIn, SkippedFile, TeacherLesson, replay_hand_in};
-use replab_scenario::SHIPPED;
+use replab_homework::{GradedFile, Grades, MAX_FILE_BYTES, SkippedFile, TeacherLesson, replay_hand_in};
 
 use crate::app::print::{print, print_json};
 use crate::cli::{GlobalOptions, GradeArgs, GradesFormat, UsageError, exit};
 
 mod files;
+mod lessons;
 mod zip_file;
 
 /// Each thread has one file in memory.
@@ -34,19 +34,20 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     let lessons = Lessons::load(&names)?;
     let (found, mut skipped) = find_files(&args.folders)?;
     let mut files = Vec::new();
+    let mut played = Vec::new();
     for result in grade_files(&found, &lessons) {
         match result {
-            Ok(file) => files.push(file),
+            Ok((file, lesson)) => {
+                files.push(file);
+                played.extend(lesson);
+            }
             Err(file) => skipped.push(file),
         }
     }
 
     skipped.sort_by(|a, b| a.file.cmp(&b.file));
-    let built_in = lessons.shipped.iter().filter_map(|lesson| lesson.get()?.as_ref());
-    let is_given = |lesson: &TeacherLesson| lessons.given.iter().any(|given| given.name == lesson.name);
-    let played = built_in.filter(|lesson| Grades::is_played(lesson, &files) && !is_given(lesson));
-    let columns: Vec<&TeacherLesson> = lessons.given.iter().chain(played).collect();
-    let grades = Grades::new(&columns, files, skipped, args.attempt);
+    let has_hand_ins = !files.is_empty();
+    let grades = Grades::new(&lessons.columns(played), files, skipped, args.attempt);
 
     if common.json {
         print_json(&grades)?;
@@ -54,7 +55,7 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         print(&render_text(&grades))?;
     }
 
-    if grades.students.is_empty() {
+    if !has_hand_ins {
         bail!(UsageError(
             "no hand-in was found: students write one with `replab play FILE --hand-in OUT --name NAME`".to_owned()
         ));
@@ -82,56 +83,10 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
     }
 }
 
-struct Lessons {
-    given: Vec<TeacherLesson>,
-    /// One for each of [`SHIPPED`], loaded when a hand-in may belong to it.
-    shipped: Vec<OnceLock<Option<TeacherLesson>>>,
-}
+/// A graded file with its lesson, if that is known.
+type Graded<'a> = (GradedFile, Option<&'a TeacherLesson>);
 
-impl Lessons {
-    fn load(names: &[String]) -> Result<Self> {
-        let mut given: Vec<TeacherLesson> = Vec::new();
-        for name in names {
-            let mut lesson = TeacherLesson::load(name)?;
-            // `--lesson *.toml` may name a student's copy next to its original, whose points count.
-            if let Some(twin) = given.iter_mut().find(|other| other.fingerprint == lesson.fingerprint) {
-                if twin.scenario.script.is_student_copy {
-                    *twin = lesson;
-                }
-                continue;
-            }
-
-            if given.iter().any(|other| other.name == lesson.name) {
-                lesson.name.clone_from(name);
-            }
-
-            given.push(lesson);
-        }
-
-        Ok(Self {
-            given,
-            shipped: SHIPPED.iter().map(|_| OnceLock::new()).collect(),
-        })
-    }
-
-    fn find(&self, played: &ReplayedHandIn) -> Option<&TeacherLesson> {
-        if let Some(lesson) = TeacherLesson::find(&self.given, played) {
-            return Some(lesson);
-        }
-
-        for ((name, text), cell) in SHIPPED.iter().zip(&self.shipped) {
-            if text.contains(&played.script.title)
-                && let Some(lesson) = cell.get_or_init(|| TeacherLesson::load(name).ok())
-                && let Some(lesson) = TeacherLesson::find(std::slice::from_ref(lesson), played)
-            {
-                return Some(lesson);
-            }
-        }
-        None
-    }
-}
-
-fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile, SkippedFile>> {
+fn grade_files<'a>(files: &[FoundFile], lessons: &'a Lessons) -> Vec<Result<Graded<'a>, SkippedFile>> {
     let next = AtomicUsize::new(0);
     let work = || {
         let mut results = Vec::new();
@@ -158,7 +113,7 @@ fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile,
 }
 
 /// Hand-ins are recognised by their content, because course platforms rename files.
-fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
+fn grade_file<'a>(file: &FoundFile, lessons: &'a Lessons) -> Result<Graded<'a>, SkippedFile> {
     let path = &file.path;
     let bytes = file
         .read_start_or_recording()
@@ -173,9 +128,12 @@ fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, Skipped
         played.damage = Some(format!("it is larger than {} MB", MAX_FILE_BYTES >> 20));
     }
 
-    Ok(GradedFile::new(
-        path.display().to_string(),
-        &played,
-        lessons.find(&played),
-    ))
+    let lesson = lessons.find(&played);
+    let mut graded = GradedFile::new(path.display().to_string(), &played, lesson);
+    if let Some(lesson) = lesson
+        && lessons.is_unassigned(lesson)
+    {
+        graded.flag_as_unassigned(lesson);
+    }
+    Ok((graded, lesson))
 }

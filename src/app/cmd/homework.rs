@@ -1,12 +1,13 @@
 //! `replab student-copy` and `replab play --hand-in`.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use replab_homework::replay_hand_in;
+use hand_in_file::HandInFile;
+use replab_homework::{normalize_name, replay_hand_in};
 use replab_model::basics::text::count_with_noun;
 use replab_model::escape_control_chars;
 use replab_model::lessons::script::HandIn;
@@ -18,6 +19,8 @@ use crate::app::lab_spec::LabSpec;
 use crate::app::print::{print, print_message};
 use crate::app::{files, open_lab_then_start_screen};
 use crate::cli::{GlobalOptions, HandInArgs, StudentCopyArgs, UsageError, exit};
+
+mod hand_in_file;
 
 /// Writes a lesson without its solutions and notes.
 pub fn write_student_copy(
@@ -113,22 +116,17 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
         script.hand_in = Some(hand_in.clone());
     }
 
-    match File::options().write(true).create_new(true).mode(0o600).open(out) {
-        Ok(_) => {}
-        Err(why) if why.kind() == ErrorKind::AlreadyExists => bail!(UsageError(format!(
-            "{} exists, and may be an earlier attempt: give --hand-in another name, or delete the file",
-            out.display()
-        ))),
-        Err(why) => bail!(UsageError(format!("can't write {}: {why}", out.display()))),
-    }
+    let file = HandInFile::create(out)?;
+    spec.recording = Some(file.recording_target()?);
 
+    // As with `--record`, no other lab opens after this one.
     let recording = GlobalOptions {
         record: Some(out.to_owned()),
         ..common.clone()
     };
     let played = Box::pin(open_lab_then_start_screen(&recording, spec, mode)).await;
-    let checked = describe_or_remove_hand_in(out);
-    if !common.quiet
+    let checked = finish_hand_in(&file, &hand_in.name);
+    if (!common.quiet || !file.is_at_its_path())
         && let Ok(text) = &checked
     {
         // The terminal may be gone.
@@ -141,19 +139,37 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
 }
 
 /// Replays the file as `grade` does. It is removed if the lab never started, so that the same command can be given
-/// again.
-fn describe_or_remove_hand_in(out: &Path) -> Result<String> {
-    let name = out.display();
-    let bytes = files::read_regular_file(out).wrap_err_with(|| format!("can't read the hand-in {name}"))?;
+/// again, and saved under another name if somebody has deleted or replaced it. Returns the message for the student.
+fn finish_hand_in(file: &HandInFile, student: &str) -> Result<String> {
+    let mut name = file.path.display().to_string();
+    let bytes = file.read().wrap_err_with(|| format!("can't read the hand-in {name}"))?;
     let played = match replay_hand_in(&bytes, || false) {
+        Some(Ok(played)) if played.hand_in.name != normalize_name(student) => {
+            bail!(
+                "your work is lost: {name} was overwritten with the hand-in of {}",
+                played.hand_in.name
+            )
+        }
         Some(Ok(played)) if played.major.is_some() || played.damage.is_some() => played,
         Some(Err(why)) => bail!("the hand-in {name} can't be graded: {why}"),
         None if !bytes.is_empty() => bail!("the hand-in {name} was overwritten by another program"),
         _ => {
-            files::remove_if_exists(out)?;
+            if file.is_at_its_path() {
+                files::remove_if_exists(&file.path)?;
+            }
             return Ok(format!("the lesson didn't start, so {name} was not written"));
         }
     };
+
+    let mut reason = String::new();
+    if !file.is_at_its_path() {
+        let gone = format!("{name} was deleted or replaced during the lesson");
+        let saved = file
+            .save_again(&bytes)
+            .wrap_err_with(|| format!("{gone}, and your work can't be saved"))?;
+        name = saved.display().to_string();
+        reason = format!("{gone}, so replab ");
+    }
 
     if let Some(why) = &played.damage {
         bail!(
@@ -172,7 +188,7 @@ fn describe_or_remove_hand_in(out: &Path) -> Result<String> {
     parts.push(state.to_owned());
 
     Ok(format!(
-        "wrote {name} for {}: {}. Hand in this file as it is.",
+        "{reason}wrote {name} for {}: {}. Hand in this file as it is.",
         played.hand_in.name,
         parts.join(", ")
     ))

@@ -122,6 +122,14 @@ pub(in crate::app) fn from_file(path: &Path, is_named_by_user: bool) -> Result<R
     let name = path.display().to_string();
     let numbers = shipped_lesson_numbers();
 
+    // `grade` prints such paths for the hand-ins in a zip file.
+    if let Some(archive) = path.ancestors().skip(1).find(|ancestor| ancestor.is_file()) {
+        bail!(UsageError(format!(
+            "can't read {name}: {} is a file. If it is a zip file, unpack it, and replay the hand-in from there",
+            archive.display()
+        )));
+    }
+
     // The header comes first: a file that is no recording may not fit into memory.
     if let Err(why) = recorder::read_file_header(path)
         && why.is::<RecordingError>()

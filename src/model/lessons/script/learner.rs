@@ -75,6 +75,9 @@ pub struct LearnerRecord {
     pub attempt: Option<(usize, Stamp)>,
     /// When the lesson's end was first reached.
     pub finished_at: Option<Stamp>,
+    /// Whether the learner got to the last text, with nothing left to do but to close it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_reached_last_text: bool,
     pub commands: Vec<LearnerCommand>,
     /// How many more commands there were.
     pub commands_omitted: usize,
@@ -190,6 +193,18 @@ impl Script {
         if self.is_over() && self.results.len() == self.steps.len() {
             self.learner.finished_at.get_or_insert(now);
         }
+        self.learner.has_reached_last_text |= self.is_at_last_text();
+    }
+
+    fn is_at_last_text(&self) -> bool {
+        let Some([current, later @ ..]) = self.steps.get(self.at..) else {
+            return false;
+        };
+        let is_only_read = matches!(
+            current.kind,
+            StepKind::Say(_) | StepKind::Observe(_) | StepKind::Reveal(_)
+        );
+        is_only_read && !later.iter().any(|step| step.is_text() || step.by_learner)
     }
 
     /// Records a command that the learner gave before the lesson's end.

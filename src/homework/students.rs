@@ -1,0 +1,221 @@
+//! Decides which files belong to one student. Each person whom a platform names gets exactly one row, or a flag that
+//! says why not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use unicode_normalization::UnicodeNormalization as _;
+
+use crate::submitter::{Submitter, is_placeholder_name, is_zip};
+use crate::{FlagKind, GradedFile, SkippedFile, Student, UngradedUpload};
+
+/// Keeps students of one name apart: the platform's ID, and a typed name, a folder or a file.
+type StudentKey = [String; 2];
+
+/// A file whose path names a student.
+#[derive(Clone, Copy)]
+struct Upload<'a> {
+    file: &'a GradedFile,
+    submitter: &'a Submitter,
+}
+
+/// The students of these files, still without points. Their hand-ins keep their order.
+pub(super) fn collect(mut files: Vec<GradedFile>, skipped: &[SkippedFile]) -> Vec<Student> {
+    flag_same_names(&mut files);
+    files.extend(uploads_without_hand_in(&files, skipped));
+
+    let mut by_name: BTreeMap<String, Vec<GradedFile>> = BTreeMap::new();
+    for file in files {
+        let name = file
+            .submitter
+            .as_ref()
+            .map_or(&file.student, |submitter| &submitter.name);
+        by_name.entry(comparable_name(name)).or_default().push(file);
+    }
+    by_name.into_values().flat_map(students_of_one_name).collect()
+}
+
+fn students_of_one_name(files: Vec<GradedFile>) -> Vec<Student> {
+    let uploads: Vec<Upload> = files.iter().filter_map(Upload::of).collect();
+    let joined_ids = join_ids_across_assignments(&uploads);
+
+    let mut students: BTreeMap<StudentKey, Student> = BTreeMap::new();
+    for original in &files {
+        let mut file = original.clone();
+        let key = match Upload::of(original) {
+            None if file.has_flag(FlagKind::NoName) => [String::new(), file.result.file.clone()],
+            None if file.has_flag(FlagKind::SameName) => [String::new(), folder_of(&file).to_owned()],
+            None => StudentKey::default(),
+            Some(upload) if upload.submitter.is_certain() => {
+                let id = upload.submitter.id.as_str();
+                let joined_id = joined_ids.get(id).copied();
+                if joined_id.is_none() && uploads.iter().any(|other| upload.may_be_from_same_person(*other)) {
+                    let why = "several students have this name, so their assignments are not added up";
+                    file.add_flag(FlagKind::SameName, why);
+                }
+                [joined_id.unwrap_or(id).to_owned(), String::new()]
+            }
+            Some(upload) => {
+                if uploads.iter().any(|other| upload.has_other_typed_name(*other)) {
+                    let why = "this student's files have different names after --name, and each name has its own row";
+                    file.add_flag(FlagKind::SeveralNames, why);
+                }
+                [upload.submitter.id.clone(), comparable_name(&file.student)]
+            }
+        };
+
+        let student = students.entry(key).or_insert_with(|| new_student(&file));
+        if file.has_flag(FlagKind::NoHandIn) {
+            student.ungraded.push(UngradedUpload {
+                file: file.result.file,
+                flags: file.result.flags,
+            });
+        } else {
+            student.hand_ins.push(file.result);
+        }
+    }
+    students.into_values().collect()
+}
+
+fn new_student(file: &GradedFile) -> Student {
+    let submitter = file.submitter.as_ref();
+    Student {
+        name: file.student.clone(),
+        platform_name: submitter.map(|submitter| submitter.name.clone()),
+        platform_id: submitter.map(|submitter| submitter.id.clone()),
+        points: 0,
+        hand_ins: Vec::new(),
+        ungraded: Vec::new(),
+    }
+}
+
+/// Moodle gives a student a new ID in each assignment. Maps each ID of a student who has several to the first one.
+/// All uploads have the same name on the platform. If they are from several people, the typed names decide.
+fn join_ids_across_assignments<'a>(uploads: &[Upload<'a>]) -> BTreeMap<&'a str, &'a str> {
+    let mut uploads = uploads.to_vec();
+    uploads.retain(|upload| upload.submitter.is_certain());
+    let needs_typed_names = has_two_people(&uploads) || uploads.iter().any(|upload| upload.submitter.is_anonymous());
+
+    let mut groups: BTreeMap<String, Vec<Upload>> = BTreeMap::new();
+    let mut group_of_id = BTreeMap::new();
+    for upload in uploads {
+        let typed = if needs_typed_names { &upload.file.student } else { "" };
+        let group = group_of_id
+            .entry(&upload.submitter.id)
+            .or_insert_with(|| comparable_name(typed));
+        groups.entry(group.clone()).or_default().push(upload);
+    }
+
+    let mut joined = BTreeMap::new();
+    for group in groups.values() {
+        let first_id = group[0].submitter.id.as_str();
+        let has_several_ids = group.iter().any(|upload| upload.submitter.id != first_id);
+        if has_several_ids && !has_two_people(group) {
+            joined.extend(group.iter().map(|upload| (upload.submitter.id.as_str(), first_id)));
+        }
+    }
+    joined
+}
+
+/// Whether one assignment or one lesson has two IDs.
+fn has_two_people(uploads: &[Upload]) -> bool {
+    uploads.iter().any(|one| {
+        let mut others = uploads.iter().filter(|other| other.submitter.id != one.submitter.id);
+        others.any(|other| one.is_in_same_assignment(*other) || one.has_same_lesson(*other) == Some(true))
+    })
+}
+
+impl<'a> Upload<'a> {
+    fn of(file: &'a GradedFile) -> Option<Self> {
+        let submitter = file.submitter.as_ref()?;
+        Some(Self { file, submitter })
+    }
+
+    fn assigned_lesson(self) -> Option<&'a str> {
+        if self.file.has_flag(FlagKind::UnassignedLesson) {
+            return None;
+        }
+        self.file.result.lesson.as_deref()
+    }
+
+    /// None if one of the two has no assigned lesson.
+    fn has_same_lesson(self, other: Self) -> Option<bool> {
+        Some(self.assigned_lesson()? == other.assigned_lesson()?)
+    }
+
+    /// A zip file is one assignment. Several may be unpacked into one folder, where only their lessons differ.
+    fn is_in_same_assignment(self, other: Self) -> bool {
+        let export = &self.submitter.export;
+        *export == other.submitter.export && (is_zip(export) || self.has_same_lesson(other) != Some(false))
+    }
+
+    fn may_be_from_same_person(self, other: Self) -> bool {
+        self.submitter.id != other.submitter.id && !self.is_in_same_assignment(other)
+    }
+
+    /// Canvas never repeats a file's number, so files with the same one were named by students.
+    fn has_other_typed_name(self, other: Self) -> bool {
+        self.submitter.id == other.submitter.id
+            && self.submitter.file_id != other.submitter.file_id
+            && comparable_name(&self.file.student) != comparable_name(&other.file.student)
+    }
+}
+
+/// The skipped files of the students who have no hand-in in that assignment.
+fn uploads_without_hand_in(files: &[GradedFile], skipped: &[SkippedFile]) -> Vec<GradedFile> {
+    let uploads: Vec<Upload> = files.iter().filter_map(Upload::of).collect();
+    let uses_canvas = uploads.iter().any(|upload| !upload.submitter.is_certain());
+
+    let mut found = Vec::new();
+    for file in skipped {
+        let Some(submitter) = Submitter::from_path(&file.file) else {
+            continue;
+        };
+        // A stray file such as `scan_2026_0412_a.png` names nobody.
+        if !submitter.is_certain() && !uses_canvas {
+            continue;
+        }
+
+        let theirs: Vec<&Upload> = uploads
+            .iter()
+            .filter(|upload| upload.submitter.id == submitter.id && upload.submitter.name == submitter.name)
+            .collect();
+        if theirs.iter().all(|upload| upload.submitter.export != submitter.export) {
+            let typed = theirs.first().map_or(&submitter.name, |upload| &upload.file.student);
+            found.push(GradedFile::without_hand_in(file, typed.clone(), submitter));
+        }
+    }
+    found
+}
+
+fn folder_of(file: &GradedFile) -> &str {
+    file.result.file.rsplit_once('/').map_or("", |(folder, _)| folder)
+}
+
+/// A name in lower case and decomposed, so that Émile sorts with E.
+fn comparable_name(name: &str) -> String {
+    name.to_lowercase().nfd().collect()
+}
+
+/// Flags the files of a name that has hand-ins for one lesson in two folders. They may be from two people, since many
+/// platforms give each student a folder.
+fn flag_same_names(files: &mut [GradedFile]) {
+    let has_only_typed_name = |file: &GradedFile| file.submitter.is_none() && !is_placeholder_name(&file.student);
+    let mut first_folders = BTreeMap::new();
+    let mut ambiguous = BTreeSet::new();
+    for file in files.iter().filter(|file| has_only_typed_name(file)) {
+        let name = comparable_name(&file.student);
+        let first_folder = *first_folders
+            .entry((name.clone(), &file.result.lesson))
+            .or_insert(folder_of(file));
+        if first_folder != folder_of(file) {
+            ambiguous.insert(name);
+        }
+    }
+
+    for file in files {
+        if has_only_typed_name(file) && ambiguous.contains(&comparable_name(&file.student)) {
+            let why = "another folder has this name too. If it is one student, put the files into one folder";
+            file.add_flag(FlagKind::SameName, why);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! A hand-in of a built-in lesson is graded by the edition that was played.
+
+use replab_scenario::released;
+
+use super::*;
+
+fn text_of(release: &str, number: &str) -> &'static str {
+    let mut lessons = released::lessons().iter();
+    &lessons
+        .find(|lesson| lesson.release == release && lesson.name.starts_with(number))
+        .unwrap()
+        .text
+}
+
+/// The hand-in of a student who has only opened this lesson.
+fn opened(name: &str, text: &str) -> Vec<u8> {
+    let lesson = replab_scenario::parse("lesson", text).unwrap();
+    let mut messages = Lab::of_file(LESSON, true).text;
+    if let (_, Msg::Open(config)) = &mut messages[0] {
+        config.topology = lesson.topology;
+        config.writer = lesson.writer;
+        config.script = Some(lesson.script);
+    }
+
+    let who = HandIn {
+        name: name.into(),
+        fingerprint: copy_of(text).fingerprint,
+    };
+    encode_hand_in(&who, name, "", &messages[..1])
+}
+
+#[test]
+fn an_old_hand_in_is_graded_by_its_own_edition() {
+    for number in ["07", "58"] {
+        let old = text_of("015e2af0", number);
+        let desk = Desk::new(&[("a", opened("A", old))]);
+        for options in [String::new(), format!(" --lesson {number}")] {
+            let grades = desk.grades(&options);
+            assert_eq!(grades["students"][0]["hand_ins"][0]["flags"], json!([]));
+            assert_eq!(grades["lessons"][0]["fingerprint"], copy_of(old).fingerprint);
+        }
+    }
+}
+
+#[test]
+fn editions_share_a_column_and_a_lower_maximum_is_flagged() {
+    let desk = Desk::new(&[
+        ("a", opened("A", text_of("516ff45", "10"))),
+        ("b", opened("B", text_of("7f14deec", "10"))),
+    ]);
+    assert_eq!(desk.results(""), json!([["A", 0, ["other_edition"]], ["B", 0, []]]));
+    assert_eq!(desk.grades("")["lessons"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn a_built_in_lesson_that_was_not_assigned_is_flagged() {
+    let desk = Desk::new(&[("a", played("A", 1, 1)), ("b", opened("B", text_of("7f14deec", "41")))]);
+    assert_eq!(desk.results(HW), json!([["A", 5, []], ["B", 0, ["unassigned_lesson"]]]));
+    assert_eq!(
+        desk.results(" --lesson hw.toml 41"),
+        json!([["A", 5, []], ["B", 0, []]])
+    );
+}
